@@ -61,43 +61,43 @@ impl Outage {
 
     /// Returns the log text that describes the outage and its remedy.
     pub(crate) fn explain(&self, title: &Title, strict: bool, is_on_disk: bool) -> String {
-        let Title { name, voters: who, .. } = title;
+        let Title { name, voters: noun, .. } = title;
         let remedy = match strict {
             true => "If they are gone for good, call `recover()` on a remaining member",
             false => "Otherwise it goes on without them after `reform_after`",
         };
         match self {
             Self::QuorumLost { left, voters, needed } if is_on_disk => format!(
-                "{name}: {left} of its {voters} {who} can be reached, {needed} are needed; start \
+                "{name}: {left} of its {voters} {noun} can be reached, {needed} are needed; start \
                  the others with their data directories. {remedy}"
             ),
             Self::QuorumLost { left: 0, voters, .. } if !strict => format!(
-                "{name}: none of its {voters} {who} can be reached; it restarts without its data \
-                 when a node opens it as one of its {who}"
+                "{name}: none of its {voters} {noun} can be reached; it restarts without its data \
+                 when a node opens it as one of its {noun}"
             ),
             Self::QuorumLost { left, voters, needed } => format!(
-                "{name}: {left} of its {voters} {who} can be reached, {needed} are needed; nothing \
+                "{name}: {left} of its {voters} {noun} can be reached, {needed} are needed; nothing \
                  can be written until they return. A process that was started again is not the one \
                  that was there before. {remedy}"
             ),
             Self::NoVoters => format!(
-                "{name}: none of its {who} can be reached; this node only reads, and waits for one"
+                "{name}: none of its {noun} can be reached; this node only reads, and waits for one"
             ),
             Self::TooFewFounders { founders, needed } => format!(
-                "{name}: needs {needed} {who} to start, but only {founders} can be reached; \
+                "{name}: needs {needed} {noun} to start, but only {founders} can be reached; \
                  waiting for more"
             ),
             Self::FoundersDisagree { founders, needed, others } => format!(
-                "{name}: needs {needed} {who} to start, but only {founders} have this node's \
+                "{name}: needs {needed} {noun} to start, but only {founders} have this node's \
                  `expected_founders`; give the other {others} the same value"
             ),
             Self::Removed => format!(
-                "{name}: this node was removed, and none of its {who} can be reached to join again; \
+                "{name}: this node was removed, and none of its {noun} can be reached to join again; \
                  if they are gone for good, restart this node"
             ),
             Self::NotAdmitted { by } => format!(
                 "{name} is full: {} has not admitted this node, which waits until another leaves. \
-                 The limit is {MAX_MEMBERS} {who} and {MAX_OBSERVERS} nodes that only read, or \
+                 The limit is {MAX_MEMBERS} {noun} and {MAX_OBSERVERS} nodes that only read, or \
                  {MAX_MEMBERS} in all at a member that runs an earlier release",
                 by.fmt_short()
             ),

@@ -33,13 +33,13 @@ impl Redundancy {
 
     /// Returns the log text for a group that tolerates no failure.
     pub(crate) fn explain(&self, title: &Title) -> String {
-        let (Title { name, voters: who, .. }, voters) = (title, self.voters);
+        let (Title { name, voters: noun, .. }, voters) = (title, self.voters);
         let failed = self.failed.iter().filter_map(MemberId::peer);
         let failed: Vec<_> = failed.map(|peer| peer.fmt_short().to_string()).collect();
         let cause = match failed.len() {
-            0 => format!("the number of its {who} has fallen to {voters}; add a node"),
+            0 => format!("the number of its {noun} has fallen to {voters}; add a node"),
             count => format!(
-                "{count} of its {voters} {who} cannot be reached ({}); start what is missing, or \
+                "{count} of its {voters} {noun} cannot be reached ({}); start what is missing, or \
                  add a node to replace it",
                 failed.join(", ")
             ),

@@ -194,11 +194,11 @@ impl Registry {
             let published = MachineHost::begin(start.clone()).published();
             let state = published.clone();
             let zone = core.config().zone;
-            let make: MachineFactory = Box::new(move || {
+            let factory: MachineFactory = Box::new(move || {
                 Box::new(MachineHost::again(start.clone(), state.clone()).in_zone(zone))
             });
             let shared = Arc::new(TypedMember::new(core, published));
-            (MemberHandle { shared, _leave: leave }, make)
+            (MemberHandle { shared, _leave: leave }, factory)
         })?;
         Ok(Group::new(handle))
     }
@@ -303,14 +303,14 @@ impl Registry {
         let begun = NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard() };
         let (handle, make_machine) = begin(begun);
         let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
-        let make_replica = move || {
+        let replica_factory = move || {
             Replica::new(make_machine(), config.id, network_id)
                 .with_versions(config.machine_version, config.earlier.clone())
                 .with_replay(replay_limit, config.zone)
         };
         let worker = worker::run(WorkerParts {
             core: core.clone(),
-            make_replica: Arc::new(make_replica),
+            replica_factory: Arc::new(replica_factory),
             store: self.store.clone().filter(|_| config.storage == Storage::Disk),
             operations,
             bonds: self.bonds.clone(),

@@ -168,7 +168,7 @@ impl MemberState {
                 unready: self.unready(),
                 is_refused: self.health().is_refused(),
                 tolerated_failures: self.tolerated_failures(),
-                evicted: peers(&mut members.voters.intersection(&self.barred.load())),
+                evicted: peers(&mut members.voters.intersection(&self.blocked.load())),
             }),
         }
     }

@@ -111,7 +111,7 @@ pub fn command<M: StateMachine, R: 'static>(
     }
 }
 
-/// Runs a linearizable query. `answer` extracts its result from the enum of all results.
+/// Runs a linearizable query. `extract` extracts its result from the enum of all results.
 pub fn query<M: StateMachine, R: 'static>(
     group: &Group<M>,
     query: M::Query,

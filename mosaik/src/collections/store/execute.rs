@@ -92,7 +92,7 @@ impl<K: CollectionKind> Port<K> {
         let mut out = BytesMut::new();
         put_number(&mut out, store.fields + TRANSACTION);
         transaction::encode(&mut out, true, &[step]);
-        store.call(value, Ok(out.freeze()), Kind::Answer, |_, version, reply, value| {
+        store.call(value, Ok(out.freeze()), Kind::Response, |_, version, reply, value| {
             if reply.as_bytes() == [DONE] {
                 Ok(version)
             } else {

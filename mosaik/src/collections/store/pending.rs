@@ -45,12 +45,13 @@ pub(crate) fn submit(
 ) -> impl Future<Output = Result<Reply, StoreCallError>> + Send + Sync + 'static + use<> {
     let encoded = command.map_err(|error| Error::Encoding((), error));
     let submitted = encoded.and_then(|command| {
-        core.submit(EncodedCall::One(command), Kind::Answer).map_err(|invalid| refused(invalid, ()))
+        core.submit(EncodedCall::One(command), Kind::Response)
+            .map_err(|invalid| refused(invalid, ()))
     });
     let core = core.clone();
     async move {
         let submitted = submitted.map_err(StoreCallError::Failed)?;
-        let resolved = core.outcome_of(submitted, Kind::Answer).await;
+        let resolved = core.outcome_of(submitted, Kind::Response).await;
         response_of(core, resolved)
     }
 }
@@ -121,7 +122,7 @@ impl PendingCall {
     /// Waits for the response again, up to the write timeout. Waiting again never applies the call
     /// twice.
     pub(crate) async fn wait(self) -> Result<Reply, StoreCallError> {
-        response_of(self.core.clone(), self.resume(Kind::Answer).await)
+        response_of(self.core.clone(), self.resume(Kind::Response).await)
     }
 
     /// Like [`PendingCall::wait`], with the outcome as the group gives it.

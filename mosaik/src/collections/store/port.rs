@@ -127,7 +127,7 @@ impl<K: CollectionKind> Port<K> {
         command: EncodedWrite,
     ) -> Writing<(Version, A), T> {
         let checked = check_sent(&value).and(command);
-        self.store.call(value, checked, CallKind::Answer, |store, version, reply, value| {
+        self.store.call(value, checked, CallKind::Response, |store, version, reply, value| {
             // This should not fail: members with different element schemas refuse each other.
             let response =
                 store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
@@ -144,7 +144,7 @@ impl<K: CollectionKind> Port<K> {
         unchanged: fn(T) -> Error<T>,
     ) -> Writing<Version, T> {
         let checked = check_sent(&value).and(command);
-        self.store.call(value, checked, CallKind::Answer, move |_, version, reply, value| {
+        self.store.call(value, checked, CallKind::Response, move |_, version, reply, value| {
             match reply.decode() {
                 Ok(true) => Ok(version),
                 Ok(false) => Err(unchanged(value)),

@@ -10,7 +10,7 @@ pub(crate) enum Reason {
     /// A previous leader did not finish a joint configuration.
     Unfinished,
     /// The node asked to join.
-    Asked,
+    JoinRequested,
     /// The learner has caught up and has been healthy for long enough.
     Stable,
     /// There is an even number of voters.
@@ -33,7 +33,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unfinished => "a change of membership was not finished",
-            Self::Asked => "it asked to join",
+            Self::JoinRequested => "it asked to join",
             Self::Stable => "it has caught up and is stable",
             Self::Even => "the number of voters was even",
             Self::Restarted => "it has restarted without its log",

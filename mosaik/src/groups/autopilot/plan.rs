@@ -25,7 +25,7 @@ use crate::groups::{
 pub(crate) struct Autopilot {
     settings: Settings,
     health: Health,
-    barred: BTreeMap<MemberId, Reason>,
+    deferred_removals: BTreeMap<MemberId, Reason>,
     needed: BTreeSet<MemberId>,
     transferred: Option<Instant>,
     /// The end of the log when this leader first saw the incarnation open. A learner must reach it
@@ -35,8 +35,9 @@ pub(crate) struct Autopilot {
 
 impl Autopilot {
     pub(crate) fn new(settings: Settings) -> Self {
-        let (health, barred, needed) = (Health::default(), BTreeMap::new(), BTreeSet::new());
-        Self { settings, health, barred, needed, transferred: None, opened_by: None }
+        let (health, deferred_removals, needed) =
+            (Health::default(), BTreeMap::new(), BTreeSet::new());
+        Self { settings, health, deferred_removals, needed, transferred: None, opened_by: None }
     }
 
     /// See [`Settings::fresh`].
@@ -47,7 +48,7 @@ impl Autopilot {
     /// Resets the per-leadership state. Call it when this node becomes leader.
     pub(crate) fn begin(&mut self) {
         self.health.begin();
-        self.barred.clear();
+        self.deferred_removals.clear();
         self.needed.clear();
         self.transferred = None;
         self.opened_by = None;
@@ -56,8 +57,8 @@ impl Autopilot {
     /// Returns the voters that are due for removal, and stay only because `Strict(n)` needs n
     /// voters. The others form a quorum, so the bonds to these may be closed. The first learners to
     /// catch up replace them.
-    pub(crate) fn barred(&self) -> &BTreeMap<MemberId, Reason> {
-        &self.barred
+    pub(crate) fn deferred_removals(&self) -> &BTreeMap<MemberId, Reason> {
+        &self.deferred_removals
     }
 
     /// Returns true if the voter is due for removal, but there is no quorum without it.
@@ -94,11 +95,11 @@ impl Autopilot {
             self.opened_by.get_or_insert(view.log_end);
         }
         if view.yielded {
-            self.barred.clear();
+            self.deferred_removals.clear();
             self.needed.clear();
             return Vec::new();
         }
-        // `barred` and `needed` keep their values until the change is committed.
+        // `deferred_removals` and `needed` keep their values until the change is committed.
         if view.changing {
             return Vec::new();
         }
@@ -112,7 +113,7 @@ impl Autopilot {
                 .into_iter()
                 .collect();
         }
-        self.bar(view, now);
+        self.defer_removals(view, now);
         let action = self
             .step_down(view, now)
             .or_else(|| self.remove_voter(view, now))
@@ -152,16 +153,16 @@ impl Autopilot {
 
     /// Returns true if there is a healthy quorum both before and after the change to `voters`.
     fn is_safe(&self, view: &AutopilotView, voters: &BTreeSet<MemberId>, now: Instant) -> bool {
-        let answers = |it: &MemberId| {
+        let responds = |it: &MemberId| {
             health::is_fresh(&self.settings, view, it) && !health::has_restarted(view, it)
         };
         // The leader counts until it has transferred leadership, even if it is due for removal, and a
         // member that leaves waits for its own removal.
         let stays = |it: &MemberId| {
             let cause = self.cause(view, it, now);
-            answers(it) && (*it == view.me || cause.is_none_or(|it| it == Reason::Leaving))
+            responds(it) && (*it == view.me || cause.is_none_or(|it| it == Reason::Leaving))
         };
-        is_majority(&view.voters, answers) && is_majority(voters, stays)
+        is_majority(&view.voters, responds) && is_majority(voters, stays)
     }
 
     fn is_enough(&self, voters: usize) -> bool {
@@ -235,9 +236,9 @@ impl Autopilot {
         due
     }
 
-    /// Recomputes `barred` and `needed`: the voters that are due for removal but must stay for now.
-    fn bar(&mut self, view: &AutopilotView, now: Instant) {
-        let mut barred = BTreeMap::new();
+    /// Recomputes `deferred_removals` and `needed`: the voters that are due for removal but must stay for now.
+    fn defer_removals(&mut self, view: &AutopilotView, now: Instant) {
+        let mut deferred_removals = BTreeMap::new();
         let mut needed = BTreeSet::new();
         // A leader that is itself due for removal cannot be counted on, so its successor decides.
         let due = match self.cause(view, &view.me, now) {
@@ -250,14 +251,14 @@ impl Autopilot {
             match self.is_safe(view, rest, now) {
                 true if enough => {}
                 true => {
-                    barred.insert(member, reason);
+                    deferred_removals.insert(member, reason);
                 }
                 false => {
                     needed.insert(member);
                 }
             }
         }
-        (self.barred, self.needed) = (barred, needed);
+        (self.deferred_removals, self.needed) = (deferred_removals, needed);
     }
 
     /// Removes or replaces the first voter that is due for removal and can safely go.
@@ -306,13 +307,13 @@ impl Autopilot {
         };
         let fits = |it: &&MemberId| {
             let state = health::state(view, it);
-            let barred = state.evict || state.expired || state.leaving;
+            let is_excluded = state.evict || state.expired || state.leaving;
             let member = view.voters.contains(it) || view.learners.contains(it);
-            !barred && !member && !health::has_restarted(view, it)
+            !is_excluded && !member && !health::has_restarted(view, it)
         };
         let admissible = view.joining.iter().filter(fits).filter(has_capacity);
         let member = *admissible.min_by_key(|it| health::is_observer(view, it))?;
-        Some(Action::AddLearner { member, reason: Reason::Asked })
+        Some(Action::AddLearner { member, reason: Reason::JoinRequested })
     }
 
     /// Promotes stable learners in one change, up to the target number of voters. During founding,

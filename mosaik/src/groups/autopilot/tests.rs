@@ -95,16 +95,16 @@ fn a_silent_voter_is_removed_only_if_the_rest_is_a_quorum() {
 }
 
 #[test]
-fn strict_never_goes_below_n_and_bars_instead() {
+fn strict_never_goes_below_n_and_defers_the_removal() {
     let mut view = group(3, 0);
     edit(&mut view, 3, |it| it.evict = true);
     let mut strict = pilot(Some(3));
     assert_eq!(after(&mut strict, &view, LATER), None);
-    assert_eq!(strict.barred(), &BTreeMap::from([(member(3, 1), Reason::Evicted)]));
+    assert_eq!(strict.deferred_removals(), &BTreeMap::from([(member(3, 1), Reason::Evicted)]));
     assert!(!strict.is_needed(&member(3, 1)));
     // A change under way says nothing else about it.
     assert!(strict.plan(&AutopilotView { changing: true, ..view }, Instant::now()).is_empty());
-    assert_eq!(strict.barred().len(), 1);
+    assert_eq!(strict.deferred_removals().len(), 1);
     let mut view = group(3, 1);
     edit(&mut view, 3, |it| it.evict = true);
     let (three, reason) = voters(after(&mut strict, &view, SOON));
@@ -201,14 +201,14 @@ fn a_group_of_one_needs_no_ticks() {
 }
 
 #[test]
-fn voter_needed_for_quorum_is_not_barred() {
+fn voter_needed_for_quorum_is_no_deferred_removal() {
     let mut view = group(3, 0);
     edit(&mut view, 2, |it| it.acknowledged = Some(Duration::from_secs(5)));
     edit(&mut view, 3, |it| it.evict = true);
     for strict in [Some(3), None] {
         let mut pilot = pilot(strict);
         assert_eq!(after(&mut pilot, &view, SOON), None);
-        assert!(pilot.barred().is_empty() && pilot.is_needed(&member(3, 1)));
+        assert!(pilot.deferred_removals().is_empty() && pilot.is_needed(&member(3, 1)));
     }
 }
 
@@ -231,7 +231,7 @@ fn manually_evicted_peer_needs_longer_stabilization() {
 }
 
 #[test]
-fn leader_due_for_removal_bars_no_voter() {
+fn leader_due_for_removal_defers_no_removals() {
     let mut view = group(3, 0);
     for number in [1, 3] {
         edit(&mut view, number, |it| it.expired = true);
@@ -240,7 +240,7 @@ fn leader_due_for_removal_bars_no_voter() {
     let action = after(&mut pilot, &view, SOON);
     let to = member(2, 1);
     assert_eq!(action, Some(Action::Transfer { to, reason: Reason::TicketExpired }));
-    assert!(pilot.barred().is_empty());
+    assert!(pilot.deferred_removals().is_empty());
 }
 
 #[test]

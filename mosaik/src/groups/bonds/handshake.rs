@@ -283,8 +283,8 @@ mod tests {
         let newer = schema::encode(&(VERSION + 1, "whatever")).unwrap();
         assert_eq!(read_claim(&newer), Err(CloseReason::UnsupportedVersion));
         assert_eq!(read_claim(&bytes[..40]), Err(CloseReason::ProtocolViolation));
-        let answer = Greeting { proof: [7; 32], hello: hello() };
-        assert_eq!(read(&schema::encode(&answer).unwrap()), Ok(answer));
+        let response = Greeting { proof: [7; 32], hello: hello() };
+        assert_eq!(read(&schema::encode(&response).unwrap()), Ok(response));
     }
 
     proptest! {

@@ -173,7 +173,7 @@ impl HeartbeatRound {
         let record_response = |accepted: Option<&LeaseStamp>| {
             for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
                 if response.refused.contains(bond) == accepted.is_none() {
-                    leader.heartbeat_answered(*member, *heartbeat, accepted);
+                    leader.on_heartbeat_response(*member, *heartbeat, accepted);
                 }
             }
         };

@@ -36,7 +36,7 @@ impl RaftHandler for RaftNode {
         self.accept_shared(from, heartbeat, stamp)
     }
 
-    fn heartbeat_answered(
+    fn on_heartbeat_response(
         &self,
         member: MemberId,
         heartbeat: Heartbeat,
@@ -45,7 +45,7 @@ impl RaftHandler for RaftNode {
         self.shared_answered(member, heartbeat, accepted);
     }
 
-    fn answer(
+    fn serve_request(
         &self,
         from: MemberId,
         request: Bytes,

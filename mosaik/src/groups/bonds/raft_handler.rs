@@ -31,7 +31,7 @@ pub(crate) trait RaftHandler: Send + Sync + 'static {
     fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, stamp: &LeaseStamp) -> bool;
 
     /// Records a response; `None` is a refusal.
-    fn heartbeat_answered(
+    fn on_heartbeat_response(
         &self,
         member: MemberId,
         heartbeat: Heartbeat,
@@ -41,7 +41,7 @@ pub(crate) trait RaftHandler: Send + Sync + 'static {
     /// Serves a request for a vote, a pre-vote, a leadership transfer, a confirmation of the
     /// leader, or a read index. It must be in the name of `from`, or of another member id of the
     /// same peer.
-    fn answer(
+    fn serve_request(
         &self,
         from: MemberId,
         request: Bytes,

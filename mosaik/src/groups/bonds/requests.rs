@@ -148,7 +148,10 @@ async fn respond(
     let _lasting = exchange.accept_lasting()?;
     match kind {
         RequestKind::Raft => {
-            timeout(STALL, pin!(group.served()?.answer(bond.member(), request))).await.ok()?.ok()
+            timeout(STALL, pin!(group.served()?.serve_request(bond.member(), request)))
+                .await
+                .ok()?
+                .ok()
         }
         RequestKind::Member => {
             timeout(STALL, pin!((group.handler)(bond.member(), request))).await.ok()?

@@ -77,7 +77,7 @@ pub(crate) enum Kind {
     Execute,
     /// Like `Execute`, but a timeout is never reported as `Lagging`, so the caller can resume
     /// waiting for the response even if the command is already committed.
-    Answer,
+    Response,
     /// Once the leader has appended them.
     Feed,
 }

@@ -15,16 +15,16 @@ use tokio::{
 
 use super::{
     call::{Batch, CallOutcome, EncodedCall, Kind},
-    unanswered::{CallNotifications, CallTable, ResumeError},
+    table::{CallNotifications, CallTable, ResumeError},
 };
 use crate::{
     groups::{index::Index, state::SessionId},
     util::sync::Mutex,
 };
 
-/// The most unanswered calls of this node in one group. Beyond it, the next call waits.
+/// The most outstanding calls of this node in one group. Beyond it, the next call waits.
 pub(crate) const MAX_CALLS: usize = 65_536;
-/// The most bytes of commands in unanswered calls. Beyond it, the next call waits. An empty queue
+/// The most bytes of commands in outstanding calls. Beyond it, the next call waits. An empty queue
 /// accepts a call of any size.
 pub(crate) const MAX_CALL_BYTES: usize = 256 * 1024 * 1024;
 
@@ -218,7 +218,7 @@ impl Queue {
         self.calls.lock().session()
     }
 
-    /// Returns true if a call that was sent in this session is unanswered.
+    /// Returns true if a call that was sent in this session is outstanding.
     pub(crate) fn is_under_way(&self) -> bool {
         self.calls.lock().is_under_way()
     }
@@ -228,7 +228,7 @@ impl Queue {
         self.wake.notify_one();
     }
 
-    /// Returns the lowest sequence number that is unanswered.
+    /// Returns the lowest sequence number that is outstanding.
     pub(crate) fn lowest(&self) -> u64 {
         self.calls.lock().lowest()
     }

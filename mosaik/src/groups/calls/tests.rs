@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{
     call::{Batch, CallOutcome, EncodedCall, Kind},
     queue::{MAX_CALL_BYTES, MAX_CALLS, Queue},
-    unanswered::{CallNotifications, CallTable, ResumeError},
+    table::{CallNotifications, CallTable, ResumeError},
 };
 use crate::groups::{index::Index, machine::Reply, state::SessionId};
 
@@ -58,11 +58,11 @@ fn filled(calls: usize) -> CallTable<u64> {
 }
 
 #[test]
-fn calls_are_sent_in_order_and_resent_from_the_first_unanswered() {
+fn calls_are_sent_in_order_and_resent_from_the_first_outstanding() {
     let mut calls = filled(5);
     let taken = |calls: &mut CallTable<u64>, max| {
         let batch = calls.take(max, 1000).unwrap();
-        (batch.first, batch.calls, batch.run.view().unwrap().lowest_unanswered)
+        (batch.first, batch.calls, batch.run.view().unwrap().lowest_outstanding)
     };
     assert_eq!(taken(&mut calls, 3), (1, 3, 1));
     assert_eq!(complete(&mut calls, 1), [(0, applied(1))]);
@@ -77,12 +77,12 @@ fn calls_are_sent_in_order_and_resent_from_the_first_unanswered() {
 fn resumed_call_gets_its_response_even_if_already_committed() {
     let mut calls = CallTable::default();
     calls.open(SessionId(7));
-    calls.push(call(1), Kind::Answer, 0, later());
+    calls.push(call(1), Kind::Response, 0, later());
     calls.push(call(1), Kind::Execute, 1, later());
     let batch = calls.take(9, 1000).unwrap();
     notifications_of(|notified| calls.appended(&batch, Index(5), notified));
     assert_eq!(overdue(&mut calls, 6), [(0, CallOutcome::Timeout), (1, lagging(6))]);
-    assert_eq!(calls.resume(0, Kind::Answer, 9, later()), Ok(()));
+    assert_eq!(calls.resume(0, Kind::Response, 9, later()), Ok(()));
     assert_eq!(complete(&mut calls, 1), [(9, applied(1))]);
 }
 
@@ -205,7 +205,7 @@ fn resumed_lost_call_reports_lost() {
 }
 
 #[test]
-fn new_session_resends_all_unanswered_calls() {
+fn new_session_resends_all_outstanding_calls() {
     let mut calls = filled(3);
     calls.take(2, 1000).unwrap();
     complete(&mut calls, 1);
@@ -303,12 +303,12 @@ proptest! {
     /// A group that applies in order and once, behind a way that loses whole runs: every call
     /// is answered in order, with its own answer.
     #[test]
-    fn every_call_is_answered_once_and_in_order(
+    fn every_call_completes_once_and_in_order(
         steps in prop::collection::vec((0u8..4, 1u64..5), 1..200),
     ) {
         let mut calls = CallTable::default();
         calls.open(SessionId(1));
-        let (mut pushed, mut expected, mut answers) = (0u64, 1u64, Vec::new());
+        let (mut pushed, mut expected, mut responses) = (0u64, 1u64, Vec::new());
         let mut deliver = |calls: &mut CallTable<u64>, run: Batch| {
             if run.first > expected {
                 return calls.rewind_to(expected);
@@ -317,7 +317,7 @@ proptest! {
             for number in run.first..end {
                 if number == expected {
                     expected += 1;
-                    answers.extend(complete(calls, number).into_iter().map(|(w, _)| w));
+                    responses.extend(complete(calls, number).into_iter().map(|(w, _)| w));
                 }
             }
         };
@@ -336,7 +336,7 @@ proptest! {
         while let Some(run) = calls.take(3, 1000) {
             deliver(&mut calls, run);
         }
-        prop_assert_eq!(answers, (0..pushed).collect::<Vec<_>>());
+        prop_assert_eq!(responses, (0..pushed).collect::<Vec<_>>());
         prop_assert_eq!(calls.len(), 0);
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Config {
     /// The time at which the formation is created, in microseconds since 1970.
     pub(crate) date_us: u64,
     /// The founding delay that this node adds for each idle candidate with a smaller `PeerId`.
-    pub(crate) turn: Duration,
+    pub(crate) stagger: Duration,
     /// The longest time that a founder waits for more voters than it needs.
     pub(crate) gather_for: Duration,
     /// The time without a leader after which a node leaves and becomes idle again. Applies while
@@ -56,7 +56,7 @@ impl Config {
             timing: Timing::default(),
             bootstrap_delay: Duration::from_secs(1),
             date_us: 0,
-            turn: Duration::from_millis(500),
+            stagger: Duration::from_millis(500),
             gather_for: Duration::from_secs(1),
             abandon_after: Duration::from_secs(5),
             dissolve_after: Duration::from_secs(10),

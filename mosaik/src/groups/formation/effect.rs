@@ -140,7 +140,7 @@ pub(crate) enum FormationEvent {
         voters: usize,
     },
     /// Another incarnation is alive, and one of the two must yield.
-    RivalMet {
+    RivalFound {
         ours: IncarnationId,
         theirs: IncarnationId,
     },

@@ -62,7 +62,7 @@ impl Formation {
             return;
         }
         let until = self.started + self.config.bootstrap_delay;
-        if self.now >= until || self.peers.all_answered(&self.peer) {
+        if self.now >= until || self.peers.all_responded(&self.peer) {
             self.ready_since = Some(self.now);
         } else {
             self.wake_at(until);
@@ -83,8 +83,8 @@ impl Formation {
         }
         let since = *self.unblocked_since.get_or_insert(self.now);
         let rank = self.peers.founders_with(quorum).filter(|peer| **peer < self.peer).count();
-        let turn = self.config.turn * u32::try_from(rank).unwrap_or(u32::MAX);
-        Some(ready_since.max(idle_since).max(since) + turn)
+        let stagger = self.config.stagger * u32::try_from(rank).unwrap_or(u32::MAX);
+        Some(ready_since.max(idle_since).max(since) + stagger)
     }
 
     /// Returns true if a peer has had no capacity for this node, and more nodes are on its side.

@@ -138,7 +138,7 @@ impl Formation {
             return None;
         }
         // Never at once: after `Input::Kept` the view is out of date.
-        let delay = if is_lost { self.config.turn } else { self.config.abandon_after };
+        let delay = if is_lost { self.config.stagger } else { self.config.abandon_after };
         let until = *state.leaderless_since.get_or_insert(self.now) + delay;
         if self.now < until {
             self.wake_at(until);

@@ -146,7 +146,7 @@ impl Peers {
     }
 
     /// Returns true if there are other candidates and all of them are bonded.
-    pub(super) fn all_answered(&self, me: &PeerId) -> bool {
+    pub(super) fn all_responded(&self, me: &PeerId) -> bool {
         let mut others = self.candidates.iter().filter(|peer| *peer != me).peekable();
         others.peek().is_some() && others.all(|peer| self.bonded.contains_key(peer))
     }

@@ -123,7 +123,7 @@ impl Formation {
                 retention.refused.truncate(MAX_REFUSED - 1);
                 retention.refused.push(to);
             }
-            HandoverOutcome::Failed => retention.retry_at = self.now + self.config.turn,
+            HandoverOutcome::Failed => retention.retry_at = self.now + self.config.stagger,
             HandoverOutcome::Unreadable => {
                 self.retention = None;
                 self.emit(Effect::Release);
@@ -182,7 +182,7 @@ impl Formation {
             _ => false,
         };
         let rank = u32::try_from(self.peers.bonded().filter(is_ahead).count()).unwrap_or(u32::MAX);
-        let mut due = since + self.config.turn * rank;
+        let mut due = since + self.config.stagger * rank;
         if retention.refused.is_empty() {
             due += self.config.reform_after;
         }

@@ -17,7 +17,7 @@ use crate::{
     id::PeerId,
 };
 
-/// The most rivals reported with `RivalMet` per incarnation. Further ones are not reported.
+/// The most rivals reported with `RivalFound` per incarnation. Further ones are not reported.
 const MAX_REPORTED_RIVALS: usize = 64;
 
 /// The end of a chain of yields.
@@ -91,7 +91,7 @@ impl Formation {
             if state.reported_rivals.len() < MAX_REPORTED_RIVALS
                 && state.reported_rivals.insert(*theirs)
             {
-                self.event(FormationEvent::RivalMet { ours, theirs: *theirs });
+                self.event(FormationEvent::RivalFound { ours, theirs: *theirs });
             }
         }
         if self.is_yielding(state) {

@@ -116,8 +116,8 @@ pub(crate) struct MemberState {
     /// The recent replays that this member has emitted.
     pub(in crate::groups) reported: Mutex<BTreeSet<ReportId>>,
     storage_error: ArcSwapOption<StorageError>,
-    /// The voters that the leader has barred, for reports.
-    pub(in crate::groups) barred: ArcSwap<BTreeSet<MemberId>>,
+    /// The voters that the leader has blocked, for reports.
+    pub(in crate::groups) blocked: ArcSwap<BTreeSet<MemberId>>,
     health: MemberHealth,
     shutdown: Shutdown,
     random: Random,
@@ -150,7 +150,7 @@ impl MemberState {
             origin: ArcSwap::default(),
             reported: Default::default(),
             storage_error: ArcSwapOption::empty(),
-            barred: ArcSwap::default(),
+            blocked: ArcSwap::default(),
             health,
             shutdown,
             random,

@@ -22,7 +22,7 @@ const AGAIN: Duration = Duration::from_millis(10);
 
 /// The progress of a query when [`Group::query`] returns its future.
 enum QueryProgress<M: StateMachine> {
-    Answered(Result<QueryResultAt<M>, QueryError<M>>),
+    Done(Result<QueryResultAt<M>, QueryError<M>>),
     /// A strong query, which runs once this member has caught up.
     Waiting(M::Query, SyncFuture<Option<QueryResultAt<M>>>),
 }
@@ -56,20 +56,20 @@ impl<M: StateMachine> Group<M> {
     {
         let shared = self.shared().clone();
         let started = match consistency {
-            _ if shared.has_ended() => QueryProgress::Answered(Err(QueryError::GroupTerminated)),
-            Consistency::Weak => QueryProgress::Answered(Ok(shared.answer(query))),
+            _ if shared.has_ended() => QueryProgress::Done(Err(QueryError::GroupTerminated)),
+            Consistency::Weak => QueryProgress::Done(Ok(shared.query(query))),
             Consistency::Strong => {
-                let answered = strong(shared.clone(), query.clone());
-                QueryProgress::Waiting(query, SyncFuture::new(answered))
+                let pending = strong(shared.clone(), query.clone());
+                QueryProgress::Waiting(query, SyncFuture::new(pending))
             }
         };
         async move {
-            let (query, answered) = match started {
-                QueryProgress::Answered(answer) => return answer,
-                QueryProgress::Waiting(query, answered) => (query, answered),
+            let (query, pending) = match started {
+                QueryProgress::Done(result) => return result,
+                QueryProgress::Waiting(query, pending) => (query, pending),
             };
-            if let Some(answer) = answered.await {
-                return Ok(answer);
+            if let Some(result) = pending.await {
+                return Ok(result);
             }
             Err(match shared.has_ended() {
                 true => QueryError::GroupTerminated,
@@ -137,11 +137,11 @@ impl<M: StateMachine> TypedMember<M> {
         self.core().tasks().token().is_cancelled()
     }
 
-    fn answer(&self, query: M::Query) -> QueryResultAt<M> {
+    fn query(&self, query: M::Query) -> QueryResultAt<M> {
         self.published().read(|state, index| QueryResultAt::new(state.query(query), index))
     }
 
-    fn answer_after(&self, query: &M::Query, caught_up: &ReadBarrier) -> Option<QueryResultAt<M>> {
+    fn query_after(&self, query: &M::Query, caught_up: &ReadBarrier) -> Option<QueryResultAt<M>> {
         self.published().read(|state, index| {
             let covered = caught_up.covers(self.core(), index);
             covered.then(|| QueryResultAt::new(state.query(query.clone()), index))
@@ -155,17 +155,17 @@ async fn strong<M: StateMachine>(
     shared: Arc<TypedMember<M>>,
     query: M::Query,
 ) -> Option<QueryResultAt<M>> {
-    let answered = async {
+    let pending = async {
         loop {
             let caught_up = catch_up(shared.core()).await?;
-            if let Some(answer) = shared.answer_after(&query, &caught_up) {
-                return Some(answer);
+            if let Some(result) = shared.query_after(&query, &caught_up) {
+                return Some(result);
             }
             // The member's state was reset meanwhile.
             sleep(AGAIN).await;
         }
     };
     let limit = shared.core().config().consensus().query_timeout;
-    let in_time = async { timeout(limit, answered).await.ok().flatten() };
+    let in_time = async { timeout(limit, pending).await.ok().flatten() };
     shared.core().tasks().until_cancelled(in_time).await.flatten()
 }

@@ -28,7 +28,7 @@ pub(crate) struct MachinePanic {
 
 /// A type-erased state machine.
 pub(crate) trait ErasedMachine: Send + Sync {
-    /// Applies calls in order, and passes the first index and the response of each to `answered`.
+    /// Applies calls in order, and passes the first index and the response of each to `on_response`.
     /// `ctx` starts at the first command and is advanced past the last.
     ///
     /// After a panic the state must be restored or reset. Readers see neither the half-changed
@@ -37,7 +37,7 @@ pub(crate) trait ErasedMachine: Send + Sync {
         &mut self,
         calls: CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: ResponseSink<'_>,
+        on_response: ResponseSink<'_>,
     ) -> Result<(), MachinePanic>;
 
     /// Marks the state as current up to `index`, including skipped commands, and wakes the readers

@@ -164,7 +164,7 @@ impl<M: StateMachine> MachineHost<M> {
         &mut self,
         calls: &mut CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: ResponseSink<'_>,
+        on_response: ResponseSink<'_>,
     ) -> Result<bool, String> {
         let owned = guarded(|| self.unshare());
         let mut view = self.published.change();
@@ -175,7 +175,11 @@ impl<M: StateMachine> MachineHost<M> {
                 let Some(call) = calls.next() else { return false };
                 applied = applied.saturating_add(call.count_left());
                 let index = ctx.index();
-                answered(index, answer(machine, call, ctx, (&mut self.scratch, self.zone)), &[]);
+                on_response(
+                    index,
+                    apply_call(machine, call, ctx, (&mut self.scratch, self.zone)),
+                    &[],
+                );
             }
             true
         };
@@ -199,7 +203,7 @@ impl<M: StateMachine> MachineHost<M> {
 }
 
 /// Applies one call, and advances `ctx` past its commands.
-fn answer<M: StateMachine>(
+fn apply_call<M: StateMachine>(
     machine: &mut M,
     mut call: CallReader<'_>,
     ctx: &mut ApplyContext,
@@ -207,7 +211,7 @@ fn answer<M: StateMachine>(
 ) -> MachineResponse {
     scratch.clear();
     if call.count_left() != 1 {
-        return answer_many(machine, call, ctx, (scratch, zone));
+        return apply_many(machine, call, ctx, (scratch, zone));
     }
     let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
     let command = call.next().and_then(decode);
@@ -224,7 +228,7 @@ fn answer<M: StateMachine>(
 }
 
 #[cold]
-fn answer_many<M: StateMachine>(
+fn apply_many<M: StateMachine>(
     machine: &mut M,
     call: CallReader<'_>,
     ctx: &mut ApplyContext,
@@ -234,13 +238,13 @@ fn answer_many<M: StateMachine>(
     // The batch is applied only if all its commands decode.
     let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
     let commands: Option<Vec<M::Command>> = call.map(decode).collect();
-    let answer = match commands.map(|commands| machine.apply_batch(commands, ctx)) {
+    let response = match commands.map(|commands| machine.apply_batch(commands, ctx)) {
         None => MachineResponse::Undecodable,
         Some(responses) if responses.len() != count as usize => MachineResponse::Unencodable,
         Some(responses) => sealed::within(zone, || encode_all(&responses, scratch)),
     };
     ctx.skip(count);
-    answer
+    response
 }
 
 fn encode_all<R: Serialize>(responses: &[R], scratch: &mut BytesMut) -> MachineResponse {
@@ -261,10 +265,10 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         &mut self,
         mut calls: CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: ResponseSink<'_>,
+        on_response: ResponseSink<'_>,
     ) -> Result<(), MachinePanic> {
         loop {
-            match self.apply_slice(&mut calls, ctx, answered) {
+            match self.apply_slice(&mut calls, ctx, on_response) {
                 Ok(true) => {}
                 Ok(false) => return Ok(()),
                 Err(message) => return Err(MachinePanic { index: ctx.index(), message }),

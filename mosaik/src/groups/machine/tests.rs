@@ -27,9 +27,10 @@ fn apply<M: StateMachine>(
     let item = LogPayload::of_runs(0, &[run]);
     let Some(DecodedPayload::Commands(mut runs)) = item.content() else { panic!("commands") };
     let calls = runs.next().unwrap().calls;
-    let mut answers = Vec::new();
-    let applied = hosted.apply(calls, ctx, &mut |index, answer, _| answers.push((index, answer)));
-    (answers, applied)
+    let mut responses = Vec::new();
+    let applied =
+        hosted.apply(calls, ctx, &mut |index, response, _| responses.push((index, response)));
+    (responses, applied)
 }
 
 fn context() -> ApplyContext {
@@ -44,9 +45,9 @@ fn machine_applies_reads_snapshots_and_restores() {
     let published = hosted.published();
     let mut ctx = context();
     let calls: Vec<&[u64]> = vec![&[1]; 200];
-    let (answers, applied) = apply(&mut hosted, &mut ctx, run(&calls));
+    let (responses, applied) = apply(&mut hosted, &mut ctx, run(&calls));
     assert_eq!(applied, Ok(()));
-    assert_eq!((answers.len(), answers[199].0), (200, Index(200)));
+    assert_eq!((responses.len(), responses[199].0), (200, Index(200)));
     published.read(|sum, index| assert_eq!((sum.0, index), (200, Index(200))));
     // One copy, of the start value.
     assert_eq!(Sum::copies(), 1);
@@ -73,8 +74,10 @@ fn machine_applies_reads_snapshots_and_restores() {
 fn commands_of_one_call_are_all_applied_or_none() {
     let mut hosted = MachineHost::new(Sum(0));
     let mut ctx = context();
-    let (answers, _) = apply(&mut hosted, &mut ctx, run(&[&[1, 2, 3]]));
-    let [(Index(1), MachineResponse::Applied(reply))] = &answers[..] else { panic!("{answers:?}") };
+    let (responses, _) = apply(&mut hosted, &mut ctx, run(&[&[1, 2, 3]]));
+    let [(Index(1), MachineResponse::Applied(reply))] = &responses[..] else {
+        panic!("{responses:?}")
+    };
     assert_eq!(reply.decode_many::<u64>(3).unwrap(), [1, 3, 6]);
     assert!(reply.decode_many::<u64>(2).is_err());
 
@@ -82,10 +85,10 @@ fn commands_of_one_call_are_all_applied_or_none() {
     builder.push_many(&[&[5_u8][..], &[0x80]]);
     builder.push(&[]);
     builder.push(&[7]);
-    let (answers, _) = apply(&mut hosted, &mut ctx, builder.finish());
-    assert_eq!(answers[0], (Index(4), MachineResponse::Undecodable));
-    assert_eq!(answers[1], (Index(6), MachineResponse::Undecodable));
-    assert!(matches!(answers[2], (Index(7), MachineResponse::Applied(_))), "{answers:?}");
+    let (responses, _) = apply(&mut hosted, &mut ctx, builder.finish());
+    assert_eq!(responses[0], (Index(4), MachineResponse::Undecodable));
+    assert_eq!(responses[1], (Index(6), MachineResponse::Undecodable));
+    assert!(matches!(responses[2], (Index(7), MachineResponse::Applied(_))), "{responses:?}");
     hosted.published().read(|sum, index| assert_eq!((sum.0, index), (13, Index(7))));
 }
 
@@ -93,19 +96,19 @@ fn commands_of_one_call_are_all_applied_or_none() {
 fn a_panic_names_the_command() {
     let mut hosted = MachineHost::new(Sum(0));
     let mut ctx = context();
-    let (answers, applied) = apply(&mut hosted, &mut ctx, run(&[&[1], &[2], &[PANIC], &[4]]));
+    let (responses, applied) = apply(&mut hosted, &mut ctx, run(&[&[1], &[2], &[PANIC], &[4]]));
     assert_eq!(applied, Err(MachinePanic { index: Index(3), message: "on purpose".into() }));
-    assert_eq!(answers.len(), 2);
+    assert_eq!(responses.len(), 2);
     let (_, applied) = apply(&mut hosted, &mut context(), run(&[&[1], &[2, PANIC], &[4]]));
     assert_eq!(applied.unwrap_err().index, 2);
 }
 
 #[test]
-fn a_panic_while_the_answer_is_encoded_names_the_command() {
+fn a_panic_while_the_response_is_encoded_names_the_command() {
     let panics = |calls| {
-        let (answers, applied) =
+        let (responses, applied) =
             apply(&mut MachineHost::new(Seen::default()), &mut context(), run(calls));
-        (answers.len(), applied.unwrap_err().index)
+        (responses.len(), applied.unwrap_err().index)
     };
     assert_eq!(panics(&[&[1], &[2], &[PANIC]]), (2, Index(3)));
     assert_eq!(panics(&[&[1], &[2, PANIC], &[4]]), (1, Index(2)));

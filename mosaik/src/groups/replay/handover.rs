@@ -170,7 +170,7 @@ impl HandoverPlanner<'_> {
                 time_us: self.state.time_us(),
                 commands: &encode_call(&command),
                 note: &[],
-                first: RecordedResponse::Unasked,
+                first: RecordedResponse::Unrequested,
                 revised: None,
             })?;
             batches.push(session, self.terms.sender, &encoded);

@@ -19,7 +19,7 @@ const CHUNK_BYTES: usize = 32 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecordedResponse<'a> {
     /// The call restates a state, and had no caller.
-    Unasked,
+    Unrequested,
     /// The call panicked or was undecodable, and changed nothing.
     Refused,
     Unencodable,
@@ -126,7 +126,7 @@ fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
 fn put_response(out: &mut Vec<u8>, response: Option<RecordedResponse<'_>>) {
     match response {
         None => out.push(0),
-        Some(RecordedResponse::Unasked) => out.push(1),
+        Some(RecordedResponse::Unrequested) => out.push(1),
         Some(RecordedResponse::Refused) => out.push(2),
         Some(RecordedResponse::Unencodable) => out.push(3),
         Some(RecordedResponse::Applied(reply)) => {
@@ -139,7 +139,7 @@ fn put_response(out: &mut Vec<u8>, response: Option<RecordedResponse<'_>>) {
 fn take_response<'a>(input: &mut &'a [u8]) -> Option<Option<RecordedResponse<'a>>> {
     Some(match input.split_off_first()? {
         0 => None,
-        1 => Some(RecordedResponse::Unasked),
+        1 => Some(RecordedResponse::Unrequested),
         2 => Some(RecordedResponse::Refused),
         3 => Some(RecordedResponse::Unencodable),
         4 => Some(RecordedResponse::Applied(take_bytes(input)?)),

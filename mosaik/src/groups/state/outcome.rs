@@ -46,7 +46,7 @@ impl ApplyOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ApplyOutcomeKind {
     /// The call was processed for the first time.
-    Answered(MachineResponse),
+    Executed(MachineResponse),
     /// The call is a duplicate; the response and the index are those of the original.
     Repeated(MachineResponse),
     /// The run begins after the `expected` sequence number; none of its calls was applied.

@@ -67,7 +67,7 @@ proptest! {
             let item = item_of(sending, due);
             commands += u64::from(item.commands());
             for outcome in apply(&mut replica, &item) {
-                let new = matches!(outcome.kind, ApplyOutcomeKind::Answered(_));
+                let new = matches!(outcome.kind, ApplyOutcomeKind::Executed(_));
                 prop_assert!(!new || outcome.sequence >= due);
                 prop_assert!(outcome.index.0 <= commands);
             }
@@ -115,7 +115,7 @@ proptest! {
         let run = builder.finish();
         prop_assert_eq!(EncodedRun::parse(run.bytes().clone()), Some(run.clone()));
         let view = run.view().unwrap();
-        prop_assert_eq!((view.session, view.first, view.lowest_unanswered), (SESSION, first, lowest));
+        prop_assert_eq!((view.session, view.first, view.lowest_outstanding), (SESSION, first, lowest));
         let read: Vec<Vec<Vec<u8>>> =
             view.calls.map(|call| call.map(<[u8]>::to_vec).collect()).collect();
         prop_assert_eq!(read, calls);

@@ -287,7 +287,7 @@ impl Replica {
             out.push(ApplyOutcome::new(id, last, Index::zero(), ApplyOutcomeKind::Forgotten));
         }
         for (sequence, kept) in (session.lowest..).zip(&session.kept) {
-            let kind = ApplyOutcomeKind::Repeated(kept.answer.clone());
+            let kind = ApplyOutcomeKind::Repeated(kept.response.clone());
             out.push(ApplyOutcome::new(id, sequence, kept.index, kind));
         }
     }

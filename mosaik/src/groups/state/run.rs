@@ -29,12 +29,12 @@ pub(crate) struct RunBuilder {
 
 impl RunBuilder {
     /// Starts a run at sequence number `first`; numbers begin at 1. The caller no longer needs the
-    /// responses below `lowest_unanswered`.
-    pub(crate) fn new(session: SessionId, first: u64, lowest_unanswered: u64) -> Self {
+    /// responses below `lowest_outstanding`.
+    pub(crate) fn new(session: SessionId, first: u64, lowest_outstanding: u64) -> Self {
         let mut out = BytesMut::with_capacity(HEAD_BYTES + 128);
         out.put_u64_le(session.0);
         out.put_u64_le(first);
-        out.put_u64_le(lowest_unanswered);
+        out.put_u64_le(lowest_outstanding);
         out.put_u32_le(0);
         Self { out, calls: 0, commands: 0, traces: TracesBuilder::default() }
     }
@@ -127,7 +127,7 @@ pub(crate) struct Runs<'a> {
 pub(crate) struct Run<'a> {
     pub(crate) session: SessionId,
     pub(crate) first: u64,
-    pub(crate) lowest_unanswered: u64,
+    pub(crate) lowest_outstanding: u64,
     pub(crate) calls: CallsReader<'a>,
     pub(crate) traces: TracesReader<'a>,
 }
@@ -189,7 +189,7 @@ impl<'a> Runs<'a> {
         let run = Run {
             session: SessionId(u64::from_le_bytes(*session)),
             first: u64::from_le_bytes(*first),
-            lowest_unanswered: u64::from_le_bytes(*lowest),
+            lowest_outstanding: u64::from_le_bytes(*lowest),
             calls: CallsReader { rest, left },
             traces: TracesReader::default(),
         };

@@ -14,9 +14,9 @@ use crate::{
 };
 
 /// The most responses kept for one session. Beyond it, the oldest are dropped.
-pub(super) const MAX_ANSWERS: usize = 4096;
+pub(super) const MAX_RESPONSES: usize = 4096;
 /// The most bytes of responses kept for one session. Beyond it, the oldest are dropped.
-pub(super) const MAX_ANSWER_BYTES: usize = 16 * 1024 * 1024;
+pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 /// The most sessions of a group. Beyond it, the least recently used one ends.
 pub(super) const MAX_SESSIONS: usize = 256;
 /// The most ended sessions that are remembered, so that an entry proposed twice does not reopen
@@ -39,21 +39,21 @@ pub(super) struct ClientSessionState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CachedResponse {
     pub(super) index: Index,
-    pub(super) answer: MachineResponse,
+    pub(super) response: MachineResponse,
 }
 
 impl CachedResponse {
     pub(super) fn without_reply(&self) -> Self {
-        let answer = match &self.answer {
+        let response = match &self.response {
             MachineResponse::Applied(_) => MachineResponse::Applied(Reply::new(&[])),
             MachineResponse::Panicked(_) => MachineResponse::Panicked(Box::default()),
             other => other.clone(),
         };
-        Self { index: self.index, answer }
+        Self { index: self.index, response }
     }
 
     fn len(&self) -> usize {
-        match &self.answer {
+        match &self.response {
             MachineResponse::Applied(reply) => reply.as_bytes().len(),
             _ => 0,
         }
@@ -71,18 +71,18 @@ impl ClientSessionState {
     }
 
     /// Stores the response to the next call, and drops the oldest responses beyond the limits.
-    pub(super) fn keep(&mut self, index: Index, answer: MachineResponse) {
-        let kept = CachedResponse { index, answer };
+    pub(super) fn keep(&mut self, index: Index, response: MachineResponse) {
+        let kept = CachedResponse { index, response };
         self.bytes += kept.len();
         self.kept.push_back(kept);
-        while self.kept.len() > MAX_ANSWERS || self.bytes > MAX_ANSWER_BYTES {
+        while self.kept.len() > MAX_RESPONSES || self.bytes > MAX_RESPONSE_BYTES {
             self.drop_first();
         }
     }
 
     /// Drops the responses below this sequence number, which the caller has received.
-    pub(super) fn release(&mut self, lowest_unanswered: u64) {
-        while self.lowest < lowest_unanswered && !self.kept.is_empty() {
+    pub(super) fn release(&mut self, lowest_outstanding: u64) {
+        while self.lowest < lowest_outstanding && !self.kept.is_empty() {
             self.drop_first();
         }
     }
@@ -105,7 +105,7 @@ impl ClientSessionState {
     pub(super) fn repeat(&self, sequence: u64) -> (Index, ApplyOutcomeKind) {
         let kept = sequence.checked_sub(self.lowest);
         match kept.and_then(|offset| self.kept.get(usize::try_from(offset).ok()?)) {
-            Some(kept) => (kept.index, ApplyOutcomeKind::Repeated(kept.answer.clone())),
+            Some(kept) => (kept.index, ApplyOutcomeKind::Repeated(kept.response.clone())),
             None => (Index::zero(), ApplyOutcomeKind::Forgotten),
         }
     }
@@ -221,12 +221,12 @@ mod tests {
     #[test]
     fn session_that_never_acknowledges_loses_its_oldest_responses() {
         let mut session = ClientSessionState::new(peer(1), 1, Index::zero());
-        (0..MAX_ANSWERS as u64 + 10).for_each(|n| session.keep(Index(n), reply(1)));
-        assert_eq!((session.lowest, session.kept.len()), (11, MAX_ANSWERS));
-        session.keep(Index(1), reply(MAX_ANSWER_BYTES - 10));
-        assert_eq!((session.kept.len(), session.bytes), (11, MAX_ANSWER_BYTES));
+        (0..MAX_RESPONSES as u64 + 10).for_each(|n| session.keep(Index(n), reply(1)));
+        assert_eq!((session.lowest, session.kept.len()), (11, MAX_RESPONSES));
+        session.keep(Index(1), reply(MAX_RESPONSE_BYTES - 10));
+        assert_eq!((session.kept.len(), session.bytes), (11, MAX_RESPONSE_BYTES));
         let next = session.next();
-        session.keep(Index(1), reply(MAX_ANSWER_BYTES + 1));
+        session.keep(Index(1), reply(MAX_RESPONSE_BYTES + 1));
         assert_eq!((session.kept.len(), session.bytes, session.next()), (0, 0, next + 1));
     }
 

@@ -10,7 +10,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    session::{CachedResponse, ClientSessionState, MAX_ANSWERS, MAX_ENDED, MAX_SESSIONS, Sessions},
+    session::{
+        CachedResponse, ClientSessionState, MAX_ENDED, MAX_RESPONSES, MAX_SESSIONS, Sessions,
+    },
     session_id::SessionId,
 };
 use crate::{
@@ -139,12 +141,12 @@ impl ReplicaStatus {
         }
         let mut sessions = Sessions { ended: VecDeque::from(head.ended), ..Sessions::default() };
         for record in head.sessions {
-            let in_order = record.lowest > 0 && record.lowest < u64::MAX - MAX_ANSWERS as u64;
-            if record.kept.len() > MAX_ANSWERS || !in_order {
+            let in_order = record.lowest > 0 && record.lowest < u64::MAX - MAX_RESPONSES as u64;
+            if record.kept.len() > MAX_RESPONSES || !in_order {
                 return None;
             }
             let mut session = ClientSessionState::new(record.peer, record.lowest, record.used);
-            record.kept.into_iter().for_each(|kept| session.keep(kept.index, kept.answer));
+            record.kept.into_iter().for_each(|kept| session.keep(kept.index, kept.response));
             sessions.open.insert(record.id, session);
         }
         Some(Self {

@@ -49,8 +49,8 @@ pub(super) fn lines(replica: &Replica) -> Vec<(u64, u32)> {
     journal(replica).lines
 }
 
-fn answered(outcome: &ApplyOutcome) -> (u64, Index, u64) {
-    let (ApplyOutcomeKind::Answered(MachineResponse::Applied(reply))
+fn applied(outcome: &ApplyOutcome) -> (u64, Index, u64) {
+    let (ApplyOutcomeKind::Executed(MachineResponse::Applied(reply))
     | ApplyOutcomeKind::Repeated(MachineResponse::Applied(reply))) = &outcome.kind
     else {
         panic!("{outcome:?}")
@@ -88,11 +88,11 @@ fn payloads_decode_to_their_content() {
 fn call_is_applied_once_and_duplicates_get_the_kept_response() {
     let mut replica = opened();
     let out = calls(&mut replica, 1, &[&[WRITE(5)], &[WRITE(6)]]);
-    assert_eq!(out.iter().map(answered).collect::<Vec<_>>(), [(1, Index(1), 1), (2, Index(2), 2)]);
+    assert_eq!(out.iter().map(applied).collect::<Vec<_>>(), [(1, Index(1), 1), (2, Index(2), 2)]);
     // The second again, and one more.
     let out = calls(&mut replica, 2, &[&[WRITE(6)], &[WRITE(7)]]);
     assert_eq!(out[0].kind, ApplyOutcomeKind::Repeated(MachineResponse::Applied(Reply::new(&[2]))));
-    assert_eq!(out.iter().map(answered).collect::<Vec<_>>(), [(2, Index(2), 2), (3, Index(4), 3)]);
+    assert_eq!(out.iter().map(applied).collect::<Vec<_>>(), [(2, Index(2), 2), (3, Index(4), 3)]);
     // The repetition has consumed an index, and so do those that come too early.
     let out = calls(&mut replica, 5, &[&[WRITE(9)], &[WRITE(10)]]);
     assert_eq!(
@@ -114,11 +114,11 @@ fn acknowledged_responses_are_dropped() {
     apply(&mut replica, &LogPayload::of_runs(0, &[later.finish()]));
     let out = calls(&mut replica, 2, &[&[WRITE(6)], &[WRITE(7)]]);
     assert_eq!(out[0].kind, ApplyOutcomeKind::Forgotten);
-    assert_eq!(answered(&out[1]), (3, Index(3), 3));
+    assert_eq!(applied(&out[1]), (3, Index(3), 3));
     let mut recalled = Vec::new();
     replica.recall(SESSION, &mut recalled);
     assert_eq!((recalled[0].sequence, &recalled[0].kind), (2, &ApplyOutcomeKind::Forgotten));
-    assert_eq!(recalled[1..].iter().map(answered).map(|a| a.0).collect::<Vec<_>>(), [3, 4]);
+    assert_eq!(recalled[1..].iter().map(applied).map(|a| a.0).collect::<Vec<_>>(), [3, 4]);
 }
 
 #[test]
@@ -148,18 +148,18 @@ fn outcomes_are_reported_only_for_the_subscribed_session() {
     replica.report_to(SESSION);
     let mut out = Vec::new();
     replica.restore(&snapshot, &mut out).unwrap();
-    assert_eq!(out.iter().map(answered).collect::<Vec<_>>(), [(1, Index(1), 1)]);
+    assert_eq!(out.iter().map(applied).collect::<Vec<_>>(), [(1, Index(1), 1)]);
 }
 
 #[test]
 fn call_has_one_sequence_number_and_an_index_per_command() {
     let mut replica = opened();
     let out = calls(&mut replica, 1, &[&[WRITE(1), WRITE(2), WRITE(3)], &[WRITE(4)]]);
-    let ApplyOutcomeKind::Answered(MachineResponse::Applied(reply)) = &out[0].kind else {
+    let ApplyOutcomeKind::Executed(MachineResponse::Applied(reply)) = &out[0].kind else {
         panic!("{out:?}")
     };
     assert_eq!(reply.decode_many::<u64>(3).unwrap(), [1, 2, 3]);
-    assert_eq!(answered(&out[1]), (2, Index(4), 4));
+    assert_eq!(applied(&out[1]), (2, Index(4), 4));
     assert_eq!((journal(&replica).batches, replica.index()), (1, Index(4)));
 }
 
@@ -170,8 +170,8 @@ fn undecodable_command_consumes_sequence_number_and_index() {
     builder.push(&[99]);
     builder.push(&fuzzing::line(WRITE(1)));
     let out = apply(&mut replica, &LogPayload::of_runs(0, &[builder.finish()]));
-    assert_eq!(out[0].kind, ApplyOutcomeKind::Answered(MachineResponse::Undecodable));
-    assert_eq!(answered(&out[1]), (2, Index(2), 1));
+    assert_eq!(out[0].kind, ApplyOutcomeKind::Executed(MachineResponse::Undecodable));
+    assert_eq!(applied(&out[1]), (2, Index(2), 1));
     // The head promises more than there is.
     let mut damaged = items()[2].0.to_vec();
     damaged[1] = 9;
@@ -224,7 +224,7 @@ fn feed(
 }
 
 #[test]
-fn calls_that_panic_are_skipped_whole_and_each_call_is_answered_once() {
+fn calls_that_panic_are_skipped_whole_and_each_call_completes_once() {
     let mut replica = replica();
     let log = [
         LogPayload::control(0, &Control::OpenSession { session: SESSION, peer: peer() }),
@@ -240,7 +240,7 @@ fn calls_that_panic_are_skipped_whole_and_each_call_is_answered_once() {
     let panicked = MachineResponse::Panicked("as it was told to".into());
     assert_eq!(
         out[3],
-        ApplyOutcome::new(SESSION, 3, Index(3), ApplyOutcomeKind::Answered(panicked.clone()))
+        ApplyOutcome::new(SESSION, 3, Index(3), ApplyOutcomeKind::Executed(panicked.clone()))
     );
     let again = calls(&mut replica, 4, &[&[Line::Panic]]);
     assert_eq!(again[0].kind, ApplyOutcomeKind::Repeated(panicked));
@@ -257,7 +257,7 @@ fn a_replica_is_rebuilt_from_a_snapshot_and_the_items_since() {
 }
 
 #[test]
-fn a_panic_at_a_command_that_was_answered_ends_the_rebuild() {
+fn a_panic_at_a_completed_command_ends_the_rebuild() {
     let mut replica = opened();
     let snapshot = replica.freeze().encode().unwrap();
     calls(&mut replica, 1, &[&[WRITE(1)]]);
@@ -354,8 +354,8 @@ fn response_order_does_not_change_the_state_digest() {
         for number in 0..10_u64 {
             run.push(&crate::schema::encode(&number).unwrap());
         }
-        let answers = apply(&mut replica, &LogPayload::of_runs(0, &[run.finish()]));
-        assert!(answers.iter().all(|it| matches!(it.kind, ApplyOutcomeKind::Answered(_))));
+        let responses = apply(&mut replica, &LogPayload::of_runs(0, &[run.finish()]));
+        assert!(responses.iter().all(|it| matches!(it.kind, ApplyOutcomeKind::Executed(_))));
         digests.push(replica.freeze().digest().unwrap());
     }
     digests.dedup();

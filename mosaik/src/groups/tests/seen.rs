@@ -19,9 +19,9 @@ pub(in crate::groups) struct Seen(Vec<u64>);
 /// Each has another order.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(transparent)]
-pub(in crate::groups) struct Told(HashSet<u64>);
+pub(in crate::groups) struct SeenNumbers(HashSet<u64>);
 
-impl Serialize for Told {
+impl Serialize for SeenNumbers {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.0.contains(&PANIC) {
             std::panic::resume_unwind(Box::new("on purpose".to_owned()));
@@ -32,7 +32,7 @@ impl Serialize for Told {
 
 impl StateMachine for Seen {
     type Command = u64;
-    type Response = Told;
+    type Response = SeenNumbers;
     type Query = ();
     type QueryResult = ();
 
@@ -40,9 +40,9 @@ impl StateMachine for Seen {
         "seen".into()
     }
 
-    fn apply(&mut self, number: u64, _: &ApplyContext) -> Told {
+    fn apply(&mut self, number: u64, _: &ApplyContext) -> SeenNumbers {
         self.0.push(number);
-        Told(self.0.iter().copied().collect())
+        SeenNumbers(self.0.iter().copied().collect())
     }
 
     fn query(&self, (): ()) {}

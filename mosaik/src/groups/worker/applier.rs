@@ -192,7 +192,7 @@ fn resolve_call(
 ) {
     let ApplyOutcome { sequence, index, kind, .. } = outcome;
     let response = match kind {
-        ApplyOutcomeKind::Answered(response) | ApplyOutcomeKind::Repeated(response) => response,
+        ApplyOutcomeKind::Executed(response) | ApplyOutcomeKind::Repeated(response) => response,
         ApplyOutcomeKind::Gap { expected } => return calls.rewind_to(expected),
         ApplyOutcomeKind::Forgotten => {
             return calls.complete(sequence, CallOutcome::Lagging { index: last }, notifications);

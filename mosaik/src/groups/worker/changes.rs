@@ -287,7 +287,7 @@ fn reasons(action: &Action, before: &MembershipConfig) -> BTreeMap<MemberId, Mem
 impl From<Reason> for MembershipReason {
     fn from(reason: Reason) -> Self {
         match reason {
-            Reason::Asked => Self::Joined,
+            Reason::JoinRequested => Self::Joined,
             Reason::Stable => Self::CaughtUp,
             Reason::Even => Self::Surplus,
             Reason::Unfinished => Self::Unfinished,
@@ -369,7 +369,7 @@ mod tests {
 
     #[test]
     fn change_is_reported_once_by_the_leader_or_by_the_member_that_made_it() {
-        let reported = |role, has_made_it| {
+        let reported = |role, is_initiator| {
             let view = |members: MembershipConfig| RaftView {
                 role,
                 committed: members.clone(),
@@ -379,10 +379,11 @@ mod tests {
             let (mut changes, before) = (changes(), membership(1, &[1], &[]));
             assert_eq!(changes.take_reports(&view(before.clone()), true, true), []);
             let after = view(membership(2, &[1], &[2]));
-            if has_made_it {
+            if is_initiator {
                 changes.changing = true;
                 assert_eq!(changes.take_reports(&after, true, true), []);
-                let action = Action::AddLearner { member: member(2), reason: Reason::Asked };
+                let action =
+                    Action::AddLearner { member: member(2), reason: Reason::JoinRequested };
                 changes.finish(MembershipChangeResult { action, before, outcome: Ok(()) });
             }
             let reports = changes.take_reports(&after, true, true);

@@ -5,7 +5,7 @@ use std::{fmt::Display, sync::Arc};
 use tokio::sync::mpsc;
 
 use super::{
-    MakeReplica, WorkerTaskReport,
+    ReplicaFactory, WorkerTaskReport,
     messages::{WorkerNotice, encode, now_us},
 };
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
 /// does I/O takes them as an argument.
 pub(super) struct WorkerContext {
     pub(super) core: Arc<MemberState>,
-    pub(super) make_replica: MakeReplica,
+    pub(super) replica_factory: ReplicaFactory,
     pub(super) bonds: GroupBonds,
     pub(super) discovery: Discovery,
     pub(super) clock: Clock,

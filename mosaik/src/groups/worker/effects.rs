@@ -218,7 +218,7 @@ impl Worker {
         self.stop_node().await;
         if let Some(node) = node {
             let log = node.retain(retain == LogRetention::All);
-            self.handover.retain(log, self.cx.make_replica.clone());
+            self.handover.retain(log, self.cx.replica_factory.clone());
         }
         let is_retained = self.handover.is_retaining();
         let is_removed = reason != DiscardReason::RolledBack && !is_retained;

@@ -119,9 +119,9 @@ impl Worker {
                     self.drive(Input::Message { from: peer, message }).await;
                 }
             }
-            WorkerNotice::Unwanted { incarnation, evict, barred } => {
+            WorkerNotice::Unwanted { incarnation, evict, blocked } => {
                 if self.raft.is_in(incarnation) {
-                    self.on_eviction_notice(from, evict, barred);
+                    self.on_eviction_notice(from, evict, blocked);
                 }
             }
             WorkerNotice::Mark(mark) => {

@@ -1,8 +1,9 @@
-//! Evictions that an operator has requested, and barred voters. Nothing here does I/O.
+//! Evictions that an operator has requested, and blocked voters. Nothing here does I/O.
 //!
-//! A barred voter is due for removal, but keeps its vote because a strict group would have too few
+//! A blocked voter is due for removal, but keeps its vote because a strict group would have too few
 //! without it. The leader closes its bond with it, and instructs the other members to do the same.
 //! It also announces the pending evictions, so that the next leader continues them.
+//! The public API calls such a voter *barred*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,15 +22,15 @@ use crate::{
 
 type EvictionResponder = oneshot::Sender<Result<(), Error>>;
 
-/// The members that are to be evicted or are barred.
+/// The members that are to be evicted or are blocked.
 #[derive(Debug, Default)]
 pub(super) struct Evictions {
     /// The members whose eviction an operator has requested.
     requested: BTreeSet<MemberId>,
     callers: Vec<EvictionCaller>,
-    /// The barred voters whose bonds are closed.
-    barred: BTreeSet<MemberId>,
-    /// True once this leader has announced `requested` and `barred`.
+    /// The blocked voters whose bonds are closed.
+    blocked: BTreeSet<MemberId>,
+    /// True once this leader has announced `requested` and `blocked`.
     is_announced: bool,
     /// The voters for which `GroupEvent::VoterBarred` has been emitted.
     reported: BTreeSet<MemberId>,
@@ -46,12 +47,12 @@ struct EvictionCaller {
     done: EvictionResponder,
 }
 
-/// An action that follows from barring voters. Effects must be executed in order.
+/// An action that follows from blocking voters. Effects must be executed in order.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum BarEffect {
+pub(super) enum EvictionEffect {
     /// Emits `GroupEvent::VoterBarred`.
     Report(PeerId, Reason),
-    /// Publishes the barred voters for reports.
+    /// Publishes the blocked voters for reports.
     Publish(BTreeSet<MemberId>),
     CloseBond(MemberId),
     Redial(PeerId),
@@ -70,24 +71,24 @@ impl Evictions {
         !self.callers.is_empty()
     }
 
-    pub(super) fn has_barred(&self) -> bool {
-        !self.barred.is_empty()
+    pub(super) fn has_blocked(&self) -> bool {
+        !self.blocked.is_empty()
     }
 
-    /// Returns true if no member is barred or to be evicted.
+    /// Returns true if no member is blocked or to be evicted.
     pub(super) fn is_empty(&self) -> bool {
-        self.requested.is_empty() && self.barred.is_empty()
+        self.requested.is_empty() && self.blocked.is_empty()
     }
 
-    /// Returns the leader's announcement of the pending evictions and the barred voters.
+    /// Returns the leader's announcement of the pending evictions and the blocked voters.
     pub(super) fn notice(&self, incarnation: IncarnationId) -> WorkerNotice {
         let evict = self.requested.iter().copied().collect();
-        let barred = self.barred.iter().copied().collect();
-        WorkerNotice::Unwanted { incarnation, evict, barred }
+        let blocked = self.blocked.iter().copied().collect();
+        WorkerNotice::Unwanted { incarnation, evict, blocked }
     }
 
     /// Begins an eviction. It completes when the removal is committed, under any leader, or when
-    /// the member is barred.
+    /// the member is blocked.
     pub(super) fn request(
         &mut self,
         peer: PeerId,
@@ -121,7 +122,7 @@ impl Evictions {
         for caller in std::mem::take(&mut self.callers) {
             let member = &caller.member;
             let is_removed = is_agreed && !view.members.contains(member);
-            let outcome = if is_removed || self.barred.contains(member) {
+            let outcome = if is_removed || self.blocked.contains(member) {
                 Ok(())
             } else if now < caller.until {
                 self.callers.push(caller);
@@ -143,71 +144,74 @@ impl Evictions {
             let _ = done.send(if member == me { Ok(()) } else { Err(Error::Timeout) });
         }
         self.requested.clear();
-        self.barred.clear();
+        self.blocked.clear();
     }
 
-    /// At the leader: reports the voters that the autopilot has barred, and closes their bonds.
-    pub(super) fn bar(&mut self, found: &BTreeMap<MemberId, Reason>) -> Vec<BarEffect> {
+    /// At the leader: reports the voters whose removal the autopilot has deferred, and blocks those
+    /// that are evicted or have no ticket.
+    pub(super) fn block(&mut self, found: &BTreeMap<MemberId, Reason>) -> Vec<EvictionEffect> {
         let new = found.iter().filter(|(member, _)| !self.reported.contains(member));
-        let mut effects: Vec<_> =
-            new.filter_map(|(member, why)| Some(BarEffect::Report(member.peer()?, *why))).collect();
+        let mut effects: Vec<_> = new
+            .filter_map(|(member, why)| Some(EvictionEffect::Report(member.peer()?, *why)))
+            .collect();
         self.reported = found.keys().copied().collect();
         // A voter that is silent, leaving or restarted has no bond to close, or may reconnect.
         let closed =
             found.iter().filter(|(_, why)| matches!(why, Reason::Evicted | Reason::TicketExpired));
-        let barred: BTreeSet<_> = closed.map(|(member, _)| *member).collect();
-        let has_changed = barred != self.barred;
-        effects.extend(self.set_barred(barred));
+        let blocked: BTreeSet<_> = closed.map(|(member, _)| *member).collect();
+        let has_changed = blocked != self.blocked;
+        effects.extend(self.set_blocked(blocked));
         if has_changed || !std::mem::replace(&mut self.is_announced, true) {
-            effects.push(BarEffect::Announce);
+            effects.push(EvictionEffect::Announce);
         }
         effects
     }
 
-    /// Adopts the pending evictions and the barred voters, if the sender is the leader.
+    /// Adopts the pending evictions and the blocked voters, if the sender is the leader.
     pub(super) fn on_notice(
         &mut self,
         from: MemberId,
         evict: Vec<MemberId>,
-        barred: Vec<MemberId>,
+        blocked: Vec<MemberId>,
         me: MemberId,
         view: &RaftView,
-    ) -> Vec<BarEffect> {
+    ) -> Vec<EvictionEffect> {
         if view.leader != Some(from) || from == me {
             return Vec::new();
         }
         self.requested = evict.into_iter().filter(|it| view.members.contains(it)).collect();
-        // A member bars neither the leader nor itself; if it is barred, its peers enforce that.
+        // A member blocks neither the leader nor itself; if it is blocked, its peers enforce that.
         let is_other = |it: &MemberId| view.members.voters.contains(it) && *it != from && *it != me;
-        self.set_barred(barred.into_iter().filter(is_other).collect())
+        self.set_blocked(blocked.into_iter().filter(is_other).collect())
     }
 
-    /// Readmits all barred voters.
-    pub(super) fn readmit(&mut self) -> Vec<BarEffect> {
-        self.set_barred(BTreeSet::new())
+    /// Readmits all blocked voters.
+    pub(super) fn readmit(&mut self) -> Vec<EvictionEffect> {
+        self.set_blocked(BTreeSet::new())
     }
 
-    /// Replaces the set of barred voters: closes the bonds of new ones, and redials those that are
-    /// no longer barred.
-    fn set_barred(&mut self, barred: BTreeSet<MemberId>) -> Vec<BarEffect> {
-        let mut effects = vec![BarEffect::Publish(barred.clone())];
-        if self.barred != barred {
-            effects.extend(barred.difference(&self.barred).copied().map(BarEffect::CloseBond));
-            let readmitted = self.barred.difference(&barred).filter_map(MemberId::peer);
-            effects.extend(readmitted.map(BarEffect::Redial));
-            effects.push(BarEffect::Resolve);
-            self.barred = barred;
+    /// Replaces the set of blocked voters: closes the bonds of new ones, and redials those that are
+    /// no longer blocked.
+    fn set_blocked(&mut self, blocked: BTreeSet<MemberId>) -> Vec<EvictionEffect> {
+        let mut effects = vec![EvictionEffect::Publish(blocked.clone())];
+        if self.blocked != blocked {
+            effects
+                .extend(blocked.difference(&self.blocked).copied().map(EvictionEffect::CloseBond));
+            let readmitted = self.blocked.difference(&blocked).filter_map(MemberId::peer);
+            effects.extend(readmitted.map(EvictionEffect::Redial));
+            effects.push(EvictionEffect::Resolve);
+            self.blocked = blocked;
         }
         effects
     }
 
-    /// Returns true if a new bond is to be closed because its member is barred.
+    /// Returns true if a new bond is to be closed because its member is blocked.
     pub(super) fn refuse_bond(&mut self, member: MemberId) -> bool {
-        let is_barred = self.barred.contains(&member);
-        if is_barred {
+        let is_blocked = self.blocked.contains(&member);
+        if is_blocked {
             self.refused_bonds.insert(member);
         }
-        is_barred
+        is_blocked
     }
 
     /// Returns true if a bond that has ended was refused by [`Self::refuse_bond`].
@@ -220,7 +224,7 @@ impl Evictions {
 mod tests {
     use std::time::Duration;
 
-    use super::{BarEffect::*, *};
+    use super::{EvictionEffect::*, *};
     use crate::groups::worker::samples::{incarnation, member, member_set, membership, peer};
 
     fn led_by_one(voters: &[u8]) -> RaftView {
@@ -232,41 +236,41 @@ mod tests {
     }
 
     #[test]
-    fn barred_voter_is_reported_once_and_refused_until_readmitted() {
+    fn blocked_voter_is_reported_once_and_refused_until_readmitted() {
         let mut evictions = Evictions::default();
         let found = BTreeMap::from([(member(2), Reason::Evicted)]);
         let publish = || Publish(member_set(&[2]));
         let report = Report(peer(2), Reason::Evicted);
         assert_eq!(
-            evictions.bar(&found),
+            evictions.block(&found),
             [report, publish(), CloseBond(member(2)), Resolve, Announce]
         );
-        assert_eq!(evictions.bar(&found), [publish(), Announce]);
-        assert_eq!(evictions.bar(&found), [publish()]);
+        assert_eq!(evictions.block(&found), [publish(), Announce]);
+        assert_eq!(evictions.block(&found), [publish()]);
         assert!(evictions.refuse_bond(member(2)) && evictions.take_refused_bond(&member(2)));
         assert_eq!(evictions.readmit(), [Publish(member_set(&[])), Redial(peer(2)), Resolve]);
         assert!(!evictions.refuse_bond(member(2)) && !evictions.take_refused_bond(&member(2)));
     }
 
     #[test]
-    fn silent_barred_voter_may_reconnect() {
+    fn silent_voter_is_reported_but_not_blocked() {
         let mut evictions = Evictions::default();
-        let effects = evictions.bar(&BTreeMap::from([(member(2), Reason::Silent)]));
+        let effects = evictions.block(&BTreeMap::from([(member(2), Reason::Silent)]));
         assert_eq!(effects, [Report(peer(2), Reason::Silent), Publish(member_set(&[])), Announce]);
         assert!(!evictions.refuse_bond(member(2)));
     }
 
     #[test]
-    fn follower_adopts_only_its_leaders_notice_and_bars_only_other_voters() {
+    fn follower_adopts_only_its_leaders_notice_and_blocks_only_other_voters() {
         let (mut evictions, view) = (Evictions::default(), led_by_one(&[1, 2, 3]));
         let (evict, all) = (|| vec![member(3), member(4)], || [1, 2, 3, 4].map(member).to_vec());
         assert_eq!(evictions.on_notice(member(3), evict(), all(), member(2), &view), []);
         assert!(evictions.is_empty());
         evictions.on_notice(member(1), evict(), all(), member(2), &view);
-        let (incarnation, evict, barred) = (incarnation(1), vec![member(3)], vec![member(3)]);
+        let (incarnation, evict, blocked) = (incarnation(1), vec![member(3)], vec![member(3)]);
         assert_eq!(
             evictions.notice(incarnation),
-            WorkerNotice::Unwanted { incarnation, evict, barred }
+            WorkerNotice::Unwanted { incarnation, evict, blocked }
         );
     }
 

@@ -27,7 +27,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .sample(encode(&WorkerNotice::Unwanted {
             incarnation,
             evict: vec![member],
-            barred: vec![member],
+            blocked: vec![member],
         }))
         .sample(encode(&WorkerNotice::Refused { incarnation, index: Index(7) }))
         .sample(encode(&WorkerNotice::Died {

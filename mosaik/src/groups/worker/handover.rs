@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc};
 use tokio::sync::OnceCell;
 
 use super::{
-    MakeReplica, WorkerTaskReport,
+    ReplicaFactory, WorkerTaskReport,
     applier::ReplicaApplier,
     context::WorkerContext,
     incarnation::ActiveIncarnation,
@@ -53,7 +53,7 @@ pub(super) enum HandoverEffect {
 
 /// A retained log, and the state at its end once that is needed.
 struct RetainedState {
-    make_replica: MakeReplica,
+    replica_factory: ReplicaFactory,
     log: RetainedLog,
     state: OnceCell<Option<Arc<FrozenReplica>>>,
 }
@@ -72,8 +72,9 @@ impl HandoverState {
         self.retained.is_some()
     }
 
-    pub(super) fn retain(&mut self, log: RetainedLog, make_replica: MakeReplica) {
-        self.retained = Some(Arc::new(RetainedState { make_replica, log, state: OnceCell::new() }));
+    pub(super) fn retain(&mut self, log: RetainedLog, replica_factory: ReplicaFactory) {
+        self.retained =
+            Some(Arc::new(RetainedState { replica_factory, log, state: OnceCell::new() }));
     }
 
     pub(super) fn release(&mut self) {
@@ -233,7 +234,7 @@ impl RetainedState {
     /// Returns the state at the end of the log, or `None` if the machine refuses its own snapshot.
     async fn state(&self, core: &MemberState) -> Option<Arc<FrozenReplica>> {
         let apply = async || {
-            let (log, replica) = (self.log.clone(), (self.make_replica)());
+            let (log, replica) = (self.log.clone(), (self.replica_factory)());
             let state =
                 core.tasks().blocking("groups.retained", move || log.apply_to(replica)).await?;
             let group = core.config().group_id().fmt_short();

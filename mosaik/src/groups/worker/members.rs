@@ -11,7 +11,7 @@ use tokio::{sync::oneshot, time::Instant};
 use super::{
     Worker,
     changes::{MemberChangeReport, MemberRoleChange, MembershipChangeResult},
-    evictions::BarEffect,
+    evictions::EvictionEffect,
     incarnation::ActiveIncarnation,
     peers, spec,
     tickets::{TicketQuorumChange, lacks_quorum},
@@ -55,8 +55,8 @@ impl Worker {
         self.changes.warn_of_slow_members(&self.cx, &node);
         let Some(actions) = self.changes.plan(&view, Instant::now()) else { return };
         if view.open && !view.changing && !view.joint {
-            let effects = self.evictions.bar(self.changes.autopilot().barred());
-            self.execute_barring(effects);
+            let effects = self.evictions.block(self.changes.autopilot().deferred_removals());
+            self.execute_eviction_effects(effects);
         }
         if let Some(action) = actions.into_iter().next() {
             self.changes.start(&self.cx, node, action);
@@ -173,7 +173,7 @@ impl Worker {
         self.evictions.request(peer, member, until, done);
         self.announce_evictions();
         self.manage_members().await;
-        // The member may be barred already.
+        // The member may be blocked already.
         self.resolve_evictions();
     }
 
@@ -195,35 +195,35 @@ impl Worker {
         &mut self,
         from: MemberId,
         evict: Vec<MemberId>,
-        barred: Vec<MemberId>,
+        blocked: Vec<MemberId>,
     ) {
         let Some(active) = self.raft.active() else { return };
         let view = active.view().clone();
-        let effects = self.evictions.on_notice(from, evict, barred, active.node().me(), &view);
-        self.execute_barring(effects);
+        let effects = self.evictions.on_notice(from, evict, blocked, active.node().me(), &view);
+        self.execute_eviction_effects(effects);
     }
 
-    /// At a member that has lost its leader: readmits the barred voters, since the next leader may
-    /// need their votes. Otherwise that leader bars them again.
+    /// At a member that has lost its leader: readmits the blocked voters, since the next leader may
+    /// need their votes. Otherwise that leader blocks them again.
     pub(super) fn readmit_without_leader(&mut self) {
         let Some(active) = self.raft.active() else { return };
-        if !active.leads() && self.evictions.has_barred() && !active.node().is_in_touch() {
+        if !active.leads() && self.evictions.has_blocked() && !active.node().is_in_touch() {
             let effects = self.evictions.readmit();
-            self.execute_barring(effects);
+            self.execute_eviction_effects(effects);
         }
     }
 
-    fn execute_barring(&mut self, effects: Vec<BarEffect>) {
+    fn execute_eviction_effects(&mut self, effects: Vec<EvictionEffect>) {
         for effect in effects {
             match effect {
-                BarEffect::Report(peer, reason) => {
+                EvictionEffect::Report(peer, reason) => {
                     self.cx.core.emit(GroupEvent::VoterBarred(peer, reason.into()))
                 }
-                BarEffect::Publish(barred) => self.cx.core.barred.store(barred.into()),
-                BarEffect::CloseBond(member) => self.close_bond(&member),
-                BarEffect::Redial(peer) => self.cx.bonds.nudge(&peer),
-                BarEffect::Resolve => self.resolve_evictions(),
-                BarEffect::Announce => self.announce_evictions(),
+                EvictionEffect::Publish(blocked) => self.cx.core.blocked.store(blocked.into()),
+                EvictionEffect::CloseBond(member) => self.close_bond(&member),
+                EvictionEffect::Redial(peer) => self.cx.bonds.nudge(&peer),
+                EvictionEffect::Resolve => self.resolve_evictions(),
+                EvictionEffect::Announce => self.announce_evictions(),
             }
         }
     }

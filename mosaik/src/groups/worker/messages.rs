@@ -31,9 +31,9 @@ pub(super) enum WorkerNotice {
     Formation(formation::Message),
     /// The state at this checkpoint has this digest.
     Digest { incarnation: IncarnationId, mark: CheckpointId, digest: Digest },
-    /// From the leader: the pending evictions, and the barred voters, whose bonds are to be closed.
+    /// From the leader: the pending evictions, and the blocked voters, whose bonds are to be closed.
     /// Those keep their votes only because there would be too few voters without them.
-    Unwanted { incarnation: IncarnationId, evict: Vec<MemberId>, barred: Vec<MemberId> },
+    Unwanted { incarnation: IncarnationId, evict: Vec<MemberId>, blocked: Vec<MemberId> },
     /// To the leader: a command was undecodable or panicked at the sender. The next checkpoint
     /// shows whether the other members skipped it too.
     Refused { incarnation: IncarnationId, index: Index },

@@ -105,7 +105,7 @@ const MAX_REPORTS: usize = 8;
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Creates a replica in the initial state, with nothing applied.
-pub(crate) type MakeReplica = Arc<dyn Fn() -> Replica + Send + Sync>;
+pub(crate) type ReplicaFactory = Arc<dyn Fn() -> Replica + Send + Sync>;
 
 struct Worker {
     cx: WorkerContext,

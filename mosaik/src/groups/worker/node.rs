@@ -103,7 +103,7 @@ impl LocalRaft {
             sessions: self.sessions.clone(),
             checkpoints: checkpoint_sender,
         };
-        let replica = (cx.make_replica)();
+        let replica = (cx.replica_factory)();
         let initial_state = LocalInitialState::new(replica.own_start());
         let mut applier =
             ReplicaApplier::new(replica, me, cx.core.clone(), cx.random.clone(), channels);

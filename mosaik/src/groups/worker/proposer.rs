@@ -72,7 +72,7 @@ impl Proposer {
         }
     }
 
-    /// Sends all unanswered calls again whenever the route changes. The client session makes each
+    /// Sends all outstanding calls again whenever the route changes. The client session makes each
     /// apply once.
     async fn follow_leaders(&self) {
         let (mut seen, mut bonds) =

@@ -20,7 +20,7 @@ use crate::{
 /// of its calls. Then the session ends; at once if the member has left gracefully. In a group that
 /// replays, only a graceful leave ends it.
 const KEPT: Duration = Duration::from_secs(600);
-/// The most incarnations remembered as left with unanswered calls. Beyond it the oldest is
+/// The most incarnations remembered as left with outstanding calls. Beyond it the oldest is
 /// forgotten, and calls that were sent in it may be applied there again.
 const MAX_LEFT: usize = 64;
 
@@ -31,7 +31,7 @@ pub(super) struct ClientSessions {
     incarnation: Option<IncarnationId>,
     /// The next incarnation, if the client session was carried over to it.
     continues_in: Option<IncarnationId>,
-    /// The incarnations that this node has left with unanswered calls.
+    /// The incarnations that this node has left with outstanding calls.
     left_waiting: BTreeSet<IncarnationId>,
     orphans: OrphanedSessions,
 }

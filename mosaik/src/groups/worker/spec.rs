@@ -48,7 +48,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     let lease = consensus.lease();
     formation.gather_for = formation.gather_for.max(lease * 2);
     formation.reform_after = consensus.reform_after.max(lease * 4);
-    formation.turn = formation.turn.max(lease / 2);
+    formation.stagger = formation.stagger.max(lease / 2);
     formation.retry = formation.retry.max(lease);
     formation.abandon_after = formation.abandon_after.max(lease * 4);
     formation.dissolve_after = formation.dissolve_after.max(lease * 8);

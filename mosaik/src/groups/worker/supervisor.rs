@@ -10,7 +10,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    GroupWorkerInputs, MAX_REPORTS, MakeReplica, RETRY_PAUSE, Worker, WorkerExit,
+    GroupWorkerInputs, MAX_REPORTS, RETRY_PAUSE, ReplicaFactory, Worker, WorkerExit,
     context::WorkerContext, messages, node::LocalRaft, persistence::Persistence,
     proposer::Proposer, rollback::RollbackGuard, service, sessions::ClientSessions, spec,
 };
@@ -41,7 +41,7 @@ const LONGEST_SUSPENSION: Duration = Duration::from_secs(30);
 /// The dependencies of a member's worker.
 pub(crate) struct WorkerParts {
     pub(crate) core: Arc<MemberState>,
-    pub(crate) make_replica: MakeReplica,
+    pub(crate) replica_factory: ReplicaFactory,
     pub(crate) operations: mpsc::Receiver<OperationRequest>,
     pub(crate) bonds: BondRegistry,
     pub(crate) discovery: Discovery,
@@ -203,7 +203,7 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
     let peers = discovery.group_peers(*core.config().group_id());
     let cx = WorkerContext {
         core: core.clone(),
-        make_replica: parts.make_replica.clone(),
+        replica_factory: parts.replica_factory.clone(),
         bonds,
         discovery: discovery.clone(),
         clock: clock.clone(),

@@ -52,10 +52,10 @@ async fn new_append_stream_replaces_the_previous_one() {
     let Pair { a, b, to_b, .. } = pair().await;
     let toy = Arc::new(Toy::default());
     b.bonds.serve(Some(toy.clone()));
-    let (mut first, mut answers) = open(&a, to_b.member()).await.unwrap();
+    let (mut first, mut responses) = open(&a, to_b.member()).await.unwrap();
     let (mut second, mut others) = open(&a, to_b.member()).await.unwrap();
     assert_eq!(toy.streams.load(Ordering::Relaxed), 2);
-    assert!(matches!(soon(answers.next()).await, Some(Err(_))));
+    assert!(matches!(soon(responses.next()).await, Some(Err(_))));
     let _ = first.send("lost".into()).await;
     second.send("taken".into()).await.unwrap();
     assert_eq!(soon(others.next()).await, Some(Ok("taken".into())));

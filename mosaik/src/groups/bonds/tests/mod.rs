@@ -250,16 +250,16 @@ impl RaftHandler for Toy {
     }
 
     fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, stamp: &LeaseStamp) -> bool {
-        self.heartbeat_answered(from, heartbeat, Some(stamp));
+        self.on_heartbeat_response(from, heartbeat, Some(stamp));
         !self.gone
     }
 
-    fn heartbeat_answered(&self, _: MemberId, _: Heartbeat, accepted: Option<&LeaseStamp>) {
+    fn on_heartbeat_response(&self, _: MemberId, _: Heartbeat, accepted: Option<&LeaseStamp>) {
         self.visits.fetch_add(1, Ordering::Relaxed);
         *self.stamp.lock().unwrap() = accepted.cloned();
     }
 
-    fn answer(
+    fn serve_request(
         &self,
         _: MemberId,
         request: Bytes,

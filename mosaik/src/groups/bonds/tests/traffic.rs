@@ -49,8 +49,8 @@ async fn requests_beyond_the_concurrency_limit_are_refused() {
     b.bonds.serve(Some(Arc::new(Toy { delay: LIMIT / 2, ..Toy::default() })));
     let wire = a.bonds.wire();
     let requested = (0..100).map(|_| wire.request(to_b.member(), "vote".into(), LIMIT));
-    let answers = futures::future::join_all(requested).await;
-    assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 64);
+    let responses = futures::future::join_all(requested).await;
+    assert_eq!(responses.iter().filter(|response| response.is_ok()).count(), 64);
 }
 
 #[tokio::test(start_paused = true)]

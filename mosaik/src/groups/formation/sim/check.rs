@@ -25,7 +25,7 @@ pub(super) fn is_whole(world: &World) -> Result<IncarnationId, String> {
         return Err(format!("host {host} is not a member yet"));
     }
     let leader =
-        world.rafts.iter().flatten().filter(|raft| raft.is_settled()).max_by_key(|it| it.term);
+        world.rafts.iter().flatten().filter(|raft| raft.is_established()).max_by_key(|it| it.term);
     let Some(leader) = leader else { return Err("no leader".to_owned()) };
     if !leader.is_online() {
         return Err(format!("{only} is not open"));

@@ -14,7 +14,7 @@ pub(super) struct SimClient {
     /// Zero while it has none.
     pub(super) session: SessionId,
     /// The number of answered calls in the session.
-    answered: u64,
+    completed: u64,
     /// The number that the unanswered call appends.
     pub(super) pending: Option<u64>,
     /// The highest index that it has read.
@@ -53,10 +53,10 @@ impl World {
         }
         let next = raft.replica.session(client.session).map(|session| session.next);
         if let Some(number) = client.pending {
-            if next > Some(client.answered + 1) {
-                (client.pending, client.answered) = (None, client.answered + 1);
+            if next > Some(client.completed + 1) {
+                (client.pending, client.completed) = (None, client.completed + 1);
                 self.oracle.acknowledged.insert(number);
-            } else if next <= Some(client.answered) {
+            } else if next <= Some(client.completed) {
                 client.end_session();
             }
         }
@@ -66,7 +66,7 @@ impl World {
         if client.session == SessionId(0) {
             client.session = SessionId(self.rng.random());
         }
-        let (session, sequence) = (client.session, client.answered + 1);
+        let (session, sequence) = (client.session, client.completed + 1);
         if raft.replica.session(session).is_none() {
             return Some(LogPayload::control(time_us, &Control::OpenSession { session, peer }));
         }

@@ -25,7 +25,7 @@ impl World {
 
     pub(super) fn pilot(&mut self, host: usize) {
         let Some(raft) = &self.rafts[host] else { return };
-        let leads = raft.is_settled();
+        let leads = raft.is_established();
         if leads && !self.hosts[host].led {
             self.hosts[host].autopilot.begin();
         }

@@ -111,7 +111,7 @@ impl Raft {
     }
 
     /// It leads, and an entry of its own term is committed.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_established(&self) -> bool {
         self.leading && self.log[..self.commit].last().is_some_and(|entry| entry.term == self.term)
     }
 
@@ -136,7 +136,7 @@ impl Raft {
 
     /// Returns true if it leads an incarnation that accepts commands.
     pub(super) fn is_online(&self) -> bool {
-        self.is_settled()
+        self.is_established()
             && self.in_touch
             && self.replica.is_open()
             && self.replica.yielded_to().is_none()
@@ -168,7 +168,7 @@ impl Raft {
             incarnation: self.incarnation,
             term: self.term,
             leader: self.leader,
-            leading: self.is_settled() && self.in_touch,
+            leading: self.is_established() && self.in_touch,
             log_end: self.log.len().checked_sub(1).map(|end| end as u64),
             logged: self.logged().0,
             applied: replica.index().0,
@@ -195,8 +195,8 @@ impl Raft {
     }
 
     /// One round of a leader with one member, whose answer may not get back.
-    fn append(&mut self, to: &mut Self, answers: bool, now: Instant, rng: &mut StdRng) {
-        if to.term > self.term && !answers {
+    fn append(&mut self, to: &mut Self, responds: bool, now: Instant, rng: &mut StdRng) {
+        if to.term > self.term && !responds {
             return;
         }
         if to.term > self.term {
@@ -222,7 +222,7 @@ impl Raft {
         }
         let known = end;
         to.commit = to.commit.max(self.commit.min(known));
-        if answers {
+        if responds {
             self.matched.insert(to.member, (known, now));
         }
     }
@@ -230,11 +230,11 @@ impl Raft {
     /// Whether a quorum has answered of late.
     fn update_contact(&mut self, now: Instant) {
         let (_, configs, _) = self.config();
-        let answers = |member: &MemberId| {
+        let responds = |member: &MemberId| {
             let last_contact = self.matched.get(member).map(|(_, at)| now.duration_since(*at));
             *member == self.member || last_contact.is_some_and(|age| age < Duration::from_secs(2))
         };
-        self.in_touch = is_quorum(&configs, answers);
+        self.in_touch = is_quorum(&configs, responds);
     }
 
     fn advance(&mut self) {

@@ -143,7 +143,7 @@ fn command_order_depends_on_the_merge_order_of_three_halves() {
 }
 
 #[test]
-fn a_call_that_both_halves_answered_differently_is_reported_once() {
+fn a_call_with_different_responses_in_the_two_halves_is_reported_once() {
     let mut winner = Half::founded(1, LARGE_LIMIT);
     winner.push(1, [5, 6]);
     let mut loser = winner.reformed(2);

@@ -38,7 +38,7 @@ impl Replica {
     fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) -> Result<(), MachinePanic> {
         let is_reported = self.reports_to(run.session);
         let Self { status: ReplicaStatus { sessions, history, time_us, .. }, ctx, .. } = self;
-        let Run { session: id, first, lowest_unanswered, mut calls, mut traces } = run;
+        let Run { session: id, first, lowest_outstanding, mut calls, mut traces } = run;
         let Some(session) = sessions.open.get_mut(&id) else {
             if is_reported {
                 out.push(ApplyOutcome::new(
@@ -52,7 +52,7 @@ impl Replica {
             return Ok(());
         };
         session.used = ctx.log_position().index();
-        session.release(lowest_unanswered);
+        session.release(lowest_outstanding);
         let due = session.next();
         if first > due {
             if is_reported {
@@ -99,7 +99,7 @@ impl Replica {
         ctx.set_caller(session.peer);
         let is_traced = !traces.is_empty() && spans::may_be_enabled();
         let span_ids = span_ids.filter(|_| is_traced).map(|ids| ids.with_peer(&session.peer));
-        let mut keep = |index, answer: MachineResponse, note: &[u8]| {
+        let mut keep = |index, response: MachineResponse, note: &[u8]| {
             if let Some(commands) = recorded.as_mut().and_then(CallsReader::next_encoded) {
                 let call = RecordedCall {
                     session: id,
@@ -108,19 +108,19 @@ impl Replica {
                     time_us: *time_us,
                     commands,
                     note,
-                    first: (&answer).into(),
+                    first: (&response).into(),
                     revised: None,
                 };
                 history.record(&call, *replay_limit);
             }
-            if matches!(answer, MachineResponse::Undecodable | MachineResponse::Panicked(_)) {
+            if matches!(response, MachineResponse::Undecodable | MachineResponse::Panicked(_)) {
                 *refused = index;
             }
             if is_reported {
-                let kind = ApplyOutcomeKind::Answered(answer.clone());
+                let kind = ApplyOutcomeKind::Executed(response.clone());
                 out.push(ApplyOutcome::new(id, session.next(), index, kind));
             }
-            session.keep(index, answer);
+            session.keep(index, response);
         };
         if span_ids.is_none() && panics.range(ctx.index()..).next().is_none() {
             return machine.apply(calls, ctx, &mut keep);

@@ -156,7 +156,7 @@ impl Replica {
     }
 
     fn first_execution(&self, call: &RecordedCall<'_>, count: u32) -> Option<FirstExecution> {
-        (call.first != RecordedResponse::Unasked).then(|| FirstExecution {
+        (call.first != RecordedResponse::Unrequested).then(|| FirstExecution {
             start: self.ctx.index(),
             time_us: call.time_us,
             responses: responses(call.first, count)
@@ -187,7 +187,7 @@ impl Replica {
         }
         let commands = CallsReader::one(call.commands).and_then(|mut calls| calls.next());
         let is_compared =
-            after != RecordedResponse::Refused && call.first != RecordedResponse::Unasked;
+            after != RecordedResponse::Refused && call.first != RecordedResponse::Unrequested;
         let Some(commands) = commands.filter(|_| is_compared) else { return 0 };
         let was_refused = before == RecordedResponse::Refused;
         let [before, after] = [before, after].map(|it| responses(it, commands.count_left()));

@@ -11,7 +11,7 @@ use crate::groups::{
 };
 
 #[derive(Debug)]
-struct UnansweredCall<W> {
+struct OutstandingCall<W> {
     id: u64,
     call: EncodedCall,
     /// The waiting caller; `None` once it has received an outcome or a timeout.
@@ -38,14 +38,14 @@ struct WaitingCaller<W> {
 /// Outcomes to deliver, each with its waiter.
 pub(crate) type CallNotifications<W> = Vec<(W, CallOutcome)>;
 
-/// The unanswered calls of one node. `W` is the waiter to which an outcome is delivered.
+/// The outstanding calls of one node. `W` is the waiter to which an outcome is delivered.
 #[derive(Debug)]
 pub(crate) struct CallTable<W> {
     next_id: u64,
     /// The calls that have no sequence number in this session yet.
-    unsent: VecDeque<UnansweredCall<W>>,
+    unsent: VecDeque<OutstandingCall<W>>,
     /// The calls that were sent, with contiguous sequence numbers.
-    sent: VecDeque<UnansweredCall<W>>,
+    sent: VecDeque<OutstandingCall<W>>,
     /// The sequence number of the first call in `sent`, or of the next call if `sent` is empty.
     lowest: u64,
     /// The number of calls in `sent` that were sent to the current leader.
@@ -75,7 +75,7 @@ impl<W> Default for CallTable<W> {
     }
 }
 
-impl<W> UnansweredCall<W> {
+impl<W> OutstandingCall<W> {
     /// Returns the index of the call's last command, if it is at or below the commit index `limit`.
     fn committed(&self, limit: Index) -> Option<Index> {
         let last = self.appended? + (self.call.count() - 1);
@@ -115,7 +115,7 @@ impl<W> CallTable<W> {
         self.next_id += 1;
         self.bytes += call.bytes();
         self.deadlines.push_back((until, id));
-        self.unsent.push_back(UnansweredCall {
+        self.unsent.push_back(OutstandingCall {
             id,
             call,
             caller: Some(WaitingCaller { waiter, kind, until }),
@@ -128,12 +128,12 @@ impl<W> CallTable<W> {
         id
     }
 
-    /// Returns the number of unanswered calls.
+    /// Returns the number of outstanding calls.
     pub(crate) fn len(&self) -> usize {
         self.unsent.len() + self.sent.len()
     }
 
-    /// Returns the total size of the unanswered calls.
+    /// Returns the total size of the outstanding calls.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -153,7 +153,7 @@ impl<W> CallTable<W> {
     pub(crate) fn close(&mut self) {
         self.begin_numbers();
         for held in std::mem::take(&mut self.sent).into_iter().rev() {
-            self.unsent.push_front(UnansweredCall { appended: None, ..held });
+            self.unsent.push_front(OutstandingCall { appended: None, ..held });
         }
     }
 
@@ -187,12 +187,12 @@ impl<W> CallTable<W> {
         self.lose(notifications)
     }
 
-    /// Returns true if a call that was sent in this session is unanswered.
+    /// Returns true if a call that was sent in this session is outstanding.
     pub(crate) fn is_under_way(&self) -> bool {
         !self.sent.is_empty()
     }
 
-    /// Returns the lowest sequence number that is unanswered.
+    /// Returns the lowest sequence number that is outstanding.
     pub(crate) fn lowest(&self) -> u64 {
         self.lowest
     }
@@ -228,11 +228,11 @@ impl<W> CallTable<W> {
     /// Gives the next unsent call a sequence number. Returns false if there is none.
     fn promote(&mut self) -> bool {
         let Some(held) = self.unsent.pop_front() else { return false };
-        self.sent.push_back(UnansweredCall { was_sent: true, ..held });
+        self.sent.push_back(OutstandingCall { was_sent: true, ..held });
         true
     }
 
-    /// Marks all unanswered calls for resending to the current leader.
+    /// Marks all outstanding calls for resending to the current leader.
     pub(crate) fn rewind(&mut self) {
         self.given = 0;
         // Entries that an earlier leader appended may be lost.
@@ -269,7 +269,7 @@ impl<W> CallTable<W> {
     }
 
     /// Completes the call with this sequence number. Calls are applied in order, so earlier calls
-    /// that are still unanswered complete as `Lagging` at this call's index.
+    /// that are still outstanding complete as `Lagging` at this call's index.
     pub(crate) fn complete(
         &mut self,
         number: u64,
@@ -327,7 +327,7 @@ impl<W> CallTable<W> {
             if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
                 let held = &mut self.sent[at];
                 let Some(caller) = held.caller.take_if(is_over) else { continue };
-                let committed = held.committed(committed).filter(|_| caller.kind != Kind::Answer);
+                let committed = held.committed(committed).filter(|_| caller.kind != Kind::Response);
                 let lagging = committed.map(|index| CallOutcome::Lagging { index });
                 held.kept = lagging.is_none() && !held.is_forgotten;
                 notifications.push((caller.waiter, lagging.unwrap_or(CallOutcome::Timeout)));
@@ -381,7 +381,7 @@ impl<W> CallTable<W> {
         }
     }
 
-    fn find(&mut self, id: u64) -> Option<&mut UnansweredCall<W>> {
+    fn find(&mut self, id: u64) -> Option<&mut OutstandingCall<W>> {
         if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
             return self.sent.get_mut(at);
         }
