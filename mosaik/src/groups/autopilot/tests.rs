@@ -39,7 +39,7 @@ fn edit(view: &mut AutopilotView, number: u8, f: impl FnOnce(&mut Member)) {
     f(view.members.entry(member(number, 1)).or_default());
 }
 
-/// What is wanted after everything has been as it is for so long.
+/// Returns the action after the view has stayed the same for `span`.
 fn after(pilot: &mut Autopilot, view: &AutopilotView, span: Duration) -> Option<Action> {
     let now = Instant::now();
     // Only what is seen counts, from when it is first seen.

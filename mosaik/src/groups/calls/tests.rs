@@ -28,7 +28,7 @@ fn later() -> Instant {
     Instant::now() + Duration::from_secs(1)
 }
 
-/// What is told by one change.
+/// Returns the notifications that one change produces.
 fn notifications_of<W>(change: impl FnOnce(&mut CallNotifications<W>)) -> CallNotifications<W> {
     let mut notified = Vec::new();
     change(&mut notified);

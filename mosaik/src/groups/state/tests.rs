@@ -1,5 +1,5 @@
-//! What a replica promises: each call is applied once, in its turn, whatever is sent how often; and
-//! all that it is follows from the log.
+//! Tests that a replica applies each call once and in order, however often it is sent, and that its
+//! state follows from the log alone.
 
 use super::{
     fuzzing::{Journal, Line, SESSION, items, peer, replica, run},

@@ -1,4 +1,4 @@
-//! Who counts when a strict group is founded.
+//! Tests which nodes count as founders of a strict group.
 
 use super::{logged::LogLines, *};
 use crate::testing::Faults;

@@ -31,7 +31,7 @@ impl LogLines {
         mem::take(&mut self.0.lock().unwrap())
     }
 
-    /// How many lines since the last call contain these words.
+    /// Counts the lines since the last call that contain these words.
     pub(in crate::groups) fn count(&self, words: &str) -> usize {
         self.take().iter().filter(|line| line.contains(words)).count()
     }

@@ -18,7 +18,7 @@ async fn sum(group: &Group<Sum>) -> u64 {
     *within(5, group.query((), Consistency::Strong)).await.unwrap()
 }
 
-/// Whether it is told that the group began with another state, until it is online.
+/// Returns true if an event reports another start state before the member is online.
 async fn is_replaced(events: &mut Receiver<GroupEvent>) -> bool {
     let mut replaced = false;
     loop {

@@ -8,7 +8,7 @@ fn join_strict(node: &Network) -> Group<Sum> {
     builder.with_consensus_config(ConsensusConfig::fast()).join()
 }
 
-/// What a strict group has to say when two of its three members have been gone for 2 s.
+/// Returns true for the warning of a strict group that has missed two of its three members for 2 s.
 fn is_due(line: &str) -> bool {
     line.contains("nothing can be written until they return")
 }

@@ -22,7 +22,7 @@ thread_local! {
 pub(in crate::groups) struct Sum(pub(in crate::groups) u64);
 
 impl Sum {
-    /// How many copies were made in this thread.
+    /// Returns the number of copies made in this thread.
     pub(in crate::groups) fn copies() -> usize {
         COPIES.get()
     }

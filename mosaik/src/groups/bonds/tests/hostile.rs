@@ -148,7 +148,7 @@ async fn stalled_member_loses_messages_without_blocking_others() {
     assert!(sent < 2000, "nothing is bounded");
     assert_eq!(bond.send(Bytes::new()), Err(BondSendError::Full));
     raw.b.stays_silent(Duration::from_secs(60)).await;
-    // What must be known ends the bond if it cannot be told.
+    // A status that cannot be queued ends the bond.
     while bond.send(vec![0; 60_000].into()).is_ok() {}
     raw.b.bonds.publish_status("news".into());
     assert_eq!(raw.b.down().await.0.peer(), raw.a.id);

@@ -31,7 +31,7 @@ async fn requests_reach_the_current_handler_or_time_out() {
     let unknown = MemberId::new(&b.id, 77);
     let requested = wire.request(unknown, "vote".into(), LIMIT).await;
     assert!(matches!(requested, Err(WireError::Unreachable(_))), "it is another member");
-    // Who waits when the bond breaks does not wait for the time to be over.
+    // A pending request fails when the bond breaks, before its timeout.
     let waiting = wire.request(to_b.member(), "vote".into(), Duration::from_secs(600));
     let (broken, ()) = tokio::join!(waiting, async {
         sleep(Duration::from_millis(10)).await;

@@ -41,13 +41,13 @@ pub(super) fn is_whole(world: &World) -> Result<IncarnationId, String> {
     Ok(*only)
 }
 
-/// How long it took to heal, or what is wrong.
+/// Returns the time that recovery took, or the violation.
 pub(super) fn verdict(world: &World) -> Result<Duration, String> {
     if let Some(broken) = &world.broken {
         return Err(broken.clone());
     }
     if let Some(succession) = world.plan.succession {
-        // Who has joined those that have died is past help until an operator comes.
+        // A node that has joined an incarnation of dead nodes needs an operator.
         let healed = world.healed_at.map(|at| at.duration_since(world.faults_ended()));
         return match healed {
             None if succession.is_orderly => Err("nobody has succeeded the dead".to_owned()),

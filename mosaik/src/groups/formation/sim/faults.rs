@@ -14,7 +14,7 @@ use crate::groups::{
 };
 
 impl World {
-    /// Whether a restart of this host leaves every open incarnation a quorum.
+    /// Returns true if a restart of this node leaves every open incarnation a quorum.
     pub(super) fn may_die(&self, host: usize) -> bool {
         let Some(raft) = &self.rafts[host] else { return true };
         if !self.opened.contains_key(&raft.incarnation) {

@@ -20,12 +20,12 @@ pub(super) struct Bond {
 }
 
 impl World {
-    /// Whether anything gets from one to the other.
+    /// Returns true if packets pass in this direction.
     pub(super) fn passes(&self, from: usize, to: usize) -> bool {
         !self.cut.contains(&(from, to))
     }
 
-    /// Whether it does in both directions: connections live by that.
+    /// Returns true if packets pass in both directions, as a connection needs.
     pub(super) fn is_reachable(&self, a: usize, b: usize) -> bool {
         self.passes(a, b) && self.passes(b, a)
     }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::groups::replay::tests::LARGE_LIMIT;
 
-/// How long faults last, and how long there is to heal after them.
+/// The duration of the faults, and the time to recover after them.
 pub(super) const FAULTS: Duration = Duration::from_secs(100);
 pub(super) const HEALING: Duration = Duration::from_secs(40);
 
-/// What a run is about.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) strict: Option<usize>,
@@ -29,7 +29,7 @@ pub(super) struct Plan {
     pub(super) is_on_disk: bool,
 }
 
-/// How others take the places of those who die.
+/// The way in which new nodes replace dead ones.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Succession {
     /// When all have died, of which everybody hears: then a group must come of it.

@@ -227,7 +227,7 @@ impl Raft {
         }
     }
 
-    /// Whether a quorum has answered of late.
+    /// Updates `in_touch`, which is true if a quorum has responded recently.
     fn update_contact(&mut self, now: Instant) {
         let (_, configs, _) = self.config();
         let responds = |member: &MemberId| {

@@ -66,7 +66,7 @@ impl World {
         }
     }
 
-    /// How many incarnations have opened and could commit something if the network were whole.
+    /// Counts the open incarnations that could commit if the network had no partition.
     pub(super) fn living(&self) -> usize {
         let lives = |incarnation: IncarnationId| {
             let rafts = || self.rafts.iter().flatten();

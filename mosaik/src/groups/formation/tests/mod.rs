@@ -81,8 +81,7 @@ fn leading(number: usize, of: IncarnationId) -> FormationStatus {
     }
 }
 
-/// What Raft says at a node that follows another in an incarnation of the first three, which takes
-/// commands.
+/// Returns the Raft view of a follower in an open incarnation of the first three nodes.
 fn following(number: usize, leader: usize, of: IncarnationId) -> FormationView {
     FormationView {
         member: member(number),
@@ -141,7 +140,7 @@ impl Node {
         self.on(Input::Message { from: peer(from), message })
     }
 
-    /// What it does within this time, whenever it wants to.
+    /// Ticks at each wake-up within `span`, and returns the effects.
     fn waits(&mut self, span: Duration) -> Vec<Effect> {
         let end = self.now + span;
         let mut effects = Vec::new();
@@ -158,7 +157,7 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// What is said to whom.
+/// Returns the sent messages with their receivers.
 fn sent(effects: &[Effect]) -> Vec<(usize, Message)> {
     let number = |to: &PeerId| (0..8).find(|number| peer(*number) == *to).unwrap();
     let sent = effects.iter().filter_map(|effect| match effect {
@@ -184,7 +183,7 @@ fn started(effects: &[Effect]) -> Option<bool> {
     })
 }
 
-/// Why its log is dropped, whatever is in it.
+/// Returns the reason of an unconditional discard of the log.
 fn discarded(effects: &[Effect]) -> Option<DiscardReason> {
     effects.iter().find_map(|effect| match effect {
         Effect::Discard { reason, .. } => Some(*reason),
