@@ -224,7 +224,11 @@ impl Streams {
     }
 
     pub(crate) fn producer_reports(&self, declarations: &mut Declarations) -> Vec<ProducerReport> {
-        self.0.registry.handles().map(|handle| handle.core().report(declarations)).collect()
+        self.0
+            .registry
+            .handles()
+            .map(|handle| ProducerReport::of(handle.core(), declarations))
+            .collect()
     }
 
     pub(crate) fn consumer_reports(&self, declarations: &mut Declarations) -> Vec<ConsumerReport> {

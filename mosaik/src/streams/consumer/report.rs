@@ -41,28 +41,7 @@ impl ConsumerList {
     }
 
     pub(in crate::streams) fn reports(&self, all: &mut Declarations) -> Vec<ConsumerReport> {
-        self.0.open().iter().map(|consumer| consumer.report(all)).collect()
-    }
-}
-
-impl ConsumerState {
-    fn report(&self, declarations: &mut Declarations) -> ConsumerReport {
-        let config = &self.config;
-        let types = self.schema.clone().map(|schema| ("datum", schema));
-        let declaration = declarations
-            .declare((config.stream_id, config.intent.as_deref()), config.entered_zone, types)
-            .options("share_group", config.group.as_ref().map(|group| group.fmt_short()))
-            .options("follows", config.preferences.as_ref().map(|_| "the preferred producer"))
-            .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
-            .options("tickets", config.ticket_validators.iter().map(|it| it.name()));
-        let refusals = self.refusals.lock().iter().map(|(peer, it)| (*peer, shown(it))).collect();
-        ConsumerReport {
-            declaration,
-            received: self.meter.received.datums() as u64,
-            missed: self.events.missed(),
-            producers: self.channels.iter().map(|channel| *channel.producer_id()).collect(),
-            refusals,
-        }
+        self.0.open().iter().map(|consumer| report(consumer, all)).collect()
     }
 }
 
@@ -73,5 +52,24 @@ fn shown(error: &SubscribeError) -> String {
             "its datums cannot be decoded; see this node's log".into()
         }
         other => other.to_string(),
+    }
+}
+
+fn report(consumer: &ConsumerState, declarations: &mut Declarations) -> ConsumerReport {
+    let config = &consumer.config;
+    let types = consumer.schema.clone().map(|schema| ("datum", schema));
+    let declaration = declarations
+        .declare((config.stream_id, config.intent.as_deref()), config.entered_zone, types)
+        .options("share_group", config.group.as_ref().map(|group| group.fmt_short()))
+        .options("follows", config.preferences.as_ref().map(|_| "the preferred producer"))
+        .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
+        .options("tickets", config.ticket_validators.iter().map(|it| it.name()));
+    let refusals = consumer.refusals.lock().iter().map(|(peer, it)| (*peer, shown(it))).collect();
+    ConsumerReport {
+        declaration,
+        received: consumer.meter.received.datums() as u64,
+        missed: consumer.events.missed(),
+        producers: consumer.channels.iter().map(|channel| *channel.producer_id()).collect(),
+        refusals,
     }
 }

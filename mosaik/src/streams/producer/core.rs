@@ -1,6 +1,6 @@
 //! The state shared by a producer's handles, worker and subscriber tasks.
 
-mod gate;
+mod state;
 #[cfg(test)]
 mod tests;
 
@@ -8,14 +8,17 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc, MutexGuard,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
+    task::{Context, Poll},
 };
 
 use bytes::{Bytes, BytesMut};
 use futures::channel::mpsc::UnboundedSender;
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::state::CapacityCheck;
+use self::state::{ProducerPhase, SendState};
 use super::{
     config::ProducerConfig,
     dispatcher::FrameDispatcher,
@@ -26,7 +29,7 @@ use super::{
     undelivered::UndeliveredSink,
 };
 use crate::{
-    eligibility::{Roster, Waiters, WakerBatch, When},
+    eligibility::{Roster, WakerBatch, When},
     id::{PeerId, UniqueId},
     schema::{Fingerprint, Schema},
     streams::{
@@ -52,17 +55,6 @@ pub(super) enum FramePushError {
     Closed,
     Offline,
     Full,
-}
-
-/// The subscribers that must have capacity for a push to succeed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CapacityCheck {
-    /// None: the caller has checked readiness already.
-    Nobody,
-    /// Those that the producer waits for; the others skip, or are cut.
-    Awaited,
-    /// All subscribers.
-    Everybody,
 }
 
 /// The action after a frame is added to the ring.
@@ -93,58 +85,11 @@ pub(in crate::streams) struct ProducerState {
     pub(super) leaving: StreamsDeparture,
     /// True while the producer is online and no window is full; the fast path of `poll_ready`.
     ready: AtomicBool,
-    next_key: AtomicU64,
     /// The sink for items that no consumer received.
     undelivered: Option<UndeliveredSink>,
     /// The mismatching consumer types that were already logged.
     mismatched: Mutex<BTreeSet<Fingerprint>>,
     state: Mutex<SendState>,
-}
-
-#[derive(Debug)]
-struct SendState {
-    sending: FrameDispatcher,
-    phase: ProducerPhase,
-    /// Shut when the slowest window is full, open again when it is half free.
-    gate_open: bool,
-    unflushed_bytes: usize,
-    outlets: SubscriberOutlets,
-    taps: TapBuffers,
-    /// Senders that wait for capacity, or for the producer to go online.
-    waiting: Waiters,
-    /// Flushes that wait for frames to be written.
-    draining: Waiters,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ProducerPhase {
-    Offline,
-    Online,
-    Closed,
-}
-
-impl SendState {
-    fn is_ready(&self) -> bool {
-        self.phase == ProducerPhase::Online && self.gate_open
-    }
-
-    fn has_capacity(&self, check: CapacityCheck) -> bool {
-        match check {
-            CapacityCheck::Nobody => true,
-            CapacityCheck::Awaited => self.sending.ring.has_capacity(),
-            CapacityCheck::Everybody => {
-                self.sending.ring.has_capacity() && !self.sending.ring.is_overrun()
-            }
-        }
-    }
-
-    /// Applies the lag policy to full subscribers that are not waited for: they skip, or are cut.
-    #[cold]
-    fn overrun(&mut self) {
-        for cursor in self.sending.ring.overrun() {
-            self.outlets.cut(cursor);
-        }
-    }
 }
 
 impl ProducerState {
@@ -159,16 +104,6 @@ impl ProducerState {
         let when = When::new(roster.clone(), &*config.online_when);
         let meter = Arc::new(ProducerMeter::new(config.stream_id, config.intent.clone()));
         let sending = FrameDispatcher::new(config.ring(undelivered.is_some()));
-        let state = SendState {
-            sending,
-            phase: ProducerPhase::Offline,
-            gate_open: true,
-            unflushed_bytes: 0,
-            outlets: SubscriberOutlets::default(),
-            taps: TapBuffers::default(),
-            waiting: Waiters::default(),
-            draining: Waiters::default(),
-        };
         Self {
             config,
             epoch,
@@ -181,10 +116,9 @@ impl ProducerState {
             closing: CancellationToken::new(),
             leaving: StreamsDeparture::default(),
             ready: AtomicBool::new(false),
-            next_key: AtomicU64::new(0),
             undelivered,
             mismatched: Mutex::default(),
-            state: Mutex::new(state),
+            state: Mutex::new(SendState::new(sending)),
         }
     }
 
@@ -475,5 +409,73 @@ impl ProducerState {
         drop(state);
         senders.wake();
         flushes.wake();
+    }
+
+    /// Removes the wakers registered under `key`.
+    pub(super) fn forget(&self, key: Option<u64>) {
+        if let Some(key) = key {
+            let mut state = self.state.lock();
+            state.waiting.forget(key);
+            state.draining.forget(key);
+        }
+    }
+
+    /// Ready when the producer is online and no window is full; an error when it is closed. Assigns
+    /// `key` on the first wait.
+    #[inline]
+    pub(super) fn poll_ready(
+        &self,
+        key: &mut Option<u64>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), FramePushError>> {
+        if self.ready.load(Ordering::Acquire) {
+            return Poll::Ready(Ok(()));
+        }
+        // The window may be full of unflushed frames.
+        self.flush();
+        let mut state = self.state.lock();
+        if state.phase == ProducerPhase::Closed {
+            return Poll::Ready(Err(FramePushError::Closed));
+        }
+        if state.is_ready() {
+            return Poll::Ready(Ok(()));
+        }
+        if state.phase == ProducerPhase::Online && state.sending.ring.has_capacity() {
+            // No subscriber blocks the producer. Yield once, so that the tasks of lagging ones can
+            // run before they must skip or are cut.
+            state.gate_open = true;
+            self.ready.store(true, Ordering::Release);
+            cx.waker().wake_by_ref();
+            // Every path that opens the gate must wake the waiting senders.
+            let senders = state.waiting.take();
+            drop(state);
+            senders.wake();
+            return Poll::Pending;
+        }
+        let key = state.key(key);
+        state.waiting.register(key, cx.waker());
+        Poll::Pending
+    }
+
+    /// Ready when the frames sent before the first poll, except those held back for batching, are
+    /// handed to the transport for every subscriber that the producer waits for. `up_to` stores
+    /// that target between polls.
+    pub(super) fn poll_written(
+        &self,
+        up_to: &mut Option<u64>,
+        key: &mut Option<u64>,
+        cx: &mut Context<'_>,
+    ) -> Poll<bool> {
+        self.flush();
+        let mut state = self.state.lock();
+        let frames = *up_to.get_or_insert(state.sending.ring.head().frames);
+        let written = state.sending.is_written(frames);
+        if written || state.phase == ProducerPhase::Closed {
+            *up_to = None;
+            return Poll::Ready(written);
+        }
+        let key = state.key(key);
+        state.draining.register(key, cx.waker());
+        Poll::Pending
     }
 }

@@ -36,10 +36,13 @@ pub struct SubscriptionReport {
     pub lag: u64,
 }
 
-impl ProducerState {
-    pub(in crate::streams) fn report(&self, declarations: &mut Declarations) -> ProducerReport {
-        let config = &self.config;
-        let types = self.schema.clone().map(|schema| ("datum", schema));
+impl ProducerReport {
+    pub(in crate::streams) fn of(
+        producer: &ProducerState,
+        declarations: &mut Declarations,
+    ) -> Self {
+        let config = &producer.config;
+        let types = producer.schema.clone().map(|schema| ("datum", schema));
         let declaration = declarations
             .declare((config.stream_id, config.intent.as_deref()), config.entered_zone, types)
             .option("buffer_size", config.buffer_size)
@@ -48,16 +51,16 @@ impl ProducerState {
             .options("max_consumers", Some(config.max_consumers).filter(|it| *it < usize::MAX))
             .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
             .options("tickets", config.ticket_validators.iter().map(|it| it.name()));
-        let subscriptions = self.lags().into_iter().map(|(channel, lag)| SubscriptionReport {
+        let subscriptions = producer.lags().into_iter().map(|(channel, lag)| SubscriptionReport {
             consumer: channel.consumer,
             datums: channel.stats.datums() as u64,
             bytes: channel.stats.bytes() as u64,
             lag,
         });
-        ProducerReport {
+        Self {
             declaration,
-            is_online: self.when.is_online(),
-            sent: self.sent().saturating_sub(config.series.map_or(0, |(_, first)| first)),
+            is_online: producer.when.is_online(),
+            sent: producer.sent().saturating_sub(config.series.map_or(0, |(_, first)| first)),
             subscriptions: subscriptions.collect(),
         }
     }

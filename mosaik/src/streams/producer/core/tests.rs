@@ -2,6 +2,8 @@
 
 use std::task::{Context, Wake, Waker};
 
+use std::sync::atomic::AtomicU64;
+
 use super::*;
 use crate::id::NetworkId;
 

@@ -6,22 +6,21 @@
 //! consumers.
 
 mod cursor;
+mod segments;
 mod small_writes;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
-
 use bytes::{Bytes, BytesMut};
 
-use self::cursor::RingCursor;
 pub(super) use self::cursor::{CursorId, CursorStart, SubscriberProgress};
-use super::OnLag;
+use self::{
+    cursor::RingCursor,
+    segments::{Segment, SegmentLog},
+};
+use super::{OnLag, share_group::ShareGroupFrame};
 use crate::streams::frames::{self, MAX_PREFIX};
 
-/// Chunks begin small, so that an idle stream holds little, and double while they fill up.
-const FIRST_CHUNK_BYTES: usize = 1024;
-const MAX_CHUNK_BYTES: usize = 64 * 1024;
 /// The bytes of written but unacknowledged frames that are kept. Beyond it the producer waits; for
 /// subscribers that it does not wait for, the oldest frames are dropped.
 const KEPT_BYTES: usize = 32 * 1024 * 1024;
@@ -89,50 +88,20 @@ pub(super) struct FrameBatchSize {
     pub(super) payload_bytes: usize,
 }
 
-/// Frames that are contiguous in memory and are taken together.
-#[derive(Debug)]
-struct Segment {
-    bytes: Bytes,
-    taken: FrameBatchSize,
-    end: RingPosition,
-    /// For each frame, true if a subscriber has acknowledged it. Empty unless `recover` is set.
-    delivered: Vec<bool>,
-}
-
-impl Segment {
-    fn start(&self) -> RingPosition {
-        RingPosition {
-            frames: self.end.frames - self.taken.frames as u64,
-            bytes: self.end.bytes - self.bytes.len() as u64,
-        }
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct FrameRing {
     config: RingConfig,
-    head: RingPosition,
+    log: SegmentLog,
     /// The position at which the producer must wait for the slowest subscriber.
     limit: RingPosition,
     /// The position at which a subscriber that is not waited for lags too far.
     soft_limit: RingPosition,
     /// True from when a window fills until all are half free: senders may be waiting.
     was_full: bool,
-    /// The chunk that is being filled, and what is in it since the last segment was cut off.
-    open: BytesMut,
-    open_taken: FrameBatchSize,
-    chunk_bytes: usize,
-    /// The largest number of frames in a segment.
-    piece: usize,
-    segments: VecDeque<Segment>,
-    /// The number of the first of `segments`.
-    first: u64,
     cursors: Vec<RingCursor>,
     next_cursor: u64,
     /// The total number of frames not sent to lagging subscribers.
     dropped: u64,
-    /// Bodies of frames that were released unacknowledged.
-    undelivered: Vec<Bytes>,
 }
 
 impl FrameRing {
@@ -143,26 +112,19 @@ impl FrameRing {
         };
         Self {
             config,
-            head: RingPosition { frames: config.first, bytes: 0 },
+            log: SegmentLog::new(config.first, piece, config.recover),
             limit: RingPosition::END,
             soft_limit: RingPosition::END,
             was_full: false,
-            open: BytesMut::new(),
-            open_taken: FrameBatchSize::default(),
-            chunk_bytes: FIRST_CHUNK_BYTES,
-            piece,
-            segments: VecDeque::new(),
-            first: 0,
             cursors: Vec::new(),
             next_cursor: 0,
             dropped: 0,
-            undelivered: Vec::new(),
         }
     }
 
     /// The position of the next frame.
     pub(super) fn head(&self) -> RingPosition {
-        self.head
+        self.log.head
     }
 
     /// The total number of frames not sent to lagging subscribers.
@@ -174,13 +136,13 @@ impl FrameRing {
     /// frame.
     #[inline]
     pub(super) fn has_capacity(&self) -> bool {
-        self.head.is_below(self.limit)
+        self.log.head.is_below(self.limit)
     }
 
     /// Returns true if a subscriber that the producer does not wait for has a full window.
     #[inline]
     pub(super) fn is_overrun(&self) -> bool {
-        !self.head.is_below(self.soft_limit)
+        !self.log.head.is_below(self.soft_limit)
     }
 
     /// Returns true if every window is at least half free. Blocked senders resume only then, so
@@ -193,8 +155,8 @@ impl FrameRing {
         let half = |used: u64, limit: u64, window: usize| {
             limit == u64::MAX || used + (window as u64).div_ceil(2) <= limit
         };
-        half(self.head.frames, limit.frames, self.config.window.frames)
-            && half(self.head.bytes, limit.bytes, self.config.window.bytes)
+        half(self.log.head.frames, limit.frames, self.config.window.frames)
+            && half(self.log.head.bytes, limit.bytes, self.config.window.bytes)
     }
 
     /// Appends a frame. Without subscribers it is retained for late consumers, or discarded.
@@ -203,17 +165,9 @@ impl FrameRing {
         let (prefix, prefix_length) = frames::prefix(body.len());
         let length = prefix_length + body.len();
         if self.keeps() {
-            if self.open.capacity() - self.open.len() < length
-                || self.open_taken.frames >= self.piece
-            {
-                self.new_chunk(length);
-            }
-            self.open.extend_from_slice(&prefix[..prefix_length]);
-            self.open.extend_from_slice(body);
-            self.open_taken.frames += 1;
-            self.open_taken.payload_bytes += body.len();
+            self.log.append(&prefix[..prefix_length], body);
         } else if self.config.recover {
-            self.undelivered.push(Bytes::copy_from_slice(body));
+            self.log.undelivered.push(Bytes::copy_from_slice(body));
         }
         self.advance(length);
     }
@@ -228,12 +182,12 @@ impl FrameRing {
         let mut bytes = frame.freeze().slice(headroom - prefix_length..);
         let length = bytes.len();
         if self.keeps() {
-            self.cut_segment();
+            self.log.cut_segment();
             self.advance(length);
-            self.add_segment(bytes, FrameBatchSize { frames: 1, payload_bytes });
+            self.log.add_segment(bytes, FrameBatchSize { frames: 1, payload_bytes });
         } else {
             if self.config.recover {
-                self.undelivered.push(bytes.split_off(prefix_length));
+                self.log.undelivered.push(bytes.split_off(prefix_length));
             }
             self.advance(length);
         }
@@ -241,7 +195,7 @@ impl FrameRing {
 
     /// Takes the bodies of the frames that were released unacknowledged.
     pub(super) fn take_undelivered(&mut self) -> Vec<Bytes> {
-        std::mem::take(&mut self.undelivered)
+        std::mem::take(&mut self.log.undelivered)
     }
 
     /// Releases all frames at the end of the stream.
@@ -257,102 +211,52 @@ impl FrameRing {
 
     #[inline]
     fn advance(&mut self, bytes: usize) {
-        self.head.frames += 1;
-        self.head.bytes += bytes as u64;
+        self.log.head.frames += 1;
+        self.log.head.bytes += bytes as u64;
         self.was_full |= !self.has_capacity();
         if self.cursors.is_empty()
             && self.config.retain > 0
-            && (self.config.recover || self.open_taken.frames.is_multiple_of(RETAINED_TOGETHER))
+            && (self.config.recover || self.log.open_taken.frames.is_multiple_of(RETAINED_TOGETHER))
         {
             self.tidy();
         }
     }
 
-    fn new_chunk(&mut self, needed: usize) {
-        self.cut_segment();
-        if self.open.capacity() < needed {
-            self.open = BytesMut::with_capacity(self.chunk_bytes.max(needed));
-            self.chunk_bytes = (self.chunk_bytes * 2).min(MAX_CHUNK_BYTES);
-        }
-    }
-
-    /// Makes a segment of what is in the open chunk and goes on behind it.
-    fn cut_segment(&mut self) {
-        if self.open_taken.frames > 0 {
-            let bytes = self.open.split().freeze();
-            let taken = std::mem::take(&mut self.open_taken);
-            self.add_segment(bytes, taken);
-        }
-    }
-
-    fn add_segment(&mut self, bytes: Bytes, taken: FrameBatchSize) {
-        let delivered = if self.config.recover { vec![false; taken.frames] } else { Vec::new() };
-        self.segments.push_back(Segment { bytes, taken, end: self.head, delivered });
-    }
-
-    /// The number that the next segment gets.
-    fn end(&self) -> u64 {
-        self.first + self.segments.len() as u64
-    }
-
-    fn segment(&self, number: u64) -> Option<&Segment> {
-        let at = number.checked_sub(self.first)?;
-        self.segments.get(usize::try_from(at).ok()?)
-    }
-
     /// Releases unneeded segments, and the open chunk if there is no subscriber.
     fn tidy(&mut self) {
         if self.cursors.is_empty() {
-            self.cut_segment();
-            self.open = BytesMut::new();
-            self.chunk_bytes = FIRST_CHUNK_BYTES;
+            self.log.release_chunk();
         }
         self.roll();
     }
 
     /// Releases unneeded segments, and recomputes the limits.
     fn roll(&mut self) {
-        let (mut keep, mut owed, mut untaken) = (self.end(), self.end(), self.end());
+        let (mut keep, mut owed, mut untaken) = (self.log.end(), self.log.end(), self.log.end());
         for cursor in &self.cursors {
-            keep = keep.min(cursor.keeps_from());
-            untaken = untaken.min(cursor.takes_from());
+            keep = keep.min(cursor.unacknowledged);
+            untaken = untaken.min(cursor.next);
             if self.waits_for(cursor) {
-                owed = owed.min(cursor.keeps_from());
+                owed = owed.min(cursor.unacknowledged);
             }
         }
-        while let Some(oldest) = self.segments.front() {
+        while let Some(oldest) = self.log.segments.front() {
             let start = oldest.start();
-            let bytes = self.head.bytes - start.bytes;
+            let bytes = self.log.head.bytes - start.bytes;
             let retained = oldest.end.frames.saturating_add(self.config.retain as u64)
-                > self.head.frames
+                > self.log.head.frames
                 && bytes <= RETAINED_BYTES as u64;
             // Subscribers that are waited for block the producer before this limit.
-            let forced = self.first < untaken.min(owed) && bytes > KEPT_BYTES as u64;
-            if retained || (self.first >= keep && !forced) {
+            let forced = self.log.first < untaken.min(owed) && bytes > KEPT_BYTES as u64;
+            if retained || (self.log.first >= keep && !forced) {
                 break;
             }
-            self.release_oldest();
+            self.log.release_oldest();
         }
         for cursor in &mut self.cursors {
-            cursor.forget_before(self.first);
+            cursor.unacknowledged = cursor.unacknowledged.max(self.log.first);
         }
         self.find_limits();
-    }
-
-    fn release_oldest(&mut self) {
-        let Some(oldest) = self.segments.pop_front() else { return };
-        self.first += 1;
-        if !oldest.delivered.contains(&false) {
-            return;
-        }
-        let mut bytes = oldest.bytes;
-        for delivered in oldest.delivered {
-            let Some((whole, length)) = frames::first_length(&bytes) else { return };
-            let frame = bytes.split_to(whole);
-            if !delivered {
-                self.undelivered.push(frame.slice(whole - length..));
-            }
-        }
     }
 
     fn find_limits(&mut self) {
@@ -361,7 +265,7 @@ impl FrameRing {
             if self.waits_for(cursor) {
                 self.limit = self.limit.min(self.limit_of(cursor));
             } else {
-                self.soft_limit = self.soft_limit.min(cursor.taken().plus(self.config.window));
+                self.soft_limit = self.soft_limit.min(cursor.taken.plus(self.config.window));
             }
         }
         self.was_full = !self.has_capacity() || (self.was_full && !self.is_half_free());
@@ -370,14 +274,203 @@ impl FrameRing {
     /// Returns true if the producer waits for the subscriber when it lags.
     #[inline]
     fn waits_for(&self, cursor: &RingCursor) -> bool {
-        self.config.on_lag == OnLag::Block && !cursor.is_on_probation()
+        self.config.on_lag == OnLag::Block && cursor.probation.is_none()
     }
 
     /// The position at which the producer must wait for this subscriber.
     fn limit_of(&self, cursor: &RingCursor) -> RingPosition {
-        let kept = self.segment(cursor.keeps_from()).map_or(self.head, Segment::start);
+        let kept = self.log.segment(cursor.unacknowledged).map_or(self.log.head, Segment::start);
         let kept = RingPosition { frames: u64::MAX, ..kept.plus(KEPT) };
-        cursor.written().plus(self.config.window).min(kept)
+        cursor.written.plus(self.config.window).min(kept)
+    }
+
+    /// Adds a subscriber, and returns its cursor and start position.
+    pub(super) fn join(&mut self, start: CursorStart) -> (CursorId, RingPosition) {
+        self.log.cut_segment();
+        let retained = self.log.head.frames.saturating_sub(self.config.retain as u64);
+        let from = match start {
+            // A position beyond the head belongs to another stream.
+            CursorStart::At(frames) if frames <= self.log.head.frames => frames,
+            CursorStart::At(_) | CursorStart::Retained => retained,
+            CursorStart::Live => self.log.head.frames,
+        };
+        let (next, at) = self.log.locate(from);
+        let id = self.new_id();
+        self.cursors.push(RingCursor::new(id, next, at, start == CursorStart::Live));
+        self.roll();
+        (id, at)
+    }
+
+    /// Takes as many frames as fit in `capacity` for a group, which becomes responsible for their
+    /// delivery. Also returns the number of frames skipped before them.
+    pub(super) fn pull(&mut self, id: CursorId, capacity: Window) -> (Vec<ShareGroupFrame>, u64) {
+        let Some(at) = self.find(id).filter(|at| self.cursors[*at].taken != self.log.head) else {
+            return (Vec::new(), 0);
+        };
+        self.log.cut_segment();
+        let pulled = self.cursors[at].pull(&mut self.log, capacity);
+        self.roll();
+        pulled
+    }
+
+    /// Keeps a disconnected subscriber's unacknowledged frames. Returns false if it has no cursor.
+    pub(super) fn hold(&mut self, id: CursorId) -> bool {
+        self.log.cut_segment();
+        let Some(at) = self.find(id) else { return false };
+        self.cursors[at].hold(&self.log);
+        self.roll();
+        true
+    }
+
+    /// Records that the subscriber's application has taken `frames` frames of the stream.
+    pub(super) fn acknowledge(&mut self, id: CursorId, frames: u64) {
+        if let Some(at) = self.find(id)
+            && self.cursors[at].acknowledge(&mut self.log, frames)
+        {
+            self.roll();
+        }
+    }
+
+    pub(super) fn new_id(&mut self) -> CursorId {
+        self.next_cursor += 1;
+        CursorId(self.next_cursor)
+    }
+
+    /// Adds a share group's cursor, which starts at the retained frames.
+    pub(super) fn join_group(&mut self) -> CursorId {
+        let (id, _) = self.join(CursorStart::Retained);
+        for cursor in self.cursors.iter_mut().filter(|cursor| cursor.id == id) {
+            cursor.skips = true;
+        }
+        id
+    }
+
+    /// Sets whether a group has no connected member. Flushes do not wait for such a group.
+    pub(super) fn set_held(&mut self, id: CursorId, held: bool) {
+        if let Some(at) = self.find(id) {
+            self.cursors[at].held = held;
+        }
+    }
+
+    /// Removes the subscriber permanently.
+    pub(super) fn leave(&mut self, id: CursorId) {
+        self.cursors.retain(|cursor| cursor.id != id);
+        self.tidy();
+    }
+
+    /// Returns true if the subscriber has yet to acknowledge some frames.
+    pub(super) fn owes(&self, id: CursorId) -> bool {
+        self.find(id).is_some_and(|at| self.cursors[at].acknowledged < self.log.head.frames)
+    }
+
+    /// Returns true if the subscriber has frames to take that are not held back for batching.
+    pub(super) fn has_more(&self, id: CursorId) -> bool {
+        self.find(id).is_some_and(|at| {
+            let cursor = &self.cursors[at];
+            cursor.taken != self.log.head && !cursor.holds_back(self.log.head)
+        })
+    }
+
+    pub(super) fn progress(&self, id: CursorId) -> Option<SubscriberProgress> {
+        let cursor = &self.cursors[self.find(id)?];
+        // This covers both missing writes and missing acknowledgements.
+        let holds_up = self.was_full
+            && self.waits_for(cursor)
+            && !self.is_half_free_up_to(self.limit_of(cursor));
+        // Held-back frames that block no sender are no reason to cut an idle consumer.
+        let behind = cursor.written != self.log.head && !cursor.is_gathered(self.log.head);
+        Some(SubscriberProgress {
+            written: cursor.written.frames,
+            acknowledged: cursor.acknowledged,
+            waiting: holds_up || behind,
+            unsent: holds_up || behind,
+        })
+    }
+
+    /// The number of frames handed to the transport, or held back, for every connected subscriber
+    /// that the producer waits for.
+    pub(super) fn written(&self) -> u64 {
+        let awaited = self.cursors.iter().filter(|cursor| !cursor.held && self.waits_for(cursor));
+        let written = awaited.map(|cursor| match cursor.is_gathered(self.log.head) {
+            true => self.log.head.frames,
+            false => cursor.written.frames,
+        });
+        written.min().unwrap_or(u64::MAX)
+    }
+
+    /// Stops waiting for a subscriber until it takes a new frame.
+    pub(super) fn put_on_probation(&mut self, id: CursorId) {
+        if let Some(at) = self.find(id) {
+            let cursor = &mut self.cursors[at];
+            cursor.probation.get_or_insert(cursor.acknowledged);
+            self.find_limits();
+        }
+    }
+
+    /// Resumes waiting for a subscriber.
+    pub(super) fn end_probation(&mut self, id: CursorId) {
+        if let Some(at) = self.find(id)
+            && self.cursors[at].probation.take().is_some()
+        {
+            self.find_limits();
+        }
+    }
+
+    /// Returns true if the producer waits for the subscriber when it lags.
+    pub(super) fn is_awaited(&self, id: CursorId) -> bool {
+        self.find(id).is_some_and(|at| self.waits_for(&self.cursors[at]))
+    }
+
+    /// Marks the subscriber's previous batch as written and takes the next, unless that is held
+    /// back. With `last`, nothing follows and nothing is held back.
+    pub(super) fn next_batch(
+        &mut self,
+        id: CursorId,
+        last: bool,
+        batch: &mut Vec<Bytes>,
+    ) -> FrameBatchSize {
+        let Some(at) = self.find(id) else { return FrameBatchSize::default() };
+        let moved = self.cursors[at].written != self.cursors[at].taken;
+        self.cursors[at].written = self.cursors[at].taken;
+        let cursor = &self.cursors[at];
+        let nothing = cursor.taken == self.log.head || (!last && cursor.holds_back(self.log.head));
+        let taken = if nothing {
+            FrameBatchSize::default()
+        } else {
+            self.log.cut_segment();
+            self.cursors[at].take(&self.log, batch)
+        };
+        if moved || taken.frames > 0 {
+            self.roll();
+        }
+        taken
+    }
+
+    /// Applies the lag policy to full subscribers that are not waited for: they skip, or are cut.
+    /// Returns those that were cut.
+    pub(super) fn overrun(&mut self) -> Vec<CursorId> {
+        self.log.cut_segment();
+        let mut cut = Vec::new();
+        for at in (0..self.cursors.len()).rev() {
+            let cursor = &self.cursors[at];
+            if self.waits_for(cursor)
+                || self.log.head.is_below(cursor.taken.plus(self.config.window))
+            {
+                continue;
+            }
+            if self.config.on_lag == OnLag::DropOldest || cursor.skips {
+                self.dropped += self.cursors[at].skip(&self.log, self.config.window);
+            } else {
+                self.dropped += self.log.head.frames - cursor.taken.frames;
+                cut.push(self.cursors.swap_remove(at).id);
+            }
+        }
+        self.tidy();
+        cut
+    }
+
+    fn find(&self, id: CursorId) -> Option<usize> {
+        self.cursors.iter().position(|cursor| cursor.id == id)
     }
 }
 

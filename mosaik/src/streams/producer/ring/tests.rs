@@ -146,16 +146,16 @@ fn blocking_ring_keeps_unacknowledged_frames_up_to_a_limit() {
         ring.push_own(own(&vec![1; frame]), MAX_PREFIX);
         drain(&mut ring, id);
     }
-    assert!(!ring.has_capacity() && ring.segments.len() == 32);
+    assert!(!ring.has_capacity() && ring.log.segments.len() == 32);
     ring.acknowledge(id, 20);
-    assert!(ring.has_capacity() && ring.segments.len() == 12);
+    assert!(ring.has_capacity() && ring.log.segments.len() == 12);
     let mut rolling = ring_of(window, OnLag::DropOldest, 0, false);
     let id = join(&mut rolling);
     for _ in 0..40 {
         rolling.push_own(own(&vec![1; frame]), MAX_PREFIX);
         drain(&mut rolling, id);
     }
-    assert!(rolling.has_capacity() && rolling.segments.len() <= 32);
+    assert!(rolling.has_capacity() && rolling.log.segments.len() <= 32);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn frames_of_a_subscriber_on_probation_have_the_same_limit() {
         drain(&mut ring, awaited);
         ring.acknowledge(awaited, i);
     }
-    assert!(ring.segments.len() <= KEPT_BYTES / frame, "{}", ring.segments.len());
+    assert!(ring.log.segments.len() <= KEPT_BYTES / frame, "{}", ring.log.segments.len());
     // The one that the producer waits for loses nothing by that.
     for i in 0..40 {
         if !ring.has_capacity() {
@@ -220,7 +220,7 @@ fn subscriber_resumes_at_its_position() {
     ring.leave(id);
     assert_eq!(drain(&mut ring, back), datums(9..30));
     ring.acknowledge(back, 30);
-    assert!(ring.segments.is_empty());
+    assert!(ring.log.segments.is_empty());
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn late_subscriber_starts_with_retained_frames() {
     push(&mut ring, 90..200);
     let third = join(&mut ring);
     assert_eq!(drain(&mut ring, third), datums(196..200));
-    assert!(ring.segments.iter().map(|segment| segment.taken.frames).sum::<usize>() < 70);
+    assert!(ring.log.segments.iter().map(|segment| segment.taken.frames).sum::<usize>() < 70);
 }
 
 #[test]
@@ -384,7 +384,7 @@ proptest! {
             ring.acknowledge(id, u64::MAX);
         }
         prop_assert_eq!(ring.head().frames, all.len() as u64);
-        prop_assert!(ring.segments.is_empty());
+        prop_assert!(ring.log.segments.is_empty());
     }
 
     /// A subscriber that loses its connection again and again, anywhere, with any policy.
