@@ -9,6 +9,7 @@ use super::{
     connection::{Connection, LaneKind, SideLaneKind},
     handshakes::{HandshakeLimiter, HandshakePermit},
     hello::{ConnectionTag, HelloRole},
+    session::greet,
     stream::SendStream,
 };
 use crate::id::PeerId;
@@ -16,118 +17,109 @@ use crate::id::PeerId;
 /// A link that is unused for `unused_after` divided by this may be closed to admit a new peer.
 const GIVES_WAY: u32 = 30;
 
-impl Transport {
-    /// Starts accepting connections. Set the admission and the handlers first.
-    pub(crate) fn listen(&self) {
-        if self.iroh_endpoint().is_some() {
-            let changes = self.clone().follow_address_changes();
-            self.0.tasks.spawn("transport.address_changes", changes);
+/// Accepts connections until the endpoint closes.
+pub(super) async fn accept_connections(transport: Transport) {
+    let handshakes = HandshakeLimiter::new(transport.0.config.max_handshakes);
+    while let Some(incoming) = transport.0.endpoint.accept().await {
+        let begun = Instant::now();
+        if handshakes.is_crowded() && !incoming.is_validated() {
+            // A possibly spoofed address gets no permit until it passes a QUIC retry, which
+            // costs this node no state and an honest peer one round trip.
+            incoming.retry();
+            continue;
         }
-        let transport = self.clone();
-        self.0.tasks.spawn("transport.accept", async move {
-            let handshakes = HandshakeLimiter::new(transport.0.config.max_handshakes);
-            while let Some(incoming) = transport.0.endpoint.accept().await {
-                let begun = Instant::now();
-                if handshakes.is_crowded() && !incoming.is_validated() {
-                    // A possibly spoofed address gets no permit until it passes a QUIC retry, which
-                    // costs this node no state and an honest peer one round trip.
-                    incoming.retry();
-                    continue;
-                }
-                let Some(permit) = handshakes.admit(incoming.source(), begun) else {
-                    incoming.refuse();
-                    transport.0.counts.refused(CloseReason::NoCapacity);
-                    continue;
-                };
-                let this = transport.clone();
-                transport.0.tasks.spawn("transport.incoming", async move {
-                    let established = timeout(this.0.config.hello_timeout, incoming.establish());
-                    let (lane, connection) = match permit.during(established).await {
-                        Some(Ok(Some(established))) => established,
-                        Some(Ok(None)) => return this.0.counts.refused(CloseReason::Failed),
-                        Some(Err(_)) | None => {
-                            return this.0.counts.refused(CloseReason::Timeout);
-                        }
-                    };
-                    this.0.counts.opened();
-                    match lane {
-                        LaneKind::Control => this.accept_control(connection, begun, permit).await,
-                        LaneKind::Side(side) => this.accept_side(side, connection, permit).await,
-                    }
-                });
-            }
-        });
-    }
-
-    async fn accept_control(
-        &self,
-        connection: Connection,
-        begun: Instant,
-        permit: HandshakePermit,
-    ) {
-        let greeted = if self.evict_idle_for(&connection.remote_id()) {
-            let greeting = self.greet(&connection, HelloRole::Acceptor, begun, None);
-            permit.during(greeting).await.unwrap_or(Err(CloseReason::Timeout))
-        } else {
-            Err(CloseReason::NoCapacity)
+        let Some(permit) = handshakes.admit(incoming.source(), begun) else {
+            incoming.refuse();
+            transport.0.counts.refused(CloseReason::NoCapacity);
+            continue;
         };
-        drop(permit);
-        match greeted {
-            Ok(session) => session.run().await,
-            Err(reason) => self.refuse_connection(&connection, reason),
-        }
-    }
-
-    /// Returns true if there is capacity for the peer; a connected peer may always reconnect.
-    ///
-    /// At `max_peers`, closes the link that has been unused longest. Otherwise many peers that
-    /// start at once would wait until the first links reach [`Config::unused_after`].
-    fn evict_idle_for(&self, peer: &PeerId) -> bool {
-        let Config { max_peers, unused_after, .. } = self.0.config;
-        let peers = self.0.peers.lock();
-        if peers.len() < max_peers || peers.link(peer).is_some() {
-            return true;
-        }
-        if max_peers == 0 {
-            return false;
-        }
-        let links = peers.links();
-        drop(peers);
-        // Closing a link a second time frees no capacity.
-        let open = links.iter().filter(|link| !link.is_closed());
-        let unused = open.filter_map(|link| Some((link.unused_since()?, link)));
-        let longest = unused.min_by_key(|(since, _)| *since);
-        let gives_way = longest.filter(|(since, _)| since.elapsed() >= unused_after / GIVES_WAY);
-        gives_way.inspect(|(_, link)| link.close(CloseReason::Idle)).is_some()
-    }
-
-    /// Admits a side lane that presents the token issued on its control connection.
-    async fn accept_side(
-        &self,
-        side: SideLaneKind,
-        connection: Connection,
-        permit: HandshakePermit,
-    ) {
-        let reading = timeout(self.0.config.hello_timeout, read_token(&connection));
-        let token = permit.during(reading).await;
-        let redeemed = token.and_then(Result::ok).flatten().and_then(|(token, confirm)| {
-            let link = self.0.tokens.redeem(&token, side, &connection.remote_id())?;
-            Some((link, confirm))
-        });
-        drop(permit);
-        match redeemed {
-            Some((link, mut confirm)) => {
-                confirm.finish();
-                link.serve_lane(side, self, connection).await;
+        let this = transport.clone();
+        transport.0.tasks.spawn("transport.incoming", async move {
+            let established = timeout(this.0.config.hello_timeout, incoming.establish());
+            let (lane, connection) = match permit.during(established).await {
+                Some(Ok(Some(established))) => established,
+                Some(Ok(None)) => return this.0.counts.refused(CloseReason::Failed),
+                Some(Err(_)) | None => {
+                    return this.0.counts.refused(CloseReason::Timeout);
+                }
+            };
+            this.0.counts.opened();
+            match lane {
+                LaneKind::Control => accept_control(&this, connection, begun, permit).await,
+                LaneKind::Side(side) => accept_side(&this, side, connection, permit).await,
             }
-            None => self.refuse_connection(&connection, CloseReason::ProtocolViolation),
-        }
+        });
     }
+}
 
-    fn refuse_connection(&self, connection: &Connection, reason: CloseReason) {
-        self.0.counts.refused(reason);
-        connection.close(reason);
+async fn accept_control(
+    transport: &Transport,
+    connection: Connection,
+    begun: Instant,
+    permit: HandshakePermit,
+) {
+    let greeted = if evict_idle_for(transport, &connection.remote_id()) {
+        let greeting = greet(transport, &connection, HelloRole::Acceptor, begun, None);
+        permit.during(greeting).await.unwrap_or(Err(CloseReason::Timeout))
+    } else {
+        Err(CloseReason::NoCapacity)
+    };
+    drop(permit);
+    match greeted {
+        Ok(session) => session.run().await,
+        Err(reason) => refuse_connection(transport, &connection, reason),
     }
+}
+
+/// Returns true if there is capacity for the peer; a connected peer may always reconnect.
+///
+/// At `max_peers`, closes the link that has been unused longest. Otherwise many peers that
+/// start at once would wait until the first links reach [`Config::unused_after`].
+fn evict_idle_for(transport: &Transport, peer: &PeerId) -> bool {
+    let Config { max_peers, unused_after, .. } = transport.0.config;
+    let peers = transport.0.peers.lock();
+    if peers.len() < max_peers || peers.link(peer).is_some() {
+        return true;
+    }
+    if max_peers == 0 {
+        return false;
+    }
+    let links = peers.links();
+    drop(peers);
+    // Closing a link a second time frees no capacity.
+    let open = links.iter().filter(|link| !link.is_closed());
+    let unused = open.filter_map(|link| Some((link.unused_since()?, link)));
+    let longest = unused.min_by_key(|(since, _)| *since);
+    let gives_way = longest.filter(|(since, _)| since.elapsed() >= unused_after / GIVES_WAY);
+    gives_way.inspect(|(_, link)| link.close(CloseReason::Idle)).is_some()
+}
+
+/// Admits a side lane that presents the token issued on its control connection.
+async fn accept_side(
+    transport: &Transport,
+    side: SideLaneKind,
+    connection: Connection,
+    permit: HandshakePermit,
+) {
+    let reading = timeout(transport.0.config.hello_timeout, read_token(&connection));
+    let token = permit.during(reading).await;
+    let redeemed = token.and_then(Result::ok).flatten().and_then(|(token, confirm)| {
+        let link = transport.0.tokens.redeem(&token, side, &connection.remote_id())?;
+        Some((link, confirm))
+    });
+    drop(permit);
+    match redeemed {
+        Some((link, mut confirm)) => {
+            confirm.finish();
+            link.serve_lane(side, transport, connection).await;
+        }
+        None => refuse_connection(transport, &connection, CloseReason::ProtocolViolation),
+    }
+}
+
+fn refuse_connection(transport: &Transport, connection: &Connection, reason: CloseReason) {
+    transport.0.counts.refused(reason);
+    connection.close(reason);
 }
 
 /// Reads the dialler's token, and returns it with the stream on which to confirm it.

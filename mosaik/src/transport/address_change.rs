@@ -49,25 +49,23 @@ impl AddressHistory {
     }
 }
 
-impl Transport {
-    /// Ends links that were cut off, whenever the node's addresses change.
-    pub(super) async fn follow_address_changes(self) {
-        let mut address = self.addr();
-        let mut history = AddressHistory::default();
+/// Ends links that were cut off, whenever the node's addresses change.
+pub(super) async fn follow_address_changes(transport: Transport) {
+    let mut address = transport.addr();
+    let mut history = AddressHistory::default();
+    history.update(&address.borrow_and_update());
+    while address.changed().await.is_ok() {
         history.update(&address.borrow_and_update());
-        while address.changed().await.is_ok() {
-            history.update(&address.borrow_and_update());
-            // The endpoint does not report all of the machine's addresses.
-            let present = machine_addresses().await;
-            for link in self.links() {
-                let is_cut_off = |ip| !present.contains(&ip) && history.has_successor(ip);
-                if link.accepted_at().is_some_and(is_cut_off) {
-                    tracing::debug!(
-                        peer = %link.peer().fmt_short(),
-                        "closing a link: this node no longer has the address that the peer dialled"
-                    );
-                    link.close(CloseReason::UnexpectedClose);
-                }
+        // The endpoint does not report all of the machine's addresses.
+        let present = machine_addresses().await;
+        for link in transport.links() {
+            let is_cut_off = |ip| !present.contains(&ip) && history.has_successor(ip);
+            if link.accepted_at().is_some_and(is_cut_off) {
+                tracing::debug!(
+                    peer = %link.peer().fmt_short(),
+                    "closing a link: this node no longer has the address that the peer dialled"
+                );
+                link.close(CloseReason::UnexpectedClose);
             }
         }
     }

@@ -5,7 +5,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -39,6 +39,7 @@ pub(crate) mod fuzzing;
 mod handshakes;
 mod hello;
 mod iroh;
+mod kind;
 mod lasting;
 mod link;
 mod log;
@@ -65,6 +66,7 @@ pub(crate) use self::{
     error::{MessageError, OpenError, StreamError},
     hello::{Capability, VERSION},
     iroh::{EndpointOptions, Internet},
+    kind::StreamKind,
     link::{Clocks, LEAST_UNUSED, Link},
     log::LogSlot,
     message::{MessageReader, MessageWriter, decode_message, decode_opening, log_version_refusal},
@@ -79,8 +81,10 @@ pub use self::{
 };
 
 use self::{
+    connection::{Connection, LaneKind},
     endpoint::Endpoint,
     hello::{ConnectionTag, NetworkKey},
+    kind::StreamQuotas,
     meter::{TransportCounters, TransportMeter},
     peers::ConnectionTable,
     tokens::Tokens,
@@ -101,95 +105,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Extra time, after the peers have acknowledged the close, for connections that are not yet
 /// admitted and for unanswered dials. The remaining ones time out at the peers.
 const LAST_WORDS: Duration = Duration::from_millis(10);
-
-/// The purpose of a stream on the control lane, sent as its first byte.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[repr(u8)]
-pub(crate) enum StreamKind {
-    /// Gossip announcements.
-    Gossip = 1,
-    /// Exchange of catalogs.
-    Sync = 2,
-    /// A subscription's request, refusal and end. Its data flows on the bulk lane.
-    Subscribe = 3,
-    /// One discovery request and its response.
-    Ask = 4,
-    /// A bond between two members of a group.
-    Bond = 5,
-    /// Heartbeats for all groups that two nodes share.
-    Heartbeat = 6,
-    /// A call of a function.
-    Call = 7,
-    /// A request of one member of a group to another.
-    Group = 8,
-    /// An operator's request.
-    Inspect = 9,
-}
-
-impl StreamKind {
-    pub(crate) const ALL: [Self; 9] = [
-        Self::Gossip,
-        Self::Sync,
-        Self::Subscribe,
-        Self::Ask,
-        Self::Bond,
-        Self::Heartbeat,
-        Self::Call,
-        Self::Group,
-        Self::Inspect,
-    ];
-
-    fn from_byte(byte: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| *kind as u8 == byte)
-    }
-
-    /// The maximum number of streams of this kind that a peer may have open. Its next one waits,
-    /// unless the kind is [permanent](Self::permanent). A request that lasts does not count; see
-    /// `lasting.rs`. QUIC's limit is the sum over the served kinds, so one kind never starves another.
-    const fn share(self) -> usize {
-        match self {
-            Self::Gossip | Self::Sync => 8,
-            Self::Ask => 16,
-            Self::Inspect => 32,
-            Self::Subscribe => 4096,
-            Self::Call | Self::Group => 1024,
-            // One per group, and a second during a simultaneous open or a reopen.
-            Self::Bond => 4096,
-            // They overlap where the round trip is longer than their interval.
-            Self::Heartbeat => 64,
-        }
-    }
-
-    /// Names the streams of a kind that stay open. Waiting for one to end is useless, so a stream
-    /// beyond the quota is refused at once.
-    const fn permanent(self) -> Option<&'static str> {
-        match self {
-            Self::Subscribe => Some("subscriptions"),
-            Self::Bond => Some("shared groups"),
-            _ => None,
-        }
-    }
-}
-
-/// The remaining streams of each kind that one side of a link may open.
-#[derive(Clone, Debug)]
-struct StreamQuotas(Arc<[Arc<Semaphore>; StreamKind::ALL.len()]>);
-
-impl StreamQuotas {
-    fn new() -> Self {
-        Self(Arc::new(StreamKind::ALL.map(|kind| Arc::new(Semaphore::new(kind.share())))))
-    }
-
-    fn of(&self, kind: StreamKind) -> &Arc<Semaphore> {
-        // Kinds are numbered from 1 on.
-        &self.0[kind as usize - 1]
-    }
-
-    /// Returns true if more than one stream of a kind is open.
-    fn are_others_open(&self, kind: StreamKind) -> bool {
-        self.of(kind).available_permits() + 1 < kind.share()
-    }
-}
 
 /// Tracks the hellos in progress.
 #[derive(Debug, Default)]
@@ -433,5 +348,64 @@ impl Transport {
 
     fn holds(&self, peer: &PeerId) -> Option<ConnectionTag> {
         self.0.peers.lock().holds(peer)
+    }
+
+    /// Starts accepting connections. Set the admission and the handlers first.
+    pub(crate) fn listen(&self) {
+        if self.iroh_endpoint().is_some() {
+            let changes = address_change::follow_address_changes(self.clone());
+            self.0.tasks.spawn("transport.address_changes", changes);
+        }
+        self.0.tasks.spawn("transport.accept", accept::accept_connections(self.clone()));
+    }
+
+    /// The admitted link to this peer: the one that is up, or a new one.
+    ///
+    /// Concurrent callers share one dial. Bounded by the dial timeout. Cancel safe: the dial goes
+    /// on for the others, and its link is closed as unused if there are none.
+    pub(crate) async fn connect(&self, to: EndpointAddr) -> Result<Link, DialError> {
+        if to.id == self.id() {
+            return Err(DialError::Myself);
+        }
+        if let Some(link) = self.link(&to.id) {
+            return Ok(link);
+        }
+        let mut events = self.0.events.subscribe();
+        let peer = to.id;
+        tokio::select! {
+            biased;
+            outcome = dial::dialled(self, to) => outcome,
+            // The peer dialled us, which may be the only direction that works: stop waiting for our
+            // dial.
+            link = dial::link_up(self, &peer, &mut events) => Ok(link),
+        }
+    }
+
+    /// Like [`Transport::connect`], and also reaches this node.
+    pub(crate) async fn reach(&self, to: EndpointAddr) -> Result<Link, DialError> {
+        if to.id != self.id() {
+            return self.connect(to).await;
+        }
+        Ok(self.0.loopback.get_or_init(|| loopback::open_loopback(self)).clone())
+    }
+
+    async fn dial_lane(&self, to: EndpointAddr, lane: LaneKind) -> Result<Connection, DialError> {
+        let peer: PeerId = to.id;
+        let connection = self.0.endpoint.connect(to, lane).await?;
+        self.0.counts.opened();
+        // QUIC authenticates the id that was dialled; a mismatch would be a defect of the backend.
+        if connection.remote_id() == peer {
+            Ok(connection)
+        } else {
+            connection.close(CloseReason::ProtocolViolation);
+            Err(DialError::Failed("somebody else answered".into()))
+        }
+    }
+
+    /// Sets the peer's stream limit from the quotas of the stream kinds that are served.
+    fn allow_streams(&self, link: &Link) {
+        let shares: usize = self.0.handlers.lock().keys().map(|kind| kind.share()).sum();
+        link.0.lasting.quotas.fetch_max(u32::try_from(shares).unwrap_or(u32::MAX / 4), Relaxed);
+        link.allow_streams();
     }
 }

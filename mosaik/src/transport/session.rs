@@ -1,6 +1,6 @@
 //! Serves an admitted control connection: its streams, its side lanes and its close.
 
-use std::{pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{pin::pin, time::Duration};
 
 use ::iroh::EndpointAddr;
 use bytes::Buf;
@@ -111,78 +111,69 @@ impl Drop for HelloGuard<'_> {
     }
 }
 
-impl Transport {
-    /// Runs the hello; on success the peer is admitted and its link is up.
-    pub(super) async fn greet(
-        &self,
-        connection: &Connection,
-        role: HelloRole,
-        begun: Instant,
-        dialled: Option<EndpointAddr>,
-    ) -> Result<ControlSession, CloseReason> {
-        let under_way = HelloGuard::begin(self).ok_or(CloseReason::GracefulShutdown)?;
-        let guard = ConnectionTableGuard { transport: self, connection, kept: false };
-        let greeted = self.greet_bounded(connection, role, begun).await?;
-        let session = self.admit(connection, greeted, dialled)?;
-        guard.keep();
-        drop(under_way);
-        Ok(session)
-    }
+/// Runs the hello; on success the peer is admitted and its link is up.
+pub(super) async fn greet(
+    transport: &Transport,
+    connection: &Connection,
+    role: HelloRole,
+    begun: Instant,
+    dialled: Option<EndpointAddr>,
+) -> Result<ControlSession, CloseReason> {
+    let under_way = HelloGuard::begin(transport).ok_or(CloseReason::GracefulShutdown)?;
+    let guard = ConnectionTableGuard { transport, connection, kept: false };
+    let greeted = greet_bounded(transport, connection, role, begun).await?;
+    let session = admit(transport, connection, greeted, dialled)?;
+    guard.keep();
+    drop(under_way);
+    Ok(session)
+}
 
-    async fn greet_bounded(
-        &self,
-        connection: &Connection,
-        role: HelloRole,
-        begun: Instant,
-    ) -> Result<CompletedHello, CloseReason> {
-        let Some(admission) = self.0.admission.get() else { return Err(CloseReason::Cancelled) };
-        let candidate = CandidateConnection { transport: self, connection, begun };
-        let party = HelloContext {
-            me: self.id(),
-            start: self.start(),
-            clock_ms: self.0.clock.now().timestamp_millis(),
-            key: &self.0.key,
-            registry: &candidate,
-            admission: &**admission,
-        };
-        let greeting = hello::greet(&party, connection, role);
-        timeout(self.0.config.hello_timeout, pin!(greeting))
-            .await
-            .unwrap_or(Err(CloseReason::Timeout))
-    }
+async fn greet_bounded(
+    transport: &Transport,
+    connection: &Connection,
+    role: HelloRole,
+    begun: Instant,
+) -> Result<CompletedHello, CloseReason> {
+    let Some(admission) = transport.0.admission.get() else { return Err(CloseReason::Cancelled) };
+    let candidate = CandidateConnection { transport, connection, begun };
+    let party = HelloContext {
+        me: transport.id(),
+        start: transport.start(),
+        clock_ms: transport.0.clock.now().timestamp_millis(),
+        key: &transport.0.key,
+        registry: &candidate,
+        admission: &**admission,
+    };
+    let greeting = hello::greet(&party, connection, role);
+    timeout(transport.0.config.hello_timeout, pin!(greeting))
+        .await
+        .unwrap_or(Err(CloseReason::Timeout))
+}
 
-    fn admit(
-        &self,
-        connection: &Connection,
-        greeted: CompletedHello,
-        dialled: Option<EndpointAddr>,
-    ) -> Result<ControlSession, CloseReason> {
-        let CompletedHello { claim, mut reader, writer } = greeted;
-        reader.set_limit(SIGNAL_LIMIT);
-        let (sender, signals) = mpsc::channel(SIGNALS);
-        let link = Link::new(
-            claim.clone(),
-            connection.clone(),
-            dialled,
-            sender,
-            self.0.tokens.clone(),
-            self.0.config.dial_timeout,
-        );
-        if !self.0.peers.lock().admit(&claim, link.clone()) {
-            return Err(CloseReason::Duplicate);
-        }
-        self.allow_streams(&link);
-        // Nobody listening is fine.
-        let _ = self.0.events.send(LinkEvent::Up(link.clone()));
-        Ok(ControlSession { transport: self.clone(), link, reader, writer, signals })
+fn admit(
+    transport: &Transport,
+    connection: &Connection,
+    greeted: CompletedHello,
+    dialled: Option<EndpointAddr>,
+) -> Result<ControlSession, CloseReason> {
+    let CompletedHello { claim, mut reader, writer } = greeted;
+    reader.set_limit(SIGNAL_LIMIT);
+    let (sender, signals) = mpsc::channel(SIGNALS);
+    let link = Link::new(
+        claim.clone(),
+        connection.clone(),
+        dialled,
+        sender,
+        transport.0.tokens.clone(),
+        transport.0.config.dial_timeout,
+    );
+    if !transport.0.peers.lock().admit(&claim, link.clone()) {
+        return Err(CloseReason::Duplicate);
     }
-
-    /// Sets the peer's stream limit from the quotas of the stream kinds that are served.
-    pub(super) fn allow_streams(&self, link: &Link) {
-        let shares: usize = self.0.handlers.lock().keys().map(|kind| kind.share()).sum();
-        link.0.lasting.quotas.fetch_max(u32::try_from(shares).unwrap_or(u32::MAX / 4), Relaxed);
-        link.allow_streams();
-    }
+    transport.allow_streams(&link);
+    // Nobody listening is fine.
+    let _ = transport.0.events.send(LinkEvent::Up(link.clone()));
+    Ok(ControlSession { transport: transport.clone(), link, reader, writer, signals })
 }
 
 impl Link {
