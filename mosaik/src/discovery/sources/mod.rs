@@ -20,7 +20,7 @@ pub(super) use dht::DhtSource;
 #[cfg(all(feature = "dht", any(test, feature = "fuzzing")))]
 pub(super) use dht::fuzzing as dht_records;
 #[cfg(all(feature = "dht", test))]
-pub(super) use dht::{DhtClient, DhtError, StoredValue};
+pub(super) use dht::{DhtError, StoredValue};
 #[cfg(all(unix, any(test, feature = "fuzzing")))]
 pub(super) use local::peer_of_entry;
 pub(super) use local::{LocalDirectory, LocalSource};

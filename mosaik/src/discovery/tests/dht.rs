@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::{
-    super::sources::{DhtClient, DhtError, DhtSource, PeerSource, StoredValue},
+    super::sources::{DhtError, DhtSource, PeerSource, StoredValue},
     *,
 };
 use crate::util::sync::Mutex;
@@ -15,7 +15,7 @@ const COPIES: usize = 6;
 
 /// A DHT in memory.
 #[derive(Clone)]
-struct Table(Arc<Mutex<Stored>>, Random);
+pub(in crate::discovery) struct Table(Arc<Mutex<Stored>>, Random);
 
 #[derive(Default)]
 struct Stored {
@@ -33,7 +33,7 @@ impl Table {
         Self(Arc::default(), Random::from_seed(5))
     }
 
-    fn answers(&self) -> bool {
+    fn responds(&self) -> bool {
         self.1.below(3) > 0
     }
 
@@ -52,10 +52,11 @@ impl Table {
         };
         seeds.map(node).collect()
     }
-}
 
-impl DhtClient for Table {
-    async fn read(&mut self, seeds: &[[u8; 32]]) -> Result<Vec<Vec<StoredValue>>, DhtError> {
+    pub(in crate::discovery) async fn read(
+        &self,
+        seeds: &[[u8; 32]],
+    ) -> Result<Vec<Vec<StoredValue>>, DhtError> {
         sleep(LOOKUP).await;
         let mut stored = self.0.lock();
         stored.requests += seeds.len();
@@ -66,12 +67,12 @@ impl DhtClient for Table {
         }
         let read = |seed| {
             let copies = stored.values.get(seed).into_iter().flatten().flatten();
-            copies.filter(|_| self.answers()).cloned().collect()
+            copies.filter(|_| self.responds()).cloned().collect()
         };
         Ok(seeds.iter().map(read).collect())
     }
 
-    async fn write(&mut self, seed: &[u8; 32], value: StoredValue) -> bool {
+    pub(in crate::discovery) async fn write(&self, seed: &[u8; 32], value: StoredValue) -> bool {
         assert!(value.value.len() <= 996);
         sleep(LOOKUP / 10).await;
         let mut stored = self.0.lock();
@@ -81,17 +82,13 @@ impl DhtClient for Table {
         let mut is_written = false;
         for copy in stored.values.entry(*seed).or_default() {
             let is_newer = copy.as_ref().is_none_or(|copy| copy.sequence < value.sequence);
-            if is_newer && (spoils.is_some() || self.answers()) {
+            if is_newer && (spoils.is_some() || self.responds()) {
                 *copy = Some(spoils.clone().unwrap_or_else(|| value.clone()));
                 is_written = true;
             }
         }
         is_written
     }
-
-    async fn close(&mut self) {}
-
-    fn reset(&mut self) {}
 }
 
 #[tokio::test(start_paused = true)]

@@ -42,26 +42,8 @@ pub(in crate::discovery) enum DhtError {
     Unusable(String),
 }
 
-/// A DHT with values that can be replaced. A key pair is given by its seed.
-pub(in crate::discovery) trait DhtClient: Send + 'static {
-    /// All values that are stored under each key; an error if nobody answers.
-    fn read(
-        &mut self,
-        seeds: &[[u8; 32]],
-    ) -> impl Future<Output = Result<Vec<Vec<StoredValue>>, DhtError>> + Send;
-
-    /// Replaces every value with a lower sequence number. Returns false if it was refused.
-    fn write(&mut self, seed: &[u8; 32], value: StoredValue) -> impl Future<Output = bool> + Send;
-
-    /// Releases the socket and the thread until the next request.
-    fn close(&mut self) -> impl Future<Output = ()> + Send;
-
-    /// Closes the client and forgets the known DHT nodes.
-    fn reset(&mut self);
-}
-
-/// A client of the Mainline DHT. It answers no requests of others.
-#[derive(Debug, Default)]
+/// A client of the Mainline DHT. It serves no requests of others. A key pair is given by its seed.
+#[derive(Default)]
 pub(in crate::discovery) struct MainlineClient {
     /// Bootstrap nodes as `host:port`; empty for the public ones.
     bootstrap: Vec<String>,
@@ -70,6 +52,9 @@ pub(in crate::discovery) struct MainlineClient {
     /// The bootstrap nodes that have been reported as unusable.
     reported: BTreeSet<String>,
     open: Option<AsyncDht>,
+    /// Replaces the network in tests that run in paused time.
+    #[cfg(test)]
+    pub(super) in_memory: Option<crate::discovery::tests::dht::Table>,
 }
 
 impl MainlineClient {
@@ -108,6 +93,51 @@ impl MainlineClient {
             }
         }
         Ok(self.open.insert(dht?).clone())
+    }
+
+    /// Reads all values that are stored under each key; an error if nobody responds.
+    pub(super) async fn read(
+        &mut self,
+        seeds: &[[u8; 32]],
+    ) -> Result<Vec<Vec<StoredValue>>, DhtError> {
+        #[cfg(test)]
+        if let Some(table) = &self.in_memory {
+            return table.read(seeds).await;
+        }
+        let dht = self.open().await?;
+        try_join_all(seeds.iter().map(|seed| read(&dht, seed))).await
+    }
+
+    /// Replaces every value with a lower sequence number. Returns false if it was refused.
+    pub(super) async fn write(&mut self, seed: &[u8; 32], value: StoredValue) -> bool {
+        #[cfg(test)]
+        if let Some(table) = &self.in_memory {
+            return table.write(seed, value).await;
+        }
+        let Ok(dht) = self.open().await else { return false };
+        let signer = SigningKey::from_bytes(seed);
+        let item = MutableItem::new(signer, &value.value, value.sequence, None);
+        // With `cas`, a storing node that has missed one value would refuse all later ones.
+        let written = dht.put_mutable(item, None).await;
+        if let Err(error) = &written {
+            // Mostly, another node was quicker.
+            tracing::debug!(%error, "failed to publish this node's address in the DHT");
+        }
+        written.is_ok()
+    }
+
+    /// Releases the socket and the thread until the next request.
+    pub(super) async fn close(&mut self) {
+        if let Some(dht) = self.open.take() {
+            self.known = dht.to_bootstrap().await;
+            self.known.truncate(KNOWN_NODES);
+        }
+    }
+
+    /// Closes the client and forgets the known DHT nodes.
+    pub(super) fn reset(&mut self) {
+        self.open = None;
+        self.known.clear();
     }
 }
 
@@ -148,38 +178,6 @@ async fn read(dht: &AsyncDht, seed: &[u8; 32]) -> Result<Vec<StoredValue>, DhtEr
         }
     }
     Ok(values)
-}
-
-impl DhtClient for MainlineClient {
-    async fn read(&mut self, seeds: &[[u8; 32]]) -> Result<Vec<Vec<StoredValue>>, DhtError> {
-        let dht = self.open().await?;
-        try_join_all(seeds.iter().map(|seed| read(&dht, seed))).await
-    }
-
-    async fn write(&mut self, seed: &[u8; 32], value: StoredValue) -> bool {
-        let Ok(dht) = self.open().await else { return false };
-        let signer = SigningKey::from_bytes(seed);
-        let item = MutableItem::new(signer, &value.value, value.sequence, None);
-        // With `cas`, a storing node that has missed one value would refuse all later ones.
-        let written = dht.put_mutable(item, None).await;
-        if let Err(error) = &written {
-            // Mostly, another node was quicker.
-            tracing::debug!(%error, "failed to publish this node's address in the DHT");
-        }
-        written.is_ok()
-    }
-
-    async fn close(&mut self) {
-        if let Some(dht) = self.open.take() {
-            self.known = dht.to_bootstrap().await;
-            self.known.truncate(KNOWN_NODES);
-        }
-    }
-
-    fn reset(&mut self) {
-        self.open = None;
-        self.known.clear();
-    }
 }
 
 #[cfg(test)]

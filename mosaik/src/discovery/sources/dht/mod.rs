@@ -17,7 +17,7 @@ use futures::{FutureExt, future::BoxFuture};
 use iroh::EndpointAddr;
 use tokio::{sync::watch, time::sleep};
 
-pub(in crate::discovery) use self::client::{DhtClient, DhtError, StoredValue};
+pub(in crate::discovery) use self::client::{DhtError, StoredValue};
 #[cfg(any(test, feature = "fuzzing"))]
 pub(in crate::discovery) use self::slot::fuzzing;
 use self::{
@@ -72,31 +72,15 @@ const REFRESH: Duration = Duration::from_secs(15 * 60);
 const SPOILT: TimeDelta = TimeDelta::hours(1);
 
 /// Looks up peers in the DHT and publishes this node's address there.
-pub(in crate::discovery) struct DhtSource<C = MainlineClient> {
-    client: C,
+pub(in crate::discovery) struct DhtSource {
+    client: MainlineClient,
     random: Random,
     pauses: LookupPauses,
     /// True for a user-configured DHT, which may run on this machine only.
     is_own: bool,
 }
 
-impl DhtSource {
-    /// `bootstrap` names nodes of a DHT; the public one is used if it is empty.
-    pub(in crate::discovery) fn new(bootstrap: Vec<String>, random: Random) -> Self {
-        let is_own = !bootstrap.is_empty();
-        Self { client: MainlineClient::new(bootstrap), random, pauses: LookupPauses::FIRST, is_own }
-    }
-}
-
-#[cfg(test)]
-impl<C: DhtClient> DhtSource<C> {
-    /// Creates a source that uses the given client.
-    pub(in crate::discovery) fn over(client: C, random: Random) -> Self {
-        Self { client, random, pauses: LookupPauses::FIRST, is_own: true }
-    }
-}
-
-impl<C: DhtClient> PeerSource for DhtSource<C> {
+impl PeerSource for DhtSource {
     fn name(&self) -> &'static str {
         NAME
     }
@@ -109,30 +93,47 @@ impl<C: DhtClient> PeerSource for DhtSource<C> {
 /// The growing intervals between lookups.
 #[derive(Debug)]
 struct LookupPauses {
-    answered: Duration,
-    unanswered: Backoff,
+    after_success: Duration,
+    after_failure: Backoff,
 }
 
 impl LookupPauses {
     const FIRST: Self =
-        Self { answered: PAUSE_MIN, unanswered: Backoff::new(SILENCE_MIN, SILENCE_MAX) };
+        Self { after_success: PAUSE_MIN, after_failure: Backoff::new(SILENCE_MIN, SILENCE_MAX) };
 
     /// Returns the delay after a successful lookup, given the number of known peers.
     fn after_success(&mut self, peers: usize) -> Duration {
         let each = PAUSE_EACH.saturating_mul(u32::try_from(peers).unwrap_or(u32::MAX));
         let longest = each.clamp(PAUSE_MAX, PAUSE_OF_MANY);
-        let pause = self.answered.min(longest);
-        *self = Self { answered: (pause * 3 / 2).min(longest), ..Self::FIRST };
+        let pause = self.after_success.min(longest);
+        *self = Self { after_success: (pause * 3 / 2).min(longest), ..Self::FIRST };
         pause
     }
 
     /// Returns true once nodes that start together should have met.
     fn are_long(&self) -> bool {
-        self.answered > CLOSED_PAUSE
+        self.after_success > CLOSED_PAUSE
     }
 }
 
-impl<C: DhtClient> DhtSource<C> {
+impl DhtSource {
+    /// `bootstrap` names nodes of a DHT; the public one is used if it is empty.
+    pub(in crate::discovery) fn new(bootstrap: Vec<String>, random: Random) -> Self {
+        let is_own = !bootstrap.is_empty();
+        Self { client: MainlineClient::new(bootstrap), random, pauses: LookupPauses::FIRST, is_own }
+    }
+
+    /// Creates a source that uses a DHT in memory.
+    #[cfg(test)]
+    pub(in crate::discovery) fn over(
+        table: crate::discovery::tests::dht::Table,
+        random: Random,
+    ) -> Self {
+        let mut source = Self { is_own: true, ..Self::new(Vec::new(), random) };
+        source.client.in_memory = Some(table);
+        source
+    }
+
     async fn run_lookups(mut self, reach: &PeerConnector) {
         let mut addresses = reach.transport.addr();
         let mut catalog = reach.shared().catalog_watch();
@@ -178,7 +179,7 @@ impl<C: DhtClient> DhtSource<C> {
         reach: &PeerConnector,
     ) -> Duration {
         if let Err(error) = lookup {
-            let pause = self.pauses.unanswered.pause();
+            let pause = self.pauses.after_failure.pause();
             let is_first = pause == SILENCE_MIN;
             // The client reports unusable nodes itself.
             if self.is_own && is_first && !matches!(error, DhtError::Unusable(_)) {
