@@ -5,7 +5,7 @@
 /// Declares a stream of an existing type under a name of its own.
 ///
 /// ```text
-/// stream!(ATTR* VIS? (producer | consumer)? NAME GENERICS? = DATUM (, ID)? (, ENTRY)* ,?)
+/// stream!(ATTR* VIS? (producer | consumer)? NAME GENERICS? = ITEM (, ID)? (, ENTRY)* ,?)
 /// ```
 ///
 /// `NAME` becomes a type without values, with the constructors of

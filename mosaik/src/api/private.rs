@@ -55,6 +55,7 @@ pub use crate::{
         producer::{BuilderError, OnLag},
     },
     tickets::ZoneRef,
+    util::hex::{from_hex, hex},
 };
 #[cfg(feature = "fuzzing")]
 pub use crate::{

@@ -6,6 +6,7 @@ use super::{config::CollectionConfig, handle::Handle};
 use crate::{id::UniqueId, network::Network};
 
 /// A collection type that can be opened from a definition. All collections implement it.
+#[doc(hidden)]
 pub trait CollectionFromDef {
     /// The handle that only reads.
     type Reader: Handle;
@@ -39,6 +40,7 @@ pub trait CollectionFromDef {
 
 /// A definition that opens a collection for reading. Implemented by
 /// `collection!`.
+#[doc(hidden)]
 pub trait CollectionReader {
     /// The handle.
     type Reader;
@@ -56,6 +58,7 @@ pub trait CollectionReader {
 
 /// A definition that opens a collection for writing. Implemented by
 /// `collection!`.
+#[doc(hidden)]
 pub trait CollectionWriter {
     /// The handle.
     type Writer;
@@ -80,6 +83,7 @@ pub type WriterOf<C> = <C as CollectionWriter>::Writer;
 macro_rules! definition {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
+        #[doc(hidden)]
         #[derive(derive_more::Debug)]
         pub struct $name<C> {
             /// The collection's id.

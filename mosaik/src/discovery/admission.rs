@@ -7,14 +7,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
-    catalog::{SyncItem, Want},
+    catalog::{SyncItem, Want, exchange},
     entry::RawEntry,
     refusal::Refusal,
     shared::DiscoveryState,
     version::PeerEntryVersion,
 };
 use crate::{
-    discovery::ticket::{Denial, Ticket},
+    discovery::credential::{Denial, Ticket},
     id::{PeerId, UniqueId},
     schema,
     transport::CloseReason,
@@ -81,7 +81,7 @@ impl HelloSections {
     /// Encodes the newest known update about a peer, to prove to it that a newer run exists.
     pub(crate) fn newer_run(&self, peer: &PeerId) -> Bytes {
         let want = Want { peer: *peer.as_bytes(), version: None };
-        let item = self.shared.read(|state| state.item(&want));
+        let item = self.shared.read(|state| exchange::wanted_item(state, &want));
         item.map(|item| encode(&item)).unwrap_or_default()
     }
 

@@ -10,7 +10,7 @@ use super::{
     label::{self, Label},
 };
 use crate::{
-    discovery::ticket::Ticket,
+    discovery::credential::Ticket,
     id::{PeerId, Tag},
     util::{
         config::{config_error, validate},

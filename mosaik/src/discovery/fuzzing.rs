@@ -8,7 +8,6 @@ use iroh::{EndpointAddr, SecretKey};
 
 use super::{
     admission,
-    ask::{DiscoveryRequest, DiscoveryResponse},
     beat::{Beat, Departure, Raw},
     bootstrap::Bootstrap,
     catalog::{Summary, SyncItem, Want},
@@ -17,11 +16,12 @@ use super::{
     entry::{PeerEntry, RawEntry, SignedPeerEntry},
     gossip,
     node_ticket::NodeTicket,
+    request::{DiscoveryRequest, DiscoveryResponse},
     sources, sync,
     version::PeerEntryVersion,
 };
 use crate::{
-    discovery::ticket::Ticket,
+    discovery::credential::Ticket,
     id::NetworkId,
     schema::{self, fuzzing::encoded, schema_of},
     test_hooks::decoder::{Decoder, parses},
@@ -149,7 +149,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         })
     });
     responses.samples = [
-        DiscoveryResponse::Heard,
+        DiscoveryResponse::Ack,
         DiscoveryResponse::Description(Some(described)),
         DiscoveryResponse::Description(None),
         DiscoveryResponse::Entry(Some(raw(1))),

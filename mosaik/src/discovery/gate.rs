@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use super::{entry::PeerEntry, ticket_refusals::TicketRefusals};
-use crate::discovery::ticket::Verdict;
+use crate::discovery::credential::Verdict;
 
 /// Validates the tickets of every peer. It is called with no lock held.
 pub(crate) trait CatalogGate: Send + Sync + 'static {

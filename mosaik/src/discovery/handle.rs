@@ -19,17 +19,17 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Catalog, ClockSkew, Config, Description, Error, Event, HelloSections, Label, PeerDeltas,
     PeerEntry, PeerInfo, Refusals, SignedPeerEntry, TicketRefusals,
-    ask::{DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, ask},
+    credential::{Denial, Ticket, TicketClass},
     meter::DiscoveryMeter,
     reach::PeerConnector,
+    request::{DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, send_request},
     rtt::Probes,
     shared::DiscoveryState,
-    ticket::{Denial, Ticket, TicketClass},
     worker::Command,
 };
 use crate::{
     id::{FunctionId, GroupId, PeerId, StreamId, Tag, UniqueId},
-    system::tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
     telemetry::Metered,
     transport::{DialError, Link},
     util::many::IntoIterOrSingle,
@@ -147,12 +147,12 @@ impl Discovery {
 
     /// Removes an unsigned record; returns whether there was one.
     pub fn remove(&self, peer: PeerId) -> bool {
-        self.shared().change(|state, effects| state.remove_unsigned(&peer, effects))
+        self.shared().change(|state, effects| state.visible.remove_unsigned(&peer, effects))
     }
 
     /// Removes all unsigned records; returns whether there were any.
     pub fn clear_unsigned(&self) -> bool {
-        self.shared().change(|state, effects| state.clear_unsigned(effects))
+        self.shared().change(|state, effects| state.visible.clear_unsigned(effects))
     }
 
     /// Tags this node; visible in its catalog at return, then announced. Tags that do not fit into
@@ -265,7 +265,7 @@ impl Discovery {
             DialError::ShuttingDown => Error::Cancelled,
             source => Error::Unreachable { peer: to, source: source.into() },
         })?;
-        match ask(self.shared(), &link, &DiscoveryRequest::Describe(id)).await {
+        match send_request(self.shared(), &link, &DiscoveryRequest::Describe(id)).await {
             Ok((DiscoveryResponse::Description(description), _)) => Ok(description),
             // The peer's release does not know this request.
             Ok(_) | Err(DiscoveryRequestError::Unknown) => Ok(None),
@@ -288,7 +288,7 @@ impl Discovery {
     /// measured. `None` if it never was, or the peer has departed since.
     pub fn rtt(&self, peer: &PeerId) -> Option<Duration> {
         let in_use = self.reach.transport.link(peer).and_then(|link| link.rtt());
-        in_use.or_else(|| self.shared().read(|state| state.rtt(peer)))
+        in_use.or_else(|| self.shared().read(|state| state.visible.rtt(peer)))
     }
 
     /// A peer of the catalog, or this node itself, with the round-trip time to it as far as it is
@@ -310,13 +310,13 @@ impl Discovery {
 
     /// The streams that something on this node consumes.
     pub(crate) fn followed_streams(&self) -> BTreeSet<StreamId> {
-        self.shared().followed_streams()
+        self.shared().indexes().followed_streams()
     }
 
     /// Returns the round-trip time last reported to watchers. Predicates use it because they run
     /// again only when it changes, not when the live value does.
     pub(crate) fn reported_rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.shared().read(|state| state.reported_rtt(peer))
+        self.shared().read(|state| state.visible.reported_rtt(peer))
     }
 
     /// Returns true if the round-trip time to a peer is known to exceed `max_rtt`.
@@ -363,7 +363,7 @@ impl Discovery {
 
     /// Watches the producers of a stream, excluding this node.
     pub(crate) fn stream_peers(&self, stream: StreamId) -> PeerDeltas {
-        self.shared().stream_peers(stream)
+        self.shared().indexes().stream_peers(stream)
     }
 
     /// Advertises that this node serves a function; visible in its catalog at return, then
@@ -379,7 +379,7 @@ impl Discovery {
 
     /// Watches the peers that serve a function, this node included.
     pub(crate) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
-        self.shared().function_peers(function).with_local(self.record_watch())
+        self.shared().indexes().function_peers(function).with_local(self.record_watch())
     }
 
     pub(crate) fn record_watch(&self) -> watch::Receiver<PeerEntry> {
@@ -399,7 +399,7 @@ impl Discovery {
 
     /// Watches the peers that take part in a group, excluding this node.
     pub(crate) fn group_peers(&self, group: GroupId) -> PeerDeltas {
-        self.shared().group_peers(group)
+        self.shared().indexes().group_peers(group)
     }
 
     /// Returns the time left until a peer is purged if it stays silent.
@@ -479,6 +479,11 @@ impl Discovery {
         if let Err(error) = edited {
             tracing::warn!(%error, "the entry of this node was not changed");
         }
+    }
+
+    /// Begins to look for peers; to be called once the transport admits them.
+    pub(crate) fn start_sources(&self, random: &Random) {
+        super::start::run_sources(&self.reach, &self.config, random, &self.tasks);
     }
 }
 

@@ -8,11 +8,11 @@
 //! Mainline DHT or by a bootstrap node; see [`Config`].
 
 mod admission;
-mod ask;
 mod beat;
 mod bootstrap;
 mod catalog;
 mod config;
+pub(crate) mod credential;
 mod derived;
 mod description;
 mod entry;
@@ -31,6 +31,7 @@ mod peer_info;
 mod purged;
 mod reach;
 mod refusal;
+mod request;
 mod rtt;
 mod samples;
 mod shared;
@@ -40,7 +41,6 @@ mod start;
 mod sync;
 #[cfg(test)]
 mod tests;
-pub(crate) mod ticket;
 mod ticket_refusals;
 mod version;
 mod worker;
@@ -50,6 +50,7 @@ pub use bootstrap::{Bootstrap, BootstrapError, BootstrapHost};
 pub use catalog::Catalog;
 pub(crate) use catalog::{PeerDelta, PeerDeltas};
 pub use config::{Config, ConfigBuilder, ConfigBuilderError, IntoConfig};
+pub(crate) use credential as ticket;
 pub use description::Description;
 pub use entry::{PeerEntry, SignedPeerEntry};
 pub use error::Error;
@@ -67,6 +68,6 @@ pub use samples::made_up_entries;
 pub use skew::ClockSkew;
 #[cfg(feature = "cli")]
 pub(crate) use sources::{probe_dht, probe_multicast};
-pub(crate) use start::DiscoveryParts;
+pub(crate) use start::{DiscoveryParts, start};
 pub(crate) use ticket_refusals::TicketRefusals;
 pub use version::PeerEntryVersion;

@@ -33,7 +33,7 @@ impl AddressBook {
     pub(super) async fn lookup(&self, peer: &PeerId) -> Option<EndpointAddr> {
         let known = self.shared.read(|state| {
             let signed = state.record(peer).map(SignedPeerEntry::into_unsigned);
-            signed.or_else(|| state.unsigned(peer).cloned())
+            signed.or_else(|| state.visible.unsigned(peer).cloned())
         });
         let local = self.local_entry_of(*peer).await.map(SignedPeerEntry::into_unsigned);
         let newest = match (known, local) {

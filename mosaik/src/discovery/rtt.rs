@@ -8,9 +8,9 @@ use iroh::EndpointAddr;
 use tokio::sync::watch;
 
 use super::{
-    ask::{DiscoveryRequest, ask},
     config::Config,
     reach::PeerConnector,
+    request::{DiscoveryRequest, send_request},
 };
 use crate::{id::PeerId, system::random::Random};
 
@@ -98,7 +98,7 @@ async fn measure(reach: &PeerConnector, to: EndpointAddr) -> Option<Duration> {
             return None;
         }
     };
-    match ask(reach.shared(), &link, &DiscoveryRequest::Ping).await {
+    match send_request(reach.shared(), &link, &DiscoveryRequest::Ping).await {
         Ok((_, took)) => Some(took),
         Err(error) => {
             tracing::debug!(peer = %peer.fmt_short(), %error, "a ping was not answered");
@@ -111,7 +111,7 @@ async fn measure(reach: &PeerConnector, to: EndpointAddr) -> Option<Duration> {
 pub(super) async fn run(reach: PeerConnector, probes: Probes, config: Arc<Config>, random: Random) {
     loop {
         tokio::time::sleep(random.jittered(config.rtt_probe_interval, JITTER)).await;
-        let peers = reach.shared().used_peers();
+        let peers = reach.shared().indexes().used_peers();
         let probes = peers.into_iter().map(|to| probes.probe(&reach, to));
         stream::iter(probes).buffer_unordered(PROBES).for_each(async |_| {}).await;
     }

@@ -4,23 +4,27 @@
 mod indexed;
 #[cfg(test)]
 mod tests;
-mod tickets;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, MutexGuard},
+    time::Duration,
+};
 
 use chrono::{DateTime, Utc};
 use iroh::{EndpointAddr, SecretKey};
 use tokio::sync::{Notify, broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use self::indexed::IndexedCatalog;
+use self::indexed::{IndexedCatalog, PeerFetchRequests};
 use super::{
     beat::{Beat, Departure, Raw},
     catalog::{
-        Catalog, CatalogChange, CatalogMergeOutcome, CatalogState, Effects, News, PeerDeltas,
-        PeerUpdate, RetentionHints, Rules, SyncItem,
+        Catalog, CatalogChange, CatalogMergeOutcome, CatalogState, Effects, News, PeerUpdate,
+        RetentionHints, Rules, SyncItem,
     },
     config::Config,
+    credential::{Denial, Ticket},
     derived::NetworkTag,
     description::Descriptions,
     entry::{PeerEntry, RawEntry, SignedPeerEntry},
@@ -34,7 +38,7 @@ use super::{
     version::{PeerEntryVersion, date, micros, span_micros},
 };
 use crate::{
-    id::{FunctionId, GroupId, NetworkId, PeerId, StreamId},
+    id::{NetworkId, PeerId, UniqueId},
     lifecycle::{EventSender, StateSender},
     system::clock::Clock,
     util::sync::Mutex,
@@ -50,15 +54,6 @@ pub(super) enum Notice {
 }
 
 type OnNotice = dyn Fn(Notice) + Send + Sync;
-
-/// The outcome of merging a gossiped update.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct GossipOutcome {
-    pub(super) peer: PeerId,
-    pub(super) merged: CatalogMergeOutcome,
-    /// The update to forward to the other neighbours.
-    pub(super) news: Option<News>,
-}
 
 /// Selects whether a change emits events.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -193,6 +188,11 @@ impl DiscoveryState {
         read(&self.state.lock().state)
     }
 
+    /// Locks the catalog for a query of its indexes.
+    pub(super) fn indexes(&self) -> MutexGuard<'_, IndexedCatalog> {
+        self.state.lock()
+    }
+
     /// Changes the catalog state and publishes the effects in order.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut CatalogState, &mut Effects) -> T) -> T {
         self.change_and(EventMode::Emit, change)
@@ -304,52 +304,8 @@ impl DiscoveryState {
         self.change(|state, effects| state.sample_rtt(peer, sample, effects));
     }
 
-    /// Returns the addresses of the peers that this node could use.
-    pub(super) fn used_peers(&self) -> Vec<EndpointAddr> {
-        self.state.lock().used_peers()
-    }
-
-    pub(super) fn followed_streams(&self) -> BTreeSet<StreamId> {
-        self.state.lock().followed_streams()
-    }
-
-    pub(super) fn stream_peers(&self, stream: StreamId) -> PeerDeltas {
-        self.state.lock().stream_peers(stream)
-    }
-
-    pub(super) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
-        self.state.lock().function_peers(function)
-    }
-
-    pub(super) fn group_peers(&self, group: GroupId) -> PeerDeltas {
-        self.state.lock().group_peers(group)
-    }
-
     pub(super) fn superseded(&self) -> &CancellationToken {
         &self.superseded
-    }
-
-    /// Signs this node's record again with `start` as the start of the run.
-    pub(super) fn renew(&self, start: u64) -> Result<(), Error> {
-        self.edit_at(
-            |version, now| PeerEntryVersion::new(start, version.next(now).update()),
-            |entry| entry,
-        )
-    }
-
-    /// Returns true if this node's record is dated so far ahead that peers refuse it.
-    pub(super) fn is_ahead(&self) -> bool {
-        let version = self.read(|state| state.local().update_version());
-        version.start().max(version.update()) > self.now().saturating_add(self.max_time_drift)
-    }
-
-    /// Signs this node's record again after a backward clock jump, with dates that peers accept.
-    /// Returns the start of this run.
-    pub(super) fn set_back(&self) -> Result<u64, Error> {
-        self.change(|state, _| state.set_back(self.now()));
-        let latest = self.now().saturating_add(self.max_time_drift);
-        self.edit_at(|version, now| version.redated(now, latest), |entry| entry)?;
-        Ok(self.read(|state| state.local().update_version().start()))
     }
 
     /// As [`DiscoveryState::merge`], without an event; returns whether it brought anything new.
@@ -377,33 +333,10 @@ impl DiscoveryState {
         self.merge(self.counted(input)?)
     }
 
-    /// As [`DiscoveryState::take`], for a gossiped update that will be forwarded. It is refused if
-    /// its peer is over the rate limit or if it carries unsigned data.
-    pub(super) fn merge_gossip(&self, item: SyncItem) -> Result<GossipOutcome, Refusal> {
-        let peer = self.counted(self.inspect_news(&item))?;
-        let merged = self.take(item)?;
-        Ok(GossipOutcome { peer, merged, news: self.take_news(&peer) })
-    }
-
     /// Returns the update about a peer not yet gossiped, and marks it as gossiped.
     pub(super) fn take_news(&self, peer: &PeerId) -> Option<News> {
         let now = self.now();
         self.state.lock().state.take_news(peer, now)
-    }
-
-    /// Runs the checks that precede verification, and returns the peer that an update is about.
-    fn inspect_news(&self, item: &SyncItem) -> Result<PeerId, Refusal> {
-        // Ticket bodies are unsigned: any sender could add some and have all nodes forward them.
-        if matches!(item, SyncItem::Entry(raw) if raw.has_tickets()) {
-            return Err(Refusal::Malformed);
-        }
-        let peer = item.peer().ok_or(Refusal::Malformed)?;
-        let known = self.read(|state| state.id_of(&peer));
-        // Prefer the catalog's copy of the id, because validating a key is slow.
-        let peer = known.or_else(|| PeerId::from_bytes(&peer).ok()).ok_or(Refusal::Malformed)?;
-        let now = self.now();
-        let may_gossip = self.read(|state| state.may_gossip(&peer, now));
-        if may_gossip { Ok(peer) } else { Err(Refusal::Flooded) }
     }
 
     /// Verifies a heartbeat; one that is known already costs no signature check.
@@ -441,7 +374,8 @@ impl DiscoveryState {
         self.edit_at(PeerEntryVersion::next, edit)
     }
 
-    fn edit_at(
+    /// As [`DiscoveryState::edit`]; `next` gives the new version from the old one and the date.
+    pub(super) fn edit_at(
         &self,
         next: impl FnOnce(PeerEntryVersion, u64) -> PeerEntryVersion,
         edit: impl FnOnce(PeerEntry) -> PeerEntry,
@@ -463,31 +397,96 @@ impl DiscoveryState {
     /// The node's own record with a recent heartbeat.
     pub(super) fn local(&self) -> SignedPeerEntry {
         let now = self.now();
-        let mut guard = self.state.lock();
-        let local = guard.state.local();
-        let interval = guard.state.announce_interval();
-        let is_recent = |time: u64| time.saturating_add(guard.state.beat_step()) > now;
-        let version = local.update_version();
-        let is_alive = |beat: &Beat| {
-            beat.version() == version && is_recent(beat.time()) && !guard.state.has_outgrown(beat)
-        };
-        // A new record serves as a heartbeat, unless peers need the stretched interval or must
-        // fetch the record.
-        let is_enough = local.beat().is_none()
-            && is_recent(version.update())
-            && !guard.state.is_large()
-            && local.is_gossiped();
-        if is_enough || local.beat().is_some_and(is_alive) {
-            return local.clone();
-        }
-        let beat = Beat::sign(&self.key, &self.tag, version, now, interval);
-        let local = local.clone().with_beat(Some(beat));
-        guard.state.set_local(local.clone());
-        local
+        self.state.lock().beating_local(&self.key, &self.tag, now)
     }
 
     pub(super) fn departure(&self) -> Departure {
         let version = self.read(|state| state.local().update_version());
         Departure::sign(&self.key, &self.tag, version, self.now())
+    }
+
+    /// Admits only peers that pass this gate, if there is one.
+    pub(super) fn with_gate(mut self, gate: Option<Box<dyn CatalogGate>>) -> Self {
+        let guarded = self.state.get_mut();
+        guarded.state.set_gated(gate.is_some());
+        Self { gate, ..self }
+    }
+
+    /// Validates a peer's tickets. The lock is not held, because validators are user code.
+    fn validate(&self, peer: &PeerId, events: EventMode) {
+        let Some(gate) = &self.gate else { return };
+        let Some(entry) = self.read(|state| state.record(peer)) else { return };
+        let now = self.date();
+        let verdict = gate.validate(&entry, now, &self.ticket_refusals);
+        self.change_and(events, |state, effects| {
+            state.apply_verdict(&entry, verdict, now, effects)
+        });
+        if gate.lacks_tickets(&entry) {
+            self.want_tickets(*peer);
+        }
+    }
+
+    /// Checks that the gate admits a peer now.
+    pub(super) fn admits(&self, peer: &PeerId) -> Result<(), Denial> {
+        let now = self.date();
+        self.read(|state| state.admits(peer, now))
+    }
+
+    /// Schedules a fetch of a peer's missing tickets.
+    pub(super) fn want_tickets(&self, peer: PeerId) {
+        self.state.lock().wanted.tickets.insert(peer);
+        self.wanted.notify_one();
+    }
+
+    /// Schedules a fetch of a peer's record if `version`, which changed its tickets, is new.
+    pub(super) fn want_newer(&self, peer: PeerId, version: PeerEntryVersion) {
+        let known = self.read(|state| state.record(&peer).map(|entry| entry.update_version()));
+        if known < Some(version) {
+            self.state.lock().wanted.entries.insert(peer);
+            self.wanted.notify_one();
+        }
+    }
+
+    /// Takes the fetches requested since the last call.
+    pub(super) fn take_wanted(&self) -> PeerFetchRequests {
+        std::mem::take(&mut self.state.lock().wanted)
+    }
+
+    /// The ids of a peer's tickets that are missing.
+    pub(super) fn lacking_tickets(&self, peer: &PeerId) -> BTreeSet<UniqueId> {
+        let entry = self.read(|state| state.record(peer));
+        entry.iter().flat_map(|entry| entry.lacking_tickets()).collect()
+    }
+
+    /// Merges tickets that a peer has sent beside its record; those that the record does not name
+    /// are counted as forged.
+    pub(super) fn attach_tickets(&self, peer: &PeerId, tickets: Vec<Ticket>) {
+        let attach = |is_admitted, tickets| {
+            // Only the peer itself is asked for the bodies of its tickets.
+            let claim = RetentionHints { is_met: true, is_admitted };
+            self.change(|state, effects| state.attach_tickets(claim, peer, tickets, effects))
+        };
+        let mut attached = attach(false, tickets.clone());
+        if attached == Err(Refusal::Full)
+            && let Some(mut entry) = self.read(|state| state.record(peer))
+        {
+            entry.attach_tickets(tickets.clone());
+            if self.would_admit(&entry) {
+                attached = attach(true, tickets);
+            }
+        }
+        let _ = self.counted(attached);
+    }
+
+    /// Returns true if the gate would admit a record that did not fit in the catalog. Admitted
+    /// peers have priority over all that are not.
+    fn would_admit(&self, entry: &SignedPeerEntry) -> bool {
+        let Some(gate) = &self.gate else { return false };
+        let mut entry = entry.clone();
+        if let Some(known) = self.read(|state| state.record(entry.id())) {
+            entry.attach_tickets(known.tickets().values().cloned());
+        }
+        let now = self.date();
+        gate.validate(&entry, now, &self.ticket_refusals).renew(None, now).is_ok()
     }
 }

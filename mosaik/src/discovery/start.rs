@@ -8,9 +8,10 @@ use tokio::sync::mpsc;
 #[cfg(any(feature = "dht", feature = "mdns"))]
 use super::sources;
 use super::{
-    CatalogGate, Config, Discovery, Error, ask,
+    CatalogGate, Config, Discovery, Error,
     gossip::{Gossip, Neighbors},
     reach::{AddressBook, PeerConnector},
+    request,
     rtt::{self, Probes},
     shared::DiscoveryState,
     sources::{BootstrapSource, LocalDirectory, LocalSource, PeerSource},
@@ -25,7 +26,7 @@ use crate::{
 /// The capacity of the worker's queues. Beyond it, commands wait and notices are dropped.
 const COMMANDS_BACKLOG: usize = 256;
 
-/// The arguments of [`Discovery::start`].
+/// The arguments of [`start`].
 pub(crate) struct DiscoveryParts {
     pub(crate) network_id: NetworkId,
     /// The network's name in logs.
@@ -42,55 +43,48 @@ pub(crate) struct DiscoveryParts {
     pub(crate) gate: Option<Box<dyn CatalogGate>>,
 }
 
-impl Discovery {
-    /// Starts discovery. At return, this node can be found on this machine.
-    ///
-    /// # Errors
-    /// [`Error::TooLarge`] if the configured tags do not fit into a record.
-    pub(crate) fn start(parts: DiscoveryParts) -> Result<Self, Error> {
-        let DiscoveryParts { network_id, secret_key, transport, clock, random, .. } = parts;
-        let DiscoveryParts { tasks, config, gate, network_name, .. } = parts;
-        let addresses = transport.addr();
-        let address = addresses.borrow().clone();
-        let (notices_sender, notices) = mpsc::channel(COMMANDS_BACKLOG);
-        // A full queue may drop notices: the hello of a peer's new run also closes the old
-        // connections, and the other notices recur.
-        let on_notice = move |notice| {
-            let _ = notices_sender.try_send(notice);
-        };
-        let start = transport.start();
-        let me = secret_key.public();
-        let shared =
-            DiscoveryState::new(network_id, secret_key, clock, &config, start, address, on_notice)?;
-        let shared = Arc::new(shared.with_gate(gate));
-        let local = open_local_directory(&config, &network_id, me, &shared);
-        let book = AddressBook { shared, local, tasks: tasks.clone() };
-        let (commands, commands_received) = mpsc::channel(COMMANDS_BACKLOG);
-        let gossip = Gossip {
-            shared: book.shared.clone(),
-            neighbors: Arc::new(Neighbors::new(me, config.announce_interval)),
-            commands: commands.clone(),
-        };
-        let reach = PeerConnector { book, transport, commands };
-        serve(&reach, gossip.clone());
-        let inputs = DiscoveryInputs {
-            commands: commands_received,
-            links: reach.transport.events(),
-            addresses,
-            notices,
-        };
-        let worker = Worker::new(reach.clone(), &config, random.clone(), tasks.clone(), gossip);
-        tasks.spawn("discovery.worker", worker.run(inputs));
-        let (config, probes) = (Arc::new(config), Probes::default());
-        let probing = rtt::run(reach.clone(), probes.clone(), config.clone(), random);
-        tasks.spawn("discovery.rtt", probing);
-        Ok(Self { reach, tasks, config, probes, network_name })
-    }
-
-    /// Begins to look for peers; to be called once the transport admits them.
-    pub(crate) fn start_sources(&self, random: &Random) {
-        run_sources(&self.reach, &self.config, random, &self.tasks);
-    }
+/// Starts discovery. At return, this node can be found on this machine.
+///
+/// # Errors
+/// [`Error::TooLarge`] if the configured tags do not fit into a record.
+pub(crate) fn start(parts: DiscoveryParts) -> Result<Discovery, Error> {
+    let DiscoveryParts { network_id, secret_key, transport, clock, random, .. } = parts;
+    let DiscoveryParts { tasks, config, gate, network_name, .. } = parts;
+    let addresses = transport.addr();
+    let address = addresses.borrow().clone();
+    let (notices_sender, notices) = mpsc::channel(COMMANDS_BACKLOG);
+    // A full queue may drop notices: the hello of a peer's new run also closes the old
+    // connections, and the other notices recur.
+    let on_notice = move |notice| {
+        let _ = notices_sender.try_send(notice);
+    };
+    let start = transport.start();
+    let me = secret_key.public();
+    let shared =
+        DiscoveryState::new(network_id, secret_key, clock, &config, start, address, on_notice)?;
+    let shared = Arc::new(shared.with_gate(gate));
+    let local = open_local_directory(&config, &network_id, me, &shared);
+    let book = AddressBook { shared, local, tasks: tasks.clone() };
+    let (commands, commands_received) = mpsc::channel(COMMANDS_BACKLOG);
+    let gossip = Gossip {
+        shared: book.shared.clone(),
+        neighbors: Arc::new(Neighbors::new(me, config.announce_interval)),
+        commands: commands.clone(),
+    };
+    let reach = PeerConnector { book, transport, commands };
+    serve(&reach, gossip.clone());
+    let inputs = DiscoveryInputs {
+        commands: commands_received,
+        links: reach.transport.events(),
+        addresses,
+        notices,
+    };
+    let worker = Worker::new(reach.clone(), &config, random.clone(), tasks.clone(), gossip);
+    tasks.spawn("discovery.worker", worker.run(inputs));
+    let (config, probes) = (Arc::new(config), Probes::default());
+    let probing = rtt::run(reach.clone(), probes.clone(), config.clone(), random);
+    tasks.spawn("discovery.rtt", probing);
+    Ok(Discovery { reach, tasks, config, probes, network_name })
 }
 
 /// Writes this node's record into the local directory. A node that cannot is found by other ways,
@@ -133,13 +127,13 @@ fn serve(reach: &PeerConnector, gossip: Gossip) {
         async move { worker::serve_sync(&shared, &limiter, &commands, link, send, recv).await }
     });
     let shared = reach.shared().clone();
-    reach.transport.serve(StreamKind::Ask, move |link, send, recv| {
+    reach.transport.serve(StreamKind::Discovery, move |link, send, recv| {
         let shared = shared.clone();
-        async move { ask::serve(&shared, &link, send, recv).await }
+        async move { request::serve(&shared, &link, send, recv).await }
     });
 }
 
-fn run_sources(reach: &PeerConnector, config: &Config, random: &Random, tasks: &Tasks) {
+pub(super) fn run_sources(reach: &PeerConnector, config: &Config, random: &Random, tasks: &Tasks) {
     let local = reach.book.local.clone().map(|directory| LocalSource::new(directory, random));
     let bootstrap = BootstrapSource::new(config, random.clone());
     #[cfg(feature = "mdns")]

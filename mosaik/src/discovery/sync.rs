@@ -16,7 +16,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
-    catalog::{CatalogDigests, CatalogMergeOutcome, CatalogParts, Summary, SyncItem, Want},
+    catalog::{
+        CatalogDigests, CatalogMergeOutcome, CatalogParts, Summary, SyncItem, Want, exchange,
+    },
     entry::RawPeerId,
     gossip,
     refusal::Refusal,
@@ -208,19 +210,19 @@ impl<'a> CatalogSync<'a> {
         // Refresh this node's heartbeat, which is part of the summary.
         self.shared.local();
         let summary = if by_parts && self.shared.catalog().signed_peers_count() > MAX_SMALL {
-            let digests = self.shared.read(|state| state.digests());
+            let digests = self.shared.read(exchange::digests);
             self.send_page(&Page::Digests(digests.to_bytes())).await?;
             self.end_round().await?;
             let parts = self.receive().await?.differing.ok_or(SyncError::OutOfTurn)?;
             let now = self.shared.now();
-            let summary = self.shared.read(|state| state.summary_of_parts(parts, now));
+            let summary = self.shared.read(|state| exchange::summaries_of_parts(state, parts, now));
             if parts.is_empty() && summary.is_empty() {
                 self.writer.finish();
                 return Ok(());
             }
             summary
         } else {
-            self.shared.read(|state| state.summary())
+            self.shared.read(exchange::summaries)
         };
         let offered = summary.len();
         for page in summary.chunks(PAGE_ITEMS) {
@@ -242,7 +244,7 @@ impl<'a> CatalogSync<'a> {
         self.shared.local();
         let mut parts = CatalogParts::ALL;
         if let Some(digests) = &round.digests {
-            parts = self.shared.read(|state| state.digests()).differing(digests);
+            parts = self.shared.read(exchange::digests).differing(digests);
             self.send_page(&Page::Differing(parts)).await?;
             self.end_round().await?;
             match self.try_receive().await? {
@@ -256,7 +258,7 @@ impl<'a> CatalogSync<'a> {
         }
         let peer = self.peer;
         let (lacking, wants) =
-            self.shared.read(|state| state.compare(&peer, &round.summary, parts));
+            self.shared.read(|state| exchange::compare(state, &peer, &round.summary, parts));
         // Free the summary now, since sending the response may take long.
         drop(round);
         self.send_wanted(&lacking).await?;
@@ -277,7 +279,9 @@ impl<'a> CatalogSync<'a> {
         let mut weight = 0;
         for want in wants {
             // Looked up one by one: records are not copied before they are sent.
-            let Some(item) = self.shared.read(|state| state.item(want)) else { continue };
+            let Some(item) = self.shared.read(|state| exchange::wanted_item(state, want)) else {
+                continue;
+            };
             let item = schema::encode(&item).map_err(|_| MessageError::Encoding)?;
             if weight > 0 && weight + item.len() > PAGE_BYTES {
                 self.send_page(&Page::Items(std::mem::take(&mut page))).await?;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 mod clocks;
 mod departures;
 #[cfg(feature = "dht")]
-mod dht;
+pub(super) mod dht;
 mod healing;
 mod records;
 mod requests;
@@ -129,7 +129,7 @@ impl World {
             tasks: transport_tasks.clone(),
         };
         let transport = Transport::simulated(parts, &self.net);
-        let discovery = Discovery::start(DiscoveryParts {
+        let discovery = crate::discovery::start(DiscoveryParts {
             network_id,
             network_name: network.into(),
             secret_key: key.clone(),

@@ -9,7 +9,7 @@ use std::{
 use crate::{
     discovery::{
         Discovery, PeerInfo,
-        ticket::{Denial, Expiration},
+        credential::{Denial, Expiration},
     },
     system::tasks::panic_text,
     tickets::{self, TicketValidator},

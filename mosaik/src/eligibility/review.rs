@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{
     discovery::{
         Discovery, PeerInfo,
-        ticket::{Denial, Expiration, REVIEW_INTERVAL},
+        credential::{Denial, Expiration, REVIEW_INTERVAL},
     },
     id::PeerId,
 };

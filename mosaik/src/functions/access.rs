@@ -6,7 +6,7 @@ use super::contract::Validators;
 use crate::{
     discovery::{
         Discovery,
-        ticket::{Denial, Expiration, REVIEW_INTERVAL},
+        credential::{Denial, Expiration, REVIEW_INTERVAL},
     },
     eligibility::{Requirements, end_of_access},
     id::PeerId,

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     discovery::{
         Discovery, PeerEntry, PeerInfo,
-        ticket::{Denial, Expiration},
+        credential::{Denial, Expiration},
     },
     eligibility::Requirements,
     id::{FunctionId, PeerId},

@@ -5,8 +5,6 @@ mod convert;
 mod recent;
 mod text;
 
-pub(crate) use text::from_hex;
-
 #[cfg(test)]
 mod tests;
 
@@ -16,7 +14,7 @@ use std::{
     ops::Deref,
 };
 
-use crate::{system::random::Random, util::fmt::Short};
+use crate::{system::random::Random, util::fmt::Short, util::hex::array_from_hex};
 
 /// A 32-byte blake3 digest that names something: a network, a stream, a tag, an application's own
 /// thing.
@@ -102,7 +100,7 @@ impl UniqueId {
     /// # Panics
     /// On text of more than 1,024 bytes; in a constant this is a compile error.
     pub const fn from_hex_or_hash(text: &str) -> Self {
-        match text::from_hex(text.as_bytes()) {
+        match array_from_hex(text.as_bytes()) {
             Some(bytes) => Self::from_bytes(bytes),
             None => Self::hash_str(text),
         }

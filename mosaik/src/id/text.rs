@@ -5,37 +5,12 @@ use std::{convert::Infallible, fmt, str::FromStr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::UniqueId;
-
-/// The bytes behind exactly 64 hexadecimal digits of either case.
-pub(crate) const fn from_hex(text: &[u8]) -> Option<[u8; 32]> {
-    if text.len() != 64 {
-        return None;
-    }
-    let mut out = [0; 32];
-    let mut i = 0;
-    while i < 32 {
-        let (Some(high), Some(low)) = (digit(text[2 * i]), digit(text[2 * i + 1])) else {
-            return None;
-        };
-        out[i] = high << 4 | low;
-        i += 1;
-    }
-    Some(out)
-}
-
-const fn digit(character: u8) -> Option<u8> {
-    match character {
-        b'0'..=b'9' => Some(character - b'0'),
-        b'a'..=b'f' => Some(character - b'a' + 10),
-        b'A'..=b'F' => Some(character - b'A' + 10),
-        _ => None,
-    }
-}
+use crate::util::hex::array_from_hex;
 
 impl From<&str> for UniqueId {
     /// 64 hexadecimal digits are the id itself, other text is hashed.
     fn from(text: &str) -> Self {
-        match from_hex(text.as_bytes()) {
+        match array_from_hex(text.as_bytes()) {
             Some(bytes) => Self::from_bytes(bytes),
             None => Self::hash(text.as_bytes()).of_text(text),
         }
@@ -109,7 +84,7 @@ impl de::Visitor<'_> for HexVisitor {
     // Configuration files and the like are strict: a mistyped id must not silently become the hash
     // of the mistyped text.
     fn visit_str<E: de::Error>(self, text: &str) -> Result<UniqueId, E> {
-        from_hex(text.as_bytes())
+        array_from_hex(text.as_bytes())
             .map(UniqueId::from_bytes)
             .ok_or_else(|| E::invalid_value(de::Unexpected::Str(text), &self))
     }

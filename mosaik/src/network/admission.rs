@@ -11,7 +11,7 @@ use chrono::{DateTime, Utc};
 use crate::{
     discovery::{
         self, Discovery, HelloSections, PeerEntry, TicketRefusals,
-        ticket::{Denial, Verdict},
+        credential::{Denial, Verdict},
     },
     id::PeerId,
     system::tasks::Tasks,

@@ -11,7 +11,10 @@ use iroh::SecretKey;
 use tokio::time::{Instant, sleep};
 
 use super::error::Error;
-use crate::system::{files, text};
+use crate::{
+    system::{files, text},
+    util::hex::{array_from_hex, hex},
+};
 
 const KEY_FILE: &str = "node.key";
 const START_FILE: &str = "node.start";
@@ -142,11 +145,7 @@ pub(crate) fn parse_start(text: &str) -> Option<u64> {
 
 /// The key in the text of a key file.
 pub(crate) fn parse_key(text: &str) -> Option<SecretKey> {
-    Some(SecretKey::from_bytes(&crate::id::from_hex(text::clean(text).as_bytes())?))
-}
-
-fn hex(bytes: &[u8; 32]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    Some(SecretKey::from_bytes(&array_from_hex(text::clean(text).as_bytes())?))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use super::{
     startup_log::{AddressSummary, DiscoveryMethods},
 };
 use crate::{
-    discovery::{self, Discovery, DiscoveryParts},
+    discovery::{self, DiscoveryParts},
     functions::{Functions, FunctionsParts},
     groups::{DiskStore, Groups, GroupsParts, Storage, StorageError},
     inspect::{InspectParts, Inspector},
@@ -99,7 +99,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         None => Transport::bind(parts, options(&config, &secret_key)).await?,
     };
     let ways = DiscoveryMethods::of(&config, &discovery_config);
-    let discovery = Discovery::start(DiscoveryParts {
+    let discovery = discovery::start(DiscoveryParts {
         network_id,
         network_name: network_name.clone(),
         secret_key: secret_key.clone(),

@@ -5,7 +5,7 @@ use super::{
     tee::{Tee, TeeError},
 };
 use crate::{
-    discovery::ticket::{Expiration, Ticket},
+    discovery::credential::{Expiration, Ticket},
     tickets::tee::{
         Platform,
         tdx::{Measurement, Measurements, NetworkTdxError, Quote},

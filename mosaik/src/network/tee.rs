@@ -9,7 +9,7 @@ use super::Network;
 use crate::{
     discovery::{
         self, Discovery,
-        ticket::{Expiration, Ticket},
+        credential::{Expiration, Ticket},
     },
     system::{clock::to_delta, tasks::Tasks},
     tickets::tee::{

@@ -54,7 +54,7 @@ impl<'de, T: Datum> de::Visitor<'de> for BytesVisitor<T> {
     type Value = Encoded<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an encoded datum")
+        f.write_str("an encoded item")
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Encoded<T>, E> {

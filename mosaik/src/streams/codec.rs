@@ -90,7 +90,7 @@ pub(super) fn name_of<D: Datum>(id: Option<StreamId>) -> (StreamId, Arc<str>) {
 impl<D: Datum> Codec<D> {
     pub(super) fn of_datum() -> Self {
         Self {
-            encode: |datum, buf| datum.encode_into(buf).map_err(CodecError::new),
+            encode: |item, buf| item.encode_into(buf).map_err(CodecError::new),
             decode: |bytes| guarded(|| D::decode(bytes).map_err(CodecError::new)),
             zone: None,
             schema: D::schema,
@@ -102,7 +102,7 @@ impl<D: Datum> Codec<D> {
 impl<D: Payload> Codec<D> {
     pub(super) fn of_payload() -> Self {
         Self {
-            encode: |datum, buf| schema::encode_sent_into(datum, buf).map_err(CodecError::new),
+            encode: |item, buf| schema::encode_sent_into(item, buf).map_err(CodecError::new),
             decode: |bytes| guarded(|| schema::decode(bytes).map_err(CodecError::new)),
             zone: None,
             schema: || Some(checked_schema_of::<D>()),
@@ -130,8 +130,8 @@ impl<D> Codec<D> {
 
     /// Appends an item to the buffer; on an error the buffer is as it was.
     #[inline]
-    pub(super) fn encode(&self, datum: &D, buf: &mut BytesMut) -> Result<(), CodecError> {
-        sealed::within(self.zone, || (self.encode)(datum, buf))
+    pub(super) fn encode(&self, item: &D, buf: &mut BytesMut) -> Result<(), CodecError> {
+        sealed::within(self.zone, || (self.encode)(item, buf))
     }
 
     #[inline]

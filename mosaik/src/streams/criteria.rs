@@ -16,7 +16,7 @@ pub struct Criteria {}
 impl Criteria {
     /// Returns true if the consumer wants this item, which at present it always does.
     #[must_use]
-    pub const fn matches<D: Datum>(&self, _datum: &D) -> bool {
+    pub const fn matches<D: Datum>(&self, _item: &D) -> bool {
         true
     }
 }

@@ -15,7 +15,7 @@ use crate::{id::StreamId, network::Network, schema::Datum};
 pub struct StreamDef<T> {
     /// The name; `None` is the type's own.
     pub stream_id: Option<StreamId>,
-    _datum: PhantomData<fn() -> T>,
+    _item: PhantomData<fn() -> T>,
 }
 
 /// The producing end of a stream of `T`.
@@ -23,7 +23,7 @@ pub struct StreamDef<T> {
 pub struct ProducerDef<T> {
     /// The name; `None` is the type's own.
     pub stream_id: Option<StreamId>,
-    _datum: PhantomData<fn() -> T>,
+    _item: PhantomData<fn() -> T>,
 }
 
 /// The consuming end of a stream of `T`.
@@ -31,20 +31,20 @@ pub struct ProducerDef<T> {
 pub struct ConsumerDef<T> {
     /// The name; `None` is the type's own.
     pub stream_id: Option<StreamId>,
-    _datum: PhantomData<fn() -> T>,
+    _item: PhantomData<fn() -> T>,
 }
 
 impl<T> StreamDef<T> {
     /// The type's own stream.
     #[must_use]
     pub const fn new() -> Self {
-        Self { stream_id: None, _datum: PhantomData }
+        Self { stream_id: None, _item: PhantomData }
     }
 
     /// The stream of this name.
     #[must_use]
     pub const fn with_stream_id(self, stream_id: StreamId) -> Self {
-        Self { stream_id: Some(stream_id), _datum: PhantomData }
+        Self { stream_id: Some(stream_id), _item: PhantomData }
     }
 }
 
@@ -52,7 +52,7 @@ impl<T> ProducerDef<T> {
     /// The producing end of the stream of this name, or of the type's own.
     #[must_use]
     pub const fn new(stream_id: Option<StreamId>) -> Self {
-        Self { stream_id, _datum: PhantomData }
+        Self { stream_id, _item: PhantomData }
     }
 }
 
@@ -67,7 +67,7 @@ impl<T> ConsumerDef<T> {
     /// The consuming end of the stream of this name, or of the type's own.
     #[must_use]
     pub const fn new(stream_id: Option<StreamId>) -> Self {
-        Self { stream_id, _datum: PhantomData }
+        Self { stream_id, _item: PhantomData }
     }
 }
 

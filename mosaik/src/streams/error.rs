@@ -61,7 +61,7 @@ pub enum SubscribeError {
     /// it sends another type. Tried again when its record changes, or after 30 s. A single item
     /// that cannot be decoded is an
     /// [`Event::Undecodable`](crate::streams::consumer::Event::Undecodable).
-    #[error("a datum could not be decoded: {0}")]
+    #[error("an item could not be decoded: {0}")]
     Undecodable(String),
     /// The consumer follows another producer, which it
     /// [prefers](crate::streams::consumer::Builder::prefer).

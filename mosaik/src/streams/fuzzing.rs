@@ -64,7 +64,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     // Only the current version is accepted.
     requests.refused = vec![encoded(&(VERSION + 1, "whatever"))];
     let marked = marked(&[FrameMark::Skipped(3), FrameMark::Redelivered(1), FrameMark::Unknown]);
-    let datums = Decoder::new("streams/frames", split)
+    let items = Decoder::new("streams/frames", split)
         .sample(framed(&[1, 20, 300, 0, 0, 7]))
         .sample(framed(&[5000, 1, 1]))
         .sample(marked.clone());
@@ -77,7 +77,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             [at(u64::MAX), framed(&[1]), self::marked(&[FrameMark::Skipped(u64::MAX)])].concat(),
         )
         .sample([at(1), self::marked(&[FrameMark::Redelivered(u64::MAX)])].concat());
-    vec![subscriptions, requests, acknowledgements, responses, datums, positions]
+    vec![subscriptions, requests, acknowledgements, responses, items, positions]
 }
 
 /// Marks, and an item after each.

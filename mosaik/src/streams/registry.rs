@@ -48,14 +48,14 @@ struct Producers(BTreeMap<StreamId, RegisteredProducer>);
 struct RegisteredProducer {
     number: u64,
     handle: Weak<ProducerOwner>,
-    datum: TypeId,
-    datum_name: &'static str,
+    item: TypeId,
+    item_name: &'static str,
 }
 
 impl RegisteredProducer {
     fn new<D: 'static>(number: u64, handle: &Arc<ProducerOwner>) -> Self {
-        let (datum, datum_name) = (TypeId::of::<D>(), std::any::type_name::<D>());
-        Self { number, handle: Arc::downgrade(handle), datum, datum_name }
+        let (item, item_name) = (TypeId::of::<D>(), std::any::type_name::<D>());
+        Self { number, handle: Arc::downgrade(handle), item, item_name }
     }
 }
 
@@ -70,8 +70,8 @@ struct ExistingProducer {
 impl Producers {
     fn found<D: 'static>(&self, stream: &StreamId) -> Option<ExistingProducer> {
         let registered = self.0.get(stream)?;
-        let is_other = registered.datum != TypeId::of::<D>();
-        let other = is_other.then_some(registered.datum_name);
+        let is_other = registered.item != TypeId::of::<D>();
+        let other = is_other.then_some(registered.item_name);
         Some(ExistingProducer { handle: registered.handle.upgrade()?, other })
     }
 }

@@ -38,20 +38,20 @@ pub enum State {
 #[derive(Default, derive_more::Debug)]
 #[debug("Stats({})", self)]
 pub struct Stats {
-    datums: AtomicU64,
+    items: AtomicU64,
     bytes: AtomicU64,
     since: OnceLock<Instant>,
 }
 
 impl Stats {
     pub(super) const fn new() -> Self {
-        Self { datums: AtomicU64::new(0), bytes: AtomicU64::new(0), since: OnceLock::new() }
+        Self { items: AtomicU64::new(0), bytes: AtomicU64::new(0), since: OnceLock::new() }
     }
 
     /// The number of items sent or received.
     #[must_use]
     pub fn datums(&self) -> usize {
-        usize::try_from(self.datums.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
+        usize::try_from(self.items.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
     }
 
     /// The encoded size of those items, in bytes.
@@ -73,18 +73,18 @@ impl Stats {
     /// Adds to the counters. The caller must hold the lock of the ring or reader being counted: a
     /// single writer saves two locked instructions per item.
     #[inline]
-    pub(super) fn count(&self, datums: usize, bytes: usize) {
+    pub(super) fn count(&self, items: usize, bytes: usize) {
         let add = |counter: &AtomicU64, more: usize| {
             counter.store(counter.load(Ordering::Relaxed) + more as u64, Ordering::Relaxed);
         };
-        add(&self.datums, datums);
+        add(&self.items, items);
         add(&self.bytes, bytes);
     }
 }
 
 impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} datums, {} bytes", self.datums(), self.bytes())?;
+        write!(f, "{} items, {} bytes", self.datums(), self.bytes())?;
         match self.uptime() {
             Some(uptime) => write!(f, " in {uptime:.1?}"),
             None => f.write_str(", not connected yet"),
@@ -235,6 +235,6 @@ mod tests {
         tokio::time::advance(Duration::from_secs(2)).await;
         assert_eq!((stats.datums(), stats.bytes()), (3, 15));
         assert_eq!(stats.uptime(), Some(Duration::from_secs(2)));
-        assert_eq!(stats.to_string(), "3 datums, 15 bytes in 2.0s");
+        assert_eq!(stats.to_string(), "3 items, 15 bytes in 2.0s");
     }
 }

@@ -11,7 +11,7 @@ use super::{InvalidTicket, TicketValidator};
 use crate::{
     discovery::{
         PeerEntry, TicketRefusals,
-        ticket::{Expiration, Verdict},
+        credential::{Expiration, Verdict},
     },
     system::clock::Clock,
 };

@@ -46,6 +46,6 @@ pub use self::{
     zone::{TrustZone, ZoneRef, Zones},
 };
 pub use crate::{
-    discovery::ticket::{Expiration, Ticket, TicketClass},
+    discovery::credential::{Expiration, Ticket, TicketClass},
     schema::sealed::Sealed,
 };

@@ -7,7 +7,7 @@ use iroh::SecretKey;
 
 use super::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator, are_lacking};
 use crate::{
-    discovery::{PeerEntry, SignedPeerEntry, TicketRefusals, ticket::Verdict},
+    discovery::{PeerEntry, SignedPeerEntry, TicketRefusals, credential::Verdict},
     id::UniqueId,
 };
 

@@ -5,7 +5,7 @@ use std::{borrow::Cow, fmt, sync::Arc};
 use crate::{
     discovery::{
         PeerEntry,
-        ticket::{Expiration, TicketClass},
+        credential::{Expiration, TicketClass},
     },
     id::UniqueId,
     util::fmt::ShortFmtExt,

@@ -10,7 +10,7 @@ use super::{InvalidTicket, TicketValidator, required};
 use crate::{
     discovery::{
         PeerEntry,
-        ticket::{Expiration, TicketClass},
+        credential::{Expiration, TicketClass},
     },
     id::UniqueId,
     schema::{

@@ -8,7 +8,10 @@ use std::{
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::schema;
+use crate::{
+    schema,
+    util::hex::{array_from_hex, hex},
+};
 
 /// The longest `tracestate` that travels, in bytes. A longer one loses whole entries.
 const MAX_STATE_BYTES: usize = 512;
@@ -77,9 +80,10 @@ impl TraceContext {
 
     fn from_traceparent(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
-        let version: [u8; 1] = hex(parts.next()?)?;
+        let version: [u8; 1] = from_lower_hex(parts.next()?)?;
         let [trace_id, parent_id] = [parts.next()?, parts.next()?];
-        let (trace_id, parent_id, [flags]) = (hex(trace_id)?, hex(parent_id)?, hex(parts.next()?)?);
+        let (trace_id, parent_id, [flags]) =
+            (from_lower_hex(trace_id)?, from_lower_hex(parent_id)?, from_lower_hex(parts.next()?)?);
         // Later versions may append parts; version 0xff is invalid.
         let is_known =
             version == [0] && parts.next().is_none() || version != [0] && version != [0xff];
@@ -101,7 +105,7 @@ impl TraceContext {
     #[must_use]
     pub fn traceparent(&self) -> String {
         let Self { trace_id, parent_id, flags, .. } = self;
-        format!("00-{}-{}-{flags:02x}", Hex(trace_id), Hex(parent_id))
+        format!("00-{}-{}-{flags:02x}", hex(trace_id), hex(parent_id))
     }
 
     /// Validates a context received from a peer; `None` if it is invalid.
@@ -160,30 +164,10 @@ impl fmt::Display for TraceContext {
     }
 }
 
-struct Hex<'a>(&'a [u8]);
-
-impl fmt::Display for Hex<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
 /// Lower-case digits of exactly this many bytes.
-fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let digit = |digit: u8| match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    };
-    let mut bytes = [0; N];
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    if pairs.len() != N || !rest.is_empty() {
-        return None;
-    }
-    for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
-        *byte = digit(*high)? << 4 | digit(*low)?;
-    }
-    Some(bytes)
+fn from_lower_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
+    array_from_hex(text.as_bytes())
+        .filter(|_| !text.bytes().any(|digit| digit.is_ascii_uppercase()))
 }
 
 #[cfg(test)]

@@ -21,7 +21,6 @@ use super::{
     close::CloseReason,
     connection::{Binding, Connection, FlowLimits, SideLaneKind},
     error::MessageError,
-    link::Clocks,
     message::{MessageReader, MessageWriter},
 };
 use crate::id::{NetworkId, PeerId};
@@ -150,6 +149,13 @@ impl LaneSignal {
             Self::LogToken(token) => (SideLaneKind::Log, Some(token)),
         }
     }
+}
+
+/// The wall clocks of both ends during the hello, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Clocks {
+    pub(crate) ours_ms: i64,
+    pub(crate) theirs_ms: i64,
 }
 
 /// The facts from the peer's opening, used to resolve duplicate connections.

@@ -15,7 +15,7 @@ pub(crate) enum StreamKind {
     /// A subscription's request, refusal and end. Its data flows on the bulk lane.
     Subscribe = 3,
     /// One discovery request and its response.
-    Ask = 4,
+    Discovery = 4,
     /// A bond between two members of a group.
     Bond = 5,
     /// Heartbeats for all groups that two nodes share.
@@ -33,7 +33,7 @@ impl StreamKind {
         Self::Gossip,
         Self::Sync,
         Self::Subscribe,
-        Self::Ask,
+        Self::Discovery,
         Self::Bond,
         Self::Heartbeat,
         Self::Call,
@@ -51,7 +51,7 @@ impl StreamKind {
     pub(super) const fn share(self) -> usize {
         match self {
             Self::Gossip | Self::Sync => 8,
-            Self::Ask => 16,
+            Self::Discovery => 16,
             Self::Inspect => 32,
             Self::Subscribe => 4096,
             Self::Call | Self::Group => 1024,

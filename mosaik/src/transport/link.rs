@@ -23,7 +23,7 @@ use super::{
     close::CloseReason,
     connection::{Binding, Connection, SideLaneKind},
     error::OpenError,
-    hello::{Capability, ConnectionTag, HelloClaim, LaneSignal},
+    hello::{Capability, Clocks, ConnectionTag, HelloClaim, LaneSignal},
     lasting::LastingRequests,
     side::SideLane,
     stream::{RecvStream, SendStream},
@@ -34,13 +34,6 @@ use crate::{id::PeerId, system::tasks::timeout, util::sync::Mutex};
 /// The minimum time that a link stays unused before it is closed, whatever the configuration. It
 /// exceeds the time for which a thread may be descheduled between two instructions.
 pub(crate) const LEAST_UNUSED: Duration = Duration::from_millis(100);
-
-/// The wall clocks of both ends during the hello, in milliseconds since 1970.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Clocks {
-    pub(crate) ours_ms: i64,
-    pub(crate) theirs_ms: i64,
-}
 
 /// One admitted peer. Clones share it; it lives until one side closes it, or nothing has used it
 /// for a while.
@@ -160,7 +153,7 @@ impl Link {
     /// Opens a stream of a kind that no version has.
     #[cfg(test)]
     pub(crate) async fn open_unknown(&self) -> (SendStream, RecvStream) {
-        let (mut send, recv) = self.open_untagged(StreamKind::Ask).await.unwrap();
+        let (mut send, recv) = self.open_untagged(StreamKind::Discovery).await.unwrap();
         send.write_all_chunks(&mut [Bytes::from_static(&[u8::MAX])]).await.unwrap();
         (send, recv)
     }

@@ -153,7 +153,7 @@ impl Exchange {
         (send, recv): (SendStream, RecvStream),
     ) -> Self {
         // Nodes of the first release also use `Ask`, and expect all of it on the control lane.
-        let short_bytes = if kind == StreamKind::Ask { usize::MAX } else { SHORT_BYTES };
+        let short_bytes = if kind == StreamKind::Discovery { usize::MAX } else { SHORT_BYTES };
         let (reader, unsent) = (MessageReader::new(recv, 0), BytesMut::new());
         Self { kind, link, short_bytes, send, reader, unsent }
     }

@@ -4,6 +4,8 @@ use std::fmt::{self, Debug, Display, Formatter};
 
 use iroh::{EndpointAddr, TransportAddr};
 
+use super::hex;
+
 /// Prints the beginning of something long: the first 5 bytes as ten hexadecimal digits.
 ///
 /// ```
@@ -31,7 +33,7 @@ impl<T> From<T> for Short<T> {
 impl<T: AsRef<[u8]>> Display for Short<T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let bytes = self.0.as_ref();
-        write_hex(f, &bytes[..bytes.len().min(5)])
+        hex::write(f, &bytes[..bytes.len().min(5)])
     }
 }
 
@@ -96,11 +98,11 @@ impl<const LEN: usize, T: AsRef<[u8]>> Display for Abbreviated<LEN, T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let bytes = self.0.as_ref();
         if bytes.len() <= LEN.saturating_mul(2) {
-            return write_hex(f, bytes);
+            return hex::write(f, bytes);
         }
-        write_hex(f, &bytes[..LEN])?;
+        hex::write(f, &bytes[..LEN])?;
         f.write_str("..")?;
-        write_hex(f, &bytes[bytes.len() - LEN..])
+        hex::write(f, &bytes[bytes.len() - LEN..])
     }
 }
 
@@ -177,10 +179,6 @@ where
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         Display::fmt(self, f)
     }
-}
-
-fn write_hex(f: &mut Formatter<'_>, bytes: &[u8]) -> fmt::Result {
-    bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
 }
 
 /// The most characters reported of a value that differs; the rest is cut.

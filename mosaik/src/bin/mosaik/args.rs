@@ -85,14 +85,14 @@ pub enum Subcommand {
     },
     /// List who produces and consumes each stream, with rate and lag
     Streams,
-    /// Print the datums of a stream, without slowing its producers
+    /// Print the items of a stream, without slowing its producers
     Tap {
         /// Its name, or the first digits of its id
         stream: String,
         /// Tap this producer only
         #[arg(long, value_name = "PEER")]
         from: Option<String>,
-        /// End after this many datums
+        /// End after this many items
         #[arg(long, short = 'n', value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
         /// Subscribe as a consumer: the producer treats it like any other, and goes online for it

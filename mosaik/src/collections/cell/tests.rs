@@ -123,7 +123,7 @@ impl Twins {
     }
 }
 
-/// What is no command changes nothing.
+/// Checks that malformed commands change nothing.
 fn check_malformed_commands<T: Value>(begin: Option<&T>, commands: &[Vec<u8>]) {
     let mut state = CellState::<T>::default();
     if let Some(begin) = begin {

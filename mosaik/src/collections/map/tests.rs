@@ -38,7 +38,7 @@ enum Command {
     Contains(String),
     Len,
     All,
-    /// What the store itself commands.
+    /// An expiry, which the store itself submits.
     End(ExpiryTrigger),
     /// A member is restored from another one's snapshot.
     Restore,

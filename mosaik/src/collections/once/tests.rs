@@ -1,4 +1,4 @@
-//! What is written once beside an `Option`, command by command.
+//! Compares `Once` with an `Option`, command by command.
 
 use bytes::{BufMut, BytesMut};
 use proptest::{collection::vec, prelude::*};
@@ -101,7 +101,7 @@ impl Twins {
     }
 }
 
-/// What is no command changes nothing.
+/// Checks that malformed commands change nothing.
 fn check_malformed_commands<T: Value>(begin: Option<&T>, commands: &[Vec<u8>]) {
     let mut state = OnceState::<T>::default();
     if let Some(begin) = begin {

@@ -145,7 +145,7 @@ impl<P, K, V> Keyed for QueueEntry<P, K, V> {
 }
 
 /// Appends the part of an entry that `put` writes, in postcard's `Option` encoding.
-pub(super) fn put_answer<E>(
+pub(super) fn put_response<E>(
     response: &mut BytesMut,
     entry: Option<&E>,
     put: impl FnOnce(&E, &mut BytesMut),

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 
 use super::{
     entries::Entries,
-    entry::{QueueEntry, QueueEvent, put_answer},
+    entry::{QueueEntry, QueueEvent, put_response},
     step::op,
 };
 use crate::collections::{
@@ -40,7 +40,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         let (key, value) = (note.bytes()?, note.bytes()?);
         // With another value, the key is an entry that the caller has not seen.
         let found = self.find(key).filter(|entry| entry.value_bytes() == value);
-        put_answer(step.response, found, |entry, response| entry.put_triple(response));
+        put_response(step.response, found, |entry, response| entry.put_triple(response));
         if found.is_some() {
             self.remove(key, step.events);
         }

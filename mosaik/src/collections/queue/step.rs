@@ -6,7 +6,7 @@ use bytes::BytesMut;
 
 use super::{
     entries::{Entries, QueueEventSink},
-    entry::{QueueEntry, QueueEvent, accept_priority, put_answer},
+    entry::{QueueEntry, QueueEvent, accept_priority, put_response},
     range::{positions, take_range},
 };
 use crate::collections::{
@@ -79,7 +79,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
             _ if op & !op::RETURN_PREVIOUS == op::REMOVE => {
                 let key = last(&mut input)?;
                 if op & op::RETURN_PREVIOUS != 0 {
-                    put_answer(response, self.find(key), |entry, response| {
+                    put_response(response, self.find(key), |entry, response| {
                         let [priority, _, value] = entry.parts();
                         response.extend_from_slice(priority);
                         response.extend_from_slice(value);
@@ -105,7 +105,9 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
                 input.finish()?;
                 let first = if op == op::POP_MIN { self.min() } else { self.max() };
                 let first = first.cloned();
-                put_answer(response, first.as_ref(), |entry, response| entry.put_triple(response));
+                put_response(response, first.as_ref(), |entry, response| {
+                    entry.put_triple(response)
+                });
                 if let Some(entry) = first {
                     self.remove(entry.key_bytes(), events);
                 }
@@ -125,13 +127,13 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         match op {
             op::GET => {
                 let found = self.find(last(&mut input)?);
-                put_answer(response, found, |entry, response| {
+                put_response(response, found, |entry, response| {
                     response.extend_from_slice(entry.value_bytes());
                 });
             }
             op::GET_PRIORITY => {
                 let found = self.find(last(&mut input)?);
-                put_answer(response, found, |entry, response| {
+                put_response(response, found, |entry, response| {
                     response.extend_from_slice(entry.parts()[0]);
                 });
             }
@@ -152,9 +154,11 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
                     op::LEN => put_number(response, self.len() as u64),
                     op::ALL => self.encode(response, &mut |_| {}),
                     op::MIN => {
-                        put_answer(response, self.min(), |min, response| min.put_triple(response))
+                        put_response(response, self.min(), |min, response| min.put_triple(response))
                     }
-                    _ => put_answer(response, self.max(), |max, response| max.put_triple(response)),
+                    _ => {
+                        put_response(response, self.max(), |max, response| max.put_triple(response))
+                    }
                 }
             }
             _ => return Err(Malformed),

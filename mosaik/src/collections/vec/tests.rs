@@ -234,7 +234,7 @@ fn bytes() -> impl Strategy<Value = Plain<u8>> {
     prop_oneof![like, vec(any::<u8>(), 0..20)]
 }
 
-/// What is no command changes nothing, and what is one leaves a state of its size.
+/// Checks that malformed commands change nothing, and that valid ones leave a state of their size.
 fn check_malformed_commands<T: Value>(begin: &Plain<T>, commands: &[Plain<u8>]) {
     let mut state = VecState::<T>::default();
     let mut extend = BytesMut::from(&[op::EXTEND][..]);

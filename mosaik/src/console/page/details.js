@@ -106,7 +106,7 @@ function streamDetails(stream) {
 	const served = new Set(flows.map((flow) => flow.consumer));
 	return [
 		facts([
-			["Datums", rate(stream.rate)],
+			["Items", rate(stream.rate)],
 			["Traffic", bytesRate(sum(flows.map((flow) => flow.bytes_rate)))],
 			["Recent rate", sparkline(stream.id)],
 		]),
@@ -115,10 +115,10 @@ function streamDetails(stream) {
 			section("Flows", table("Flows", flows, (flow) => flow.producer + flow.consumer, [
 				{ title: "Producer", cell: (flow) => peerLink(flow.producer) },
 				{ title: "Consumer", cell: (flow) => peerLink(flow.consumer) },
-				{ title: "Datums", style: "number", cell: (flow) => rate(flow.rate) },
+				{ title: "Items", style: "number", cell: (flow) => rate(flow.rate) },
 				{ title: "Lag", style: "number", cell: (flow) => integer(flow.lag) },
 			], ROWS)),
-		peerRates("Producers", "Datums", stream.producers),
+		peerRates("Producers", "Items", stream.producers),
 		peerList("Consumers without a flow", stream.consumers.filter((peer) => !served.has(peer))),
 	];
 }
@@ -135,7 +135,7 @@ function feedProblem() {
 function tap(stream) {
 	const isOpen = feed.refusal === null;
 	const isWorking = isOpen && feed.problem === null;
-	const datums = feed.datums.map(({ key, producer, time_ms, text }) =>
+	const items = feed.items.map(({ key, producer, time_ms, text }) =>
 		h("li", { key }, h("small", {}, `${clock(time_ms)} · ${peerName(producer)}`), h("code", {}, text)),
 	);
 	return section(
@@ -144,9 +144,9 @@ function tap(stream) {
 		feedProblem(),
 		isWorking && stream.flows.length === 0 &&
 			note("This stream has no flows. A tap is passive, and a producer without consumers sends nothing."),
-		isWorking && stream.flows.length > 0 && datums.length === 0 && !feed.isPaused && note("Waiting for a datum…"),
-		datums.length > 0 && h("ol", { class: "tap", tabindex: 0, "aria-label": "Datums, newest first" }, datums),
-		feed.missed > 0 && h("p", { key: "missed", class: "note" }, `A sample: ${counted(feed.missed, "datum")} left out.`),
+		isWorking && stream.flows.length > 0 && items.length === 0 && !feed.isPaused && note("Waiting for an item…"),
+		items.length > 0 && h("ol", { class: "tap", tabindex: 0, "aria-label": "Items, newest first" }, items),
+		feed.missed > 0 && h("p", { key: "missed", class: "note" }, `A sample: ${counted(feed.missed, "item")} left out.`),
 	);
 }
 

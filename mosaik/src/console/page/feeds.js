@@ -3,11 +3,11 @@
 import { RECONNECT_MS, SILENCE_MS } from "./store.js";
 
 /**
- * @typedef {{producer: string, time_ms: number, text: string}} Datum
+ * @typedef {{producer: string, time_ms: number, text: string}} Item
  * @typedef {{name: string, kind: string, len: number, columns: string[], entries: string[][]}} Field
  */
 
-const DATUM_LIMIT = 50;
+const ITEM_LIMIT = 50;
 
 /** @param {string} url */
 function emptyFeed(url) {
@@ -18,8 +18,8 @@ function emptyFeed(url) {
 		refusal: /** @type {string | null} */ (null),
 		/** The reason why the node has nothing to send at present. */
 		problem: /** @type {string | null} */ (null),
-		/** The latest datums, newest first. */
-		datums: /** @type {(Datum & {key: number})[]} */ ([]),
+		/** The latest items, newest first. */
+		items: /** @type {(Item & {key: number})[]} */ ([]),
 		received: 0,
 		missed: 0,
 		values: /** @type {{version: number, fields: Field[]} | null} */ (null),
@@ -79,9 +79,9 @@ function open(onChange) {
 	on("alive", () => {});
 	on("problem", (text) => (feed.problem = text));
 	on("values", (values) => (feed.values = values));
-	on("datums", (/** @type {{missed: number, values: Datum[]}} */ { missed, values }) => {
-		const datums = values.map((datum) => ({ ...datum, key: feed.received++ }));
-		feed.datums = [...datums.reverse(), ...feed.datums].slice(0, DATUM_LIMIT);
+	on("datums", (/** @type {{missed: number, values: Item[]}} */ { missed, values }) => {
+		const items = values.map((item) => ({ ...item, key: feed.received++ }));
+		feed.items = [...items.reverse(), ...feed.items].slice(0, ITEM_LIMIT);
 		feed.missed += missed;
 	});
 	on("refused", ({ text }) => {

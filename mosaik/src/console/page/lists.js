@@ -60,7 +60,7 @@ export function streamsView() {
 		{ title: "Producers", style: "minor number", cell: (stream) => integer(stream.producers.length) },
 		{ title: "Consumers", style: "minor number", cell: (stream) => integer(stream.consumers.length) },
 		{ title: "Recent rate", style: "spare trend", cell: (stream) => sparkline(stream.id) },
-		{ title: "Datums", style: "number", cell: (stream) => rate(stream.rate) },
+		{ title: "Items", style: "number", cell: (stream) => rate(stream.rate) },
 		{ title: "Traffic", style: "minor number", cell: ({ flows }) => bytesRate(sum(flows.map((f) => f.bytes_rate))) },
 		{ title: "Max lag", style: "number", cell: ({ flows }) => integer(largest(flows.map((flow) => flow.lag))) },
 	]);

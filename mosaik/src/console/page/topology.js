@@ -92,7 +92,7 @@ export function summary() {
 			{ key: "figures", class: "figures" },
 			figure("Nodes reporting", `${integer(reporting)} of ${integer(peers.length)}`, peers.some((peer) => peer.problem !== null)),
 			figure("Groups online", `${integer(online)} of ${integer(groups.length)}`, groups.some(isDown)),
-			figure("Datums", rate(sum(streams.map((stream) => stream.rate)))),
+			figure("Items", rate(sum(streams.map((stream) => stream.rate)))),
 			figure("Stream traffic", bytesRate(sum(streams.flatMap(({ flows }) => flows.map((flow) => flow.bytes_rate))))),
 		),
 		h(

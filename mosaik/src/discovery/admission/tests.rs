@@ -7,9 +7,9 @@ use super::*;
 use crate::{
     discovery::{
         config::Config,
+        credential::{Expiration, Verdict},
         entry::PeerEntry,
         gate::CatalogGate,
-        ticket::{Expiration, Verdict},
         ticket_refusals::TicketRefusals,
     },
     id::Tag,
@@ -81,7 +81,7 @@ async fn garbage_is_refused_and_missing_bodies_are_not() {
     assert_eq!(hello(&a).admit(&b.me(), &offer_of_b, &[]), Ok(()));
     assert!(hello(&a).admit(&b.me(), &offer_of_b, b"\x01garbage").is_err());
     assert!(hello(&a).admit(&b.me(), b"", &[]).is_err());
-    // What a later version appends is passed over.
+    // Bytes that a later version appends are ignored.
     let longer = [&offer_of_b, &b"more"[..]].concat();
     assert_eq!(hello(&a).admit(&b.me(), &longer, &[]), Ok(()));
     assert!(hello(&a).bodies(b"garbage").is_err());

@@ -124,7 +124,7 @@ mod tests {
             Some(vec![])
         );
         assert_eq!(capacity.victims(&peer(3), RetentionPriority::Outside, 51, LIMITS), None);
-        // What it takes already is its own.
+        // The bytes that a peer already occupies count as available to it.
         assert_eq!(
             capacity.victims(&peer(2), RetentionPriority::Outside, 100, LIMITS),
             Some(vec![])

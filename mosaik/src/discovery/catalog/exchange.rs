@@ -73,135 +73,137 @@ impl Want {
     }
 }
 
-impl CatalogState {
-    /// Returns a summary of this node and of each known peer.
-    pub(crate) fn summary(&self) -> Vec<Summary> {
-        let local = Summary {
-            peer: *self.local().id().as_bytes(),
-            version: self.local().update_version(),
-            beat: self.local().beat().map_or(0, Beat::time),
-            departed: false,
-        };
-        let known = self.known().keys().filter_map(|peer| self.summary_of(peer));
-        std::iter::once(local).chain(known).collect()
-    }
+/// Returns a summary of this node and of each known peer.
+pub(crate) fn summaries(state: &CatalogState) -> Vec<Summary> {
+    let local = Summary {
+        peer: *state.local().id().as_bytes(),
+        version: state.local().update_version(),
+        beat: state.local().beat().map_or(0, Beat::time),
+        departed: false,
+    };
+    let known = state.known().keys().filter_map(|peer| summary_of(state, peer));
+    std::iter::once(local).chain(known).collect()
+}
 
-    /// Returns one digest for each part of the catalog. Digests are equal where two catalogs hold
-    /// the same records and departures. Heartbeats are excluded because they change constantly.
-    pub(crate) fn digests(&self) -> CatalogDigests {
-        let mut digests = CatalogDigests::default();
-        for summary in self.summary() {
-            let mut hasher = blake3::Hasher::new();
-            hasher.update(&summary.peer);
-            hasher.update(&summary.version.start().to_le_bytes());
-            hasher.update(&summary.version.update().to_le_bytes());
-            hasher.update(&[u8::from(summary.departed)]);
-            let mut digest = [0; 8];
-            hasher.finalize_xof().fill(&mut digest);
-            digests.0[part_of(&summary.peer)] ^= u64::from_le_bytes(digest);
+/// Returns one digest for each part of the catalog. Digests are equal where two catalogs hold
+/// the same records and departures. Heartbeats are excluded because they change constantly.
+pub(crate) fn digests(state: &CatalogState) -> CatalogDigests {
+    let mut digests = CatalogDigests::default();
+    for summary in summaries(state) {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&summary.peer);
+        hasher.update(&summary.version.start().to_le_bytes());
+        hasher.update(&summary.version.update().to_le_bytes());
+        hasher.update(&[u8::from(summary.departed)]);
+        let mut digest = [0; 8];
+        hasher.finalize_xof().fill(&mut digest);
+        digests.0[part_of(&summary.peer)] ^= u64::from_le_bytes(digest);
+    }
+    digests
+}
+
+/// Returns summaries of the peers in `parts`, and of peers whose heartbeat is overdue, since
+/// this node may have missed it.
+pub(crate) fn summaries_of_parts(
+    state: &CatalogState,
+    parts: CatalogParts,
+    now: u64,
+) -> Vec<Summary> {
+    let is_missed = |summary: &Summary| {
+        let peer = state.known().get_key_value(&summary.peer);
+        peer.is_some_and(|(peer, _)| state.missed_at(peer).is_some_and(|at| at < now))
+    };
+    let mut summary = summaries(state);
+    summary.retain(|summary| parts.contains(&summary.peer) || is_missed(summary));
+    summary
+}
+
+fn summary_of(state: &CatalogState, peer: &PeerId) -> Option<Summary> {
+    let known = state.known().get(peer)?;
+    let (version, departed) = match (known.entry(), known.departed_version()) {
+        (Some(entry), _) => (entry.update_version(), false),
+        (None, Some(version)) => (version, true),
+        (None, None) => return None,
+    };
+    let beat = known.beat().map_or(0, Beat::time);
+    Some(Summary { peer: *peer.as_bytes(), version, beat, departed })
+}
+
+/// Returns the update to gossip about a peer or this node. For a record too large to gossip,
+/// this is its heartbeat, which makes the neighbours fetch the record.
+pub(crate) fn gossip_item(state: &CatalogState, peer: &PeerId, news: News) -> Option<SyncItem> {
+    let local = state.local();
+    let (entry, beat, departure) = match state.known().get(peer) {
+        _ if peer == local.id() => (Some(local), local.beat(), None),
+        Some(known) => (known.entry(), known.beat(), known.departure()),
+        None => return None,
+    };
+    match (entry.filter(|entry| entry.is_gossiped()), beat, departure) {
+        (Some(entry), beat, _) if news == News::Record || beat.is_none() => {
+            Some(SyncItem::Entry(entry.clone().with_beat(beat.cloned()).to_raw()))
         }
-        digests
+        (_, Some(beat), _) => Some(SyncItem::Beat(Raw::from(beat.clone()))),
+        (_, None, departure) => Some(SyncItem::Departure(Raw::from(departure?.clone()))),
     }
+}
 
-    /// Returns summaries of the peers in `parts`, and of peers whose heartbeat is overdue, since
-    /// this node may have missed it.
-    pub(crate) fn summary_of_parts(&self, parts: CatalogParts, now: u64) -> Vec<Summary> {
-        let is_missed = |summary: &Summary| {
-            let peer = self.known().get_key_value(&summary.peer);
-            peer.is_some_and(|(peer, _)| self.missed_at(peer).is_some_and(|at| at < now))
-        };
-        let mut summary = self.summary();
-        summary.retain(|summary| parts.contains(&summary.peer) || is_missed(summary));
-        summary
-    }
+/// Compares the catalog with `other`'s summary of `parts`. Returns the updates that `other`
+/// lacks and those that this node lacks, each in sending order.
+///
+/// `other` gets an update about itself only if it is newer than its own version: another node
+/// may have its key.
+pub(crate) fn compare(
+    state: &CatalogState,
+    other: &PeerId,
+    theirs: &[Summary],
+    parts: CatalogParts,
+) -> (Vec<Want>, Vec<Want>) {
+    let (me, other) = (state.local().id().as_bytes(), other.as_bytes());
+    let by_peer: HashMap<&RawPeerId, &Summary> =
+        theirs.iter().map(|summary| (&summary.peer, summary)).collect();
+    let mine = summaries(state);
+    let step = state.beat_step();
+    let lacking = mine
+        .iter()
+        .filter(|mine| match by_peer.get(&mine.peer) {
+            Some(theirs) if mine.peer == *other => mine.version > theirs.version,
+            Some(theirs) => mine.is_ahead_of(theirs, step),
+            None => mine.peer != *other && parts.contains(&mine.peer),
+        })
+        .collect();
+    let lacking = newest_first(lacking, &by_peer);
+    let mine: HashMap<&RawPeerId, &Summary> =
+        mine.iter().map(|summary| (&summary.peer, summary)).collect();
+    let wanted = theirs
+        .iter()
+        .filter(|theirs| match mine.get(&theirs.peer) {
+            Some(mine) if mine.peer == *me => theirs.version > mine.version,
+            Some(mine) => theirs.is_ahead_of(mine, step),
+            None => true,
+        })
+        .collect();
+    let wants = newest_first(wanted, &mine);
+    (lacking, wants)
+}
 
-    fn summary_of(&self, peer: &PeerId) -> Option<Summary> {
-        let known = self.known().get(peer)?;
-        let (version, departed) = match (known.entry(), known.departed_version()) {
-            (Some(entry), _) => (entry.update_version(), false),
-            (None, Some(version)) => (version, true),
-            (None, None) => return None,
-        };
-        let beat = known.beat().map_or(0, Beat::time);
-        Some(Summary { peer: *peer.as_bytes(), version, beat, departed })
-    }
-
-    /// Returns the update to gossip about a peer or this node. For a record too large to gossip,
-    /// this is its heartbeat, which makes the neighbours fetch the record.
-    pub(crate) fn news(&self, peer: &PeerId, news: News) -> Option<SyncItem> {
-        let local = self.local();
-        let (entry, beat, departure) = match self.known().get(peer) {
-            _ if peer == local.id() => (Some(local), local.beat(), None),
-            Some(known) => (known.entry(), known.beat(), known.departure()),
-            None => return None,
-        };
-        match (entry.filter(|entry| entry.is_gossiped()), beat, departure) {
-            (Some(entry), beat, _) if news == News::Record || beat.is_none() => {
-                Some(SyncItem::Entry(entry.clone().with_beat(beat.cloned()).to_raw()))
+/// Returns the smallest update that satisfies a request.
+pub(crate) fn wanted_item(state: &CatalogState, want: &Want) -> Option<SyncItem> {
+    let me = state.local().id();
+    let is_own = want.peer == *me.as_bytes();
+    let peer = if is_own { me } else { state.known().get_key_value(&want.peer)?.0 };
+    if let Some(record) = state.record(peer) {
+        return Some(match record.beat() {
+            Some(beat) if Some(record.update_version()) == want.version => {
+                SyncItem::Beat(Raw::from(beat.clone()))
             }
-            (_, Some(beat), _) => Some(SyncItem::Beat(Raw::from(beat.clone()))),
-            (_, None, departure) => Some(SyncItem::Departure(Raw::from(departure?.clone()))),
-        }
+            _ if record.held_tickets_bytes() <= MAX_PASSED_ON_BYTES => {
+                SyncItem::Entry(record.to_raw_with_tickets())
+            }
+            _ => SyncItem::Entry(record.to_raw()),
+        });
     }
-
-    /// Compares the catalog with `other`'s summary of `parts`. Returns the updates that `other`
-    /// lacks and those that this node lacks, each in sending order.
-    ///
-    /// `other` gets an update about itself only if it is newer than its own version: another node
-    /// may have its key.
-    pub(crate) fn compare(
-        &self,
-        other: &PeerId,
-        theirs: &[Summary],
-        parts: CatalogParts,
-    ) -> (Vec<Want>, Vec<Want>) {
-        let (me, other) = (self.local().id().as_bytes(), other.as_bytes());
-        let by_peer: HashMap<&RawPeerId, &Summary> =
-            theirs.iter().map(|summary| (&summary.peer, summary)).collect();
-        let mine = self.summary();
-        let step = self.beat_step();
-        let lacking = mine
-            .iter()
-            .filter(|mine| match by_peer.get(&mine.peer) {
-                Some(theirs) if mine.peer == *other => mine.version > theirs.version,
-                Some(theirs) => mine.is_ahead_of(theirs, step),
-                None => mine.peer != *other && parts.contains(&mine.peer),
-            })
-            .collect();
-        let lacking = newest_first(lacking, &by_peer);
-        let mine: HashMap<&RawPeerId, &Summary> =
-            mine.iter().map(|summary| (&summary.peer, summary)).collect();
-        let wanted = theirs
-            .iter()
-            .filter(|theirs| match mine.get(&theirs.peer) {
-                Some(mine) if mine.peer == *me => theirs.version > mine.version,
-                Some(mine) => theirs.is_ahead_of(mine, step),
-                None => true,
-            })
-            .collect();
-        let wants = newest_first(wanted, &mine);
-        (lacking, wants)
-    }
-
-    /// Returns the smallest update that satisfies a request.
-    pub(crate) fn item(&self, want: &Want) -> Option<SyncItem> {
-        let me = self.local().id();
-        let is_own = want.peer == *me.as_bytes();
-        let peer = if is_own { me } else { self.known().get_key_value(&want.peer)?.0 };
-        if let Some(record) = self.record(peer) {
-            return Some(match record.beat() {
-                Some(beat) if Some(record.update_version()) == want.version => {
-                    SyncItem::Beat(Raw::from(beat.clone()))
-                }
-                _ if record.held_tickets_bytes() <= MAX_PASSED_ON_BYTES => {
-                    SyncItem::Entry(record.to_raw_with_tickets())
-                }
-                _ => SyncItem::Entry(record.to_raw()),
-            });
-        }
-        let departure = self.known().get(peer)?.departure()?;
-        Some(SyncItem::Departure(Raw::from(departure.clone())))
-    }
+    let departure = state.known().get(peer)?.departure()?;
+    Some(SyncItem::Departure(Raw::from(departure.clone())))
 }
 
 /// The number of parts of a catalog. Each part is compared by one digest.
@@ -334,13 +336,13 @@ mod tests {
             let merged = state.merge(PeerUpdate::Entry(entry), date, &mut Effects::default());
             assert_eq!(merged, Ok(CatalogMergeOutcome::New));
         }
-        let summary = state.summary();
+        let summary = summaries(&state);
         assert_eq!(summary.len(), 10_001);
         let bytes = schema::encode(&summary).unwrap().len();
         println!("the summary of 10,000 peers takes {bytes} bytes");
         assert!(bytes < 1_000_000, "{bytes}");
         let other = SecretKey::from_bytes(&[1; 32]).public();
-        let (lacking, wants) = state.compare(&other, &summary, CatalogParts::ALL);
+        let (lacking, wants) = compare(&state, &other, &summary, CatalogParts::ALL);
         assert!(lacking.is_empty() && wants.is_empty(), "equal catalogs tell each other nothing");
     }
 
@@ -363,19 +365,19 @@ mod tests {
         let all: Vec<usize> = (2..1002).collect();
         let a = state(0, &[&[1], &all[..]].concat());
         let b = state(1, &[&[0], &all[..]].concat());
-        assert!(a.digests().differing(&b.digests()).is_empty());
-        assert!(a.summary_of_parts(CatalogParts(0), date).is_empty());
+        assert!(digests(&a).differing(&digests(&b)).is_empty());
+        assert!(summaries_of_parts(&a, CatalogParts(0), date).is_empty());
         let c = state(1, &[&[0], &all[1..]].concat());
-        let parts = a.digests().differing(&c.digests());
+        let parts = digests(&a).differing(&digests(&c));
         assert_eq!(parts.0.count_ones(), 1);
-        let summary = a.summary_of_parts(parts, date);
+        let summary = summaries_of_parts(&a, parts, date);
         assert!(summary.len() < 50, "{}", summary.len());
-        let (lacking, wants) = c.compare(a.local().id(), &summary, parts);
+        let (lacking, wants) = compare(&c, a.local().id(), &summary, parts);
         assert_eq!((lacking.len(), wants.len()), (0, 1));
         assert_eq!(wants[0].peer, *entries[2].id().as_bytes());
         // All are missed when nothing came for two intervals.
         let later = date + 600_000_000;
-        assert_eq!(a.summary_of_parts(CatalogParts(0), later).len(), 1001);
+        assert_eq!(summaries_of_parts(&a, CatalogParts(0), later).len(), 1001);
     }
 
     #[test]

@@ -5,8 +5,8 @@ use std::cmp::max;
 use super::rules::{GOSSIP_BURST, Rules, has_outgrown};
 use crate::discovery::{
     beat::{Beat, Departure},
+    credential::{Denial, Expiration, Ticket},
     entry::SignedPeerEntry,
-    ticket::{Denial, Expiration, Ticket},
     version::PeerEntryVersion,
 };
 

@@ -1,7 +1,7 @@
 //! The catalog: all peers that a node knows.
 
 mod capacity;
-mod exchange;
+pub(super) mod exchange;
 mod gate;
 mod index;
 mod known;
@@ -11,6 +11,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod update;
+mod visible;
 
 use std::{fmt, sync::Arc};
 

@@ -7,24 +7,23 @@ use std::{
     time::Duration,
 };
 
-use imbl::OrdMap;
-use iroh::EndpointAddr;
+use chrono::{DateTime, Utc};
 
 use super::{
-    Catalog, PeerIndex,
-    capacity::{CatalogCapacity, CatalogLimits, RetentionPriority},
+    Catalog,
+    capacity::{CatalogCapacity, CatalogLimits},
+    gate::PeerAdmissions,
     known::{CatalogPeer, News, PeerMergeOutcome},
-    round_trips::RoundTrips,
     rules::Rules,
-    update::{CatalogChange, CatalogMergeOutcome, Effects, PeerUpdate, RetentionHints},
+    update::{CatalogMergeOutcome, Effects, PeerUpdate, RetentionHints},
+    visible::VisiblePeers,
 };
 use crate::{
     discovery::{
         beat::Beat,
+        credential::{Denial, Ticket, Verdict},
         entry::{PeerEntry, RawPeerId, SignedPeerEntry},
-        event::Event,
         refusal::Refusal,
-        rtt::Estimate,
         version::{PeerEntryVersion, span_micros},
     },
     id::PeerId,
@@ -42,16 +41,11 @@ pub(crate) struct CatalogState {
     rules: Rules,
     local: SignedPeerEntry,
     known: BTreeMap<PeerId, CatalogPeer>,
-    signed: OrdMap<PeerId, SignedPeerEntry>,
-    unsigned: OrdMap<PeerId, PeerEntry>,
-    rtts: RoundTrips,
+    pub(crate) visible: VisiblePeers,
     capacity: CatalogCapacity,
     /// One item for each known peer, at its next expiry or earlier.
     expiries: BinaryHeap<Reverse<(u64, PeerId)>>,
-    /// If true, peers are visible only after [`CatalogState::apply_verdict`] has admitted them.
-    pub(super) gated: bool,
-    /// The date of each peer's next validation.
-    pub(super) passes: BTreeSet<(u64, PeerId)>,
+    admissions: PeerAdmissions,
 }
 
 impl CatalogState {
@@ -60,13 +54,10 @@ impl CatalogState {
             rules,
             local,
             known: BTreeMap::new(),
-            signed: OrdMap::new(),
-            unsigned: OrdMap::new(),
-            rtts: RoundTrips::default(),
+            visible: VisiblePeers::default(),
             capacity: CatalogCapacity::default(),
             expiries: BinaryHeap::new(),
-            gated: false,
-            passes: BTreeSet::new(),
+            admissions: PeerAdmissions::default(),
         }
     }
 
@@ -79,8 +70,7 @@ impl CatalogState {
     }
 
     pub(crate) fn catalog(&self) -> Catalog {
-        let (signed, unsigned) = (self.signed.clone(), self.unsigned.clone());
-        Catalog::new(self.local.clone(), signed, unsigned, self.rtts.slow().clone())
+        self.visible.catalog(self.local.clone())
     }
 
     /// The version of a peer's record.
@@ -122,10 +112,6 @@ impl CatalogState {
         known.is_some_and(|known| known.departure().is_some() && known.entry().is_none())
     }
 
-    pub(crate) fn unsigned(&self, peer: &PeerId) -> Option<&PeerEntry> {
-        self.unsigned.get(peer)
-    }
-
     /// Returns the date at which a peer's heartbeat becomes overdue, in microseconds since 1970.
     pub(crate) fn missed_at(&self, peer: &PeerId) -> Option<u64> {
         let known = self.known.get(peer)?;
@@ -140,45 +126,6 @@ impl CatalogState {
         Some(known.silent_at(&self.rules, self.size()))
     }
 
-    fn change(
-        &self,
-        peer: PeerId,
-        old: Option<PeerEntry>,
-        new: Option<PeerEntry>,
-    ) -> CatalogChange {
-        CatalogChange { peer, old, new, hidden: self.rtts.slow().contains(&peer), measured: false }
-    }
-
-    /// The round-trip time to a peer, as it was measured last.
-    pub(crate) fn rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.rtts.get(peer).map(Estimate::smoothed)
-    }
-
-    /// Returns the round-trip time last reported to watchers.
-    pub(crate) fn reported_rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.rtts.get(peer).map(Estimate::reported)
-    }
-
-    /// Adds a round-trip time sample. Emits a change if the estimate moved noticeably or crossed
-    /// `max_rtt`.
-    pub(crate) fn sample_rtt(&mut self, peer: &PeerId, sample: Duration, effects: &mut Effects) {
-        let signed = self.signed.get(peer).map(SignedPeerEntry::entry);
-        let Some(entry) = signed.or_else(|| self.unsigned.get(peer)).cloned() else { return };
-        if self.rtts.sample(peer, sample, self.rules.max_rtt) {
-            let change = self.change(*peer, Some(entry.clone()), Some(entry));
-            effects.changes.push(CatalogChange { measured: true, ..change });
-        }
-    }
-
-    /// Returns the peers that advertise an id watched in `indexes`, including those beyond
-    /// `max_rtt`.
-    pub(crate) fn used_peers(&self, indexes: &[&PeerIndex]) -> Vec<EndpointAddr> {
-        let signed = self.signed.values().map(SignedPeerEntry::entry);
-        let is_used = |entry: &&PeerEntry| indexes.iter().any(|index| index.is_used(entry));
-        let used = signed.chain(self.unsigned.values()).filter(is_used);
-        used.map(|entry| entry.address().clone()).collect()
-    }
-
     /// Returns true if the peer's heartbeat names a record version that this node lacks.
     pub(crate) fn is_missing(&self, peer: &PeerId) -> bool {
         self.known.get(peer).is_some_and(CatalogPeer::is_missing)
@@ -191,15 +138,11 @@ impl CatalogState {
 
     /// Returns the number of nodes, including this one.
     fn size(&self) -> usize {
-        self.signed.len() + 1
+        self.visible.signed_count() + 1
     }
 
     pub(super) fn known(&self) -> &BTreeMap<PeerId, CatalogPeer> {
         &self.known
-    }
-
-    pub(super) fn known_mut(&mut self, peer: &PeerId) -> Option<&mut CatalogPeer> {
-        self.known.get_mut(peer)
     }
 
     /// Merges an update with default priority; see [`CatalogState::merge_with`].
@@ -281,17 +224,8 @@ impl CatalogState {
         }
     }
 
-    fn priority(&self, known: &CatalogPeer, is_admitted: bool) -> RetentionPriority {
-        match known.entry() {
-            None => RetentionPriority::Trace,
-            Some(_) if !is_admitted && !self.is_admitted_peer(known) => RetentionPriority::Outside,
-            Some(_) if known.is_met => RetentionPriority::Met,
-            Some(_) => RetentionPriority::Indirect,
-        }
-    }
-
     /// Drops other peers until `known` fits. Fails with `Refusal::Full` if too few can be dropped.
-    pub(super) fn evict_for(
+    fn evict_for(
         &mut self,
         peer: &PeerId,
         known: &CatalogPeer,
@@ -299,12 +233,12 @@ impl CatalogState {
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let limits = CatalogLimits { bytes: self.rules.max_bytes, peers: MAX_PEERS };
-        let priority = self.priority(known, is_admitted);
+        let priority = self.admissions.priority(known, is_admitted);
         let victims = self.capacity.victims(peer, priority, known.entry_bytes(), limits);
         for victim in victims.ok_or(Refusal::Full)? {
             if let Some(known) = self.known.remove(&victim) {
                 tracing::debug!(peer = %victim.fmt_short(), "catalog is full; dropping the peer");
-                self.forget_pass(victim, &known);
+                self.admissions.cancel_review(victim, &known);
             }
             self.update_capacity(victim);
             self.update_visible(victim, effects);
@@ -313,9 +247,9 @@ impl CatalogState {
     }
 
     /// Updates the capacity accounting for a peer.
-    pub(super) fn update_capacity(&mut self, peer: PeerId) {
+    fn update_capacity(&mut self, peer: PeerId) {
         let known = self.known.get(&peer);
-        let key = known.map(|known| (self.priority(known, false), known.entry_bytes()));
+        let key = known.map(|known| (self.admissions.priority(known, false), known.entry_bytes()));
         self.capacity.set(peer, key);
     }
 
@@ -360,45 +294,20 @@ impl CatalogState {
 
     /// Adds a record that only this node knows; returns whether that changed anything.
     pub(crate) fn insert_unsigned(&mut self, entry: PeerEntry, effects: &mut Effects) -> bool {
-        let peer = *entry.id();
-        if peer == *self.local.id()
-            || !entry.is_of(&self.rules.tag)
-            || self.signed.contains_key(&peer)
-            || self.unsigned.get(&peer) == Some(&entry)
-        {
-            return false;
-        }
-        let entry = entry.with_network_id(self.rules.network_id);
-        let old = self.unsigned.insert(peer, entry.clone());
-        effects.changes.push(self.change(peer, old, Some(entry)));
-        true
-    }
-
-    /// Removes a record that only this node knows.
-    pub(crate) fn remove_unsigned(&mut self, peer: &PeerId, effects: &mut Effects) -> bool {
-        let old = self.unsigned.remove(peer);
-        let removed = old.is_some();
-        if removed {
-            self.rtts.remove(peer);
-            effects.changes.push(self.change(*peer, old, None));
-        }
-        removed
-    }
-
-    /// Removes all records that only this node knows.
-    pub(crate) fn clear_unsigned(&mut self, effects: &mut Effects) -> bool {
-        let unsigned = std::mem::take(&mut self.unsigned);
-        let removed = !unsigned.is_empty();
-        unsigned.keys().for_each(|peer| self.rtts.remove(peer));
-        let changes = unsigned.into_iter().map(|(peer, old)| self.change(peer, Some(old), None));
-        effects.changes.extend(changes);
-        removed
+        entry.id() != self.local.id()
+            && entry.is_of(&self.rules.tag)
+            && self.visible.insert_unsigned(entry, self.rules.network_id, effects)
     }
 
     /// Drops peers that were silent for too long, and departures that have been remembered long
     /// enough.
     pub(crate) fn purge(&mut self, now: u64, effects: &mut Effects) {
-        self.expire_passes(now, effects);
+        while let Some(peer) = self.admissions.pop_due(now) {
+            if let Some(known) = self.known.get_mut(&peer) {
+                known.pass.validated = None;
+                self.update_visible(peer, effects);
+            }
+        }
         let size = self.size();
         while let Some(Reverse((time, peer))) = self.expiries.peek().copied()
             && time < now
@@ -434,8 +343,7 @@ impl CatalogState {
     /// Returns the date after which [`CatalogState::purge`] may have work.
     pub(crate) fn next_expiry(&self) -> Option<u64> {
         let silence = self.expiries.peek().map(|Reverse((time, _))| *time);
-        let pass = self.passes.first().map(|(time, _)| *time);
-        [silence, pass].into_iter().flatten().min()
+        [silence, self.admissions.next_review()].into_iter().flatten().min()
     }
 
     /// Makes sure that the queue has an item for the peer that is not too late.
@@ -454,41 +362,69 @@ impl CatalogState {
     }
 
     /// Updates the visible catalog from a peer's state, and emits the resulting events.
-    pub(super) fn update_visible(&mut self, peer: PeerId, effects: &mut Effects) {
-        if self.needs_validation(&peer) {
+    fn update_visible(&mut self, peer: PeerId, effects: &mut Effects) {
+        if self.known.get(&peer).is_some_and(|known| self.admissions.needs_validation(known)) {
             // The visible record stays unchanged until the verdict.
             effects.to_validate.push(peer);
             return;
         }
-        let known = self.known.get(&peer).filter(|known| self.is_admitted_peer(known));
+        let known = self.known.get(&peer).filter(|known| self.admissions.is_admitted(known));
         let new = known.and_then(CatalogPeer::entry);
-        let old = self.signed.get(&peer);
-        let is_same = match (old, new) {
-            (Some(old), Some(new)) => old.shows_the_same_as(new),
-            (old, new) => old.is_none() && new.is_none(),
+        self.visible.set_signed(peer, new, effects);
+    }
+
+    /// Adds a round-trip time sample.
+    pub(crate) fn sample_rtt(&mut self, peer: &PeerId, sample: Duration, effects: &mut Effects) {
+        self.visible.sample_rtt(peer, sample, self.rules.max_rtt, effects);
+    }
+
+    /// Sets whether peers need admission. Must be called before any peer is added.
+    pub(crate) fn set_gated(&mut self, gated: bool) {
+        self.admissions.gated = gated;
+    }
+
+    /// Attaches bodies of tickets to the record of a peer. Refused as forged if the record does not
+    /// name one of them; the others are attached all the same.
+    pub(crate) fn attach_tickets(
+        &mut self,
+        claim: RetentionHints,
+        peer: &PeerId,
+        tickets: Vec<Ticket>,
+        effects: &mut Effects,
+    ) -> Result<(), Refusal> {
+        let Some(mut known) = self.known.get(peer).cloned() else {
+            return Err(Refusal::Stale);
         };
-        if is_same {
-            return;
+        known.is_met |= claim.is_met;
+        let all_named = known.attach_tickets(tickets);
+        self.evict_for(peer, &known, claim.is_admitted, effects)?;
+        if let Some(before) = self.known.get_mut(peer) {
+            *before = known;
         }
-        let old = old.map(|entry| entry.entry().clone());
-        let new = new.cloned();
-        effects.events.push(match (&old, &new) {
-            (None, Some(entry)) => Event::PeerDiscovered(entry.entry().clone()),
-            (Some(_), Some(entry)) => Event::PeerUpdated(entry.entry().clone()),
-            (_, None) => Event::PeerDeparted(peer),
-        });
-        let replaced = match new.is_some() {
-            true => self.unsigned.remove(&peer),
-            false => None,
-        };
-        let shown = new.as_ref().map(|entry| entry.entry().clone());
-        effects.changes.push(self.change(peer, old.or(replaced), shown));
-        if new.is_none() {
-            self.rtts.remove(&peer);
+        self.update_capacity(*peer);
+        self.update_visible(*peer, effects);
+        if all_named { Ok(()) } else { Err(Refusal::Forged) }
+    }
+
+    /// Applies the validators' verdict on a record. The verdict is ignored if the record has
+    /// changed meanwhile, since the newer one is validated separately.
+    pub(crate) fn apply_verdict(
+        &mut self,
+        entry: &SignedPeerEntry,
+        verdict: Verdict,
+        now: DateTime<Utc>,
+        effects: &mut Effects,
+    ) {
+        if let Some(known) = self.known.get_mut(entry.id())
+            && self.admissions.apply(known, entry, verdict, now)
+        {
+            self.update_capacity(*entry.id());
+            self.update_visible(*entry.id(), effects);
         }
-        match new {
-            Some(entry) => self.signed.insert(peer, entry),
-            None => self.signed.remove(&peer),
-        };
+    }
+
+    /// Checks that a peer is admitted at this date.
+    pub(crate) fn admits(&self, peer: &PeerId, now: DateTime<Utc>) -> Result<(), Denial> {
+        self.admissions.check(self.known.get(peer), now)
     }
 }

@@ -3,7 +3,11 @@ use std::{collections::BTreeMap, time::Duration};
 use iroh::{EndpointAddr, SecretKey};
 use proptest::{prelude::*, sample::Index};
 
-use super::{known::CatalogPeer, *};
+use super::{
+    exchange::{compare, summaries, wanted_item},
+    known::CatalogPeer,
+    *,
+};
 use crate::{
     discovery::{
         beat::{Beat, Departure},
@@ -85,9 +89,9 @@ fn merged(inputs: impl IntoIterator<Item = PeerUpdate>) -> CatalogState {
 
 /// Brings two catalogs up to date with each other, as a sync does.
 fn sync(a: &mut CatalogState, b: &mut CatalogState) {
-    let (lacking_at_a, wanted_by_b) = b.compare(a.local().id(), &a.summary(), CatalogParts::ALL);
-    let to_a: Vec<_> = lacking_at_a.iter().filter_map(|want| b.item(want)).collect();
-    let to_b: Vec<_> = wanted_by_b.iter().filter_map(|want| a.item(want)).collect();
+    let (lacking_at_a, wanted_by_b) = compare(b, a.local().id(), &summaries(a), CatalogParts::ALL);
+    let to_a: Vec<_> = lacking_at_a.iter().filter_map(|want| wanted_item(b, want)).collect();
+    let to_b: Vec<_> = wanted_by_b.iter().filter_map(|want| wanted_item(a, want)).collect();
     for (state, items) in [(a, to_a), (b, to_b)] {
         for item in items {
             let input = match item {
@@ -324,15 +328,15 @@ fn unsigned_entries_are_local_and_give_way_to_signed_ones() {
     let foreign = PeerEntry::new("other", id(2));
     assert!(!state.insert_unsigned(foreign, &mut effects));
     assert_eq!(state.catalog().unsigned_peers().count(), 1);
-    assert_eq!(state.summary().len(), 1, "only the local entry is told to others");
+    assert_eq!(summaries(&state).len(), 1, "only the local entry is told to others");
     assert_eq!(merge(&mut state, entry(1, version(0, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(state.catalog().unsigned_peers().count(), 0);
     assert_eq!(state.catalog().peers_count(), 1);
     assert!(!state.insert_unsigned(unsigned, &mut effects));
-    assert!(!state.remove_unsigned(&id(1), &mut effects));
+    assert!(!state.visible.remove_unsigned(&id(1), &mut effects));
     assert!(state.insert_unsigned(entry_of(2, version(0, 0)), &mut effects));
-    assert!(state.clear_unsigned(&mut effects));
-    assert!(!state.clear_unsigned(&mut effects));
+    assert!(state.visible.clear_unsigned(&mut effects));
+    assert!(!state.visible.clear_unsigned(&mut effects));
 }
 
 #[test]
@@ -347,7 +351,7 @@ fn equal_catalogs_exchange_nothing() {
     sync(&mut a, &mut b);
     assert_eq!(b.catalog().peers_count(), 10);
     assert!(b.catalog().get(&id(3)).is_none(), "the departure was told");
-    let (lacking, wants) = b.compare(&id(100), &a.summary(), CatalogParts::ALL);
+    let (lacking, wants) = compare(&b, &id(100), &summaries(&a), CatalogParts::ALL);
     assert!(lacking.is_empty() && wants.is_empty());
 }
 
@@ -375,16 +379,16 @@ fn new_node_accepts_records_with_stretched_heartbeats() {
     }
     let take = |newcomer: &mut CatalogState, wants: Vec<Want>| {
         for want in wants {
-            let Some(SyncItem::Entry(raw)) = large.item(&want) else { unreachable!() };
+            let Some(SyncItem::Entry(raw)) = wanted_item(&large, &want) else { unreachable!() };
             let entry = PeerUpdate::Entry(raw.verify(&tag(), |_| None).unwrap());
             assert_eq!(merge(newcomer, entry), Ok(CatalogMergeOutcome::New));
         }
         newcomer.catalog().peers_count()
     };
     let (mut begins, mut answers) = (state(101), state(102));
-    let (lacking, _) = large.compare(begins.local().id(), &begins.summary(), CatalogParts::ALL);
+    let (lacking, _) = compare(&large, begins.local().id(), &summaries(&begins), CatalogParts::ALL);
     assert_eq!(take(&mut begins, lacking), 1001);
-    let (_, wants) = answers.compare(large.local().id(), &large.summary(), CatalogParts::ALL);
+    let (_, wants) = compare(&answers, large.local().id(), &summaries(&large), CatalogParts::ALL);
     assert_eq!(take(&mut answers, wants), 1001);
 }
 
@@ -457,7 +461,7 @@ fn a_catalog_takes_no_more_bytes_than_it_may() {
     assert_eq!(merge(&mut state, entry(1, version(0, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(merge(&mut state, entry(2, version(0, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(merge(&mut state, entry(3, version(0, 0))), Err(Refusal::Full));
-    // What replaces something takes its place, and a departure makes room.
+    // A newer record reuses the capacity of the old one, and a departure frees it.
     assert_eq!(merge(&mut state, entry(2, version(0, 1))), Ok(CatalogMergeOutcome::New));
     assert_eq!(merge(&mut state, departure(1, version(0, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(merge(&mut state, entry(3, version(0, 0))), Ok(CatalogMergeOutcome::New));

@@ -24,7 +24,7 @@ pub use signed::SignedPeerEntry;
 
 use super::{derived::NetworkTag, error::Error, version::PeerEntryVersion};
 use crate::{
-    discovery::ticket::{Ticket, TicketDigest},
+    discovery::credential::{Ticket, TicketDigest},
     id::{FunctionId, GroupId, NetworkId, PeerId, StreamId, Tag, UniqueId},
     system::clock,
     util::{fmt::Short, many::IntoIterOrSingle},

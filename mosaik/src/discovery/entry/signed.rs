@@ -10,11 +10,11 @@ use super::{Body, MAX_ADDRESSES, MAX_ENTRY_BYTES, PeerEntry, PeerEntryPrefix, Ra
 use crate::{
     discovery::{
         beat::{Beat, Raw},
+        credential::{MAX_TICKETS_BYTES, Ticket},
         derived::NetworkTag,
         error::Error,
         label,
         refusal::Refusal,
-        ticket::{MAX_TICKETS_BYTES, Ticket},
     },
     id::{NetworkId, PeerId},
     schema,

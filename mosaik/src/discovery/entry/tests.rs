@@ -3,7 +3,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    discovery::{beat::Beat, refusal::Refusal, ticket::MAX_TICKETS_BYTES, version::micros},
+    discovery::{beat::Beat, credential::MAX_TICKETS_BYTES, refusal::Refusal, version::micros},
     system::clock::Clock,
 };
 

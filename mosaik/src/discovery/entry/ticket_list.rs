@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::PeerEntry;
 use crate::{
-    discovery::ticket::{MAX_TICKETS_BYTES, Ticket, TicketClass, TicketDigest},
+    discovery::credential::{MAX_TICKETS_BYTES, Ticket, TicketClass, TicketDigest},
     id::UniqueId,
 };
 

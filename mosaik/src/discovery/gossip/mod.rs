@@ -8,6 +8,7 @@
 //! however often its record changes, and the newest record is sent. A catalog sync brings a new
 //! neighbour up to date.
 
+pub(super) mod inbound;
 mod neighbor;
 mod neighbors;
 mod outbox;

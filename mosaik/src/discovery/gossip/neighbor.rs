@@ -10,14 +10,19 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc, time::timeout};
 
-use super::{Neighbors, SINCE_VERSION, outbox::Outbox, shares::GossipQuotaStatus};
+use super::{
+    Neighbors, SINCE_VERSION,
+    inbound::{GossipOutcome, merge_gossip},
+    outbox::Outbox,
+    shares::GossipQuotaStatus,
+};
 use crate::{
     discovery::{
         beat::{Departure, Raw},
-        catalog::{CatalogMergeOutcome, News, SyncItem},
+        catalog::{CatalogMergeOutcome, News, SyncItem, exchange},
         reach::PeerConnector,
         refusal::Refusal,
-        shared::{DiscoveryState, GossipOutcome},
+        shared::DiscoveryState,
         worker::Command,
     },
     id::PeerId,
@@ -183,7 +188,9 @@ impl Gossip {
             let mut weight = 0;
             for (peer, news) in news {
                 // Send the current state, and skip peers that were dropped meanwhile.
-                let Some(item) = self.shared.read(|state| state.news(&peer, news)) else {
+                let Some(item) =
+                    self.shared.read(|state| exchange::gossip_item(state, &peer, news))
+                else {
                     continue;
                 };
                 let item = schema::encode(&item).map_err(|_| MessageError::Encoding)?;
@@ -227,7 +234,7 @@ impl Gossip {
             SyncItem::Entry(_) | SyncItem::Departure(_) => News::Record,
         };
         // `merge_gossip` has counted the refusal.
-        let Ok(GossipOutcome { peer, merged, news }) = self.shared.merge_gossip(item) else {
+        let Ok(GossipOutcome { peer, merged, news }) = merge_gossip(&self.shared, item) else {
             return;
         };
         if let Some(outbox) = outbox {

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use iroh::EndpointAddr;
+use iroh::{EndpointAddr, SecretKey};
 use tokio::sync::Notify;
 
 use crate::{
     discovery::{
+        beat::Beat,
         catalog::{CatalogChange, CatalogState, PeerDeltas, PeerIndex},
-        entry::PeerEntry,
+        derived::NetworkTag,
+        entry::{PeerEntry, SignedPeerEntry},
     },
     id::{FunctionId, GroupId, PeerId, StreamId},
 };
@@ -23,7 +25,7 @@ pub(in crate::discovery) struct PeerFetchRequests {
 }
 
 /// The catalog, with its peers indexed by the streams, functions and groups that they advertise.
-pub(super) struct IndexedCatalog {
+pub(in crate::discovery) struct IndexedCatalog {
     pub(super) state: CatalogState,
     pub(super) wanted: PeerFetchRequests,
     streams: PeerIndex,
@@ -51,25 +53,26 @@ impl IndexedCatalog {
         }
     }
 
-    pub(super) fn stream_peers(&mut self, stream: StreamId) -> PeerDeltas {
+    pub(in crate::discovery) fn stream_peers(&mut self, stream: StreamId) -> PeerDeltas {
         self.streams.subscribe(stream, &self.state.catalog())
     }
 
-    pub(super) fn function_peers(&mut self, function: FunctionId) -> PeerDeltas {
+    pub(in crate::discovery) fn function_peers(&mut self, function: FunctionId) -> PeerDeltas {
         self.functions.subscribe(function, &self.state.catalog())
     }
 
-    pub(super) fn group_peers(&mut self, group: GroupId) -> PeerDeltas {
+    pub(in crate::discovery) fn group_peers(&mut self, group: GroupId) -> PeerDeltas {
         self.groups.subscribe(group, &self.state.catalog())
     }
 
-    pub(super) fn followed_streams(&self) -> BTreeSet<StreamId> {
+    pub(in crate::discovery) fn followed_streams(&self) -> BTreeSet<StreamId> {
         self.streams.followed()
     }
 
-    pub(super) fn used_peers(&self) -> Vec<EndpointAddr> {
+    /// Returns the addresses of the peers that this node could use.
+    pub(in crate::discovery) fn used_peers(&self) -> Vec<EndpointAddr> {
         // Group members need no probes: their connections measure the round-trip time.
-        self.state.used_peers(&[&self.streams, &self.functions])
+        self.state.visible.used_peers(&[&self.streams, &self.functions])
     }
 
     /// Schedules fetches of the tickets that connected peers name in new records. A hello delivers
@@ -84,5 +87,34 @@ impl IndexedCatalog {
         if self.wanted.tickets.len() > before {
             wanted.notify_one();
         }
+    }
+
+    /// Returns this node's record, with a newly signed heartbeat if it needs one.
+    pub(super) fn beating_local(
+        &mut self,
+        key: &SecretKey,
+        tag: &NetworkTag,
+        now: u64,
+    ) -> SignedPeerEntry {
+        let local = self.state.local();
+        let interval = self.state.announce_interval();
+        let is_recent = |time: u64| time.saturating_add(self.state.beat_step()) > now;
+        let version = local.update_version();
+        let is_alive = |beat: &Beat| {
+            beat.version() == version && is_recent(beat.time()) && !self.state.has_outgrown(beat)
+        };
+        // A new record serves as a heartbeat, unless peers need the stretched interval or must
+        // fetch the record.
+        let is_enough = local.beat().is_none()
+            && is_recent(version.update())
+            && !self.state.is_large()
+            && local.is_gossiped();
+        if is_enough || local.beat().is_some_and(is_alive) {
+            return local.clone();
+        }
+        let beat = Beat::sign(key, tag, version, now, interval);
+        let local = local.clone().with_beat(Some(beat));
+        self.state.set_local(local.clone());
+        local
     }
 }

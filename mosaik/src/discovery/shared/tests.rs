@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::*;
 use crate::discovery::admission::tests::{meet, node, node_with, ticket};
+use crate::discovery::catalog::exchange;
+use crate::discovery::gossip::inbound::merge_gossip;
 
 #[tokio::test]
 async fn each_update_is_forwarded_once() {
@@ -13,7 +15,7 @@ async fn each_update_is_forwarded_once() {
     let entry = a.catalog().get_signed(&b.me()).unwrap().clone();
     let announced = || SyncItem::Entry(b.local().to_raw());
     let with_beat = announced();
-    let news = |item| a.merge_gossip(item).map(|outcome| outcome.news);
+    let news = |item| merge_gossip(&a, item).map(|outcome| outcome.news);
     assert_eq!(news(with_beat.clone()), Ok(Some(News::Record)));
     assert_eq!(news(with_beat), Ok(None));
     // The same without its beat is another message that tells nothing new.
@@ -33,10 +35,10 @@ async fn an_announcement_with_bodies_of_tickets_is_not_passed_on() {
     for junk in [ticket(b"good"), ticket(b"junk")] {
         let mut raw = b.local().to_raw();
         raw.set_tickets(vec![junk]);
-        assert_eq!(a.merge_gossip(SyncItem::Entry(raw)), Err(Refusal::Malformed));
+        assert_eq!(merge_gossip(&a, SyncItem::Entry(raw)), Err(Refusal::Malformed));
     }
     assert_eq!(a.catalog().peers_count(), 0);
-    assert!(a.merge_gossip(SyncItem::Entry(b.local().to_raw())).is_ok());
+    assert!(merge_gossip(&a, SyncItem::Entry(b.local().to_raw())).is_ok());
 }
 
 #[tokio::test]
@@ -47,7 +49,7 @@ async fn gossip_is_rate_limited_for_each_peer() {
         let version = node.local().update_version();
         let mut raw = node.local().to_raw();
         raw.set_tickets(Vec::new());
-        (a.merge_gossip(SyncItem::Entry(raw)).map(|outcome| outcome.merged), version)
+        (merge_gossip(&a, SyncItem::Entry(raw)).map(|outcome| outcome.merged), version)
     };
     let outcomes: Vec<_> = (0..200).map(|_| announce(&b)).collect();
     let news =
@@ -93,7 +95,7 @@ fn large_record_is_announced_by_a_heartbeat() {
     let tags = (0..1000_u64).map(crate::id::Tag::from_u64);
     a.edit(|entry| entry.add_tags(tags.collect::<Vec<_>>())).unwrap();
     assert!(a.local().beat().is_some());
-    let news = a.read(|state| state.news(&a.me(), News::Record));
+    let news = a.read(|state| exchange::gossip_item(state, &a.me(), News::Record));
     assert!(matches!(news, Some(SyncItem::Beat(_))));
 }
 

@@ -73,7 +73,7 @@ async fn an_hour_ahead_and_back(seed: u64, ahead: &[u8], for_so_long: Duration) 
     converge("before").await;
     jump(3600);
     sleep(for_so_long).await;
-    // What is signed now is dated in the future.
+    // Records signed now are dated in the future.
     nodes.iter().for_each(|node| node.discovery.add_tags("meanwhile"));
     sleep(5 * SECOND).await;
     jump(0);

@@ -60,7 +60,7 @@ async fn an_entry_with_large_tickets_is_gossiped_without_them() {
     let world = World::new(20);
     let [a, b] = <[Node; 2]>::try_from(world.nodes(2)).unwrap_or_else(|_| unreachable!());
     a.until(5 * SECOND, |catalog| catalog.peers_count() == 1).await;
-    let ticket = crate::discovery::ticket::Ticket::new("class".into(), vec![7; 20_000].into());
+    let ticket = crate::discovery::credential::Ticket::new("class".into(), vec![7; 20_000].into());
     b.discovery.add_ticket(ticket).unwrap();
     sleep(10 * SECOND).await;
     let begun = Instant::now();

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::{
-    discovery::ask::{DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, ask},
+    discovery::request::{
+        DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, send_request,
+    },
     transport::{MessageReader, MessageWriter},
 };
 
@@ -11,12 +13,12 @@ async fn describe_returns_the_description_of_a_peer() {
     let world = World::new(600);
     let nodes = world.nodes(2);
     let id = StreamId::from("weather");
-    let ask = || nodes[1].discovery.describe(nodes[0].id(), id);
-    assert_eq!(ask().await.unwrap(), None);
+    let describe = || nodes[1].discovery.describe(nodes[0].id(), id);
+    assert_eq!(describe().await.unwrap(), None);
     nodes[0].discovery.set_description(id, Description::new("weather"));
-    assert_eq!(ask().await.unwrap().unwrap().intent(), "weather");
+    assert_eq!(describe().await.unwrap().unwrap().intent(), "weather");
     nodes[0].discovery.remove_description(id);
-    assert_eq!(ask().await.unwrap(), None);
+    assert_eq!(describe().await.unwrap(), None);
     let nobody = SecretKey::from_bytes(&[99; 32]).public();
     let outcome = nodes[1].discovery.describe(nobody, id).await;
     assert!(matches!(outcome, Err(Error::Unreachable { .. })), "{outcome:?}");
@@ -48,7 +50,7 @@ async fn only_peers_that_something_here_could_use_are_probed() {
     let others = [2, 3].map(|seed| world.node(seed, Config::builder()));
     others[0].discovery.add_stream(stream).unwrap();
     others.iter().for_each(|other| assert!(a.discovery.feed(other.discovery.me())));
-    let measured = |peer: &Node| a.discovery.shared().read(|state| state.rtt(&peer.id()));
+    let measured = |peer: &Node| a.discovery.shared().read(|state| state.visible.rtt(&peer.id()));
     let _followed = a.discovery.stream_peers(stream);
     sleep(10 * SECOND).await;
     assert!(measured(&others[0]).is_some());
@@ -101,7 +103,7 @@ async fn a_large_entry_is_fetched_without_a_sync() {
 
 /// Answers every question with this.
 fn respond_to_all(node: &Node, response: DiscoveryResponse) {
-    node.transport.serve(StreamKind::Ask, move |_, send, recv| {
+    node.transport.serve(StreamKind::Discovery, move |_, send, recv| {
         let response = response.clone();
         async move {
             let mut reader = MessageReader::new(recv, 1 << 20);
@@ -121,20 +123,20 @@ async fn mismatched_response_is_refused_and_counted() {
     let link = nodes[0].transport.connect(nodes[1].id().into()).await.unwrap();
     let malformed = || shared.refusals().of(Refusal::Malformed);
     respond_to_all(&nodes[1], DiscoveryResponse::Description(Some(Description::new("weather"))));
-    let response = ask(shared, &link, &DiscoveryRequest::Ping).await;
+    let response = send_request(shared, &link, &DiscoveryRequest::Ping).await;
     assert!(matches!(response, Err(DiscoveryRequestError::Mismatch)), "{response:?}");
     assert_eq!(malformed(), 1);
     // Another peer's entry than was asked for.
     respond_to_all(&nodes[1], DiscoveryResponse::Entry(Some(nodes[2].discovery.me().to_raw())));
-    let response = ask(shared, &link, &DiscoveryRequest::Fetch(nodes[1].id())).await;
+    let response = send_request(shared, &link, &DiscoveryRequest::Fetch(nodes[1].id())).await;
     assert!(matches!(response, Err(DiscoveryRequestError::Mismatch)), "{response:?}");
     assert_eq!(malformed(), 2);
-    assert!(ask(shared, &link, &DiscoveryRequest::Fetch(nodes[2].id())).await.is_ok());
+    assert!(send_request(shared, &link, &DiscoveryRequest::Fetch(nodes[2].id())).await.is_ok());
     respond_to_all(
         &nodes[1],
         DiscoveryResponse::Description(Some(Description::new("w".repeat(1024)))),
     );
-    let response = ask(shared, &link, &DiscoveryRequest::Ping).await;
+    let response = send_request(shared, &link, &DiscoveryRequest::Ping).await;
     assert!(matches!(response, Err(DiscoveryRequestError::Message(_))), "{response:?}");
     assert_eq!((malformed(), shared.refusals().of(Refusal::Oversized)), (2, 1));
 }
@@ -156,13 +158,13 @@ async fn malformed_requests_and_frames_are_refused_and_counted() {
         while let Ok(Some(_)) = reader.next_bytes().await {}
     };
     // A length and less than that, far too much, no question, one of a later version.
-    send_raw(StreamKind::Ask, vec![9, 0]).await;
+    send_raw(StreamKind::Discovery, vec![9, 0]).await;
     assert_eq!(counts(), [0, 1, 0]);
-    send_raw(StreamKind::Ask, vec![0xff, 0xff, 0xff, 0x7f]).await;
+    send_raw(StreamKind::Discovery, vec![0xff, 0xff, 0xff, 0x7f]).await;
     assert_eq!(counts(), [1, 1, 0]);
-    send_raw(StreamKind::Ask, vec![1, 2]).await;
+    send_raw(StreamKind::Discovery, vec![1, 2]).await;
     assert_eq!(counts(), [1, 2, 0]);
-    send_raw(StreamKind::Ask, vec![1, 99]).await;
+    send_raw(StreamKind::Discovery, vec![1, 99]).await;
     assert_eq!(counts(), [1, 2, 1]);
     send_raw(StreamKind::Gossip, vec![9, 0]).await;
     assert_eq!(counts(), [1, 3, 1]);

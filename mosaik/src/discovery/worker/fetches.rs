@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     discovery::{
-        ask::{DiscoveryRequest, ask},
         reach::PeerConnector,
+        request::{DiscoveryRequest, send_request, take_fetched},
     },
     id::PeerId,
     util::backoff::Backoff,
@@ -60,9 +60,9 @@ pub(super) async fn fetch(reach: &PeerConnector, peer: PeerId, from: PeerId) -> 
             return true;
         }
         let Some(link) = reach.transport.link(&from) else { return false };
-        match ask(shared, &link, &DiscoveryRequest::Fetch(peer)).await {
+        match send_request(shared, &link, &DiscoveryRequest::Fetch(peer)).await {
             Ok((response, _)) => {
-                shared.take_fetched(response);
+                take_fetched(shared, response);
             }
             Err(error) => {
                 tracing::debug!(peer = %peer.fmt_short(), from = %from.fmt_short(), %error, "an entry was not fetched");

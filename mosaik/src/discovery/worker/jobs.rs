@@ -14,9 +14,9 @@ use super::{
 };
 use crate::{
     discovery::{
-        ask::{DiscoveryRequest, ask},
         gossip::{Gossip, send_departure},
         reach::PeerConnector,
+        request::{DiscoveryRequest, send_request},
         skew::ClockSkew,
         version::micros,
     },
@@ -95,7 +95,7 @@ impl Jobs {
         let version = shared.read(|state| state.local().update_version());
         self.tasks.for_peer(&link.peer()).spawn("discovery.tell_tickets", async move {
             let changed = DiscoveryRequest::TicketsChanged(version);
-            if let Err(error) = ask(&shared, &link, &changed).await {
+            if let Err(error) = send_request(&shared, &link, &changed).await {
                 tracing::debug!(peer = %link.peer().fmt_short(), %error, "failed to report changed tickets");
             }
         });
@@ -111,7 +111,7 @@ impl Jobs {
                 let link =
                     reach.connect(EndpointAddr::new(peer)).await.map_err(|e| e.to_string())?;
                 let report = DiscoveryRequest::Skew { ours: micros(ours), yours: micros(theirs) };
-                ask(reach.shared(), &link, &report).await.map_err(|error| error.to_string())
+                send_request(reach.shared(), &link, &report).await.map_err(|error| error.to_string())
             };
             if let Err(error) = notified.await {
                 tracing::debug!(peer = %peer.fmt_short(), error, "a peer could not be told that its clock is off");

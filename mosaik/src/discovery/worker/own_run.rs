@@ -7,10 +7,11 @@ use tokio::time::Instant;
 
 use crate::{
     discovery::{
+        error::Error,
         incarnation::{Incarnation, RunConflictAction},
         shared::DiscoveryState,
         skew::ClockSkew,
-        version::span_micros,
+        version::{PeerEntryVersion, span_micros},
     },
     transport::{Link, Transport},
 };
@@ -40,7 +41,7 @@ impl OwnRun {
                     start,
                     "a previous run of this node has a later start date; redating this run"
                 );
-                if let Err(error) = self.shared.renew(start) {
+                if let Err(error) = renew(&self.shared, start) {
                     tracing::warn!(%error, "the entry of this node was not changed");
                 }
                 self.transport.renew(start);
@@ -72,16 +73,39 @@ impl OwnRun {
     /// Checks the clocks in a new connection's hello. If they agree but this run is dated in the
     /// future, the previous run's clock was wrong, and the record is signed again.
     pub(super) fn compare_clocks(&self, link: &Link) {
-        if !self.shared.compare_clocks(ClockSkew::between(link)) && self.shared.is_ahead() {
+        if !self.shared.compare_clocks(ClockSkew::between(link)) && is_ahead(&self.shared) {
             self.sign_again();
         }
     }
 
     fn sign_again(&self) {
-        match self.shared.set_back() {
+        match set_back(&self.shared) {
             Ok(start) if start != self.transport.start() => self.transport.renew(start),
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "the entry of this node was not changed"),
         }
     }
+}
+
+/// Signs this node's record again with `start` as the start of the run.
+fn renew(shared: &DiscoveryState, start: u64) -> Result<(), Error> {
+    shared.edit_at(
+        |version, now| PeerEntryVersion::new(start, version.next(now).update()),
+        |entry| entry,
+    )
+}
+
+/// Returns true if this node's record is dated so far ahead that peers refuse it.
+fn is_ahead(shared: &DiscoveryState) -> bool {
+    let version = shared.read(|state| state.local().update_version());
+    version.start().max(version.update()) > shared.now().saturating_add(shared.max_time_drift())
+}
+
+/// Signs this node's record again after a backward clock jump, with dates that peers accept.
+/// Returns the start of this run.
+fn set_back(shared: &DiscoveryState) -> Result<u64, Error> {
+    shared.change(|state, _| state.set_back(shared.now()));
+    let latest = shared.now().saturating_add(shared.max_time_drift());
+    shared.edit_at(|version, now| version.redated(now, latest), |entry| entry)?;
+    Ok(shared.read(|state| state.local().update_version().start()))
 }

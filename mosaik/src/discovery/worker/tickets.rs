@@ -9,8 +9,10 @@ use tokio::time::Instant;
 
 use crate::{
     discovery::{
-        ask::{DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, ask},
         reach::PeerConnector,
+        request::{
+            DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, send_request, take_fetched,
+        },
         version::PeerEntryVersion,
     },
     id::{PeerId, UniqueId},
@@ -181,14 +183,14 @@ pub(super) async fn fetch(
 ) -> Result<(), DiscoveryRequestError> {
     let (peer, shared) = (link.peer(), reach.shared());
     if wanted.entry {
-        let (response, _) = ask(shared, link, &DiscoveryRequest::Fetch(peer)).await?;
-        shared.take_fetched(response);
+        let (response, _) = send_request(shared, link, &DiscoveryRequest::Fetch(peer)).await?;
+        take_fetched(shared, response);
     }
     let ids = shared.lacking_tickets(&peer);
     if wanted.tickets
         && !ids.is_empty()
         && let (DiscoveryResponse::Tickets(tickets), _) =
-            ask(shared, link, &DiscoveryRequest::Tickets(ids)).await?
+            send_request(shared, link, &DiscoveryRequest::Tickets(ids)).await?
     {
         shared.attach_tickets(&peer, tickets);
     }

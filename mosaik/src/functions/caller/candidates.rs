@@ -13,7 +13,7 @@ use futures::stream::{self, StreamExt};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
-    discovery::{Discovery, PeerDelta, PeerDeltas, PeerEntry, PeerInfo, ticket::Expiration},
+    discovery::{Discovery, PeerDelta, PeerDeltas, PeerEntry, PeerInfo, credential::Expiration},
     eligibility::{Preferences, Require, Requirements, ReviewTimer, Roster},
     functions::contract::Validators,
     id::PeerId,

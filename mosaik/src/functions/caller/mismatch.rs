@@ -29,22 +29,20 @@ impl MismatchLog {
     }
 }
 
-impl CallerState {
-    /// Returns the first difference, and logs it once. `theirs` holds the handler's encoded types,
-    /// if it has sent them.
-    pub(super) fn explain_mismatch(&self, handler: PeerId, theirs: &[u8]) -> String {
-        let difference = decode_message::<Vec<TypeReport>>(theirs).ok().and_then(|theirs| {
-            TypeReport::first_difference(&self.profile.types(self.id), &theirs, "at the handler")
-        });
-        let difference = difference.map_or_else(|| "`mosaik describe` shows both".into(), shown);
-        if self.functions.0.mismatches.insert(self.id, handler) {
-            tracing::warn!(
-                "\"{}\" cannot be called at {}: the types differ: {difference}; run the same version \
-                 of them at both ends",
-                self.name,
-                handler.fmt_short(),
-            );
-        }
-        difference
+/// Returns the first difference, and logs it once. `theirs` holds the handler's encoded types,
+/// if it has sent them.
+pub(super) fn explain_mismatch(caller: &CallerState, handler: PeerId, theirs: &[u8]) -> String {
+    let difference = decode_message::<Vec<TypeReport>>(theirs).ok().and_then(|theirs| {
+        TypeReport::first_difference(&caller.profile.types(caller.id), &theirs, "at the handler")
+    });
+    let difference = difference.map_or_else(|| "`mosaik describe` shows both".into(), shown);
+    if caller.functions.0.mismatches.insert(caller.id, handler) {
+        tracing::warn!(
+            "\"{}\" cannot be called at {}: the types differ: {difference}; run the same version \
+             of them at both ends",
+            caller.name,
+            handler.fmt_short(),
+        );
     }
+    difference
 }

@@ -9,7 +9,10 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use super::candidates::{HandlerCandidate, choose};
+use super::{
+    candidates::{HandlerCandidate, choose},
+    mismatch::explain_mismatch,
+};
 use crate::{
     functions::{
         Functions,
@@ -279,7 +282,7 @@ impl CallerState {
                 Ok((exchange, response))
             };
             let other_types = |theirs: &[u8]| {
-                let difference = self.explain_mismatch(*peer.id(), theirs);
+                let difference = explain_mismatch(self, *peer.id(), theirs);
                 CallAttemptError::Passed(HandlerSkipReason::OtherTypes(difference))
             };
             return Err(match exchange.await {

@@ -47,7 +47,7 @@ pub struct FlowOverview {
     pub producer: PeerId,
     /// The node that receives.
     pub consumer: PeerId,
-    /// Datums a second.
+    /// Items a second.
     pub rate: Option<f64>,
     /// Their bytes a second.
     pub bytes_rate: Option<f64>,

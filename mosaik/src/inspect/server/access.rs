@@ -8,7 +8,7 @@ use super::{Feed, InspectServer};
 use crate::{
     discovery::{
         Discovery, PeerInfo,
-        ticket::{Denial, Expiration},
+        credential::{Denial, Expiration},
     },
     eligibility::{Requirements, end_of_access},
     groups::MemberState,

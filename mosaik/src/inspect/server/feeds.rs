@@ -53,7 +53,7 @@ impl InspectServer {
         let batches = stream::unfold((tap, Duration::ZERO), move |(tap, wait)| async move {
             sleep(wait).await;
             let batch = tap.next().await?;
-            let response = InspectResponse::Datums { datums: batch.datums, missed: batch.missed };
+            let response = InspectResponse::Datums { datums: batch.items, missed: batch.missed };
             Some((response, (tap, pause)))
         });
         Ok((first, access.guard(batches.chain(gone()).boxed())))

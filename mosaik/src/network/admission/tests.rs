@@ -12,7 +12,7 @@ use crate::{
     Network, UniqueId,
     discovery::{
         Config, Error, Event,
-        ticket::{Expiration, Ticket, TicketClass},
+        credential::{Expiration, Ticket, TicketClass},
     },
     system::clock::Clock,
     tickets::InvalidTicket,

@@ -3,9 +3,12 @@
 use serde::de::{DeserializeOwned, Error as _};
 
 use super::{DynamicValue, MAX_DEPTH};
-use crate::schema::{
-    DecodeError, Schema, codec,
-    shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
+use crate::{
+    schema::{
+        DecodeError, Schema, codec,
+        shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
+    },
+    util::hex::hex,
 };
 
 /// The memory that a value may take for each of its bytes, and beyond that, in bytes. A crafted schema
@@ -39,8 +42,7 @@ impl DynamicValue {
     }
 
     fn hex(bytes: &[u8]) -> Self {
-        let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        Self::Text(digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect())
+        Self::Text(hex(bytes))
     }
 }
 

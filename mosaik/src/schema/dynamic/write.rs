@@ -6,11 +6,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::Serialize;
 
 use super::{DynamicValue, MAX_DEPTH};
-use crate::schema::{
-    Schema, codec,
-    shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
-    text::ShapeText,
-    varint,
+use crate::{
+    schema::{
+        Schema, codec,
+        shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
+        text::ShapeText,
+        varint,
+    },
+    util::hex::from_hex,
 };
 
 /// A value does not fit a schema. Nothing was encoded.
@@ -225,12 +228,7 @@ fn parse<T: FromStr>(value: &DynamicValue) -> Option<T> {
 fn bytes_of(value: &DynamicValue) -> Option<Vec<u8>> {
     match value {
         DynamicValue::List(items) => items.iter().map(parse).collect(),
-        DynamicValue::Text(text) => {
-            let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
-            let digit = |digit: u8| char::from(digit).to_digit(16);
-            let byte = |[high, low]: &[u8; 2]| u8::try_from(digit(*high)? << 4 | digit(*low)?).ok();
-            pairs.iter().map(byte).collect()
-        }
+        DynamicValue::Text(text) => from_hex(text),
         _ => None,
     }
 }

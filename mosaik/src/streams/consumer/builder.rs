@@ -38,14 +38,14 @@ pub struct BySerde<'s, D> {
     streams: &'s Streams,
     config: ConsumerConfig,
     #[debug(skip)]
-    _datum: PhantomData<fn() -> D>,
+    _item: PhantomData<fn() -> D>,
 }
 
 impl<'s, D> Builder<'s, D, Unnamed> {
     pub(in crate::streams) fn new(streams: &'s Streams) -> Self {
         // The id is set when the stream gets its name.
         let config = ConsumerConfig::new(StreamId::zero(), streams.config().backoff.clone());
-        Self { options: BySerde { streams, config, _datum: PhantomData }, state: Unnamed }
+        Self { options: BySerde { streams, config, _item: PhantomData }, state: Unnamed }
     }
 
     /// Builds the consumer of the type's own stream: it subscribes to every producer that is
@@ -93,7 +93,7 @@ impl<'s, D> BySerde<'s, D> {
     {
         let id = id.into();
         let config = self.config.clone().with_stream(id, id.name().into());
-        let options = BySerde { streams: self.streams, config, _datum: PhantomData };
+        let options = BySerde { streams: self.streams, config, _item: PhantomData };
         Builder { options, state: Named::new(Codec::of_payload()) }
     }
 }

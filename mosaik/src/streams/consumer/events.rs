@@ -115,7 +115,7 @@ impl ConsumerEvents {
 
     pub(super) fn gap(&self, producer: PeerId, missed: Option<u64>) {
         self.count_missed(missed.unwrap_or_default());
-        tracing::debug!(producer = %producer.fmt_short(), ?missed, "datums are missing");
+        tracing::debug!(producer = %producer.fmt_short(), ?missed, "items are missing");
         self.emit(Event::Gap(Gap { producer, missed }));
     }
 }

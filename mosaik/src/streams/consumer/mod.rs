@@ -225,8 +225,8 @@ impl<D> Consumer<D> {
     /// group was given it before. Otherwise as [`recv`](Consumer::recv). Cancel safe: a cancelled
     /// call takes nothing.
     pub async fn recv_delivery(&mut self) -> Option<Delivery<D>> {
-        let wrap = |datum, source: &ItemSource, redelivered| Delivery {
-            datum,
+        let wrap = |item, source: &ItemSource, redelivered| Delivery {
+            datum: item,
             producer: source.channel.producer,
             redelivered,
         };
@@ -236,7 +236,7 @@ impl<D> Consumer<D> {
     /// The next item; `None` when the network is gone. Cancel safe: a cancelled call takes
     /// nothing.
     pub async fn recv(&mut self) -> Option<D> {
-        poll_fn(|cx| self.poll_with(Some((self.key, cx.waker())), |datum, _, _| datum)).await
+        poll_fn(|cx| self.poll_with(Some((self.key, cx.waker())), |item, _, _| item)).await
     }
 
     /// The next item if one has arrived.
@@ -245,8 +245,8 @@ impl<D> Consumer<D> {
     /// [`TryRecvError::Empty`] if none has, [`TryRecvError::Disconnected`] if none will: the
     /// network is gone.
     pub fn try_recv(&mut self) -> Result<D, TryRecvError> {
-        match self.poll_with(None, |datum, _, _| datum) {
-            Poll::Ready(Some(datum)) => Ok(datum),
+        match self.poll_with(None, |item, _, _| item) {
+            Poll::Ready(Some(item)) => Ok(item),
             Poll::Ready(None) => Err(TryRecvError::Disconnected),
             Poll::Pending => Err(TryRecvError::Empty),
         }
@@ -269,7 +269,7 @@ impl<D> Stream for Consumer<D> {
 
     #[inline]
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<D>> {
-        self.poll_with(Some((self.key, cx.waker())), |datum, _, _| datum)
+        self.poll_with(Some((self.key, cx.waker())), |item, _, _| item)
     }
 }
 

@@ -273,11 +273,11 @@ impl Reader {
                     continue;
                 }
                 Ok(Some(DataFrame::Item(frame))) => match decode(frame) {
-                    Ok(datum) => {
+                    Ok(item) => {
                         let bytes = frame.len();
                         let redelivered = source.count(bytes);
                         total.count(1, bytes);
-                        return Poll::Ready(Some(wrap(datum, source, redelivered)));
+                        return Poll::Ready(Some(wrap(item, source, redelivered)));
                     }
                     Err(error) => {
                         let bytes = frame.len();

@@ -203,7 +203,7 @@ impl ItemSource {
             let count = self.undecodable;
             tracing::warn!(
                 stream = %name, producer = %producer.fmt_short(), %error, count,
-                "a datum cannot be decoded and is skipped: run the same version of the type at both ends"
+                "an item cannot be decoded and is skipped: run the same version of the type at both ends"
             );
         }
         events.undecodable(*producer, error);

@@ -24,7 +24,7 @@ use super::{
     subscription::Subscription,
 };
 use crate::{
-    discovery::{PeerDelta, PeerDeltas, PeerEntry, PeerInfo, ticket::Expiration},
+    discovery::{PeerDelta, PeerDeltas, PeerEntry, PeerInfo, credential::Expiration},
     eligibility::ReviewTimer,
     id::{PeerId, UniqueId},
     streams::{error::SubscribeError, status::ChannelInfo},

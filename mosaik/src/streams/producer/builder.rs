@@ -196,8 +196,8 @@ impl<D, S> Builder<'_, D, S> {
 
     /// Sets the number of items that a consumer may lag before [`on_lag`](Builder::on_lag)
     /// applies. Default 1,024; at least 1. The lag is also limited to 4 MiB of encoded items.
-    pub fn with_buffer_size(mut self, datums: usize) -> Self {
-        self.options.config.buffer_size = datums;
+    pub fn with_buffer_size(mut self, items: usize) -> Self {
+        self.options.config.buffer_size = items;
         self
     }
 
@@ -218,8 +218,8 @@ impl<D, S> Builder<'_, D, S> {
     /// Sets the number of recent items replayed to a late consumer, up to 16 MiB. Default 0: it
     /// gets only new items. Only items sent while the producer was online count; see
     /// [`online_when`](Builder::online_when).
-    pub fn retain(mut self, datums: usize) -> Self {
-        self.options.config.retain = datums;
+    pub fn retain(mut self, items: usize) -> Self {
+        self.options.config.retain = items;
         self
     }
 

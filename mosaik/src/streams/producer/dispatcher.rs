@@ -263,7 +263,7 @@ mod tests {
         assert!(!sending.is_written(4));
         sending.next_batch(ids[1], false, &mut batch);
         assert!(sending.is_written(4));
-        // What one leaves behind must be written again; without members nobody is waited for.
+        // A departed member's frames must be written again; an empty group is not waited for.
         sending.acknowledge(ids[0], 2);
         assert!(!sending.hold(ids[1]));
         assert!(!sending.is_written(4));

@@ -23,10 +23,10 @@ pub enum SendError<D> {
     #[error("the producer is offline")]
     Offline(D),
     /// The item could not be encoded. Nothing was sent; the producer goes on with the next.
-    #[error("the datum could not be encoded: {1}")]
+    #[error("the item could not be encoded: {1}")]
     Encoding(D, CodecError),
     /// The encoded item is too large. Nothing was sent; the producer goes on with the next.
-    #[error("a datum of {bytes} bytes is over the limit of {limit}")]
+    #[error("an item of {bytes} bytes is over the limit of {limit}")]
     TooLarge {
         /// The item that was not sent.
         datum: D,
@@ -45,11 +45,11 @@ impl<D> SendError<D> {
     /// The item that was not sent.
     pub fn into_datum(self) -> Option<D> {
         match self {
-            Self::Closed(datum) => datum,
-            Self::Full(datum)
-            | Self::Offline(datum)
-            | Self::Encoding(datum, _)
-            | Self::TooLarge { datum, .. } => Some(datum),
+            Self::Closed(item) => item,
+            Self::Full(item)
+            | Self::Offline(item)
+            | Self::Encoding(item, _)
+            | Self::TooLarge { datum: item, .. } => Some(item),
         }
     }
 }

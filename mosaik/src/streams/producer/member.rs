@@ -12,7 +12,7 @@ use super::{
     ring::CursorStart,
 };
 use crate::{
-    discovery::{Discovery, PeerInfo, ticket::Expiration},
+    discovery::{Discovery, PeerInfo, credential::Expiration},
     id::UniqueId,
     streams::status::{Channel, ChannelInfo, State},
     transport::CloseReason,

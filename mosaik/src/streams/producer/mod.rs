@@ -201,7 +201,7 @@ impl Drop for ProducerOwner {
         if let Some(registration) = self.registration.take() {
             registration.end();
         }
-        // What was fed but not flushed still goes out.
+        // Items that were fed but not flushed are still sent.
         self.core.flush();
         self.core.end();
     }
@@ -266,24 +266,24 @@ impl<D> Producer<D> {
     /// # Errors
     /// [`SendError::Closed`], [`SendError::Encoding`], [`SendError::TooLarge`]; the item was not
     /// sent and is in the error.
-    pub async fn send(&self, datum: D) -> Result<(), SendError<D>> {
+    pub async fn send(&self, item: D) -> Result<(), SendError<D>> {
         let core = &self.handle.core;
         let mut waiter = SendWaiter { core, key: None };
         loop {
             if self.closed || poll_fn(|cx| core.poll_ready(&mut waiter.key, cx)).await.is_err() {
-                return Err(SendError::Closed(Some(datum)));
+                return Err(SendError::Closed(Some(item)));
             }
-            let pushed = match self.with_encoded(&datum, |frame| {
+            let pushed = match self.with_encoded(&item, |frame| {
                 core.push(frame, CapacityCheck::Nobody, PushMode::Flush)
             }) {
                 Ok(pushed) => pushed,
-                Err(refused) => return Err(refused.with(datum)),
+                Err(refused) => return Err(refused.with(item)),
             };
             match pushed {
                 Ok(()) => return Ok(()),
                 // It went offline in between: wait again.
                 Err(FramePushError::Offline | FramePushError::Full) => {}
-                Err(FramePushError::Closed) => return Err(SendError::Closed(Some(datum))),
+                Err(FramePushError::Closed) => return Err(SendError::Closed(Some(item))),
             }
         }
     }
@@ -295,21 +295,21 @@ impl<D> Producer<D> {
     /// # Errors
     /// Those of [`try_send`](Producer::try_send): after the time, [`SendError::Offline`] or
     /// [`SendError::Full`]. The item was not sent and is in the error.
-    pub async fn send_timeout(&self, datum: D, limit: Duration) -> Result<(), SendError<D>> {
+    pub async fn send_timeout(&self, item: D, limit: Duration) -> Result<(), SendError<D>> {
         let core = &self.handle.core;
         let deadline = after(limit);
         let mut waiter = SendWaiter { core, key: None };
-        let mut datum = datum;
+        let mut item = item;
         loop {
             let ready = poll_fn(|cx| core.poll_ready(&mut waiter.key, cx));
             let in_time = self.handle.entered(async { timeout_at(deadline, ready).await.is_ok() });
             let in_time = in_time.await;
-            match self.try_send(datum) {
+            match self.try_send(item) {
                 // Another sender took the capacity first.
                 Err(SendError::Offline(back) | SendError::Full(back))
                     if in_time && Instant::now() < deadline =>
                 {
-                    datum = back;
+                    item = back;
                 }
                 sent => return sent,
             }
@@ -322,9 +322,9 @@ impl<D> Producer<D> {
     /// [`SendError::Offline`], [`SendError::Full`], [`SendError::Closed`],
     /// [`SendError::Encoding`], [`SendError::TooLarge`]; the item was not sent and is in the
     /// error.
-    pub fn try_send(&self, datum: D) -> Result<(), SendError<D>> {
+    pub fn try_send(&self, item: D) -> Result<(), SendError<D>> {
         if self.closed {
-            return Err(SendError::Closed(Some(datum)));
+            return Err(SendError::Closed(Some(item)));
         }
         let core = &self.handle.core;
         let push = |frame: &mut BytesMut| match core.push(
@@ -339,30 +339,30 @@ impl<D> Producer<D> {
             }
             pushed => pushed,
         };
-        match self.with_encoded(&datum, push) {
+        match self.with_encoded(&item, push) {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(FramePushError::Offline)) => Err(SendError::Offline(datum)),
-            Ok(Err(FramePushError::Full)) => Err(SendError::Full(datum)),
-            Ok(Err(FramePushError::Closed)) => Err(SendError::Closed(Some(datum))),
-            Err(refused) => Err(refused.with(datum)),
+            Ok(Err(FramePushError::Offline)) => Err(SendError::Offline(item)),
+            Ok(Err(FramePushError::Full)) => Err(SendError::Full(item)),
+            Ok(Err(FramePushError::Closed)) => Err(SendError::Closed(Some(item))),
+            Err(refused) => Err(refused.with(item)),
         }
     }
 
     /// Encodes the item after [`MAX_PREFIX`] free bytes, and passes the buffer to `then`.
     fn with_encoded<T>(
         &self,
-        datum: &D,
+        item: &D,
         then: impl FnOnce(&mut BytesMut) -> T,
-    ) -> Result<T, DatumError> {
+    ) -> Result<T, ItemError> {
         // An item whose encoding sends another one finds an empty scratch, not a locked one.
         let mut frame = SCRATCH.take();
         frame.clear();
         frame.extend_from_slice(&[0; MAX_PREFIX]);
-        self.codec.encode(datum, &mut frame).map_err(DatumError::Encoding)?;
+        self.codec.encode(item, &mut frame).map_err(ItemError::Encoding)?;
         self.sent.store(true, Ordering::Relaxed);
         let bytes = frame.len() - MAX_PREFIX;
         if bytes > MAX_ITEM_BYTES {
-            return Err(DatumError::TooLarge(bytes));
+            return Err(ItemError::TooLarge(bytes));
         }
         let out = then(&mut frame);
         if frame.capacity() == 0 {
@@ -389,16 +389,18 @@ impl Drop for SendWaiter<'_> {
 }
 
 /// The reason why an item can never be sent.
-enum DatumError {
+enum ItemError {
     Encoding(super::CodecError),
     TooLarge(usize),
 }
 
-impl DatumError {
-    fn with<D>(self, datum: D) -> SendError<D> {
+impl ItemError {
+    fn with<D>(self, item: D) -> SendError<D> {
         match self {
-            Self::Encoding(error) => SendError::Encoding(datum, error),
-            Self::TooLarge(bytes) => SendError::TooLarge { datum, bytes, limit: MAX_ITEM_BYTES },
+            Self::Encoding(error) => SendError::Encoding(item, error),
+            Self::TooLarge(bytes) => {
+                SendError::TooLarge { datum: item, bytes, limit: MAX_ITEM_BYTES }
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::{outlet::SubscriberOutlet, ring::RingPosition};
 use crate::{
-    discovery::{PeerInfo, ticket::Denial},
+    discovery::{PeerInfo, credential::Denial},
     id::PeerId,
     streams::protocol::Subscribe,
     transport::{CloseReason, SendStream},

@@ -24,24 +24,24 @@ impl<D> Sink<D> for Producer<D> {
         this.handle.core.poll_ready(&mut this.key, cx).map_err(|_| SendError::Closed(None))
     }
 
-    fn start_send(mut self: Pin<&mut Self>, datum: D) -> Result<(), Self::Error> {
+    fn start_send(mut self: Pin<&mut Self>, item: D) -> Result<(), Self::Error> {
         if self.closed {
-            return Err(SendError::Closed(Some(datum)));
+            return Err(SendError::Closed(Some(item)));
         }
         let core = &self.handle.core;
-        let sent = self.with_encoded(&datum, |frame| {
+        let sent = self.with_encoded(&item, |frame| {
             core.push(frame, CapacityCheck::Nobody, PushMode::Gather)
                 .map_err(|rejected| (rejected, frame.split()))
         });
         match sent {
             Ok(Ok(())) => Ok(()),
-            Ok(Err((FramePushError::Closed, _))) => Err(SendError::Closed(Some(datum))),
+            Ok(Err((FramePushError::Closed, _))) => Err(SendError::Closed(Some(item))),
             // The producer went offline after `poll_ready`: send the item when it is back.
             Ok(Err((FramePushError::Offline | FramePushError::Full, frame))) => {
                 self.parked = Some(frame);
                 Ok(())
             }
-            Err(unfit) => Err(unfit.with(datum)),
+            Err(unfit) => Err(unfit.with(item)),
         }
     }
 

@@ -10,7 +10,7 @@ use super::core::ProducerState;
 use crate::{
     discovery::{
         Discovery, PeerInfo,
-        ticket::{Denial, Expiration},
+        credential::{Denial, Expiration},
     },
     schema::Schema,
     util::sync::Mutex,
@@ -25,7 +25,7 @@ const MAX_TAPS: usize = 16;
 /// The items that a tap has collected.
 #[derive(Debug, Default)]
 pub(crate) struct TapBatch {
-    pub(crate) datums: Vec<Bytes>,
+    pub(crate) items: Vec<Bytes>,
     /// The number of items for which there was no capacity.
     pub(crate) missed: u64,
     bytes: usize,
@@ -45,26 +45,24 @@ pub(super) struct TapBuffers(Vec<Weak<TapBuffer>>);
 
 impl TapBuffers {
     #[inline]
-    pub(super) fn offer(&mut self, datum: &[u8]) {
+    pub(super) fn offer(&mut self, item: &[u8]) {
         if !self.0.is_empty() {
-            self.copy(datum);
+            self.copy(item);
         }
     }
 
     #[cold]
-    fn copy(&mut self, datum: &[u8]) {
+    fn copy(&mut self, item: &[u8]) {
         let mut copy = None;
         self.0.retain(|tap| {
             let Some(tap) = tap.upgrade() else { return false };
             let mut batch = tap.batch.lock();
-            if batch.datums.is_empty() && batch.missed == 0 {
+            if batch.items.is_empty() && batch.missed == 0 {
                 tap.filled.notify_one();
             }
-            if batch.datums.len() < tap.capacity && batch.bytes + datum.len() <= MAX_TAP_BYTES {
-                batch.bytes += datum.len();
-                batch
-                    .datums
-                    .push(copy.get_or_insert_with(|| Bytes::copy_from_slice(datum)).clone());
+            if batch.items.len() < tap.capacity && batch.bytes + item.len() <= MAX_TAP_BYTES {
+                batch.bytes += item.len();
+                batch.items.push(copy.get_or_insert_with(|| Bytes::copy_from_slice(item)).clone());
             } else {
                 batch.missed += 1;
             }
@@ -120,7 +118,7 @@ impl ProducerTap {
         loop {
             let has_ended = self.core.closing.is_cancelled();
             let batch = std::mem::take(&mut *self.buffer.batch.lock());
-            if !batch.datums.is_empty() || batch.missed > 0 {
+            if !batch.items.is_empty() || batch.missed > 0 {
                 return Some(batch);
             }
             if has_ended {

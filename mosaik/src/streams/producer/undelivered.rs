@@ -18,8 +18,8 @@ impl UndeliveredSink {
     pub(super) fn new<D: Send + 'static>(sink: UnboundedSender<D>, codec: Codec<D>) -> Self {
         Self(Arc::new(move |body| match codec.decode(body) {
             // The application may have dropped the receiver.
-            Ok(datum) => drop(sink.send(datum)),
-            Err(error) => tracing::warn!(%error, "an undelivered datum cannot be decoded"),
+            Ok(item) => drop(sink.send(item)),
+            Err(error) => tracing::warn!(%error, "an undelivered item cannot be decoded"),
         }))
     }
 

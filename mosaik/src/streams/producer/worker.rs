@@ -23,7 +23,7 @@ use super::{
     wait_list::WaitList,
 };
 use crate::{
-    discovery::{Discovery, PeerInfo, ticket::Expiration},
+    discovery::{Discovery, PeerInfo, credential::Expiration},
     eligibility::ReviewTimer,
     id::{PeerId, UniqueId},
     streams::{

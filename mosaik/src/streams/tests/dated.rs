@@ -5,7 +5,7 @@ use chrono::{DateTime, Utc};
 use crate::{
     discovery::{
         PeerEntry,
-        ticket::{Expiration, Ticket, TicketClass},
+        credential::{Expiration, Ticket, TicketClass},
     },
     id::UniqueId,
     tickets::{InvalidTicket, TicketValidator},

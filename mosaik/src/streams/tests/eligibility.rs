@@ -1,4 +1,4 @@
-//! Who may consume from whom, checked whenever what is known of the peer changes.
+//! Eligibility of producers and consumers, which is checked whenever a peer's record changes.
 
 use super::*;
 

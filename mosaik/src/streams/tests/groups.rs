@@ -95,7 +95,7 @@ async fn lost_members_items_are_redelivered_at_once() {
     }
     let back: Vec<_> = all(&mut lost).await.into_iter().map(|delivery| delivery.datum).collect();
     assert_eq!(back.len(), 10);
-    assert!(back.iter().all(|datum| *datum >= 100));
+    assert!(back.iter().all(|item| *item >= 100));
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,14 +8,14 @@ use crate::streams::{consumer::Event, producer::OnLag};
 /// Beyond what the transport holds of a stream that nobody reads.
 const LARGE: usize = 50_000;
 
-fn datum(number: u64) -> Vec<u8> {
-    let mut datum = vec![7; LARGE];
-    datum[..8].copy_from_slice(&number.to_le_bytes());
-    datum
+fn item(number: u64) -> Vec<u8> {
+    let mut item = vec![7; LARGE];
+    item[..8].copy_from_slice(&number.to_le_bytes());
+    item
 }
 
-fn number(datum: &[u8]) -> u64 {
-    u64::from_le_bytes(datum[..8].try_into().unwrap())
+fn number(item: &[u8]) -> u64 {
+    u64::from_le_bytes(item[..8].try_into().unwrap())
 }
 
 async fn pair(n: &[Network], on_lag: OnLag) -> (Producer<Vec<u8>>, Consumer<Vec<u8>>) {
@@ -38,8 +38,8 @@ async fn drop_oldest_never_blocks_and_reports_gaps() {
     let n = nodes(2).await;
     let (producer, mut consumer) = pair(&n, OnLag::DropOldest).await;
     for i in 0..200 {
-        timeout(Duration::from_millis(1), producer.send(datum(i))).await.unwrap().unwrap();
-        producer.try_send(datum(i)).unwrap();
+        timeout(Duration::from_millis(1), producer.send(item(i))).await.unwrap().unwrap();
+        producer.try_send(item(i)).unwrap();
     }
     let (mut received, mut last) = (0, None);
     while last != Some(199) || received % 2 == 1 {
@@ -63,12 +63,12 @@ async fn disconnect_cuts_the_consumer_which_resumes_live() {
     soon(consumer.when().subscribed()).await;
     for i in 0..200 {
         // It comes back meanwhile, or not.
-        let sent = producer.send_timeout(datum(i), Duration::from_millis(1)).await;
+        let sent = producer.send_timeout(item(i), Duration::from_millis(1)).await;
         assert!(matches!(sent, Ok(()) | Err(SendError::Offline(_))));
     }
     until_too_slow(&mut events).await;
     soon(producer.when().online()).await;
-    producer.send(datum(1000)).await.unwrap();
+    producer.send(item(1000)).await.unwrap();
     while number(&soon(consumer.recv()).await.unwrap()) != 1000 {}
     assert!(consumer.missed() > 0);
 }
@@ -78,7 +78,7 @@ async fn consumer_cut_before_its_first_item_reports_the_gap() {
     let n = nodes(2).await;
     let (producer, mut consumer) = pair(&n, OnLag::Disconnect).await;
     let mut sent = 0;
-    while producer.try_send(datum(sent)).is_ok() {
+    while producer.try_send(item(sent)).is_ok() {
         sent += 1;
         // The consumer does not run meanwhile, the producer's tasks do.
         if producer.consumers().count() == 0 || sent == 100 {
@@ -87,7 +87,7 @@ async fn consumer_cut_before_its_first_item_reports_the_gap() {
     }
     soon(producer.when().unsubscribed()).await;
     soon(producer.when().online()).await;
-    producer.send(datum(1000)).await.unwrap();
+    producer.send(item(1000)).await.unwrap();
     let mut received = 0;
     while number(&soon(consumer.recv()).await.unwrap()) != 1000 {
         received += 1;
@@ -124,14 +124,14 @@ async fn stalled_consumer_is_cut_and_not_awaited_until_it_catches_up() {
     let mut events = stalled.events();
     let reading = tokio::spawn(async move {
         let mut expected = 0;
-        while let Some(datum) = other.recv().await {
-            assert_eq!(number(&datum), expected);
+        while let Some(item) = other.recv().await {
+            assert_eq!(number(&item), expected);
             expected += 1;
         }
     });
     let started = Instant::now();
     for i in 0..100 {
-        producer.send(datum(i)).await.unwrap();
+        producer.send(item(i)).await.unwrap();
     }
     let waited = started.elapsed();
     assert!(waited > Duration::from_secs(30) && waited < Duration::from_secs(40), "{waited:?}");
@@ -139,7 +139,7 @@ async fn stalled_consumer_is_cut_and_not_awaited_until_it_catches_up() {
     soon(producer.when().subscribed().minimum_of(2)).await;
     let started = Instant::now();
     for i in 100..200 {
-        producer.send(datum(i)).await.unwrap();
+        producer.send(item(i)).await.unwrap();
     }
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     // Once it reads again nothing is lost any more.
@@ -148,7 +148,7 @@ async fn stalled_consumer_is_cut_and_not_awaited_until_it_catches_up() {
     tokio::spawn(async move {
         for i in 200.. {
             sleep(Duration::from_millis(5)).await;
-            if sender.send(datum(i)).await.is_err() {
+            if sender.send(item(i)).await.is_err() {
                 return;
             }
         }
@@ -172,7 +172,7 @@ async fn intermittent_reader_is_not_cut() {
     let (producer, mut consumer) = pair(&n, OnLag::Block).await;
     let sending = tokio::spawn(async move {
         for i in 0..80 {
-            producer.send(datum(i)).await.unwrap();
+            producer.send(item(i)).await.unwrap();
         }
         producer
     });
@@ -200,7 +200,7 @@ async fn send_timeout_returns_the_item() {
     let (producer, _consumer) = pair(&n, OnLag::Block).await;
     let full = async {
         for i in 0.. {
-            match producer.send_timeout(datum(i), Duration::from_millis(100)).await {
+            match producer.send_timeout(item(i), Duration::from_millis(100)).await {
                 Ok(()) => {}
                 Err(error) => return error,
             }
@@ -288,7 +288,7 @@ async fn consumer_that_caught_up_after_a_cut_loses_nothing() {
     let (producer, mut consumer) = pair(&n, OnLag::Block).await;
     let mut events = consumer.events();
     for i in 0..100 {
-        let sent = producer.send_timeout(datum(i), Duration::from_secs(60)).await;
+        let sent = producer.send_timeout(item(i), Duration::from_secs(60)).await;
         assert!(matches!(sent, Ok(()) | Err(SendError::Offline(_))), "{sent:?}");
     }
     until_too_slow(&mut events).await;
@@ -296,7 +296,7 @@ async fn consumer_that_caught_up_after_a_cut_loses_nothing() {
     tokio::spawn(async move {
         for i in 1000.. {
             sleep(Duration::from_millis(5)).await;
-            if sender.send(datum(i)).await.is_err() {
+            if sender.send(item(i)).await.is_err() {
                 return;
             }
         }
@@ -327,7 +327,7 @@ async fn non_blocking_flush_ends_without_readers() {
         let (mut producer, _consumer) = pair(&n, on_lag).await;
         for i in 0..200 {
             // Under `disconnect` the consumer is cut, and comes back.
-            let sending = SinkExt::send(&mut producer, datum(i));
+            let sending = SinkExt::send(&mut producer, item(i));
             soon(sending).await.unwrap();
         }
         let closing = SinkExt::<Vec<u8>>::close(&mut producer);
@@ -345,7 +345,7 @@ async fn zero_stall_timeout_blocks_the_producer_for_100_ms() {
     let mut events = consumer.events();
     let started = Instant::now();
     for i in 0..100 {
-        let sent = producer.send_timeout(datum(i), Duration::from_secs(5)).await;
+        let sent = producer.send_timeout(item(i), Duration::from_secs(5)).await;
         assert!(matches!(sent, Ok(()) | Err(SendError::Offline(_))), "{sent:?}");
     }
     until_too_slow(&mut events).await;

@@ -28,8 +28,8 @@ async fn received(
     assert!(begun.elapsed() < Duration::from_millis(500), "{:?}", begun.elapsed());
     let mut count = 0;
     for mut consumer in consumers {
-        while let Ok(datum) = timeout(Duration::from_secs(5), consumer.recv()).await {
-            assert!(sizes.contains(&datum.expect("the consumer's node is there").len()));
+        while let Ok(item) = timeout(Duration::from_secs(5), consumer.recv()).await {
+            assert!(sizes.contains(&item.expect("the consumer's node is there").len()));
             count += 1;
         }
         assert_eq!(consumer.missed(), 0);
@@ -37,23 +37,23 @@ async fn received(
     count
 }
 
-async fn send_all(producer: &Producer<Bytes>, datums: Vec<Bytes>) {
-    for datum in datums {
-        producer.send(datum).await.unwrap();
+async fn send_all(producer: &Producer<Bytes>, items: Vec<Bytes>) {
+    for item in items {
+        producer.send(item).await.unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn shutdown_delivers_items_to_an_idle_consumer() {
     for sizes in [&[10; 1][..], &[10; 100], &[1_000_000; 1], &[1_000_000; 4], &[15_000_000]] {
-        // Whether the handle lives on or not.
+        // The result is the same if the handle is kept.
         let kept = std::cell::Cell::new(None);
-        let count = received(0, sizes, async |producer, datums| {
-            send_all(&producer, datums).await;
+        let count = received(0, sizes, async |producer, items| {
+            send_all(&producer, items).await;
             kept.set(Some(producer));
         });
         assert_eq!(count.await, sizes.len());
-        let count = received(0, sizes, async |producer, datums| send_all(&producer, datums).await);
+        let count = received(0, sizes, async |producer, items| send_all(&producer, items).await);
         assert_eq!(count.await, sizes.len());
     }
 }
@@ -78,9 +78,9 @@ async fn shutdown_delivers_items_over_a_slow_link() {
 #[tokio::test(start_paused = true)]
 async fn shutdown_delivers_unflushed_items() {
     let kept = std::cell::Cell::new(None);
-    let count = received(0, &[10; 100], async |mut producer, datums| {
-        for datum in datums {
-            producer.feed(datum).await.unwrap();
+    let count = received(0, &[10; 100], async |mut producer, items| {
+        for item in items {
+            producer.feed(item).await.unwrap();
         }
         kept.set(Some(producer));
     });
@@ -89,7 +89,7 @@ async fn shutdown_delivers_unflushed_items() {
 
 #[tokio::test(start_paused = true)]
 async fn shutdown_delivers_items_to_a_group_once() {
-    let count = received(2, &[10; 100], async |producer, datums| send_all(&producer, datums).await);
+    let count = received(2, &[10; 100], async |producer, items| send_all(&producer, items).await);
     assert_eq!(count.await, 100);
 }
 

@@ -97,9 +97,9 @@ async fn withdrawn_producer_is_read_until_its_ticket_expires() {
 async fn largest_offset_does_not_overflow() {
     let n = nodes(2).await;
     let _producer = n[0].streams().produce::<String>();
-    let datum = frame(2, b"\x01a");
+    let item = frame(2, b"\x01a");
     let mark = FrameMark::Skipped(u64::MAX).encode();
-    lies(&n[0], u64::MAX, &[datum.clone(), datum.clone(), mark, datum]);
+    lies(&n[0], u64::MAX, &[item.clone(), item.clone(), mark, item]);
     let mut consumer = n[1].streams().consume::<String>();
     for _ in 0..3 {
         assert_eq!(soon(consumer.recv()).await.unwrap(), "a");
@@ -119,7 +119,7 @@ async fn partial_items_block_others_for_a_minute_at_most() {
     soon(producer.when().subscribed()).await;
     until(|| consumer.producers().count() == 3).await;
     assert!(timeout(Duration::from_secs(5), consumer.recv()).await.is_err());
-    // What needs no room of its own passes.
+    // An item that needs no buffer of its own is delivered.
     producer.send("small".into()).await.unwrap();
     assert_eq!(soon(consumer.recv()).await.unwrap(), "small");
     producer.send("large".repeat(1 << 18)).await.unwrap();

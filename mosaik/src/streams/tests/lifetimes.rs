@@ -1,4 +1,4 @@
-//! How long producers, consumers and the ties between them last.
+//! The lifetimes of producers, consumers and subscriptions.
 
 use super::*;
 

@@ -64,7 +64,7 @@ async fn nodes_with(count: u8, config: discovery::ConfigBuilder) -> Vec<Network>
     nodes
 }
 
-/// What should not take long, does not.
+/// Awaits the future, and panics if it takes too long.
 async fn soon<T>(future: impl Future<Output = T>) -> T {
     timeout(Duration::from_secs(10), future).await.expect("it takes too long")
 }

@@ -60,6 +60,6 @@ async fn receive(mut consumer: Consumer<u64>) {
             () = sleep(Duration::from_millis(1)) => {}
         }
     }
-    // What was taken is acknowledged a little later.
+    // Received items are acknowledged a little later.
     sleep(Duration::from_secs(1)).await;
 }

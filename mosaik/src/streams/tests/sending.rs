@@ -1,4 +1,4 @@
-//! What is sent arrives once, in order and whole, however it is sent and received.
+//! Items arrive once, in order and whole, with every way of sending and receiving.
 
 use super::*;
 
@@ -89,18 +89,18 @@ async fn a_slow_consumer_holds_the_producer_and_loses_nothing() {
     let mut consumer = n[1].streams().consume::<Vec<u8>>();
     soon(producer.when().online()).await;
     // More than the window of the stream and of the ring together.
-    let datum = |i: u32| [i.to_le_bytes().as_slice(), &[7; 20_000]].concat();
+    let item = |i: u32| [i.to_le_bytes().as_slice(), &[7; 20_000]].concat();
     let sender = producer.clone();
     let sending = tokio::spawn(async move {
         for i in 0..200 {
-            sender.send(datum(i)).await.unwrap();
+            sender.send(item(i)).await.unwrap();
         }
     });
     sleep(Duration::from_secs(5)).await;
     assert!(!sending.is_finished(), "nobody has read anything yet");
     assert!(matches!(producer.try_send(vec![]), Err(SendError::Full(_))));
     for i in 0..200 {
-        assert_eq!(soon(consumer.recv()).await.unwrap(), datum(i));
+        assert_eq!(soon(consumer.recv()).await.unwrap(), item(i));
     }
     soon(sending).await.unwrap();
     producer.try_send(vec![]).unwrap();
@@ -242,14 +242,14 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Sends in every way there is.
 async fn send_each(mut producer: Producer<(u64, u64)>, sender: u64, count: u64) {
     for number in 0..count {
-        let mut datum = (sender, number);
+        let mut item = (sender, number);
         match (sender + number) % 4 {
-            0 => producer.feed(datum).await.unwrap(),
-            1 => SinkExt::send(&mut producer, datum).await.unwrap(),
-            2 => producer.send(datum).await.unwrap(),
+            0 => producer.feed(item).await.unwrap(),
+            1 => SinkExt::send(&mut producer, item).await.unwrap(),
+            2 => producer.send(item).await.unwrap(),
             _ => {
-                while let Err(error) = producer.try_send(datum) {
-                    datum = error.into_datum().unwrap();
+                while let Err(error) = producer.try_send(item) {
+                    item = error.into_datum().unwrap();
                     tokio::task::yield_now().await;
                 }
             }

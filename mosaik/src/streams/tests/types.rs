@@ -1,4 +1,4 @@
-//! What an item can be, and what is said when both ends mean different types.
+//! The types that an item can have, and the errors when the two ends differ.
 
 use super::*;
 

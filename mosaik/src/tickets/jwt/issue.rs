@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Jwt, keys::SigningKey};
 use crate::{
-    discovery::ticket::{Expiration, Ticket},
+    discovery::credential::{Expiration, Ticket},
     id::PeerId,
     system::clock,
 };

@@ -3,29 +3,8 @@
 use iroh::SecretKey;
 use jsonwebtoken::{DecodingKey, EncodingKey, crypto::rust_crypto::DEFAULT_PROVIDER as CRYPTO};
 
-use super::keys::{JwtAlgorithm, JwtKeyError, SigningKey, VerifyingKey};
+use super::keys::{JwtAlgorithm, JwtKeyError, SigningKey, VerifyingKey, from_hex};
 use crate::system::random::Random;
-
-/// The bytes that an even number of hexadecimal digits stand for.
-pub(super) const fn from_hex<const N: usize>(text: &str) -> [u8; N] {
-    const fn digit(byte: u8) -> u8 {
-        match byte {
-            b'0'..=b'9' => byte - b'0',
-            b'a'..=b'f' => byte - b'a' + 10,
-            b'A'..=b'F' => byte - b'A' + 10,
-            _ => panic!("a key in hexadecimal form has other characters in it"),
-        }
-    }
-    let text = text.as_bytes();
-    assert!(text.len() == 2 * N, "a key in hexadecimal form has another length");
-    let mut bytes = [0; N];
-    let mut at = 0;
-    while at < N {
-        bytes[at] = digit(text[2 * at]) * 16 + digit(text[2 * at + 1]);
-        at += 1;
-    }
-    bytes
-}
 
 /// Writes the constructors that all key types have, and keeps them out of logs.
 macro_rules! key_types {

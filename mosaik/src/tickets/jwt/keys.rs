@@ -7,8 +7,7 @@ use jsonwebtoken::{
     crypto::rust_crypto::DEFAULT_PROVIDER as CRYPTO,
 };
 
-use super::key_types::from_hex;
-use crate::{id::UniqueId, system::text};
+use crate::{id::UniqueId, system::text, util::hex::array_from_hex};
 
 /// The sizes of an RSA modulus, in bits: from the minimum of RFC 7518, section 3.3, to the maximum
 /// of the `rsa` crate. Another key fails with `JwtKeyError::Unusable`.
@@ -353,4 +352,10 @@ fn content(key: &DecodingKey) -> Result<Vec<u8>, jsonwebtoken::errors::Error> {
 fn no_pem(algorithm: JwtAlgorithm) -> JwtKeyError {
     let reason = "a shared secret is given by its bytes, and has no PEM form".to_owned();
     JwtKeyError::Unusable { algorithm, reason }
+}
+
+/// The bytes that an even number of hexadecimal digits stand for.
+pub(super) const fn from_hex<const N: usize>(text: &str) -> [u8; N] {
+    assert!(text.len() == 2 * N, "a key in hexadecimal form has another length");
+    array_from_hex(text.as_bytes()).expect("a key in hexadecimal form has other characters in it")
 }

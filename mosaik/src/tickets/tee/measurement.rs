@@ -1,5 +1,6 @@
 //! Measurements: hashes of the programs that a machine runs.
 
+use crate::util::hex;
 use std::{fmt, str::FromStr};
 
 /// A SHA-384 hash of what was loaded into a confidential machine.
@@ -25,8 +26,8 @@ impl Measurement {
     /// If the text is anything else; in a constant, the program does not compile then.
     #[must_use]
     pub const fn hex(text: &str) -> Self {
-        match Self::parse(text.as_bytes()) {
-            Some(measurement) => measurement,
+        match hex::array_from_hex(text.as_bytes()) {
+            Some(bytes) => Self(bytes),
             None => panic!("a measurement is 96 hexadecimal digits"),
         }
     }
@@ -35,31 +36,6 @@ impl Measurement {
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 48] {
         &self.0
-    }
-
-    const fn parse(digits: &[u8]) -> Option<Self> {
-        if digits.len() != 96 {
-            return None;
-        }
-        let mut bytes = [0; 48];
-        let mut index = 0;
-        while index < 48 {
-            match (digit(digits[2 * index]), digit(digits[2 * index + 1])) {
-                (Some(high), Some(low)) => bytes[index] = high << 4 | low,
-                _ => return None,
-            }
-            index += 1;
-        }
-        Some(Self(bytes))
-    }
-}
-
-const fn digit(letter: u8) -> Option<u8> {
-    match letter {
-        b'0'..=b'9' => Some(letter - b'0'),
-        b'a'..=b'f' => Some(letter - b'a' + 10),
-        b'A'..=b'F' => Some(letter - b'A' + 10),
-        _ => None,
     }
 }
 
@@ -73,14 +49,14 @@ impl FromStr for Measurement {
     type Err = MeasurementError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Self::parse(text.trim().as_bytes()).ok_or(MeasurementError)
+        hex::array_from_hex(text.trim().as_bytes()).map(Self).ok_or(MeasurementError)
     }
 }
 
 /// 96 hexadecimal digits.
 impl fmt::Display for Measurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        hex::write(f, &self.0)
     }
 }
 

@@ -41,9 +41,12 @@ pub use self::{
     measurement::{IntoMeasurement, Measurement, MeasurementError},
     platform::Platform,
 };
-use crate::discovery::{
-    PeerEntry,
-    ticket::{Expiration, Ticket},
+use crate::{
+    discovery::{
+        PeerEntry,
+        credential::{Expiration, Ticket},
+    },
+    util::hex::hex,
 };
 
 /// Returns the evidence source of this machine: the kernel, or else Intel's library if it is linked.
@@ -84,10 +87,6 @@ pub(crate) fn issue(
 
 fn feature_missing(platform: Platform) -> EvidenceError {
     EvidenceError::FeatureMissing { platform, feature: platform.feature().0 }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{discovery::ticket::TicketClass, id::UniqueId};
+use crate::{discovery::credential::TicketClass, id::UniqueId};
 
 /// A technology by which a virtual machine proves which program it runs, and keeps its memory from the
 /// host.

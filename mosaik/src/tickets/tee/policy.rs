@@ -13,7 +13,7 @@ use super::{
     statement::{Statement, TicketBody, date},
 };
 use crate::{
-    discovery::{PeerEntry, ticket::Expiration},
+    discovery::{PeerEntry, credential::Expiration},
     id::UniqueId,
     system::clock::{self, to_delta},
     tickets::cache::Cache,

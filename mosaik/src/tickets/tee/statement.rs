@@ -8,7 +8,7 @@ use super::{Platform, refusal::TeeRefusal};
 use crate::{
     discovery::{
         PeerEntry,
-        ticket::{Expiration, MAX_TICKETS_BYTES, Ticket},
+        credential::{Expiration, MAX_TICKETS_BYTES, Ticket},
     },
     id::{PeerId, Tag},
     schema,

@@ -1,22 +1,18 @@
 //! Binding, dialling and accepting with iroh.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-};
+use std::{net::IpAddr, sync::Arc};
 
 use iroh::{
     EndpointAddr, TransportAddr, Watcher,
     endpoint::{self, ConnectOptions, ConnectWithOptsError, ConnectingError, ServerConfig},
 };
-use thiserror::Error;
 use tokio::sync::{oneshot, watch};
 
 use super::{
     bound::BoundEndpoint,
     connection::{IrohConnection, reason_of},
     options::{EndpointOptions, builder, quic_config},
-    sockets::sockets,
+    sockets::{BindError, sockets},
 };
 use crate::{
     system::tasks::Tasks,
@@ -26,23 +22,6 @@ use crate::{
         error::DialError,
     },
 };
-
-/// The node's socket could not be bound. Nothing was started.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum BindError {
-    /// The address is not one that can be bound.
-    #[error("{addr} cannot be bound: {reason}")]
-    InvalidAddress {
-        /// The address that was asked for.
-        addr: SocketAddr,
-        /// The reason that it cannot be bound.
-        reason: String,
-    },
-    /// The operating system refused: most often the port is in use, or the address is not local.
-    #[error("the node's socket could not be bound: {0}")]
-    Bind(String),
-}
 
 #[derive(Clone, Debug)]
 pub(in crate::transport) struct IrohEndpoint {

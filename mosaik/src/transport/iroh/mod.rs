@@ -9,8 +9,8 @@ mod sockets;
 
 pub use address_server::{AddressServer, AddressServerError};
 pub(super) use connection::{IrohConnection, IrohRecvStream, IrohSendStream};
-pub use endpoint::BindError;
 pub(super) use endpoint::{IrohEndpoint, IrohIncoming};
 pub use options::AddressServices;
 pub(crate) use options::{EndpointOptions, Internet};
+pub use sockets::BindError;
 pub(super) use sockets::machine_addresses;

@@ -7,7 +7,10 @@ use iroh::{
     endpoint::{self, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets},
 };
 
-use super::{address_server::AddressServer, endpoint::BindError, sockets::Socket};
+use super::{
+    address_server::AddressServer,
+    sockets::{BindError, Socket},
+};
 use crate::transport::{
     config::Config,
     connection::{FlowLimits, LaneKind},

@@ -12,8 +12,6 @@ use std::{
 use iroh::endpoint::BindOpts;
 use netwatch::interfaces;
 
-use super::endpoint::BindError;
-
 /// A network that this machine is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Subnet {
@@ -126,6 +124,23 @@ fn socket(address: SocketAddr, subnets: &[Subnet]) -> Socket {
         prefix: subnet.map_or(host, |subnet| subnet.prefix.max(1)),
         is_default: subnet.is_some_and(|subnet| subnet.has_default_route),
     }
+}
+
+/// The node's socket could not be bound. Nothing was started.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BindError {
+    /// The address is not one that can be bound.
+    #[error("{addr} cannot be bound: {reason}")]
+    InvalidAddress {
+        /// The address that was asked for.
+        addr: SocketAddr,
+        /// The reason that it cannot be bound.
+        reason: String,
+    },
+    /// The operating system refused: most often the port is in use, or the address is not local.
+    #[error("the node's socket could not be bound: {0}")]
+    Bind(String),
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 use super::{quality::LinkQuality, traffic::TrafficCounters};
-use crate::system::random::Random;
+use crate::{system::random::Random, util::backoff::Backoff};
 
 /// The payload size of one packet.
 const PACKET_BYTES: usize = 1200;
@@ -89,8 +89,7 @@ impl Path {
             .map(|_| (0..LOSSES_MAX).take_while(|_| self.random.below(1_000_000) < limit).count())
             .max();
         let first = self.latency() * 2 + LOSS_MARGIN;
-        let pause = |n| RESEND_MAX.max(first).min(first * 2u32.pow(n as u32));
-        (0..most.unwrap_or(0)).map(pause).sum()
+        Backoff::new(first, RESEND_MAX.max(first)).take(most.unwrap_or(0)).sum()
     }
 
     /// The time at which the path stopped delivering; `None` while it works.

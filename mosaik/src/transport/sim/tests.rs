@@ -222,7 +222,7 @@ async fn the_seed_alone_decides_latencies() {
     assert!((2..20).any(|seed| latencies(seed) != latencies(1)));
 }
 
-/// How late each of 200 packets of a bad link comes.
+/// Returns the delays of 200 packets on a bad link.
 async fn delays(seed: u64, others_talk: bool) -> Vec<Duration> {
     let [a, b] = ids();
     let net = SimNet::new(seed, SimConfig::default());

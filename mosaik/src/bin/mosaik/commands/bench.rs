@@ -142,8 +142,8 @@ async fn measure(
     maps[0].when().online().await;
     let (write, writes) = latency_and_rate(span, async || maps[0].insert(1, 1).await).await?;
     Ok(vec![
-        ("stream, 64 B datums", small, "/s"),
-        ("stream, 64 KiB datums", large, "B/s"),
+        ("stream, 64 B items", small, "/s"),
+        ("stream, 64 KiB items", large, "B/s"),
         ("call, median", call, "s"),
         ("calls, 64 in flight", calls, "/s"),
         ("write to 3 members, median", write, "s"),
@@ -156,8 +156,8 @@ async fn stream_rate(nodes: &[Network], size: usize, span: Duration) -> anyhow::
     let id = UniqueId::random();
     let mut producer = nodes[0].streams().producer::<Bytes>().with_stream_id(id).build()?;
     let mut consumer = nodes[1].streams().consumer::<Bytes>().with_stream_id(id).build();
-    let datum = Bytes::from(vec![7; size]);
-    let sending = tokio::spawn(async move { while producer.feed(datum.clone()).await.is_ok() {} });
+    let item = Bytes::from(vec![7; size]);
+    let sending = tokio::spawn(async move { while producer.feed(item.clone()).await.is_ok() {} });
     consumer.recv().await;
     let (begun, mut count) = (Instant::now(), 0_u64);
     // The clock is read seldom, since that takes longer than a small item.

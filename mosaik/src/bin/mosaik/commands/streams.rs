@@ -12,7 +12,7 @@ use crate::{
 
 pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<()> {
     let streams = observer.overview_with_notes(&observer.survey_rates().await, out).streams;
-    let heading = ["stream", "producer", "consumer", "datums", "bytes", "lag"];
+    let heading = ["stream", "producer", "consumer", "items", "bytes", "lag"];
     let rows = streams.iter().flat_map(|stream| rows(observer, stream));
     Ok(out.either(&streams, || out.table(&heading, rows.collect()))?)
 }
@@ -22,12 +22,12 @@ fn rows(observer: &Observer, stream: &StreamOverview) -> Vec<Vec<Styled>> {
     let name = Tone::Bold.of(select::name(&stream.id, &stream.name));
     let title = |peer: &PeerId| Styled::from(observer.title(peer));
     let flows = stream.flows.iter().map(|flow| {
-        let (datums, bytes) = (rate(flow.rate, "/s").into(), rate(flow.bytes_rate, "B/s").into());
+        let (items, bytes) = (rate(flow.rate, "/s").into(), rate(flow.bytes_rate, "B/s").into());
         vec![
             name.clone(),
             title(&flow.producer),
             title(&flow.consumer),
-            datums,
+            items,
             bytes,
             flow.lag.into(),
         ]

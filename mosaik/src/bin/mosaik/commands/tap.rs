@@ -34,7 +34,7 @@ pub struct TapOptions {
 
 /// A line of `--json`.
 #[derive(Serialize)]
-struct TappedDatum<'a> {
+struct TappedItem<'a> {
     producer: PeerId,
     value: &'a DynamicValue,
 }
@@ -79,7 +79,7 @@ impl StreamTap<'_> {
         self.left -= 1;
         let title = || Tone::Dim.of(format_args!("{}  ", self.observer.title(&producer)));
         let text = || self.out.parts([title(), value.into()]);
-        Ok(self.out.either(&TappedDatum { producer, value }, text)?)
+        Ok(self.out.either(&TappedItem { producer, value }, text)?)
     }
 
     fn producers(&self) -> Vec<PeerId> {
@@ -113,7 +113,7 @@ impl StreamTap<'_> {
                     batch.values.iter().take(wanted).try_for_each(|it| self.print(producer, it))?;
                     if batch.missed > 0 && self.left > 0 {
                         self.out
-                            .note(format_args!("{} datums of {title} were left out", batch.missed));
+                            .note(format_args!("{} items of {title} were left out", batch.missed));
                     }
                 }
                 Err(error) if error.is_lasting() => {
@@ -135,7 +135,7 @@ impl StreamTap<'_> {
 
     async fn subscribe(&mut self) -> anyhow::Result<()> {
         let from = self.from;
-        let consumer = self.observer.network.streams().consumer::<OpaqueDatum>();
+        let consumer = self.observer.network.streams().consumer::<OpaqueItem>();
         let consumer = consumer.require(move |peer| from.is_none_or(|from| from == *peer.id()));
         let mut consumer = consumer.with_stream_id(self.stream).build();
         let (mut schemas, mut search, mut noted) =
@@ -151,7 +151,7 @@ impl StreamTap<'_> {
             };
             let earlier = std::mem::replace(&mut missed, consumer.missed());
             if missed > earlier {
-                self.out.note(format_args!("{} datums were left out", missed - earlier));
+                self.out.note(format_args!("{} items were left out", missed - earlier));
             }
             let schema = match schemas.entry(delivery.producer) {
                 Entry::Occupied(known) => known.into_mut(),
@@ -189,9 +189,9 @@ impl StreamTap<'_> {
 }
 
 /// An item of any type, as it is encoded.
-struct OpaqueDatum(Bytes);
+struct OpaqueItem(Bytes);
 
-impl Datum for OpaqueDatum {
+impl Datum for OpaqueItem {
     type EncodeError = Infallible;
     type DecodeError = Infallible;
 

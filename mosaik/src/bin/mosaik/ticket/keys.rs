@@ -5,16 +5,14 @@ use std::{path::PathBuf, sync::Arc};
 use anyhow::{Context, ensure};
 use mosaik::{
     PeerId,
+    private::from_hex,
     tickets::{
         EdDsa, EdDsaSigningKey, Hs256, Hs384, Hs512, JwkSet, Jwt, JwtAlgorithm, SharedKey,
         SigningKey, TicketValidator, VerifyingKey,
     },
 };
 
-use crate::{
-    files::{self, from_hex},
-    output::Output,
-};
+use crate::{files, output::Output};
 
 /// The algorithms of keys in PEM form. Without `--algorithm`, the first that fits is taken.
 const IN_PEM: [JwtAlgorithm; 9] = {

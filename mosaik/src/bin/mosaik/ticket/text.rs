@@ -8,12 +8,13 @@ use chrono::DateTime;
 use mosaik::{
     PeerId, UniqueId,
     primitives::ShortFmtExt,
+    private::{from_hex, hex},
     tickets::{Expiration, Jwt, SharedKey, Ticket, TicketValidator},
 };
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::files::{self, from_hex, hex};
+use crate::files;
 
 pub fn write(ticket: &Ticket) -> String {
     match ticket.class == Jwt::CLASS {

@@ -247,7 +247,7 @@ proptest! {
     fn transaction_commits_only_if_its_reads_are_unchanged(events in events()) {
         let (mut one, mut other) = (Member::new(&FIELDS), Member::new(&FIELDS));
         let mut model = Model::default();
-        // What callers may still see.
+        // The earlier states that callers may still see.
         let mut past = vec![(one.root(), model.clone())];
         for event in &events {
             let Event::Transaction { steps, behind, aborts } = event else {

@@ -30,10 +30,10 @@ use rustix::{
 use super::tombstone;
 use crate::{
     discovery::{
+        credential::MAX_TICKETS_BYTES,
         entry::{MAX_ENTRY_BYTES, RawEntry, SignedPeerEntry},
         refusal::Refusal,
         shared::DiscoveryState,
-        ticket::MAX_TICKETS_BYTES,
     },
     id::PeerId,
     schema,

@@ -198,7 +198,7 @@ async fn last_node_removes_the_directory() {
     assert!(path.exists());
     drop(dir_b);
     assert!(!path.exists());
-    // Who has left leaves nothing behind, whatever changes later.
+    // A node that has left leaves nothing behind, even after later changes.
     dir_a.publish(&a.local()).unwrap();
     assert!(!path.exists());
 }

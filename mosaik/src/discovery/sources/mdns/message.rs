@@ -56,7 +56,7 @@ impl MdnsService {
     }
 
     /// Encodes a response with as many of the node's addresses as fit in one packet.
-    pub(super) fn answer(&self, node: &EndpointAddr) -> Vec<u8> {
+    pub(super) fn response(&self, node: &EndpointAddr) -> Vec<u8> {
         let mut node = node.clone();
         node.addrs.retain(|address| !is_loopback(address));
         loop {
@@ -199,7 +199,7 @@ pub(in crate::discovery) mod fuzzing {
 
     pub(in crate::discovery) fn samples(node: &EndpointAddr) -> Vec<Vec<u8>> {
         let service = MdnsService::new(LABEL);
-        vec![service.question().to_vec(), service.answer(node)]
+        vec![service.question().to_vec(), service.response(node)]
     }
 }
 
@@ -228,7 +228,7 @@ mod tests {
         let advertised = at(node(1), &["192.0.2.1:4433", "192.0.2.2:4434", "[2001:db8::1]:4433"]);
         let advertised = advertised.with_relay_url(relay);
         let with_loopback = at(advertised.clone(), &["127.0.0.1:4433"]);
-        let answer = service().answer(&with_loopback);
+        let answer = service().response(&with_loopback);
         assert_eq!(service().read(&answer), Some(MdnsMessage::Answer(vec![advertised])));
         assert_eq!(service().read(service().question()), Some(MdnsMessage::Question));
         let other = MdnsService::new("fedcba9876543210");
@@ -240,7 +240,7 @@ mod tests {
         let addresses: Vec<_> =
             (1..=64).map(|i| format!("[2001:db8::{i}]:{}", 65535 - i)).collect();
         let addresses: Vec<_> = addresses.iter().map(String::as_str).collect();
-        let answer = service().answer(&at(node(255), &addresses));
+        let answer = service().response(&at(node(255), &addresses));
         assert!(answer.len() <= MAX_SENT_BYTES);
         let packet = Packet::from_vec(&answer).unwrap();
         let records = packet.answers.iter().chain(&packet.additionals);
@@ -253,7 +253,7 @@ mod tests {
     /// As `swarm-discovery` writes it, by which nodes of release 0.1 find each other.
     #[test]
     fn records_match_those_of_earlier_releases() {
-        let answer = service().answer(&at(node(1), &["192.0.2.1:4433"]));
+        let answer = service().response(&at(node(1), &["192.0.2.1:4433"]));
         let packet = Packet::from_vec(&answer).unwrap();
         let id = to_base32(node(1).id.as_bytes());
         let texts: Vec<_> = packet.answers.iter().map(|it| it.name.to_string()).collect();

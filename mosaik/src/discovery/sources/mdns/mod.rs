@@ -116,7 +116,7 @@ impl MdnsResponder<'_> {
                         self.sockets.send(self.service.question(), &self.lan).await;
                     }
                     if due.answer {
-                        let answer = self.service.answer(&addresses.borrow());
+                        let answer = self.service.response(&addresses.borrow());
                         self.sockets.send(&answer, &self.lan).await;
                     }
                 }

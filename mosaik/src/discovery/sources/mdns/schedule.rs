@@ -51,15 +51,15 @@ impl MdnsSchedule {
     /// Schedules announcements after an address change.
     pub(super) fn announce(&mut self, now: Instant) {
         self.announcements = ANNOUNCEMENTS;
-        self.answer_by(now);
+        self.respond_by(now);
     }
 
     /// Schedules the response to a query after `delay`.
     pub(super) fn on_query(&mut self, now: Instant, delay: Duration) {
-        self.answer_by(now + delay);
+        self.respond_by(now + delay);
     }
 
-    fn answer_by(&mut self, at: Instant) {
+    fn respond_by(&mut self, at: Instant) {
         let at = self.answered_at.map_or(at, |last| at.max(last + ANSWER_PAUSE));
         self.answer_at = Some(self.answer_at.map_or(at, |before| before.min(at)));
     }
@@ -88,7 +88,7 @@ mod tests {
 
     const DELAY: Duration = Duration::from_millis(50);
 
-    /// When questions and answers are sent within this time, in milliseconds; somebody else asks
+    /// The times of questions and answers within this time, in milliseconds; somebody else asks
     /// that often.
     fn sent(within: Duration, others_ask_every: Option<Duration>) -> (Vec<u128>, Vec<u128>) {
         let begun = Instant::now();

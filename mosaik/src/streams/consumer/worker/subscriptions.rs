@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tokio::sync::watch;
 
 use crate::{
-    discovery::{PeerEntry, ticket::Expiration},
+    discovery::{PeerEntry, credential::Expiration},
     id::PeerId,
     streams::{ChannelInfo, consumer::context::ProducerDialRace},
     system::tasks::Tasks,

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::{dial_queue::MAX_DIALS, *};
 use crate::{
-    discovery::ticket::Ticket,
+    discovery::credential::Ticket,
     streams::{
         consumer::{ConsumerConfig, context::ProducerDialRace},
         tests::{

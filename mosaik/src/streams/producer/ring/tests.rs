@@ -27,10 +27,10 @@ fn join(ring: &mut FrameRing) -> CursorId {
     ring.join(CursorStart::Retained).0
 }
 
-/// What a subscriber finds, in order: numbers of one byte, and how many are missing.
+/// A frame that a subscriber receives: an item of one byte, or the number of missing items.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Found {
-    Datum(Vec<u8>),
+    Item(Vec<u8>),
     Skipped(u64),
 }
 
@@ -46,22 +46,22 @@ fn drain(ring: &mut FrameRing, id: CursorId) -> Vec<Found> {
             splitter.filled(1, 0);
             while let Some(item) = splitter.next().unwrap() {
                 out.push(match item {
-                    DataFrame::Item(body) => Found::Datum(body.to_vec()),
+                    DataFrame::Item(body) => Found::Item(body.to_vec()),
                     DataFrame::Mark(FrameMark::Skipped(count)) => Found::Skipped(count),
                     DataFrame::Mark(mark) => panic!("{mark:?}"),
                 });
             }
         }
-        let datums = out[before..].iter().filter(|found| matches!(found, Found::Datum(_)));
-        assert_eq!(datums.count(), taken.frames);
+        let items = out[before..].iter().filter(|found| matches!(found, Found::Item(_)));
+        assert_eq!(items.count(), taken.frames);
         if taken.frames == 0 {
             return out;
         }
     }
 }
 
-fn datums(bodies: impl IntoIterator<Item = u8>) -> Vec<Found> {
-    bodies.into_iter().map(|body| Found::Datum(vec![body])).collect()
+fn items(bodies: impl IntoIterator<Item = u8>) -> Vec<Found> {
+    bodies.into_iter().map(|body| Found::Item(vec![body])).collect()
 }
 
 fn push(ring: &mut FrameRing, bodies: impl IntoIterator<Item = u8>) {
@@ -76,8 +76,8 @@ fn a_subscriber_starts_with_the_next_frame() {
     push(&mut ring, [1]);
     let second = join(&mut ring);
     push(&mut ring, [2]);
-    assert_eq!(drain(&mut ring, first), datums([1, 2]));
-    assert_eq!(drain(&mut ring, second), datums([2]));
+    assert_eq!(drain(&mut ring, first), items([1, 2]));
+    assert_eq!(drain(&mut ring, second), items([2]));
     assert!(ring.written() == 3 && !ring.has_more(first));
 }
 
@@ -218,7 +218,7 @@ fn subscriber_resumes_at_its_position() {
     let (back, from) = ring.join(CursorStart::At(9));
     assert_eq!(from.frames, 9);
     ring.leave(id);
-    assert_eq!(drain(&mut ring, back), datums(9..30));
+    assert_eq!(drain(&mut ring, back), items(9..30));
     ring.acknowledge(back, 30);
     assert!(ring.log.segments.is_empty());
 }
@@ -253,7 +253,7 @@ fn late_resumption_gets_the_remaining_frames() {
     }
     let (back, from) = ring.join(CursorStart::At(2));
     assert_eq!(from.frames, 7);
-    assert_eq!(drain(&mut ring, back), datums(7..10));
+    assert_eq!(drain(&mut ring, back), items(7..10));
     assert_eq!(ring.join(CursorStart::At(99)).1.frames, 7, "it means another stream");
 }
 
@@ -262,17 +262,17 @@ fn late_subscriber_starts_with_retained_frames() {
     let mut ring = retaining(4);
     push(&mut ring, 0..3);
     let first = join(&mut ring);
-    assert_eq!(drain(&mut ring, first), datums(0..3));
+    assert_eq!(drain(&mut ring, first), items(0..3));
     push(&mut ring, 3..90);
     drain(&mut ring, first);
     ring.acknowledge(first, 90);
     let second = join(&mut ring);
-    assert_eq!(drain(&mut ring, second), datums(86..90));
+    assert_eq!(drain(&mut ring, second), items(86..90));
     ring.leave(first);
     ring.leave(second);
     push(&mut ring, 90..200);
     let third = join(&mut ring);
-    assert_eq!(drain(&mut ring, third), datums(196..200));
+    assert_eq!(drain(&mut ring, third), items(196..200));
     assert!(ring.log.segments.iter().map(|segment| segment.taken.frames).sum::<usize>() < 70);
 }
 
@@ -296,7 +296,7 @@ fn drop_oldest_skips_and_marks_the_gap() {
         .collect();
     let [skipped] = skipped[..] else { panic!("{seen:?}") };
     assert!((24..=32).contains(&skipped) && ring.dropped() == skipped, "{seen:?}");
-    assert_eq!(seen[1..], datums(u8::try_from(skipped).unwrap()..40));
+    assert_eq!(seen[1..], items(u8::try_from(skipped).unwrap()..40));
 }
 
 #[test]
@@ -310,7 +310,7 @@ fn disconnect_cuts_only_the_lagging_subscriber() {
     assert_eq!((ring.overrun(), ring.dropped()), (vec![slow], 4));
     assert!(!ring.is_overrun() && !ring.hold(slow));
     push(&mut ring, 4..6);
-    assert_eq!(drain(&mut ring, fast), datums(4..6));
+    assert_eq!(drain(&mut ring, fast), items(4..6));
     assert!(drain(&mut ring, slow).is_empty());
 }
 
@@ -373,7 +373,7 @@ proptest! {
         let (mut seen, mut all) = ([Vec::new(), Vec::new()], Vec::new());
         for (body, long, drained) in steps {
             if long { ring.push_own(own(&body), MAX_PREFIX) } else { ring.push(&body) }
-            all.push(Found::Datum(body));
+            all.push(Found::Item(body));
             if let Some(id) = ids.get(drained) {
                 seen[drained].extend(drain(&mut ring, *id));
             }
@@ -410,14 +410,14 @@ proptest! {
                 4 => for found in drain(&mut ring, cursor) {
                     match found {
                         Found::Skipped(count) => next += count,
-                        Found::Datum(body) => {
+                        Found::Item(body) => {
                             prop_assert_eq!(body, next.to_le_bytes());
                             next += 1;
                         }
                     }
                 },
                 _ => {
-                    // What was taken last may have been lost on the way: it is where it was told.
+                    // The last batch may have been lost, so it resumes at the reported position.
                     prop_assert!(ring.hold(cursor));
                     let (back, from) = ring.join(CursorStart::At(next));
                     ring.leave(cursor);

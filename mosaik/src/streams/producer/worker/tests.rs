@@ -6,7 +6,7 @@ use tokio::{sync::oneshot::error::TryRecvError, time::sleep};
 
 use super::{super::ProducerConfig, *};
 use crate::{
-    discovery::ticket::Ticket,
+    discovery::credential::Ticket,
     streams::{
         criteria::Criteria,
         protocol::VERSION,

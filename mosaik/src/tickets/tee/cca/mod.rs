@@ -18,10 +18,11 @@ use super::{
 use crate::{
     discovery::{
         PeerEntry,
-        ticket::{Expiration, TicketClass},
+        credential::{Expiration, TicketClass},
     },
     id::UniqueId,
     tickets::{InvalidTicket, TicketValidator},
+    util::hex::from_hex,
 };
 
 /// States of a platform in which it protects its realms.
@@ -50,13 +51,7 @@ impl FromStr for RealmMeasurement {
     type Err = MeasurementError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let text = text.trim();
-        let is_hex = text.bytes().all(|letter| letter.is_ascii_hexdigit());
-        if !is_hex || ![64, 96, 128].contains(&text.len()) {
-            return Err(MeasurementError);
-        }
-        let byte = |index| u8::from_str_radix(&text[index..index + 2], 16).ok();
-        let bytes: Option<_> = (0..text.len()).step_by(2).map(byte).collect();
+        let bytes = from_hex(text.trim()).filter(|bytes| [32, 48, 64].contains(&bytes.len()));
         bytes.map(Self).ok_or(MeasurementError)
     }
 }

@@ -19,6 +19,7 @@ pub use self::refresh::{EndorsementRequest, EndorsementSource};
 use crate::{
     id::UniqueId,
     system::files::{TEMPORARY, sync_dir},
+    util::hex::array_from_hex,
     util::sync::{Mutex, RwLock},
 };
 
@@ -130,7 +131,7 @@ impl Endorsements {
         let content = read_file(path)?;
         // A changed bit in a signature leaves a list that is well-formed, and revokes nothing.
         let digest = path.file_name().and_then(|name| name.to_str()?.strip_prefix("snp-"));
-        let digest = digest.and_then(|digits| crate::id::from_hex(digits.as_bytes()));
+        let digest = digest.and_then(|digits| array_from_hex::<32>(digits.as_bytes()));
         let is_intact = digest.is_none_or(|it| it == *crate::UniqueId::hash(&content).as_bytes());
         if is_intact && self.insert(&content).is_some() {
             return Ok(());

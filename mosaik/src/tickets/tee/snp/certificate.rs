@@ -1,9 +1,6 @@
 //! AMD's certificates and revocation lists. The `sev` crate checks only signatures; the rest is here.
 
-use std::{
-    fmt,
-    sync::{Arc, Once},
-};
+use std::sync::{Arc, Once};
 
 use chrono::{DateTime, Utc};
 use ring::signature::{RSA_PSS_2048_8192_SHA384, UnparsedPublicKey};
@@ -35,7 +32,8 @@ const TCB: [ObjectIdentifier; 5] = [
 ];
 
 /// A certificate in its canonical encoding.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Certificate({})", parsed.tbs_certificate.subject)]
 pub(in crate::tickets::tee) struct Certificate {
     der: Vec<u8>,
     parsed: X509Certificate,
@@ -108,12 +106,6 @@ impl Certificate {
     fn extension(&self, oid: &ObjectIdentifier) -> Option<&[u8]> {
         let mut extensions = self.parsed.tbs_certificate.extensions.iter().flatten();
         Some(extensions.find(|extension| extension.extn_id == *oid)?.extn_value.as_bytes())
-    }
-}
-
-impl fmt::Debug for Certificate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Certificate({})", self.parsed.tbs_certificate.subject)
     }
 }
 

@@ -25,7 +25,7 @@ pub use super::{IntoMeasurement, Measurement};
 use crate::{
     discovery::{
         PeerEntry,
-        ticket::{Expiration, TicketClass},
+        credential::{Expiration, TicketClass},
     },
     id::UniqueId,
     tickets::{InvalidTicket, TicketValidator},

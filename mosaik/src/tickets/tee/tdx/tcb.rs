@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 
 use super::verify::VerifiedQuote;
 use crate::{
-    discovery::ticket::Expiration,
+    discovery::credential::Expiration,
     system::clock::to_delta,
     tickets::tee::{hex, refusal::TeeRefusal},
 };

@@ -9,7 +9,7 @@ use super::{Measurements, Quote, TICKET_CLASS, verify::TdxEvidence};
 use crate::{
     discovery::{
         PeerEntry,
-        ticket::{Expiration, Ticket},
+        credential::{Expiration, Ticket},
     },
     id::{NetworkId, PeerId},
     system::clock,

@@ -17,7 +17,7 @@ use super::{
     version::{PeerEntryVersion, date},
 };
 use crate::{
-    discovery::ticket::Ticket,
+    discovery::credential::Ticket,
     id::{PeerId, UniqueId},
     schema,
     transport::{
@@ -63,7 +63,7 @@ pub(super) enum DiscoveryResponse {
     /// The receiver does not know the request, which is from a later version.
     Unknown,
     /// Acknowledges a ping or a report.
-    Heard,
+    Ack,
     Description(Option<Description>),
     Entry(Option<RawEntry>),
     /// The requested tickets that the peer still has.
@@ -74,7 +74,7 @@ pub(super) enum DiscoveryResponse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 enum DiscoveryResponseKind {
     Unknown,
-    Heard,
+    Ack,
     Description,
     Entry,
     Tickets,
@@ -84,9 +84,7 @@ impl DiscoveryRequest {
     /// Returns the kind of response expected from a peer that knows this request.
     fn response_kind(&self) -> DiscoveryResponseKind {
         match self {
-            Self::Ping | Self::Skew { .. } | Self::TicketsChanged(_) => {
-                DiscoveryResponseKind::Heard
-            }
+            Self::Ping | Self::Skew { .. } | Self::TicketsChanged(_) => DiscoveryResponseKind::Ack,
             Self::Describe(_) => DiscoveryResponseKind::Description,
             Self::Fetch(_) => DiscoveryResponseKind::Entry,
             Self::Tickets(_) => DiscoveryResponseKind::Tickets,
@@ -96,7 +94,7 @@ impl DiscoveryRequest {
     /// Returns the size limit of the response, in bytes.
     fn response_limit(&self) -> usize {
         match self.response_kind() {
-            DiscoveryResponseKind::Unknown | DiscoveryResponseKind::Heard => ACK_LIMIT,
+            DiscoveryResponseKind::Unknown | DiscoveryResponseKind::Ack => ACK_LIMIT,
             DiscoveryResponseKind::Description => DESCRIPTION_LIMIT,
             DiscoveryResponseKind::Entry | DiscoveryResponseKind::Tickets => RESPONSE_LIMIT,
         }
@@ -112,11 +110,11 @@ pub(super) enum DiscoveryRequestError {
     Message(#[from] MessageError),
     #[error("the peer aborted the request: {0}")]
     GivenUp(CloseReason),
-    #[error("the peer closed the stream without an answer")]
-    NoAnswer,
-    #[error("the peer does not know this question")]
+    #[error("the peer closed the stream without a response")]
+    NoResponse,
+    #[error("the peer does not know this request")]
     Unknown,
-    #[error("the peer answered another question")]
+    #[error("the peer responded to another request")]
     Mismatch,
     #[error("the peer did not answer in time")]
     TimedOut,
@@ -128,9 +126,11 @@ impl DiscoveryRequestError {
         match self {
             Self::Message(error) => Refusal::of_message(error),
             Self::Mismatch => Some(Refusal::Malformed),
-            Self::Open(_) | Self::GivenUp(_) | Self::NoAnswer | Self::Unknown | Self::TimedOut => {
-                None
-            }
+            Self::Open(_)
+            | Self::GivenUp(_)
+            | Self::NoResponse
+            | Self::Unknown
+            | Self::TimedOut => None,
         }
     }
 }
@@ -140,7 +140,7 @@ impl From<RequestError> for DiscoveryRequestError {
         match error {
             RequestError::Open(error) => Self::Open(error),
             RequestError::Message(error) => Self::Message(error),
-            RequestError::NoResponse => Self::NoAnswer,
+            RequestError::NoResponse => Self::NoResponse,
             RequestError::TimedOut => Self::TimedOut,
             RequestError::Refused(reason) | RequestError::Lost(reason) => Self::GivenUp(reason),
         }
@@ -148,7 +148,7 @@ impl From<RequestError> for DiscoveryRequestError {
 }
 
 /// Sends a request. Returns the response and the round-trip time.
-pub(super) async fn ask(
+pub(super) async fn send_request(
     shared: &DiscoveryState,
     link: &Link,
     request: &DiscoveryRequest,
@@ -156,7 +156,7 @@ pub(super) async fn ask(
     let exchange = async {
         let encoded = schema::encode(request).map_err(|_| MessageError::Encoding)?;
         let limits = ReceiveLimits { bytes: request.response_limit(), time: TIMEOUT };
-        let (bytes, took) = link.request(StreamKind::Ask, encoded, limits).await?;
+        let (bytes, took) = link.request(StreamKind::Discovery, encoded, limits).await?;
         // Decode the payload only if the response is of the expected kind.
         let kind: DiscoveryResponseKind = decode_message(&bytes)?;
         if kind == DiscoveryResponseKind::Unknown {
@@ -194,10 +194,10 @@ pub(super) async fn serve(
     };
     let limits = ReceiveLimits { bytes: REQUEST_LIMIT, time: TIMEOUT };
     let exchange = async {
-        let mut exchange = Exchange::new(StreamKind::Ask, link.clone(), (send, recv));
+        let mut exchange = Exchange::new(StreamKind::Discovery, link.clone(), (send, recv));
         let Some(request) = exchange.receive_within(limits).await? else { return Ok(()) };
         let response = match decode_message(&request) {
-            Ok(request) => shared.handle_request(&link.peer(), request),
+            Ok(request) => handle_request(shared, &link.peer(), request),
             Err(error) => {
                 count(Refusal::of_message(&error));
                 DiscoveryResponse::Unknown
@@ -217,41 +217,43 @@ pub(super) async fn serve(
     }
 }
 
-impl DiscoveryState {
-    /// Handles a request and returns the response.
-    fn handle_request(&self, from: &PeerId, request: DiscoveryRequest) -> DiscoveryResponse {
-        match request {
-            DiscoveryRequest::Ping => DiscoveryResponse::Heard,
-            DiscoveryRequest::Describe(id) => {
-                DiscoveryResponse::Description(self.descriptions.get(&id))
-            }
-            DiscoveryRequest::Fetch(peer) => {
-                let record = self.read(|state| state.record(&peer));
-                DiscoveryResponse::Entry(record.map(|record| record.to_raw()))
-            }
-            DiscoveryRequest::Skew { ours, yours } => {
-                let (theirs, ours) = (date(ours), date(yours));
-                self.compare_clocks(ClockSkew { peer: *from, ours, theirs });
-                DiscoveryResponse::Heard
-            }
-            DiscoveryRequest::Tickets(ids) => {
-                let local = self.read(|state| state.local().clone());
-                let wanted = local.tickets().iter().filter(|(id, _)| ids.contains(id));
-                DiscoveryResponse::Tickets(wanted.map(|(_, ticket)| ticket.clone()).collect())
-            }
-            DiscoveryRequest::TicketsChanged(version) => {
-                self.want_newer(*from, version);
-                DiscoveryResponse::Heard
-            }
+/// Handles a request and returns the response.
+fn handle_request(
+    shared: &DiscoveryState,
+    from: &PeerId,
+    request: DiscoveryRequest,
+) -> DiscoveryResponse {
+    match request {
+        DiscoveryRequest::Ping => DiscoveryResponse::Ack,
+        DiscoveryRequest::Describe(id) => {
+            DiscoveryResponse::Description(shared.descriptions.get(&id))
+        }
+        DiscoveryRequest::Fetch(peer) => {
+            let record = shared.read(|state| state.record(&peer));
+            DiscoveryResponse::Entry(record.map(|record| record.to_raw()))
+        }
+        DiscoveryRequest::Skew { ours, yours } => {
+            let (theirs, ours) = (date(ours), date(yours));
+            shared.compare_clocks(ClockSkew { peer: *from, ours, theirs });
+            DiscoveryResponse::Ack
+        }
+        DiscoveryRequest::Tickets(ids) => {
+            let local = shared.read(|state| state.local().clone());
+            let wanted = local.tickets().iter().filter(|(id, _)| ids.contains(id));
+            DiscoveryResponse::Tickets(wanted.map(|(_, ticket)| ticket.clone()).collect())
+        }
+        DiscoveryRequest::TicketsChanged(version) => {
+            shared.want_newer(*from, version);
+            DiscoveryResponse::Ack
         }
     }
+}
 
-    /// Merges a fetched record. Returns true if it was accepted.
-    pub(super) fn take_fetched(&self, response: DiscoveryResponse) -> bool {
-        match response {
-            DiscoveryResponse::Entry(Some(entry)) => self.take(SyncItem::Entry(entry)).is_ok(),
-            _ => false,
-        }
+/// Merges a fetched record. Returns true if it was accepted.
+pub(super) fn take_fetched(shared: &DiscoveryState, response: DiscoveryResponse) -> bool {
+    match response {
+        DiscoveryResponse::Entry(Some(entry)) => shared.take(SyncItem::Entry(entry)).is_ok(),
+        _ => false,
     }
 }
 
@@ -296,7 +298,7 @@ mod tests {
                 .unwrap()
         };
         assert_eq!(kind(DiscoveryResponse::Unknown), DiscoveryResponseKind::Unknown);
-        assert_eq!(kind(DiscoveryResponse::Heard), DiscoveryResponseKind::Heard);
+        assert_eq!(kind(DiscoveryResponse::Ack), DiscoveryResponseKind::Ack);
         let described = Some(Description::new("prices"));
         assert_eq!(
             kind(DiscoveryResponse::Description(described)),
