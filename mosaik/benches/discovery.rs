@@ -32,12 +32,12 @@ use tokio::time::{sleep, timeout};
 const ALPN: &[u8] = b"raw/1";
 /// Idle nodes of which the memory is measured.
 const IDLE: usize = 10;
-/// How long they are left alone first.
+/// The settling time before a measurement.
 const CALM: Duration = Duration::from_secs(2);
-/// What asks this program to print what an idle node takes.
+/// The flag that makes this program print the cost of an idle node.
 const IDLE_OURS: &str = "--idle-ours";
 const IDLE_TWIN: &str = "--idle-twin";
-/// What asks this program to print what it takes as the node of a large network.
+/// The flag that makes this program print the cost of a node in a large network.
 const RECORDS_OURS: &str = "--records-ours";
 const RECORDS_TWIN: &str = "--records-twin";
 
@@ -162,7 +162,7 @@ async fn converge(count: usize) -> f64 {
 const SYNC: &str = "sync-10000-cpu";
 /// The peers in a large catalog.
 const PEERS: u64 = 10_000;
-/// What the summary of one peer takes, about; the twin moves as many bytes.
+/// The approximate size of one peer's summary. The twin transfers as many bytes.
 const SUMMARY_BYTES: usize = 60;
 
 /// Two nodes that know the same 10,000 peers, and the twin: two connected endpoints.
@@ -268,8 +268,8 @@ async fn twin_converge(count: usize) -> f64 {
     took.as_secs_f64()
 }
 
-/// What one of several idle things takes, in bytes: the first one's share in what all have in
-/// common is left out.
+/// Returns the memory of one idle instance in bytes, excluding the shared state that the first one
+/// allocates.
 async fn idle<T>(make: impl AsyncFn() -> T) -> u64 {
     let _first = make().await;
     sleep(CALM).await;

@@ -21,7 +21,7 @@ use mosaik::{
 use tokio::runtime::{Builder, Handle, Runtime};
 
 const CHILD: &str = "--idle-callers";
-/// How long a call may take: none should.
+/// The call timeout, which no call should reach.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Call = Caller<Bytes, Bytes, ()>;
@@ -82,8 +82,8 @@ async fn rate(span: Duration, [nodes, callers]: [usize; 2], answer: Bytes, other
     rate
 }
 
-/// What this program does when it was started to be measured: two nodes, and so many callers between
-/// them, each of a function of its own.
+/// Returns the workload if this is the measured child process: two nodes with a number of callers
+/// between them, each for its own function.
 fn child() -> Option<Pin<Box<dyn Future<Output = String>>>> {
     let mut args = std::env::args().skip(1);
     (args.next()? == CHILD).then_some(())?;
@@ -118,7 +118,7 @@ fn main() {
     }
     let other = runtime();
     let handle = other.handle().clone();
-    // One thread is driven by whoever blocks on it.
+    // A current-thread runtime only runs while a thread blocks on it.
     std::thread::spawn(move || other.block_on(std::future::pending::<()>()));
     // All that is measured runs in tasks.
     runtime().block_on(async { tokio::spawn(measure(handle)).await.expect("it is measured") });

@@ -18,7 +18,7 @@ async fn main() {
         return println!("{}", code.await);
     }
     let mut figures = Figures::from_args("groups");
-    // What a command or a strong read of three members cannot do without.
+    // The lower bound for a command or a strong read in a group of three.
     let round_trip = ("round-trip", Unit::Seconds, Goal::None);
     figures.alone_all([round_trip], async |span| [raw::ping_pong(span).await]).await;
     latencies(&mut figures).await;

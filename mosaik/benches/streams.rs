@@ -40,7 +40,7 @@ struct Block {
 }
 
 const FIRST: u64 = 1 << 50;
-/// The sequence of the datum that ends a measurement.
+/// The sequence number of the item that ends a measurement.
 const LAST: u64 = FIRST - 1;
 
 fn small(sequence: u64) -> Small {
@@ -83,7 +83,7 @@ async fn pair_of<D: Serialize + DeserializeOwned + Send + 'static>(nodes: [Netwo
     Pair { producer, consumer, _nodes: nodes }
 }
 
-/// How a producer sends many.
+/// The method that the producer sends items with.
 #[derive(Clone, Copy)]
 enum Style {
     /// `feed`, and `flush` at the end.
@@ -230,9 +230,9 @@ async fn fan_out(span: Duration, count: usize) -> f64 {
     total
 }
 
-/// How long a small question on the control lane takes, at the median and at the 99th percentile,
-/// and how many bytes a second of bulk data the same two nodes move meanwhile: as fast as they can
-/// if `loaded`, or else none.
+/// Returns the median and 99th percentile latency of a small request on the control lane, and the
+/// bulk throughput between the same nodes in bytes per second. Bulk data flows at full speed if
+/// `loaded`, and not at all otherwise.
 async fn control_delay(span: Duration, loaded: bool) -> [f64; 3] {
     let Pair { mut producer, mut consumer, _nodes: nodes } = pair::<Block>().await;
     let stream = *producer.stream_id();

@@ -1,4 +1,5 @@
-//! What it takes to judge peers by their tickets: `cargo bench -p mosaik --bench tickets [-- NAME] [--quick]`.
+//! The cost of validating peers' tickets:
+//! `cargo bench -p mosaik --bench tickets [-- NAME] [--quick]`.
 
 mod figures;
 
@@ -24,7 +25,8 @@ fn peers(office: &JwtTicketBuilder) -> Vec<PeerEntry> {
     (0..PEERS).map(peer).collect()
 }
 
-/// How long it takes to judge all of them: the first time, when each signature is checked, or again.
+/// Measures the validation of all `peers`: the first pass, which verifies each signature, or a
+/// repeated one.
 fn validation_time(span: Duration, peers: &[PeerEntry], jwt: &Jwt, is_first: bool) -> f64 {
     let (mut times, begun) = (Vec::new(), Instant::now());
     while times.is_empty() || begun.elapsed() < span {

@@ -97,7 +97,7 @@ impl Host {
     /// Starts a process of this program on the host.
     pub fn start(&self, role: &str, arguments: &[impl AsRef<OsStr>]) -> Process {
         let mut command = self.command(std::env::current_exe().unwrap());
-        // What is set for the developer is not meant for this host.
+        // Keep the developer's environment settings out of this host.
         let foreign = std::env::vars_os().map(|(name, _)| name).filter(|name| {
             let name = name.to_string_lossy().to_lowercase();
             name.ends_with("_proxy") || (name.starts_with("mosaik_") && name != "mosaik_log")
@@ -127,7 +127,7 @@ pub struct Lan {
     router: Host,
     number: u8,
     ip: Ip,
-    /// How many addresses are taken, the router's among them.
+    /// The number of assigned addresses, including the router's.
     taken: Cell<u8>,
 }
 

@@ -12,8 +12,8 @@ use mosaik_tests::{netns, scaled, secs};
 
 use crate::{ROLE, programs::Program};
 
-/// What a case ends with when this machine lacks something that it needs. The reason is the last line
-/// of its output.
+/// The exit code of a case whose prerequisites this machine lacks. The last line of its output
+/// gives the reason.
 const MISSING: u8 = 77;
 
 /// Makes what every case uses; fails where that is forbidden.
@@ -45,7 +45,7 @@ impl Case {
     }
 }
 
-/// What this machine lacks for a case.
+/// A prerequisite that this machine lacks.
 #[derive(Debug)]
 pub struct Missing(pub String);
 

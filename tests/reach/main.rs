@@ -4,8 +4,8 @@
 //! Each case runs as the first process of a namespace of processes. When it ends, however it does, the
 //! kernel ends what it has started, and with that the networks are gone.
 //!
-//! What this machine does not permit is counted as ignored, with the reason; libtest cannot do that for
-//! a test that has begun. `MOSAIK_REQUIRE_NETNS=1` makes a failure of it.
+//! Cases that this machine cannot run are reported as ignored, with the reason; libtest cannot do
+//! that once a test has started. `MOSAIK_REQUIRE_NETNS=1` turns them into failures.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 

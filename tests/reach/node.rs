@@ -1,4 +1,4 @@
-//! A node that is told by lines what to do, and answers each with a line.
+//! A node that reads one command per line and answers each with a line.
 
 use std::{
     cell::RefCell,
@@ -39,7 +39,7 @@ impl Node {
         Self { process: process.into(), ticket: ticket.parse().unwrap() }
     }
 
-    /// Starts another node, which is told where this one is at the moment.
+    /// Starts another node that bootstraps from this node's current address.
     pub fn invite(&self, host: &Host, flags: &[impl AsRef<OsStr>]) -> Self {
         let ticket = ["--bootstrap".into(), self.request("ticket").into()];
         let flags: Vec<OsString> = flags.iter().map(Into::into).chain(ticket).collect();
@@ -98,8 +98,8 @@ impl Node {
         eprintln!("the traffic is direct after {:?}", begun.elapsed());
     }
 
-    /// Whether this producer sends its consumer anything but signs of life through a relay, by iroh's
-    /// count of bytes that it has sent either way.
+    /// Returns true if this producer sends its consumer more than keep-alives through a relay,
+    /// based on iroh's byte counters for both paths.
     pub fn goes_by_relay(&self, consumer: &Self) -> bool {
         let sent = || {
             let answer = self.request("sent");
@@ -112,7 +112,7 @@ impl Node {
         10 * (after[0] - before[0]) > after[1] - before[1]
     }
 
-    /// How many numbers have come, after it was told to `consume`.
+    /// Returns the count of numbers received since the `consume` command.
     pub fn received(&self) -> u64 {
         self.request("received").parse().expect("none is missing and none came twice")
     }
@@ -130,7 +130,7 @@ async fn double(number: u64) -> u64 {
     number * 2
 }
 
-/// Does what it is told until its input ends.
+/// Executes commands from stdin until it is closed.
 #[mosaik::main("reach")]
 pub async fn main(network: Network) -> anyhow::Result<()> {
     println!("{}", network.local().ticket());
@@ -202,13 +202,13 @@ async fn produce(producer: Producer<u64>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a consumer has of the numbers from 0 on.
+/// A consumer's progress through the numbers from 0 up.
 #[derive(Debug, Default)]
 struct Received {
     count: AtomicU64,
-    /// How many the consumer says that it has missed.
+    /// The number of items that the consumer reports as missed.
     missed: AtomicU64,
-    /// How many came in the place of another one.
+    /// The number of items that arrived out of sequence.
     wrong: AtomicU64,
 }
 

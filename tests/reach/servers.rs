@@ -85,11 +85,11 @@ pub async fn relay() -> ExitCode {
 /// The domain for which the address server answers.
 pub const DOMAIN: &str = "nodes.example";
 
-/// What nodes have said of themselves, by the paths of their records.
+/// The records that nodes have published, by path.
 type Records = Mutex<HashMap<String, Bytes>>;
 
-/// Keeps what nodes say of themselves, by the protocol of pkarr relays: whoever reads it checks the
-/// signature. Unlike iroh's test server, it also serves reads by HTTP.
+/// Stores node records using the pkarr relay protocol; readers verify the signatures. Unlike iroh's
+/// test server, it also serves reads over HTTP.
 #[tokio::main]
 pub async fn addresses() -> ExitCode {
     let records: &Records = Box::leak(Box::default());
@@ -149,7 +149,7 @@ pub async fn names() -> ExitCode {
     }
 }
 
-/// Forwards by a resolver: the DNS server does not tell its port.
+/// Forwards queries through a resolver, because the DNS server does not expose its port.
 async fn forward_dns(socket: UdpSocket, servers: &DnsPkarrServer) -> ! {
     let mut buffer = [0; 2000];
     loop {

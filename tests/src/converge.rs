@@ -1,4 +1,4 @@
-//! What it costs many nodes to know each other.
+//! The cost of discovery converging on many nodes.
 
 use std::{
     fs,
@@ -23,11 +23,11 @@ const SETTLED: Duration = Duration::from_secs(200);
 const STEADY: Duration = Duration::from_secs(200);
 /// Virtual time that nodes may take to know each other.
 const LIMIT: Duration = Duration::from_secs(600);
-/// The nodes all others are told of: the first of them.
+/// The number of bootstrap nodes, which are the first ones started.
 const ENTRANCES: usize = 2;
 
-/// Starts so many nodes at once that are told of two of them, waits until each knows all others,
-/// and prints what that took, and what it takes when nothing changes any more.
+/// Starts many nodes at once with two bootstrap nodes and waits until each knows all others. Prints
+/// the cost of converging and of the steady state.
 ///
 /// # Errors
 /// When they do not within ten minutes of virtual time.
@@ -109,7 +109,7 @@ async fn node(simulation: &Simulation, known: Vec<mosaik::PeerId>) -> Network {
     builder.build().await.expect("a simulated node starts")
 }
 
-/// What all nodes have sent.
+/// The total traffic sent by all nodes.
 struct Costs {
     messages: u64,
     bytes: u64,

@@ -20,23 +20,23 @@ use mosaik::{
 /// A command that makes the machine panic.
 pub const PANIC: u64 = u64::MAX;
 
-/// Adds numbers up, and remembers them in the order in which they came. It can be told to be
-/// another machine than that of other members.
+/// A state machine that sums numbers and records their order. It can be configured to differ from
+/// the machine of other members.
 #[derive(Clone, Debug)]
 pub struct Counter {
     /// The sum so far.
     pub total: u64,
-    /// What was added, in order.
+    /// The added numbers, in order.
     pub numbers: Vec<u64>,
     /// The machine's name.
     pub name: &'static str,
     /// The version of its behaviour.
     pub version: u32,
-    /// How much too much it adds each time: a machine that does not do what the others do.
+    /// An offset added with every command, to simulate a diverging machine.
     pub error: u64,
     /// Set from outside, each command makes it panic on this member.
     pub fragile: Arc<AtomicBool>,
-    /// How much it wants to lead.
+    /// The member's leadership preference.
     pub preference: LeadershipPreference,
 }
 

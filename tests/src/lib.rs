@@ -1,4 +1,4 @@
-//! What the integration tests share: time limits, networks of their own, processes.
+//! Helpers shared by the integration tests: timeouts, isolated networks and processes.
 
 use std::{
     env, fs,
@@ -38,7 +38,7 @@ pub mod transfer;
 pub use counter::{Counter, PANIC, execute_with_retry};
 pub use process::{NodeProcess, Process, http_get};
 
-/// How often [`eventually`] looks.
+/// The polling interval of [`eventually`].
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// `limit`, longer on a slow machine: times `TIME_FACTOR`.
@@ -73,7 +73,7 @@ pub fn within<F: Future>(
     }
 }
 
-/// Waits until `condition` holds, for at most `limit`, and tells how long it took.
+/// Waits until `condition` holds, for at most `limit`, and returns the time it took.
 ///
 /// # Panics
 /// When it does not hold in time.

@@ -1,7 +1,7 @@
-//! A node with a map that does as it is told, a line each: `know TICKET`, `write`, `read`,
+//! A node with a map, driven by one command per line: `know TICKET`, `write`, `read`,
 //! `fill COUNT BYTES`, `insert KEY`, `insert-for KEY MILLISECONDS`, `insert-while-member KEY`,
-//! `reach VERSION`, `memory`. It answers each but the first with one line: `online`, a version, or how
-//! many bytes are resident and how many were at most since it was asked last.
+//! `reach VERSION`, `memory`. It answers each but the first with one line: `online`, a version, or
+//! the resident bytes and their peak since the last request.
 
 use std::{fs, time::Duration};
 
@@ -25,12 +25,12 @@ pub type Entries = Map<String, Bytes>;
 /// After so many writes a member makes a snapshot.
 pub const SNAPSHOT_EVERY: u64 = 100;
 
-/// What all members open the map with.
+/// Returns the configuration that all members open the map with.
 pub fn config(quorum: Quorum) -> CollectionConfig {
     CollectionConfig::default().with_quorum(quorum).snapshot_every(SNAPSHOT_EVERY)
 }
 
-/// Does as it is told, until its input ends.
+/// Executes commands from stdin until it is closed.
 ///
 /// # Errors
 /// When a line is not understood, or what it says cannot be done.
@@ -88,7 +88,7 @@ async fn change(map: &MapWriter<String, Bytes>, words: &[&str]) -> anyhow::Resul
     })
 }
 
-/// How much was resident at most since this was called last.
+/// Returns the peak resident bytes since the last call.
 fn peak_bytes() -> anyhow::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -17,7 +17,7 @@ pub fn machine(script: &str) -> Vec<String> {
     unshare.chain([script.to_owned()]).collect()
 }
 
-/// Why this machine does not permit what the script does; `None` if it does.
+/// Returns the reason why this machine cannot run `script`, or `None` if it can.
 #[must_use]
 pub fn refusal(script: &str) -> Option<String> {
     let tried = Command::new("unshare").args(machine(script)).stdout(Stdio::null()).output();
@@ -30,7 +30,7 @@ pub fn refusal(script: &str) -> Option<String> {
     }
 }
 
-/// Whether tests fail that need namespaces and cannot have them.
+/// Returns true if tests must fail when namespaces are unavailable.
 #[must_use]
 pub fn is_required() -> bool {
     env::var_os(REQUIRED).is_some()

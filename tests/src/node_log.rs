@@ -1,4 +1,4 @@
-//! What a test's nodes log.
+//! Captures the log output of a test's nodes.
 
 use std::{
     io,
@@ -57,13 +57,13 @@ impl NodeLog {
         Self { lines, _guard: tracing::subscriber::set_default(log) }
     }
 
-    /// How many lines so far contain these words.
+    /// Returns the number of lines so far that contain `words`.
     #[must_use]
     pub fn count(&self, words: &str) -> usize {
         self.lines().lines().filter(|line| line.contains(words)).count()
     }
 
-    /// What has been logged so far.
+    /// Returns the output logged so far.
     #[must_use]
     pub fn lines(&self) -> String {
         let lines = self.lines.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -64,7 +64,7 @@ impl Process {
         self.stdin = None;
     }
 
-    /// How it has ended, if it has within this time.
+    /// Returns the exit status if the process ends within `limit`.
     ///
     /// # Errors
     /// When the system does not say.
@@ -166,7 +166,7 @@ impl NodeProcess {
         Self { process, ticket }
     }
 
-    /// Where the node is.
+    /// Returns the node's address ticket.
     #[must_use]
     pub fn ticket(&self) -> &NodeTicket {
         &self.ticket

@@ -11,7 +11,7 @@ use mosaik::{
 
 use crate::{Counter, execute_with_retry, lone, resident_bytes};
 
-/// How many handles are open at once, but for consumers of one stream.
+/// The number of handles open at once, except for consumers of one stream.
 const TOGETHER: u64 = 20;
 
 /// Opens and ends so many handles of a kind on two nodes. Prints, after each fifth of them,
@@ -88,8 +88,8 @@ async fn group(here: &Network, handle: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How many tasks are there to stay. Others come and go: those of the last handles end on their own
-/// time, and peers are asked something now and then. So it is the fewest of two seconds.
+/// Returns the number of long-lived tasks, as the minimum over two seconds. Other tasks come and
+/// go: those of dropped handles end asynchronously, and peers get periodic requests.
 async fn lasting_tasks(nodes: &[&Network]) -> usize {
     let mut fewest = usize::MAX;
     for _ in 0..200 {

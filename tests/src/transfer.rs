@@ -1,5 +1,4 @@
-//! What it takes in memory to bring a reader of a large map up to date, measured in processes of their
-//! own.
+//! The memory cost of catching up a reader of a large map, measured in separate processes.
 
 use std::{
     env, fmt,
@@ -19,7 +18,7 @@ const PATIENCE: Duration = secs(240);
 /// Bytes that were resident beside the state itself, at most.
 #[derive(Clone, Copy, Debug)]
 pub struct Taken {
-    /// How long the state is when it is encoded.
+    /// The size of the encoded state.
     pub encoded: u64,
     /// At the member that made the snapshot, kept it and sent it.
     pub sender: u64,
@@ -54,7 +53,7 @@ pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
     let (after, receiver_peak) = memory(&mut receiver)?;
     // Keys are about as long as this; each entry has four bytes more.
     let encoded = count * (VALUE + count.to_string().len() as u64 + 4);
-    // What the receiver has in the end is the state, and the snapshot, which it keeps for others.
+    // The receiver ends up with the state and the snapshot, which it keeps for other members.
     let state = after.saturating_sub(encoded);
     let (sender, receiver) = (peak.max(made) - before, receiver_peak - state);
     println!("{}", Taken { encoded, sender, receiver });
@@ -64,7 +63,7 @@ pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
 /// Waits until the snapshot is there: a receiver that comes earlier gets an older one, and makes the
 /// next by itself. Returns how many bytes were resident at most.
 fn settled(node: &mut NodeProcess) -> anyhow::Result<u64> {
-    /// What comes and goes without a snapshot.
+    /// The normal fluctuation of memory use without a snapshot.
     const STILL: u64 = 1 << 20;
     let (mut last, mut most) = memory(node)?;
     let (mut still, begun) = (0, Instant::now());
@@ -85,7 +84,7 @@ fn request(node: &mut NodeProcess, line: &str) -> anyhow::Result<String> {
     node.line_within(PATIENCE).with_context(|| format!("no answer to `{line}`"))
 }
 
-/// How many bytes are resident, and how many were at most since this was asked last.
+/// Returns the resident bytes, and their peak since the last request.
 fn memory(node: &mut NodeProcess) -> anyhow::Result<(u64, u64)> {
     let answer = request(node, "memory")?;
     let (now, peak) = answer.split_once(' ').context("two numbers")?;

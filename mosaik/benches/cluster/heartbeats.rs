@@ -1,7 +1,7 @@
-//! Whether heartbeats come in time beside other traffic of the same nodes.
+//! Heartbeat latency while the same nodes carry other traffic.
 //!
-//! What is measured is a strong read, at its leader, of a group that does nothing else: that is one
-//! request to another member on the control lane, as the shared heartbeat is.
+//! The benchmark times a strong read on the leader of an otherwise idle group. Like the shared
+//! heartbeat, that is one request to another member on the control lane.
 
 use std::{
     sync::{
@@ -20,7 +20,7 @@ use mosaik::{
 use super::{Cluster, Counter, command, join, online, roles};
 use crate::figures::{Figures, Goal, Unit, quantile_of};
 
-/// What the nodes do meanwhile.
+/// The background load during the measurement.
 #[derive(Clone, Copy, PartialEq)]
 enum Beside {
     Nothing,
@@ -62,7 +62,7 @@ async fn heartbeats(span: Duration, beside: Beside) -> [f64; 3] {
         let from = quiet_leader;
         let producer = cluster.nodes[from].streams().producer::<Bytes>().with_stream_id("bulk");
         let mut producer = producer.build().expect("a producer");
-        // Both: a quorum would be whoever is not disturbed.
+        // Load both peers, or the unloaded one would complete the quorum.
         for to in [(from + 1) % 3, (from + 2) % 3] {
             let consumer = cluster.nodes[to].streams().consumer::<Bytes>().with_stream_id("bulk");
             let (mut consumer, counted) = (consumer.build(), done.clone());

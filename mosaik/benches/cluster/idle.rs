@@ -1,4 +1,4 @@
-//! What idle groups cost: measured in a process of its own that has done nothing else.
+//! The cost of idle groups, measured in a fresh process.
 
 use std::{future::Future, pin::Pin, time::Duration};
 
@@ -12,8 +12,8 @@ use crate::figures::{
 
 const CHILD: &str = "--idle-groups";
 
-/// What this program does when it was started to be measured: so many nodes, all in so many groups.
-/// Gives resident bytes and the share of one processor.
+/// Returns the workload if this is the measured child process: a number of nodes that all join a
+/// number of groups. It reports resident bytes and the share of one core.
 pub fn child() -> Option<Pin<Box<dyn Future<Output = String>>>> {
     let mut args = std::env::args().skip(1);
     (args.next()? == CHILD).then_some(())?;

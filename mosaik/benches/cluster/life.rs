@@ -1,4 +1,4 @@
-//! How long it takes until a group takes commands: from nothing, and after its leader is gone.
+//! The time until a group accepts commands, from a cold start and after losing its leader.
 
 use std::time::{Duration, Instant};
 
@@ -75,8 +75,8 @@ impl Drop for Mortal {
     }
 }
 
-/// How long a follower's commands stand still, which are executed one after the other, when the
-/// leader's node dies or is shut down.
+/// Measures the stall in a follower's sequential commands when the leader's node dies or shuts
+/// down.
 async fn failover(consensus: ConsensusConfig, is_graceful: bool) -> f64 {
     let name = UniqueId::random();
     let mut mortals = Vec::new();
@@ -160,7 +160,7 @@ const LARGE: usize = 100_000_000;
 struct Large(Bytes);
 
 impl StateMachine for Large {
-    /// Whether the state is to be filled; if not, nothing is done.
+    /// `true` fills the state; `false` is a no-op.
     type Command = bool;
     type Response = ();
     type Query = ();
@@ -190,7 +190,7 @@ impl StateMachine for Large {
     }
 }
 
-/// How long it takes until a late joiner has a state of 100 MB, which only a snapshot holds.
+/// Measures the time a late joiner needs to receive a 100 MB state from a snapshot.
 async fn late_joiner() -> [f64; 2] {
     let nodes = nodes(4).await;
     let join = |node: &Network, founders: usize| {

@@ -195,7 +195,7 @@ async fn weak(group: &Group<Counter>, span: Duration, in_flight: usize) -> Measu
     drive(span, in_flight, call).await
 }
 
-/// Whether any line of this case is asked for.
+/// Returns true if the filter selects any figure of this case.
 fn wants(figures: &Figures, name: &str) -> bool {
     ["rate", "p50", "p99"].iter().any(|what| figures.wants(&format!("{name}/{what}")))
 }

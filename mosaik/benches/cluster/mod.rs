@@ -66,7 +66,7 @@ pub fn command(size: usize) -> Bytes {
     Bytes::from(vec![7; size - length_bytes])
 }
 
-/// A node that nobody finds who is not told of it.
+/// Starts a node that peers can only find by its address.
 pub async fn node(name: UniqueId) -> Network {
     node_in(name, None).await
 }
@@ -133,7 +133,7 @@ impl<M: StateMachine + Default> Cluster<M> {
         this
     }
 
-    /// Which member leads, and one that does not, if there are several.
+    /// Returns the index of the leader, and of a follower if there is one.
     pub fn roles(&self) -> (usize, Option<usize>) {
         roles(&self.groups)
     }
@@ -147,7 +147,7 @@ impl<M: StateMachine + Default> Cluster<M> {
     }
 }
 
-/// Which member leads, and one that does not, if there are several.
+/// Returns the index of the leader, and of a follower if there is one.
 pub fn roles<M: StateMachine>(groups: &[Group<M>]) -> (usize, Option<usize>) {
     let leader = groups.iter().position(Group::is_leader).expect("a leader");
     (leader, (0..groups.len()).find(|member| *member != leader))

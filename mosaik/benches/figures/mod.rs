@@ -13,11 +13,11 @@ use std::{
 use mosaik::futures::FutureExt;
 use serde_json::{Value, json};
 
-/// How often case and twin are measured, in turns: an odd number, for the median.
+/// The number of alternating measurements of a case and its twin. Odd, so that there is a median.
 const ROUNDS: usize = 5;
 const QUICK_ROUNDS: usize = 3;
 
-/// What is measured, and which way is better.
+/// The unit of a figure, which determines whether higher or lower is better.
 #[derive(Clone, Copy, Debug)]
 #[allow(dead_code, reason = "each bench uses some")]
 pub enum Unit {
@@ -46,7 +46,7 @@ pub enum Goal {
 }
 
 impl Goal {
-    /// Whether it is met; none is always met.
+    /// Returns true if the goal is met. `Goal::None` always is.
     fn is_met(self, unit: Unit, value: f64, ratio: f64) -> bool {
         let (value, goal) = match self {
             Self::Ratio(goal) => (ratio, goal),
@@ -102,7 +102,7 @@ impl Figures {
             match arg.as_str() {
                 "--quick" => this.quick = true,
                 "--json" => this.json = args.next().map(PathBuf::from),
-                // What cargo adds.
+                // Flags that cargo passes.
                 "--bench" | "--test" => {}
                 name => this.filter = Some(name.to_owned()),
             }
@@ -110,7 +110,7 @@ impl Figures {
         this
     }
 
-    /// Whether the run should be short.
+    /// Returns true for a short run.
     #[allow(dead_code, reason = "each bench uses some")]
     pub fn is_quick(&self) -> bool {
         self.quick
@@ -120,12 +120,12 @@ impl Figures {
         if self.quick { QUICK_ROUNDS } else { ROUNDS }
     }
 
-    /// How long one measurement should take.
+    /// Returns the duration of one measurement.
     pub fn span(&self) -> Duration {
         if self.quick { Duration::from_millis(700) } else { Duration::from_secs(3) }
     }
 
-    /// Whether the case of this name is asked for.
+    /// Returns true if the filter selects the case `name`.
     pub fn wants(&self, name: &str) -> bool {
         self.filter.as_ref().is_none_or(|filter| name.contains(filter))
     }
@@ -164,7 +164,7 @@ impl Figures {
         let span = self.span();
         let (mut a, mut b) = (Vec::new(), Vec::new());
         for round in 0..self.rounds() {
-            // Who goes first changes, so that neither profits from a warm machine.
+            // Alternate the order, so that neither side profits from a warm machine.
             if round % 2 == 0 {
                 a.push(ours(span).await);
                 b.push(twin(span).await);
@@ -258,7 +258,7 @@ impl Meter {
         Self { warm: Instant::now() + span / 5, count: 0, from: None }
     }
 
-    /// How many have arrived.
+    /// Returns the number of arrivals so far.
     pub fn count(&self) -> u64 {
         self.count
     }
@@ -273,7 +273,7 @@ impl Meter {
         }
     }
 
-    /// How many arrived in a second since it was warm.
+    /// Returns the arrivals per second since the warm-up ended.
     pub fn rate(&self) -> f64 {
         self.from.map_or(f64::NAN, |(count, since)| {
             (self.count - count) as f64 / since.elapsed().as_secs_f64()
@@ -281,7 +281,8 @@ impl Meter {
     }
 }
 
-/// How often a second `work` is done by so many tasks at once, without the time of warming up.
+/// Runs `work` on `tasks` concurrent tasks and returns the completions per second, excluding the
+/// warm-up.
 #[allow(dead_code, reason = "each bench uses some")]
 pub async fn rate_of<F, W>(span: Duration, tasks: usize, work: F) -> f64
 where

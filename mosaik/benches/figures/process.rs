@@ -1,4 +1,4 @@
-//! What this process takes, as the kernel counts it.
+//! The resource usage of this process, as reported by the kernel.
 
 use std::{process::Command, time::Duration};
 
@@ -31,7 +31,7 @@ pub fn of_child(args: &[&str]) -> [f64; 2] {
     std::array::from_fn(|_| numbers.next().expect("it prints two numbers"))
 }
 
-/// What this process costs while nothing happens, once it has been left alone for `calm`.
+/// Waits for `calm`, then measures the idle cost of this process over `watched`.
 pub async fn watch(calm: Duration, watched: Duration) -> String {
     sleep(calm).await;
     let before = processor_seconds();

@@ -1,4 +1,4 @@
-//! What idle subscriptions cost: measured in a process of its own that has done nothing else.
+//! The cost of idle subscriptions, measured in a fresh process.
 
 use std::{future::Future, pin::Pin, time::Duration};
 
@@ -11,13 +11,13 @@ use crate::{
 };
 
 const CHILD: &str = "--idle-subscriptions";
-/// How long the nodes are left alone before anything is measured.
+/// The settling time before a measurement.
 const CALM: Duration = Duration::from_secs(2);
 /// For so long the processor time is measured.
 const WATCHED: Duration = Duration::from_secs(5);
 
-/// What this program does when it was started to be measured: two nodes and so many subscriptions
-/// between them. Gives resident bytes and the share of one processor.
+/// Returns the workload if this is the measured child process: two nodes with a number of
+/// subscriptions between them. It reports resident bytes and the share of one core.
 pub fn child() -> Option<Pin<Box<dyn Future<Output = String>>>> {
     let mut args = std::env::args().skip(1);
     (args.next()? == CHILD).then_some(())?;

@@ -68,7 +68,7 @@ async fn rate(span: Duration, is_metered: bool) -> f64 {
     scraped(exporter, rate).await
 }
 
-/// The share of a core that the whole process takes, scraping client included. Two datums a second
+/// The share of a core that the whole process takes, scraping client included. Two items a second
 /// change the stream's counters, so each round publishes as much as under load. The difference to
 /// the twin is the cost of metrics, without the noise of a throughput figure.
 async fn share(is_metered: bool) -> f64 {

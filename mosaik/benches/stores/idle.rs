@@ -1,5 +1,5 @@
-//! What collections cost that nobody writes, stand-alone and as the fields of one struct: measured in
-//! a process of its own that has done nothing else.
+//! The cost of idle collections, stand-alone and as fields of one struct, measured in a fresh
+//! process.
 
 use std::{future::Future, pin::Pin, time::Duration};
 
@@ -35,15 +35,15 @@ pub struct Fields {
     pub p: Map<u64, u64>,
 }
 
-/// What is idle.
+/// The collections to keep open.
 #[derive(Clone, Copy)]
 enum Idle {
     Maps(usize),
     Fields,
 }
 
-/// What this program does when it was started to be measured: collections of a node alone. Gives
-/// resident bytes and the share of one processor.
+/// Returns the workload if this is the measured child process: collections on a single node. It
+/// reports resident bytes and the share of one core.
 pub fn child() -> Option<Pin<Box<dyn Future<Output = String>>>> {
     let mut args = std::env::args().skip(1);
     (args.next()? == CHILD).then_some(())?;

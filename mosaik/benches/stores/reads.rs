@@ -11,7 +11,7 @@ use crate::{
     figures::{Figures, Goal, Unit},
 };
 
-/// How long one `get` takes, by the median of batches.
+/// Returns the time of one `get`, as the median over batches.
 fn get(map: &Numbers, span: Duration, keys: u64) -> f64 {
     const BATCH: u64 = 1000;
     let end = Instant::now() + span;

@@ -20,7 +20,7 @@ fn key(text: &str) -> String {
     text.to_owned()
 }
 
-/// What both sides can do.
+/// Read access common to writers and readers.
 trait Reads {
     /// Ascending.
     fn keys(&self) -> String;
@@ -77,7 +77,7 @@ async fn oldest_of_equal_priorities_is_evicted_first(nodes: [Network; 4]) {
     everywhere!(version, [one, two, reader, late], |queue: &dyn Reads| {
         assert_eq!(queue.keys(), "abd");
     });
-    // Who is written again is the youngest.
+    // Writing an entry again makes it the newest.
     done(one.insert(1, key("a"), 1)).await;
     done(two.update_priority(&key("b"), 1)).await;
     done(two.update_value(&key("d"), 1)).await;
@@ -136,7 +136,7 @@ async fn extend_evicts_after_its_last_insert(nodes: [Network; 4]) {
     everywhere!(version, [one, two, reader, late], |queue: &dyn Reads| {
         assert_eq!(queue.keys(), "cda");
     });
-    // What comes twice counts as it is in the end.
+    // For a duplicate key, the last entry counts.
     let version = done(one.extend(entries([(20, "x"), (10, "y"), (0, "x")]))).await;
     everywhere!(version, [one, two, reader, late], |queue: &dyn Reads| {
         assert_eq!(queue.keys(), "day");

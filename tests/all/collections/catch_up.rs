@@ -16,7 +16,7 @@ use tokio::time::{Instant, interval};
 
 type Numbers = Map<u64, Bytes>;
 
-/// What is there before the reader comes: as much that it gets a snapshot.
+/// The number of entries written before the reader joins, enough to require a snapshot.
 const ENTRIES: u64 = 20_000;
 /// Bytes of each value of it.
 const LARGE: usize = 1_000;

@@ -1,4 +1,4 @@
-//! What is the same for all collections: what can be awaited, what is refused, who gets in.
+//! Behaviour common to all collections: awaitable conditions, refusals and admission.
 
 #![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
 
@@ -42,7 +42,7 @@ async fn next_write_is_awaited_on_every_member(nodes: [Network; 4]) {
     for when in all {
         assert!(when.updated().now_or_never().is_none(), "nothing was written");
     }
-    // What changes nothing is a write as well.
+    // A no-op still counts as a write.
     let second = done(two.remove(&7)).await;
     for when in all {
         reach(when, second).await;
@@ -129,7 +129,7 @@ impl Serialize for Picky {
     }
 }
 
-/// What a write gives back that could not be encoded.
+/// Returns the value handed back by a write that failed to encode.
 async fn unencoded<V: std::fmt::Debug, T>(write: impl Future<Output = Result<V, Error<T>>>) -> T {
     match write.await {
         Err(Error::Encoding(given, _)) => given,
@@ -231,7 +231,7 @@ async fn unordered_values_can_be_updated(nodes: [Network; 1]) {
     }
 }
 
-/// Whoever waits for a write has the collection open.
+/// A pending write keeps the collection open.
 #[mosaik::network_test(sim, seed = 1)]
 async fn write_can_be_awaited_without_a_handle(nodes: [Network; 2]) {
     let map = Map::<u64, u64>::new_with_config(&nodes[0], "write", config());
@@ -256,7 +256,7 @@ async fn collection_ends_with_its_network(nodes: [Network; 2]) {
     within(secs(5), "the end", map.when().offline()).await;
     assert!(within(secs(5), "the end of the changes", changes.next()).await.is_none());
     assert!(map.when().online().now_or_never().is_none() && updated.now_or_never().is_none());
-    // What was known can be read.
+    // The last known state stays readable.
     assert_eq!((map.get(&1), map.version()), (Some(2), version));
     // The others go on.
     within(secs(30), "a write of the other one", async {

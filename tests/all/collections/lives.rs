@@ -61,7 +61,7 @@ async fn entries_end_though_a_writer_is_killed(that_leads: bool) {
 
     let short = eventually(secs(20), "the end of the short life", || !has(&reader, "short"));
     short.await;
-    // It was taken a little before that was heard of.
+    // The lifetime began shortly before the write was acknowledged.
     assert!(begun.elapsed() >= secs(2), "{:?}", begun.elapsed());
     assert!(has(&reader, "0"), "who is silent is waited for, {:?} by now", killed.elapsed());
     eventually(secs(40), "the end of what the dead one had", || !has(&reader, "0")).await;
@@ -69,7 +69,7 @@ async fn entries_end_though_a_writer_is_killed(that_leads: bool) {
     println!(
         "the entries of the dead one went {waited:?} after it was killed (leader: {that_leads})"
     );
-    // It was last heard at most a heartbeat before it was killed.
+    // Its last heartbeat was at most one interval before the kill.
     assert!(waited >= secs(9), "{waited:?}");
     let mut left: Vec<String> = reader.keys().collect();
     left.sort();

@@ -36,7 +36,7 @@ async fn insert_and_read(nodes: [Network; 4]) {
     assert_eq!((late.len(), late.is_empty(), late.version()), (2, false, third));
 }
 
-/// What both sides can do.
+/// Read access common to writers and readers.
 trait Reads {
     fn all(&self) -> Vec<(String, u64)>;
 }
@@ -107,7 +107,7 @@ async fn remove_deletes_entries(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Scores, "removals");
     done(one.extend((0..6).map(|number| (format!("{number}"), number)))).await;
     let before = done(two.remove(&key("0"))).await;
-    // What is not there is no error, and a write.
+    // Removing a missing key succeeds and counts as a write.
     assert!(done(one.remove(&key("0"))).await > before);
     let version = done(two.remove_many([key("1"), key("x"), key("2")])).await;
     let late = late().await;
@@ -226,7 +226,7 @@ async fn deadlines_outlive_the_leader(nodes: [Network; 3]) {
     }
     let version = done(maps[0].insert_for(key("a"), 1, secs(20))).await;
     reach(maps[2].when(), version).await;
-    // Whoever led; those that stay must know of it before the next one goes.
+    // Any of them may be the leader. The others must notice each departure before the next.
     for _ in 0..2 {
         tokio::time::sleep(secs(5)).await;
         maps.remove(0);

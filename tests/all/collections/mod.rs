@@ -32,7 +32,7 @@ mod vec;
 mod work;
 mod workers;
 
-/// What is opened with the times of tests.
+/// Returns a configuration with the short timeouts used in tests.
 fn config() -> CollectionConfig {
     trace();
     CollectionConfig::default().with_consensus_config(ConsensusConfig::fast())

@@ -12,7 +12,7 @@ use super::{config, done, everywhere, four, online, reach};
 
 type Seed = Once<u64>;
 
-/// What both sides can do.
+/// Read access common to writers and readers.
 trait Reads {
     fn value(&self) -> Option<u64>;
 }

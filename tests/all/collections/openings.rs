@@ -32,11 +32,11 @@ async fn reader_is_online_only_with_a_writer(nodes: [Network; 2]) {
     assert_eq!(reader.get(&"a".into()), Some(1));
     drop(writer);
     within(secs(60), "the end of the writer", reader.when().offline()).await;
-    // What was known stays.
+    // The last known state stays readable.
     assert_eq!(reader.get(&"a".into()), Some(1));
 }
 
-/// What only readers know is given up: they do not vote, and so cannot go on with it.
+/// State held only by readers is discarded: they do not vote, so they cannot continue the group.
 #[mosaik::network_test(sim, seed = 1)]
 async fn killed_sole_writer_restarts_empty_beside_its_readers(mut nodes: [Network; 3]) {
     let writer = Scores::writer_with_config(&nodes[0], "killed", config());

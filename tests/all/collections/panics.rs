@@ -164,7 +164,7 @@ async fn panicking_write_leaves_no_partial_state(nodes: [Network; 2]) {
     assert_eq!(popped, Some((Money('$', 2), 2, 2)));
 }
 
-/// Their entries are told in another order by each copy.
+/// A value whose copies each iterate over their entries in a different order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Labels {
     labels: HashMap<String, u8>,

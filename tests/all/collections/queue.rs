@@ -27,7 +27,7 @@ fn job(priority: i64, text: &str, value: u64) -> Job {
     (priority, key(text), value)
 }
 
-/// What both sides can do.
+/// Read access common to writers and readers.
 trait Reads {
     /// Ascending.
     fn all(&self) -> Vec<Job>;
@@ -228,7 +228,7 @@ async fn remove_deletes_entries(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "removals");
     done(one.extend((0..6).map(|number| (number, format!("{number}"), 0)))).await;
     let before = done(two.remove(&key("0"))).await;
-    // What is not there is no error, and a write.
+    // Removing a missing key succeeds and counts as a write.
     assert!(done(one.remove(&key("0"))).await > before);
     let version = done(two.remove_keys(["1", "x", "2", "1"].map(key))).await;
     let late = late().await;

@@ -19,7 +19,7 @@ fn key(text: &str) -> String {
     text.to_owned()
 }
 
-/// How long an entry of `insert_while_member` stays after its node was killed.
+/// Returns the time that an `insert_while_member` entry outlives its killed node.
 async fn after_a_crash(nodes: &[Network; 3], config: CollectionConfig) -> Duration {
     let jobs = [0, 1, 2].map(|at| Jobs::writer_with_config(&nodes[at], "jobs", config.clone()));
     for jobs in &jobs {
@@ -34,7 +34,7 @@ async fn after_a_crash(nodes: &[Network; 3], config: CollectionConfig) -> Durati
     let killed = Instant::now();
     eventually(secs(4000), "the end of the entry", || !jobs[0].contains_key(&key("dig"))).await;
     let stayed = killed.elapsed();
-    // Who is there keeps what it has.
+    // A live member keeps its entry.
     sleep(secs(10)).await;
     assert!(jobs[0].contains_key(&key("fill")));
     stayed

@@ -18,7 +18,7 @@ use crate::tickets::pass;
 #[mosaik::replicated("tests.bank", consensus = ConsensusConfig::fast())]
 #[derive(Debug)]
 pub struct Bank {
-    /// What everybody has.
+    /// The balance of each account.
     pub accounts: Map<String, u64>,
     pub moved: Map<u64, u64>,
 }
@@ -517,7 +517,7 @@ async fn value_of_several_fields_can_be_watched([node, other]: [Network; 2]) {
     assert_eq!(total.next().await, Some(0));
     done(bank.accounts().insert(key("a"), 10)).await;
     assert_eq!(within(secs(10), "a change", total.next()).await, Some(10));
-    // The sum stays as it is, and whoever is slow gets the last value only.
+    // The transfer leaves the sum unchanged, and a slow watcher sees only the latest value.
     done(transfer(&bank, "a", "b", 4)).await;
     done(bank.accounts().insert(key("c"), 1)).await;
     let last = done(bank.accounts().insert(key("c"), 2)).await;

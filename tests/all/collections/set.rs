@@ -21,7 +21,7 @@ fn names<const N: usize>(texts: [&str; N]) -> [String; N] {
     texts.map(name)
 }
 
-/// What both sides can do.
+/// Read access common to writers and readers.
 trait Reads {
     fn all(&self) -> Vec<String>;
 }
@@ -149,7 +149,7 @@ async fn remove_deletes_values(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Names, "removals");
     done(one.extend((0..6).map(|number| format!("{number}")))).await;
     let before = done(two.remove(&name("0"))).await;
-    // What is not there is no error, and a write.
+    // Removing a missing value succeeds and counts as a write.
     assert!(done(one.remove(&name("0"))).await > before);
     let version = done(two.remove_many(names(["1", "x", "2", "1"]))).await;
     let late = late().await;

@@ -13,7 +13,7 @@ use super::{config, done, everywhere, four, online, reach};
 
 type List = collections::Vec<u64>;
 
-/// What both sides can do.
+/// Read access common to writers and readers.
 trait Reads {
     fn all(&self) -> Vec<u64>;
 }
@@ -136,7 +136,7 @@ async fn remove_shifts_later_elements(nodes: [Network; 4]) {
     done(two.remove(0)).await;
     done(one.remove(4)).await;
     let before = done(two.remove(1)).await;
-    // What is not there is no error, and a write.
+    // Removing a missing index succeeds and counts as a write.
     let version = done(one.remove(3)).await;
     assert!(version > before);
     let version = done(two.remove(u64::MAX)).await.max(version);

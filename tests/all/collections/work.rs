@@ -1,4 +1,4 @@
-//! Work queues: each job is done once, whoever is lost.
+//! Work queues: each job is done once, even when nodes fail.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -93,7 +93,7 @@ async fn taken_job_survives_a_lost_response(nodes: [Network; 3]) {
     // All at once: what is asked later would wait for an answer to what was asked before.
     let queue = queues[worker].clone();
     let taking = tokio::spawn(async move { join_all((0..3).map(|_| queue.take())).await });
-    // The others hear of it, and it does not hear of their answers.
+    // The worker's requests reach the others, but their responses are dropped.
     others.iter().for_each(|other| nodes.cut(*other, worker));
     let all_taken = || queues[others[0]].counts() == counts(0, 0, 3, 0);
     eventually(secs(20), "all jobs taken", all_taken).await;

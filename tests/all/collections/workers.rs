@@ -1,4 +1,4 @@
-//! What it costs when many wait for one job or value, and what deployments cost a job.
+//! The cost of many waiters on one job or value, and the effect of deployments on a job.
 
 use mosaik::{
     Network,

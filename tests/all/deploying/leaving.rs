@@ -1,4 +1,4 @@
-//! What a member hands over before it stops, and what it reports as lost.
+//! Leaving a group: the handover before a member stops, and its report of lost state.
 
 use std::time::Duration;
 

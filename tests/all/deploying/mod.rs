@@ -1,4 +1,4 @@
-//! What a node does when it is deployed: readiness, draining, leaving, and groups that do not fit.
+//! Deployment behaviour: readiness, draining, leaving and mismatched groups.
 
 use mosaik::{
     CollectionConfig, Network,

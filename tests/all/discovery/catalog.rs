@@ -1,4 +1,4 @@
-//! What an application puts into its own catalog, and what it cannot put there.
+//! Local edits to the catalog, and the ones that are refused.
 
 use mosaik::{
     Network, PeerId, Tag,

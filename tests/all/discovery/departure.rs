@@ -85,7 +85,7 @@ async fn node_that_leaves_right_after_a_sync_is_gone_everywhere() {
         let id = b.local().id();
         meet(&b, &rest[round % 4]).await;
         drop(b);
-        // Those who have not heard of it yet may still hear of it, and then of its end.
+        // Other nodes may still learn of the peer late, and then of its departure.
         let told = &rest[round % 4];
         eventually(secs(5), "the departure", || told.discovery().catalog().get(&id).is_none())
             .await;

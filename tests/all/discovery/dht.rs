@@ -93,7 +93,7 @@ async fn node_is_found_again_after_it_has_died_and_moved() {
     println!("2 nodes found each other through the DHT after {took:.1?}");
     early.shutdown().await;
     late.shutdown().await;
-    // What both have left in the DHT is wrong now.
+    // Both nodes' DHT records are now stale.
     let moved = with_key(&moving).await.unwrap();
     assert_ne!(moved.local().addr(), before);
     let newcomer = with_key(&key()).await.unwrap();

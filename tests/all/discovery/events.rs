@@ -1,4 +1,4 @@
-//! What is told of peers: each thing once, and in order.
+//! Peer events: each is emitted once, and in order.
 
 use std::time::Duration;
 

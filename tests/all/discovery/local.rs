@@ -77,7 +77,7 @@ async fn two_processes_find_each_other_and_what_a_dead_one_left_is_removed() {
     eventually(secs(5), "the removal of what is stale", removed).await;
     let id_c = c.ticket().id();
     assert_eq!(b.line(), format!("discovered {id_c}"));
-    // Of the dead one it may hear later, until that is purged.
+    // It may still discover the dead peer later, until that record is purged.
     assert_eq!(c.line(), format!("discovered {id_b}"));
 }
 

@@ -54,8 +54,8 @@ async fn killed_process_leaves_the_catalog_of_all() {
     let discovery = impatient()
         .with_announce_interval(Duration::from_millis(200))
         .with_bootstrap(process.ticket().clone());
-    // Who waits for the dead longer than for signs of life would purge the living as well: those
-    // of whom it hears only through the dead.
+    // Keep the idle timeout below `PURGE_AFTER`. Otherwise a node would also purge live peers whose
+    // announcements reach it only through the dead one.
     let transport = TransportConfig::default()
         .with_idle_timeout(PURGE_AFTER / 4)
         .with_keep_alive(PURGE_AFTER / 20);

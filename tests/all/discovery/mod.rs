@@ -1,4 +1,4 @@
-//! Who finds whom, how soon, and what is told of it.
+//! Peer discovery: reach, speed and events.
 
 use std::path::Path;
 

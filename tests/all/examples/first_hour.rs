@@ -1,5 +1,5 @@
-//! Programs of somebody's first hour, and what their logs say: whoever reads them must find out what is
-//! wrong, and what to do. `--nocapture` shows the logs.
+//! Programs that a new user would write. Their logs must explain the problem and the fix.
+//! `--nocapture` shows the logs.
 
 use std::{
     fs::{self, File},

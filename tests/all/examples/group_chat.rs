@@ -5,7 +5,7 @@ use std::{process::Command, time::Duration};
 use mosaik_tests::{Process, secs, unique_name};
 
 const PATIENCE: Duration = secs(30);
-/// How many posts each member keeps for those who come late, as the example says.
+/// The number of posts that each member keeps for late joiners, as set in the example.
 const KEPT: usize = 20;
 
 /// Somebody who is in the room.
@@ -35,7 +35,7 @@ impl Member {
         panic!("`{begin}` did not come, but {output:?}");
     }
 
-    /// What is said until these lines have come, in whatever order.
+    /// Collects the output until all lines in `last` have appeared, in any order.
     fn await_lines(&self, mut last: Vec<String>) -> Vec<String> {
         let mut output = Vec::new();
         while !last.is_empty() {
@@ -61,7 +61,7 @@ fn late_member_receives_the_retained_posts_of_all() {
     alice.send_line("/ticket");
     let ticket = alice.await_prefix("* --bootstrap ");
     let mut bob = Member::enter(&network, "Bob", &["--bootstrap", &ticket]);
-    // What comes through a pipe waits until somebody hears it: Bob hears all.
+    // Piped input is held until there is a listener, so Bob receives every post.
     let posts: Vec<_> = (0..KEPT + 5).map(|number| format!("line {number}")).collect();
     posts.iter().for_each(|line| alice.send_line(line));
     for line in &posts {

@@ -1,4 +1,4 @@
-//! Functions: each call is answered by one of those who serve it, whoever is lost.
+//! Functions: each call is answered by one of its handlers, even when nodes fail.
 
 mod lasting;
 mod local;
@@ -84,13 +84,13 @@ mod text {
         if text.is_empty() { Err(Silent) } else { Ok(text.to_uppercase()) }
     }
 
-    /// What is in a file, or why not.
+    /// A fallible function: parses `path` as a number.
     #[mosaik::function("tests.load", errors = "text", require = |peer| !peer.tags().is_empty())]
     pub async fn load(path: String) -> anyhow::Result<u64> {
         path.parse().map_err(|error| anyhow::Error::from(error).context("no number"))
     }
 
-    /// What is served elsewhere.
+    /// A function declared without a body and served elsewhere.
     #[mosaik::function("tests.sum", idempotent = true)]
     pub async fn sum(a: u64, b: u64) -> u64;
 }

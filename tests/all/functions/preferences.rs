@@ -1,4 +1,4 @@
-//! Which handler is called if there are several, in regions that are far apart.
+//! Handler selection across distant regions.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use mosaik_tests::{eventually, secs, within};
 /// From the caller to each region, one way.
 const REGIONS_MS: [u64; 3] = [5, 40, 150];
 
-/// How often each region answers.
+/// Counts the calls answered by each region.
 async fn answers(nodes: &[Network], prefer: &[Preference]) -> [usize; 3] {
     let builder: caller::Builder<'_, (), usize> = nodes[0].functions().caller();
     let builder = prefer.iter().fold(builder, |builder, preference| builder.prefer(*preference));

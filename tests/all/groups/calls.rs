@@ -1,4 +1,4 @@
-//! What becomes of a call when the leader dies, the group forgets its caller, or nobody waits.
+//! The outcome of a call when the leader dies, the group forgets the caller, or nobody awaits it.
 
 use mosaik::{
     Bytes, Network, UniqueId,
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{all_equal, builder, builder_of, event, founded, join, one_leader};
 
-/// What [`Echo`] refuses to decode.
+/// The value that [`Echo`] refuses to decode.
 const UNLUCKY: u64 = 13;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Who comes late, or comes back.
+//! Catching up members that join late or return.
 
 use mosaik::{
     Network,

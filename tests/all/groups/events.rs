@@ -1,4 +1,4 @@
-//! What a group tells of its life.
+//! Group lifecycle events.
 
 use mosaik::{
     Network,

@@ -59,7 +59,7 @@ async fn second_join_of_a_node_must_agree_with_the_first(node: Network) {
     assert_eq!(refused(builder(&node).require_ticket(For(DOOR)).try_join()), "validators");
     let other = node.groups().with_key(key()).with_state_machine(Twin).try_join();
     assert_eq!(other.unwrap_err(), JoinError::TypeMismatch(*first.id()));
-    // What is each member's own need not be the same.
+    // Settings local to a member may differ.
     let second = builder(&node).with_consensus_config(ConsensusConfig::wan()).with_max_voters(3);
     let second = second.try_join().unwrap();
     assert_eq!(second.config().max_voters(), 5);

@@ -1,4 +1,4 @@
-//! Which group it is, and who bonds with whom.
+//! Group identity, and the rules for connecting members.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,7 @@ async fn key_derived_from_a_validator_is_deterministic(node: Network) {
     within(secs(20), "a leader", group.when().leader_elected()).await;
 }
 
-/// The two bond with nobody, and both are told why.
+/// Asserts that neither member connects to the other, and that both report the reason.
 async fn do_not_fit(nodes: &[Network; 2], groups: [Group<Counter>; 2], field: &str) {
     let mut events = groups.each_ref().map(Group::events);
     assert_eq!(groups[0].id(), groups[1].id());
@@ -89,7 +89,7 @@ async fn machine_version_mismatch_is_refused_and_reported_on_both_sides(nodes: [
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
 async fn validator_mismatch_is_refused_and_reported_on_both_sides(nodes: [Network; 2]) {
-    // Who has no ticket would not even hear of it.
+    // Without a ticket, the node would not even learn of the group.
     let ticket = ticket(&nodes[0], DOOR, Expiration::Never);
     nodes[0].discovery().add_ticket(ticket).unwrap();
     let groups = [join(&nodes[0]), builder(&nodes[1]).require_ticket(For(DOOR)).join()];

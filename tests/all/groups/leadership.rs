@@ -1,4 +1,4 @@
-//! Who leads, and what happens when the leader goes.
+//! Leader election and failover.
 
 use std::time::Duration;
 
@@ -95,7 +95,7 @@ async fn departing_leader_is_replaced_before_the_election_timeout(nodes: [Networ
     let replaced =
         || others().all(|(_, group)| group.leader().is_some_and(|now| now != ids[leader]));
     eventually(secs(5), "another leader", replaced).await;
-    // Whoever misses it waits for at least `election_timeout`, 600 ms.
+    // Without the handover, a follower waits at least `election_timeout`, 600 ms.
     assert!(begun.elapsed() < Duration::from_millis(300), "{:?}", begun.elapsed());
     within(secs(5), "the shutdown", shutdown).await.unwrap();
     let other = others().next().unwrap().1;
@@ -175,7 +175,7 @@ async fn reluctant_voters_delay_no_election_and_lead_as_a_last_resort(nodes: [Ne
     };
     let groups: Vec<_> = (0..5).map(join).collect();
     all_online(&groups).await;
-    // Whoever has founded it: a reluctant one hands over.
+    // A reluctant leader hands over, even if it founded the group.
     eventually(secs(60), "a willing leader", || groups[..2].iter().any(Group::is_leader)).await;
     let first = one_leader(&groups).await;
     let second = 1 - first;

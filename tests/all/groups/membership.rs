@@ -1,4 +1,4 @@
-//! Who votes: the leader sees to it.
+//! Voter membership, as managed by the leader.
 
 use std::collections::BTreeSet;
 
@@ -92,7 +92,7 @@ async fn next_leader_reports_changes_that_the_lost_leader_did_not(nodes: [Networ
     let others: Vec<_> = (0..3).filter(|place| *place != leader).collect();
     let mut events: Vec<_> = others.iter().map(|place| founders[*place].events()).collect();
     let mut own = learner.events();
-    // What it logs arrives, and it does not hear of it.
+    // The leader's entries reach the others, but their acknowledgements are dropped.
     others.iter().for_each(|other| nodes.cut(*other, leader));
     let evicted = founders[leader].evict(ids[3]);
     let removed = GroupEvent::MemberRemoved(ids[3], MembershipReason::Unfinished);
@@ -100,7 +100,7 @@ async fn next_leader_reports_changes_that_the_lost_leader_did_not(nodes: [Networ
         select_all(events.iter_mut().map(|events| Box::pin(await_event(events, removed.clone()))));
     let (evicted, ..) = tokio::join!(evicted, next);
     assert_eq!(evicted, Err(OperateError::Timeout));
-    // Who is out learns why.
+    // The removed member learns the reason.
     await_event(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
     await_event(&mut own, GroupEvent::Entered).await;
 }

@@ -1,4 +1,4 @@
-//! What many commands leave behind.
+//! Memory use after many commands.
 
 use mosaik_tests::{NodeProcess, private_dir, unique_name};
 

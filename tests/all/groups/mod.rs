@@ -129,7 +129,7 @@ fn ids(nodes: &[Network]) -> Vec<PeerId> {
     nodes.iter().map(|node| node.local().id()).collect()
 }
 
-/// Waits until this peer votes, by the word of whoever leads.
+/// Waits until a leader reports `peer` as a voter.
 async fn votes(events: &mut [Events], peer: PeerId) {
     let reported = events.iter_mut().map(|events| {
         let added = |event: &GroupEvent| match event {

@@ -1,4 +1,4 @@
-//! What operators ask for, and work that only the leader does.
+//! Operator requests, and work that runs only on the leader.
 
 use std::{
     future::pending,
@@ -66,7 +66,7 @@ async fn leadership_transfer_to_a_silent_member_fails(nodes: [Network; 3]) {
     let leader = one_leader(&groups).await;
     let silent = (leader + 1) % 3;
     nodes.crash(silent);
-    // Whether that is noticed before or after: it does not lead, and nobody says that it does.
+    // The transfer fails whether the crash is detected before or during it.
     let answer = within(secs(20), "an answer", groups[leader].transfer_to(ids[silent])).await;
     assert!(matches!(answer, Err(Error::Unsuitable(..) | Error::Timeout)), "{answer:?}");
     let left: Vec<_> = (0..3).filter(|place| *place != silent).collect();
@@ -133,7 +133,7 @@ async fn voter_evicted_at_the_minimum_is_barred_until_a_learner_replaces_it(node
     };
     eventually(secs(5), "the end of its bonds", || cut_off(&groups)).await;
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
-    // Whoever leads next goes on with it.
+    // The next leader completes the eviction.
     within(secs(5), "the transfer", groups[leader].transfer_to(ids[other])).await.unwrap();
     await_event(&mut events[other], barred).await;
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
@@ -143,7 +143,7 @@ async fn voter_evicted_at_the_minimum_is_barred_until_a_learner_replaces_it(node
         .await;
     await_event(&mut events[other], GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted))
         .await;
-    // What its node is now is welcome.
+    // The restarted node is admitted again.
     within(secs(30), "its return", groups[out].when().online()).await;
     let own = within(secs(5), "its command", groups[out].execute(1)).await.unwrap();
     assert_eq!(*own, 3);
@@ -200,7 +200,7 @@ async fn leaving_member_is_removed_and_its_bonds_end(nodes: [Network; 4]) {
     within(secs(5), "a command", leader.execute(1)).await.unwrap();
 }
 
-/// What the work of leaders has seen.
+/// Observations recorded by the leader-only work.
 #[derive(Default)]
 struct Work {
     running: Vec<usize>,

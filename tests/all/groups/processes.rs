@@ -33,7 +33,7 @@ impl Member {
         Self { process, id, said: RefCell::default() }
     }
 
-    /// Whether it has said this, now or before.
+    /// Returns true if the process has printed `line` at any time.
     fn has_printed(&self, line: &str) -> bool {
         let new = std::iter::from_fn(|| self.process.line_within(Duration::ZERO));
         let mut said = self.said.borrow_mut();
@@ -144,7 +144,7 @@ async fn execute_with_retry(group: &Group<Counter>, number: u64) -> u64 {
     }
 }
 
-/// How long it takes from the end of a leader until the next command is answered.
+/// Measures the time from the loss of a leader until the next command is answered.
 async fn failover(profile: &'static str) -> Vec<Duration> {
     let mut cluster = Cluster::start(profile).await;
     let mut times = Vec::new();
@@ -186,7 +186,7 @@ async fn paused_leader_is_replaced_and_resumes_as_a_follower() {
         let total = within(secs(10), "a command", execute_with_retry(&cluster.group, 1)).await;
         assert_eq!(total, 2 * round);
         stopped.process.resume();
-        // It hears that it does not lead, and gets what it has missed.
+        // The resumed member steps down and catches up.
         within(secs(10), "a command", execute_with_retry(&cluster.group, 1)).await;
         let line = format!("total {}", 2 * round + 1);
         eventually(secs(20), "what it has missed", || stopped.has_printed(&line)).await;

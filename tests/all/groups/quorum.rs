@@ -1,4 +1,4 @@
-//! What each quorum promises when the network is split, and when members are gone.
+//! The guarantees of each quorum under partitions and member loss.
 
 use mosaik::{
     Network,
@@ -64,7 +64,7 @@ async fn leader_that_cannot_send_is_replaced(nodes: [Network; 3]) {
     let pair: Vec<_> = others.iter().map(|place| groups[*place].clone()).collect();
     one_leader(&pair).await;
     within(secs(5), "a command", pair[0].execute(1)).await.unwrap();
-    // It hears of the other one.
+    // The old leader learns of the new one.
     within(secs(5), "its end", groups[leader].when().is_follower()).await;
     nodes.heal();
     all_online(&groups).await;
@@ -148,7 +148,7 @@ async fn shorter_of_two_merging_elastic_groups_yields_and_reports_its_loss(nodes
     // More commands beat more voters.
     for events in &mut events[..3] {
         let (dropped, merged, repeated) = event(events, |event| match event {
-            // Who founded alone at first has lost nothing by it.
+            // A node that first founded the group alone has lost nothing.
             GroupEvent::Merged { dropped: 0, .. } => None,
             GroupEvent::Merged { dropped, merged, repeated, .. } => {
                 Some((*dropped, *merged, *repeated))

@@ -1,4 +1,4 @@
-//! What the published crate's tests saw of groups, as far as no other file here asks for it.
+//! Group behaviour checked by the published crate's tests and not covered elsewhere.
 
 use mosaik::{
     Bytes, Network, UniqueId,

@@ -60,7 +60,7 @@ async fn member_is_admitted_when_its_ticket_arrives(nodes: [Network; 2]) {
     eventually(secs(20), "one group", || groups[0].leader() == groups[1].leader()).await;
 }
 
-/// The leader hears of it from the third, and cannot fetch it.
+/// The leader learns of the ticket through the third node, but cannot fetch it.
 #[mosaik::network_test(sim, seed = 1)]
 async fn announced_ticket_that_never_arrives_does_not_count(nodes: [Network; 3]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
@@ -257,7 +257,7 @@ async fn leader_without_a_ticket_hands_on_to_one_with_a_ticket(nodes: [Network; 
         .collect();
     all_online(&groups).await;
     let leader = one_leader(&groups).await;
-    // Which one would be its successor otherwise is not known.
+    // Pick any follower: the leader's successor is not known in advance.
     let other = (leader + 1) % 5;
     for out in [leader, other] {
         nodes[out].discovery().remove_tickets_of(DOOR);

@@ -1,4 +1,4 @@
-//! What of a group's life can be awaited.
+//! Awaitable group conditions.
 
 use mosaik::{
     Network,
@@ -111,13 +111,13 @@ async fn log_conditions_report_uncommitted_entries_and_their_replacement(nodes: 
     within(secs(10), "the others", moved).await;
     within(secs(5), "a command", groups[others[0]].execute(5)).await.unwrap();
     nodes.heal();
-    // Who looks only now sees it as well.
+    // A wait that starts only now also sees it.
     within(secs(15), "its return", committed.reaches(2)).await;
     within(secs(15), "the replacement", before).await;
     let [was_shorter, was_undone] = reverted;
     assert!(was_shorter.now_or_never().is_none(), "the first command is still there");
     assert!(was_undone.now_or_never().is_none(), "what is committed stays");
-    // The calls of before go again, by whoever leads now.
+    // The earlier calls are resubmitted through the current leader.
     within(secs(15), "the calls", advanced).await;
     for group in &groups {
         within(secs(15), "the calls", group.when().committed().reaches(5)).await;

@@ -1,8 +1,8 @@
 //! Every attack beside an honest pair, in processes of their own: nothing is lost, nothing panics,
 //! the memory of the attacked node is bounded, and it counts what it refuses by the reason.
 //!
-//! How much of its rate the pair keeps depends on what else the machine does: only the campaign
-//! asserts that.
+//! The throughput that the pair retains depends on the machine's load, so only the campaign asserts
+//! it.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What nodes report, and the overview of all.
+//! Node reports and the network overview.
 
 use std::time::Duration;
 

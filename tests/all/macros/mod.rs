@@ -1,4 +1,5 @@
-//! What the macros declare, between whole nodes. Their forms and errors are tested in `ui-tests/`.
+//! Macro-generated code, run on real nodes. The macros' syntax and errors are tested in
+//! `ui-tests/`.
 
 mod unreadable;
 

@@ -1,4 +1,4 @@
-//! What a node publishes, and how it is scraped.
+//! Published metrics and scraping.
 
 mod collections;
 mod dashboard;

@@ -1,4 +1,4 @@
-//! Where a node listens, and what of its configuration is refused.
+//! Listen addresses and invalid configurations.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What the log says in the first hour, when nodes do not find or do not like each other.
+//! Log messages that a new user sees when nodes cannot find each other or refuse each other.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What is left of a node that ended: nothing.
+//! A stopped node leaves nothing behind.
 
 use mosaik::{Network, StreamId, collections::Map, discovery::Event, futures::StreamExt};
 use mosaik_tests::{eventually, nodes, secs, within};
@@ -56,7 +56,7 @@ async fn handles_report_that_their_network_ended() {
     within(secs(10), "the end of both handles", ended).await;
 }
 
-/// What each of them takes is given back: tasks, places in the catalog, handles in registries.
+/// Dropping a handle releases its tasks, catalog slots and registry entries.
 #[mosaik::network_test(sim, seed = 1)]
 async fn short_lived_handles_leave_nothing_behind(nodes: [Network; 2]) {
     let [one, two] = &nodes;

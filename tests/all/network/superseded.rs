@@ -14,7 +14,7 @@ async fn duplicate_key_stops_one_node_with_an_error_and_ends_its_handles() {
     let second = twin().build().await.unwrap();
     within(secs(5), "the dial", second.discovery().dial(peer.local().addr())).await;
     let second_closed = second.closed();
-    // Both are young: which one stays depends on who hears of the other first.
+    // Both nodes are new, so the survivor depends on which discovers the other first.
     let stopped = within(secs(20), "the end of one", async {
         tokio::select! {
             stopped = first_closed => (stopped, true),

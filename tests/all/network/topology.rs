@@ -1,4 +1,4 @@
-//! Who sends what to whom.
+//! The topology of streams between nodes.
 
 use mosaik::{
     Datum, Network,

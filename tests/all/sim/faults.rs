@@ -1,4 +1,4 @@
-//! What a user can do to simulated nodes.
+//! Faults that users can inject into simulated nodes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Who may subscribe, and what the others are told.
+//! Subscriber admission, and the refusals that other peers receive.
 
 use mosaik::{futures::StreamExt, tag};
 use mosaik_tests::{eventually, nodes, secs, within};

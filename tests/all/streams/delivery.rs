@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 const MANY: u64 = 200_000;
 
-/// Reads `0..count` in order; pauses every `pause_every` datums.
+/// Reads `0..count` in order; pauses every `pause_every` items.
 async fn read_all(network: &Network, count: u64, pause_every: u64) {
     let mut consumer = network.streams().consume::<u64>();
     for expected in 0..count {

@@ -1,4 +1,4 @@
-//! What newcomers copy: the two snippets that introduce streams.
+//! The two snippets that introduce streams to new users.
 
 use mosaik::futures::StreamExt;
 use mosaik_tests::{nodes, secs, within};

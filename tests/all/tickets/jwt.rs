@@ -40,7 +40,7 @@ const ALGORITHMS: [JwtAlgorithm; 12] = [
     JwtAlgorithm::Ps512,
 ];
 
-/// For whom `pyjwt.py` was told to make the tokens.
+/// The subject of the tokens that `pyjwt.py` generated.
 fn subject() -> PeerId {
     SecretKey::from_bytes(&[0; 32]).public()
 }
@@ -133,7 +133,7 @@ async fn key_order_is_named_in_the_refusal_or_ignored(nodes: [Network; 2]) {
     until("a bond", || unordered.iter().all(|group| group.bonds().len() == 1)).await;
 }
 
-/// What signs by an algorithm, and the half of it that PyJWT is told.
+/// Returns a signing key for `algorithm`, and the verification key to pass to PyJWT.
 fn signing_key(algorithm: JwtAlgorithm) -> (SigningKey, Value) {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     match algorithm {

@@ -23,7 +23,7 @@ pub(crate) const SAFE: TicketClass = unique_id!("tests.safe");
 /// Passes tickets of a class that were made for the peer that shows them.
 pub(crate) struct For(pub(crate) TicketClass);
 
-/// What is in such a ticket; the rest is there to make it large.
+/// The payload of a test ticket. The string is padding.
 type Content = (PeerId, Expiration, String);
 
 impl TicketValidator for For {
@@ -65,7 +65,7 @@ pub(crate) async fn pass(span: Duration) {
     tokio::time::sleep(span).await;
 }
 
-/// How long until a condition holds; at most two minutes of simulated time.
+/// Waits up to two minutes of simulated time for `condition`, and returns the time it took.
 async fn until(what: &str, condition: impl FnMut() -> bool) -> Duration {
     eventually(secs(120), what, condition).await
 }

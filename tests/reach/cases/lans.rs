@@ -26,7 +26,7 @@ fn one_lan() -> Outcome {
     Ok(())
 }
 
-/// Nodes on two LANs find each other by one that both are told of.
+/// Nodes on two LANs find each other through a shared bootstrap node.
 fn two_lans(ip: Ip) -> Outcome {
     let host = |name| match ip {
         Ip::V4 => Host::new(name).without_ipv6(),

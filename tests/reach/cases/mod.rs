@@ -1,4 +1,4 @@
-//! What is tried, and what several cases do alike.
+//! The reachability cases and their shared helpers.
 
 mod addresses;
 mod lans;

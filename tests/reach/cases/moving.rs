@@ -46,7 +46,8 @@ fn to_another_lan(who: usize, is_relayed: bool) -> Outcome {
     Ok(())
 }
 
-/// The consumer's machine sleeps for longer than its place is kept: it is told what it has missed.
+/// The consumer's machine sleeps for longer than the producer keeps its subscription. The consumer
+/// reports the missed items.
 fn asleep() -> Outcome {
     let lan = Lan::new(&Host::new("switch"), 1, Ip::Both);
     let hosts = ["anna", "bert"].map(Host::new);

@@ -18,12 +18,13 @@ pub const CASES: &[Case] = &[
     .by_command(),
 ];
 
-/// How the direct path comes about.
+/// The event that opens the direct path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Opening {
     /// The hosts are connected to another LAN.
     Cable,
-    /// The router between them lets packets through. Nobody tells the nodes, and iroh tries once a minute.
+    /// The router between them lets packets through. The nodes are not notified, and iroh tries
+    /// once a minute.
     Router,
 }
 

@@ -11,14 +11,14 @@ pub(super) const PROGRAMS: &[Program] = &[
     ("interrupted::nodes_stop_after_the_network_is_lost", || stop_two(&["down"])),
 ];
 
-/// A machine on which nodes reach each other until it is told `down`.
+/// A machine whose nodes can reach each other until the `down` command.
 const MACHINE: &str = "
 set -e
 ip link set lo up
 ";
 
-/// Starts two members of a room, prints what they print with their number in front, and does what
-/// it is told: `say 1 LINE`, `down`, `stop 1`.
+/// Starts two members of a room and prefixes their output with their number. Accepts the commands
+/// `say 1 LINE`, `down` and `stop 1`.
 const ROOM: &str = r#"
 declare -A input member
 for who in 1 2; do
@@ -44,7 +44,7 @@ while read -r what who line; do
 done
 "#;
 
-/// What is printed until this line has come.
+/// Collects the output up to the line `last`.
 fn until(room: &Process, last: &str) -> Vec<String> {
     let mut lines = Vec::new();
     while lines.last().is_none_or(|line| line != last) {

@@ -1,4 +1,4 @@
-//! Nodes on one LAN, without anything that tells them of each other.
+//! Nodes on one LAN, with no bootstrap peers.
 //!
 //! The LAN is a pair of virtual interfaces in network namespaces of the test's own, so that nothing
 //! is sent on the real one.
@@ -86,7 +86,7 @@ fn other_networks_on_one_lan_stay_apart() -> Outcome {
     Ok(())
 }
 
-/// A node that started before there was a LAN hears of others once there is one.
+/// A node that started before there was a LAN discovers others once there is one.
 fn nodes_meet_on_a_lan_that_comes_up_later() -> Outcome {
     is_permitted(&format!("{CABLE}{LAN}"))?;
     let name = unique_name();

@@ -43,8 +43,8 @@ cut() { ip route add blackhole 10.78.$1.2/32; echo 0 > /proc/sys/net/ipv4/conf/v
 heal() { ip route del blackhole 10.78.$1.2/32; echo 1 > /proc/sys/net/ipv4/conf/v$1/forwarding; }
 "#;
 
-/// Starts a member on each host, prints what they say with the host's number in front, and does
-/// what it is told: `cut 2`, `heal 2`, `say 2 LINE`.
+/// Starts a member on each host and prefixes its output with the host's number. Accepts the
+/// commands `cut 2`, `heal 2` and `say 2 LINE`.
 const MEMBERS: &str = r#"
 for i in 1 2 3; do
     fifo=$(mktemp -u)
@@ -92,7 +92,7 @@ impl Hosts {
         hosts
     }
 
-    /// What a member has said so far.
+    /// Returns a member's output so far.
     fn lines(&self, place: usize) -> Vec<String> {
         let new = std::iter::from_fn(|| self.router.line_within(Duration::ZERO));
         let mut said = self.said.borrow_mut();

@@ -22,9 +22,9 @@ static MEMORY: PeakAlloc = PeakAlloc;
 
 /// The longest time for one input, of the processor.
 const LONGEST: Duration = Duration::from_millis(500);
-/// What a decoder may allocate at once whatever the input: errors, and what it works with.
+/// The fixed part of a decoder's allocation limit, for errors and working memory.
 const MEMORY_FIXED: usize = 128 * 1024;
-/// What it may allocate at once for each byte of input.
+/// The additional allocation allowed per byte of input.
 const MEMORY_PER_BYTE: usize = 512;
 
 #[derive(Debug, Parser)]

@@ -60,7 +60,7 @@ fn main() -> Result<ExitCode> {
     })
 }
 
-/// What a seed gave: the digest of all messages, and the faults with their times.
+/// The result of one seed: the digest of all messages, and the faults with their times.
 type Course = (u64, Vec<(Duration, Fault)>);
 
 /// Fails if a seed did not have the same faults twice.

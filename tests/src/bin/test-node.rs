@@ -18,7 +18,7 @@
 //! `test-node NETWORK fill COMMANDS`: gives a group of three members in this process so many commands,
 //! and prints, after each quarter of them, how many those were and how many bytes are resident. With a
 //! `DIRECTORY` after it, the group is on disk.
-//! `test-node NETWORK map elastic | strict`: has a map, and does with it as it is told; see
+//! `test-node NETWORK map elastic | strict`: has a map driven by commands on stdin; see
 //! `tests/src/map_node.rs`.
 //! `test-node NETWORK transfer MEGABYTES`: has a process of its own read a map of that size, and prints
 //! what the transfer took in memory on both sides; see `tests/src/transfer.rs`.

@@ -1,4 +1,4 @@
-//! What is done to the nodes of a run.
+//! Faults injected into the nodes of a run.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use mosaik::{
 };
 use rand::{RngExt, rngs::StdRng, seq::SliceRandom};
 
-/// How far a clock is set ahead or behind.
+/// The maximum clock skew in either direction.
 const SKEW_MAX_MS: i64 = 10_000;
 
 /// One thing that is done to the nodes.
@@ -18,27 +18,27 @@ pub enum Fault {
     Partition(Vec<usize>, Vec<usize>),
     /// Lets nothing through in one direction.
     Cut {
-        /// Who sends.
+        /// The sending node.
         from: usize,
-        /// Who gets nothing.
+        /// The node that no longer receives.
         to: usize,
     },
     /// Undoes that.
     Mend {
-        /// Who sends.
+        /// The sending node.
         from: usize,
-        /// Who gets it again.
+        /// The node that receives again.
         to: usize,
     },
     /// Undoes all cuts.
     Heal,
     /// Sets one direction between two nodes.
     Link {
-        /// Who sends.
+        /// The sending node.
         from: usize,
         /// To whom.
         to: usize,
-        /// What it is like from then on.
+        /// The link's new quality.
         quality: LinkQuality,
     },
     /// Sets all links.

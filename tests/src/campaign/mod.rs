@@ -32,9 +32,9 @@ use crate::scaled;
 /// It takes a second or two, of a group 20 s in a debug build, and much longer on a busy machine.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// What came of one seed, in whichever campaign.
+/// The result of one seed, in any campaign.
 trait Verdict: Default + Send + 'static {
-    /// What is wrong.
+    /// Returns the violations found.
     fn findings(&mut self) -> &mut Vec<String>;
 }
 

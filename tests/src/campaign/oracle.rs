@@ -11,12 +11,12 @@ use super::{outages::Outages, plan::Kind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
     pub node: usize,
-    /// How often the node had been restarted.
+    /// The node's restart count.
     pub run: u32,
     pub stream: usize,
 }
 
-/// A datum that was received.
+/// A received item.
 #[derive(Clone, Copy, Debug)]
 pub struct Received {
     pub consumer: Place,
@@ -25,48 +25,48 @@ pub struct Received {
     pub n: u64,
     /// It was marked as redelivered.
     pub redelivered: bool,
-    /// How much time after the start.
+    /// The time since the start of the run.
     pub at: Duration,
 }
 
-/// What a consumer has of one run of a producer.
+/// A consumer's progress through one run of a producer.
 #[derive(Clone, Copy, Debug)]
 struct Had {
     /// The number that it expects next.
     next: u64,
-    /// When it received the last one.
+    /// The time at which the last item was received.
     at: Duration,
 }
 
-/// What a consumer was told of a producer's node since the last datum from there.
+/// The gaps reported to a consumer since the last item from a producer's node.
 #[derive(Clone, Copy, Debug, Default)]
 struct ReportedGap {
     missing: u64,
     restarted: bool,
 }
 
-/// Nothing may be doubled or reordered between a subscribed consumer and its producer, and nothing
-/// may be missing that was not reported; a consumer may begin anywhere. Where the producer waits
-/// for its consumers, nothing may be missing at all unless the two were kept apart for too long.
-/// In a share group each datum reaches somebody, and all deliveries of it but one are marked. That
-/// one may be the last: who is cut off still has what came before.
+/// Checks that no item is duplicated or reordered between a subscribed consumer and its producer,
+/// and that every gap is reported; a consumer may begin anywhere. If the producer waits for its
+/// consumers, there may be no gap at all unless the two were partitioned for too long. In a share
+/// group each item reaches some consumer, and all its deliveries but one are marked. The unmarked
+/// one may come last, since a disconnected consumer still holds earlier items.
 #[derive(Debug, Default)]
 pub struct Oracle {
-    /// How each stream treats those who lag.
+    /// Each stream's policy for lagging consumers.
     kinds: Vec<Kind>,
     had: BTreeMap<(Place, Place), Had>,
     /// The latest run of a producer's node that a consumer received anything from.
     runs: BTreeMap<(Place, usize), u32>,
     reported: BTreeMap<(Place, usize), ReportedGap>,
-    /// All that a consumer was told is missing.
+    /// The total number of items reported missing to each consumer.
     told_in_all: BTreeMap<Place, u64>,
-    /// What the share group got of each producer.
+    /// The items that the share group received from each producer.
     shared: BTreeMap<Place, BTreeSet<u64>>,
-    /// What it got of each producer that was not marked.
+    /// The unmarked items that the share group received from each producer.
     originals: BTreeMap<Place, BTreeSet<u64>>,
-    /// What was done to the links.
+    /// The history of link faults.
     pub outages: Outages,
-    /// What is wrong.
+    /// The violations found.
     pub findings: Vec<String>,
     /// Datums that consumers received.
     pub received: u64,
@@ -80,7 +80,7 @@ impl Oracle {
         Self { kinds, ..Self::default() }
     }
 
-    /// A consumer received a datum.
+    /// Records a received item.
     pub fn received(&mut self, received: Received) {
         self.received += 1;
         match self.kinds.get(received.producer.stream).copied().unwrap_or_default() {
@@ -152,8 +152,8 @@ impl Oracle {
         }
     }
 
-    /// A consumer was told that so many datums of a producer on this node are missing before the
-    /// next one; `None`: that it is a new producer.
+    /// Records a report that `missing` items from a producer on this node precede the next one.
+    /// `None` reports a new producer.
     pub fn reported(&mut self, consumer: Place, producer_node: usize, missing: Option<u64>) {
         *self.told_in_all.entry(consumer).or_default() += missing.unwrap_or_default();
         let reported = self.reported.entry((consumer, producer_node)).or_default();
@@ -163,13 +163,13 @@ impl Oracle {
         }
     }
 
-    /// How many datums a consumer was told are missing.
+    /// Returns the number of items reported missing to `consumer`.
     #[must_use]
     pub fn reported_missing(&self, consumer: Place) -> u64 {
         self.told_in_all.get(&consumer).copied().unwrap_or_default()
     }
 
-    /// What a consumer lacks of the first `count` datums of a producer, now that all should have
+    /// Describes which of a producer's first `count` items a consumer lacks, once all should have
     /// arrived.
     #[must_use]
     pub fn lacks(&self, consumer: Place, producer: Place, count: u64) -> Option<String> {
@@ -204,7 +204,7 @@ mod tests {
     const C: Place = Place { node: 2, run: 0, stream: 0 };
     const AGAIN: Place = Place { run: 1, ..B };
 
-    /// What an oracle finds in a history.
+    /// Returns the oracle's findings for a history.
     fn findings(kind: Kind, history: impl FnOnce(&mut History)) -> Vec<String> {
         let mut history_of = History { oracle: Oracle::new(vec![kind]), at: 0 };
         history(&mut history_of);
@@ -213,7 +213,7 @@ mod tests {
 
     struct History {
         oracle: Oracle,
-        /// A second passes with every datum.
+        /// The clock, which advances one second per item.
         at: u64,
     }
 

@@ -1,4 +1,4 @@
-//! What kept two nodes apart, and when: what may excuse that something is missing.
+//! The history of outages between nodes, which may excuse missing items.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,7 +14,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// between: neither end had noticed yet, or the redial fell into the second.
 const RESPITE: Duration = Duration::from_secs(5);
 
-/// Where packets are lost or late it takes several attempts, and so much longer, to come back.
+/// The allowance for lossy or slow links, where reconnecting takes several attempts.
 const LABORIOUS: Duration = RESPITE;
 
 /// From a node to a node.
@@ -63,8 +63,8 @@ impl Outages {
         }
     }
 
-    /// Whether the two were kept apart in this time for so long that the producer need not have
-    /// held the consumer's place any more.
+    /// Returns true if, between `from` and `to`, the two nodes were separated for so long that the
+    /// producer may have dropped the subscription.
     pub fn excuse(&self, one: usize, other: usize, from: Duration, to: Duration) -> bool {
         let between = (one, other);
         let kept_apart = |(begun, ended): (Duration, Duration)| {
@@ -77,7 +77,7 @@ impl Outages {
     }
 }
 
-/// When something was so for the ways between nodes.
+/// The periods during which a fault affected each directed link.
 #[derive(Debug, Default)]
 struct Spells {
     open: BTreeMap<Way, Duration>,

@@ -7,7 +7,7 @@ use std::{
 };
 
 thread_local! {
-    /// What panicked in this thread, while it is recorded.
+    /// The panics on this thread, while recording is on.
     static RECORD: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 

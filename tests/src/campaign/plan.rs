@@ -1,4 +1,4 @@
-//! What is done to the nodes of one run, and when: by the seed alone, as plain values.
+//! The fault schedule of one run, as plain values derived from the seed alone.
 
 use std::time::Duration;
 
@@ -9,18 +9,18 @@ use super::fault::{Fault, pair};
 /// The longest a fault lasts before what it did is undone.
 const FAULT_MAX_MS: u64 = 40_000;
 
-/// What one seed stands for.
+/// The scenario generated from one seed.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// How many nodes there are.
+    /// The number of nodes.
     pub nodes: usize,
     /// For each stream who produces it and who consumes it.
     pub streams: Vec<Stream>,
-    /// What is done, at how much time after the start; in order.
+    /// The faults in order, each with its time since the start.
     pub faults: Vec<(Duration, Fault)>,
 }
 
-/// What a stream does with consumers that lag or share it.
+/// A stream's policy for consumers that lag or share it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kind {
     /// The producer waits for them.
@@ -37,9 +37,9 @@ pub struct Stream {
     pub kind: Kind,
     pub producers: Vec<usize>,
     pub consumers: Vec<usize>,
-    /// The longest pause between two datums.
+    /// The longest pause between two items.
     pub pause: Duration,
-    /// The largest datum in bytes.
+    /// The size of the largest item in bytes.
     pub datum_bytes: usize,
 }
 

@@ -18,23 +18,23 @@ use super::{
     workload::{Phase, Sent, Shared, Streams},
 };
 
-/// How long all may take to know each other again after the last fault.
+/// The time allowed for the catalogs to converge after the last fault.
 const CATALOGS_LIMIT: Duration = Duration::from_secs(120);
-/// How long consumers may take after that to be subscribed to all producers.
+/// The time allowed after that for consumers to subscribe to all producers.
 const SUBSCRIBED_LIMIT: Duration = Duration::from_secs(60);
-/// How long the last datums may take.
+/// The time allowed for the last items to arrive.
 const LAST_LIMIT: Duration = Duration::from_secs(60);
-/// How often conditions are looked at.
+/// The polling interval for conditions.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What came of one seed.
+/// The result of one seed.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// What is wrong; empty is good.
+    /// The violations found; empty on success.
     pub findings: Vec<String>,
-    /// How many nodes there were.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How many faults they had, and ends of faults.
+    /// The number of faults and repairs.
     pub faults: usize,
     /// Datums that consumers received.
     pub received: u64,
@@ -44,7 +44,7 @@ pub struct Outcome {
     pub elapsed: Duration,
     /// From the last fault until all catalogs were equal.
     pub healed: Duration,
-    /// What was done, and when.
+    /// The injected faults, with their times.
     pub done: Vec<(Duration, Fault)>,
     /// Tells whether two runs of the seed went the same way.
     pub digest: u64,
@@ -217,7 +217,7 @@ impl Run {
         })
     }
 
-    /// What consumers count as missed is what they were told.
+    /// Checks each consumer's count of missed items against the gaps reported to it.
     fn compare_missed(&self) {
         for (place, consumer) in self.streams.values().flat_map(|streams| &streams.consumers) {
             let (counted, reported) =

@@ -1,4 +1,4 @@
-//! What the nodes do meanwhile: producers that number their datums, consumers that read them.
+//! The workload of a run: producers that number their items, and consumers that read them.
 
 use std::{
     collections::BTreeMap,
@@ -30,14 +30,14 @@ use super::{
     plan::{Kind, Stream},
 };
 
-/// How many datums each producer sends after all is healed.
+/// The number of items that each producer sends after all faults are healed.
 const LAST: u64 = 10;
-/// How far consumers may be behind where they skip what is oldest.
+/// The buffer size of streams that drop the oldest items.
 const SHORT_BUFFER: usize = 8;
 /// Longer than any run: what a share group has not received waits for its members to come back.
 const FOREVER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A numbered datum.
+/// A numbered item.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Numbered {
     node: u32,
@@ -46,7 +46,7 @@ pub struct Numbered {
     filling: Bytes,
 }
 
-/// What producers are to do.
+/// The phase of a run, which controls the producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// Send at their own pace.
@@ -57,7 +57,7 @@ pub enum Phase {
     Last,
 }
 
-/// What a producer has sent.
+/// A producer's progress.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sent {
     pub count: u64,
@@ -65,7 +65,7 @@ pub struct Sent {
     pub all: bool,
 }
 
-/// What all streams of a run share.
+/// State shared by all streams of a run.
 #[derive(Clone, Debug)]
 pub struct Shared {
     oracle: Arc<Mutex<Oracle>>,
@@ -110,7 +110,7 @@ impl Shared {
         self.sent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What a consumer was told before the datum that it has just received.
+    /// Records the gaps reported to a consumer before the item that it has just received.
     fn take_reports(&self, consumer: Place, events: &mut broadcast::Receiver<Event>) {
         loop {
             match events.try_recv() {

@@ -1,4 +1,4 @@
-//! What hostile peers do, each until its time is over.
+//! The attacks of hostile peers. Each runs until its deadline.
 
 use std::{fmt, path::PathBuf, str::FromStr, time::Duration};
 
@@ -72,7 +72,7 @@ attacks! {
     WordGarbage = "word-garbage",
     /// Producers that send noise, frames without end, and far more than the window.
     LyingProducer = "lying-producer",
-    /// Sixteen producers that begin the longest datum, and never send its last byte.
+    /// Sixteen producers that begin the largest item and never send its last byte.
     BegunDatums = "begun-datums",
     /// Peers that the node dials: noise, lies and half a hello from the other end.
     HostileAcceptor = "hostile-acceptor",
@@ -109,12 +109,12 @@ impl FromStr for Attack {
     }
 }
 
-/// Who is attacked.
+/// The node under attack.
 #[derive(Clone, Debug)]
 pub struct Victim {
     /// The name of its network.
     pub network: String,
-    /// Where it listens.
+    /// The node's listen address.
     pub address: EndpointAddr,
     /// Through which it finds nodes of the same machine.
     pub directory: Option<PathBuf>,
@@ -171,7 +171,7 @@ impl Aim<'_> {
 }
 
 impl Attack {
-    /// Whether the attackers must have been let in for this.
+    /// Returns true if the attack requires the attackers to be admitted.
     #[must_use]
     pub const fn is_from_within(self) -> bool {
         !matches!(
@@ -185,7 +185,7 @@ impl Attack {
         )
     }
 
-    /// How many identities attack at once.
+    /// Returns the number of identities that attack at once.
     const fn identities(self) -> usize {
         match self {
             Self::BegunDatums => 16,
@@ -193,7 +193,7 @@ impl Attack {
         }
     }
 
-    /// What the node must count as refused: one reason of each list.
+    /// Returns the refusals that the node must count: one reason from each list.
     #[must_use]
     pub const fn expected(self) -> &'static [&'static [&'static str]] {
         match self {
@@ -227,13 +227,13 @@ impl Attack {
         }
     }
 
-    /// How long it must last to show what it is for.
+    /// Returns the minimum duration for the attack to take effect.
     #[must_use]
     pub const fn least(self) -> Duration {
         match self {
             // A subscription that says nothing has five seconds.
             Self::HalfOpenStreams => Duration::from_millis(7500),
-            // The datums are begun, and then broken off in time to be counted.
+            // Leave time for the partial items to be aborted and counted.
             Self::BegunDatums => producers::BROKEN_OFF.saturating_mul(2),
             _ => Duration::ZERO,
         }

@@ -13,11 +13,11 @@ use anyhow::Context;
 use super::{attacks::Attack, pair::Pair};
 use crate::{scaled, secs};
 
-/// What the attacked node may take, in MiB: 256 MB.
+/// The memory limit of the attacked node in MiB (256 MB).
 const MEMORY_MAX_MIB: u64 = 256_000_000 / (1024 * 1024);
 /// The part of the undisturbed rate that must be left.
 const GOAL: f64 = 0.5;
-/// How long an attack goes on before the rate is measured.
+/// The time that an attack runs before the rate is measured.
 const WARM_UP: Duration = Duration::from_millis(300);
 /// Refusals are counted and published so long after an attack, at the latest.
 const COUNTED_AFTER: Duration = Duration::from_secs(8);
@@ -25,7 +25,7 @@ const COUNTED_AFTER: Duration = Duration::from_secs(8);
 const SHORTEST: Duration = Duration::from_millis(800);
 const LONGEST: Duration = secs(30);
 
-/// How long each part takes.
+/// The duration of each phase.
 #[derive(Clone, Copy, Debug)]
 pub struct Scale {
     /// The rate is measured for so long without an attack, before each.
@@ -34,14 +34,14 @@ pub struct Scale {
     pub attack: Duration,
 }
 
-/// What one attack did.
+/// The result of one attack.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Which one.
+    /// The attack that was run.
     pub attack: Attack,
-    /// How often the attackers tried.
+    /// The number of attempts.
     pub tries: u64,
-    /// How often they were let in.
+    /// The number of times that an attacker was admitted.
     pub entered: u64,
     /// Datums a second of the honest pair, before and during the attack.
     pub rates: [f64; 2],
@@ -51,26 +51,26 @@ pub struct Outcome {
     pub resident_mib: u64,
     /// The most that it had, in MiB.
     pub most_mib: u64,
-    /// What the node refused since it started, as it says itself.
+    /// The refusals that the node has reported since it started.
     pub refused: String,
-    /// Whether that is what it must refuse.
+    /// True if those include the expected refusals.
     pub counted: bool,
 }
 
 impl Outcome {
-    /// Whether enough of the undisturbed rate was left.
+    /// Returns true if the node kept enough of its undisturbed rate.
     #[must_use]
     pub fn is_met(&self) -> bool {
         self.ratio() >= GOAL
     }
 
-    /// Whether the node kept within its memory.
+    /// Returns true if the node stayed within its memory limit.
     #[must_use]
     pub fn is_small(&self) -> bool {
         self.most_mib < MEMORY_MAX_MIB
     }
 
-    /// Whether the attack took place, and the node counted what it must.
+    /// Returns true if the attack took place and the node counted the expected refusals.
     #[must_use]
     pub fn was_exercised(&self) -> bool {
         let inside = self.entered > 0 || !self.attack.is_from_within();

@@ -57,7 +57,7 @@ impl HostileFiles {
         Ok(files)
     }
 
-    /// How many there are.
+    /// Returns the number of files.
     #[must_use]
     pub fn count(&self) -> usize {
         self.paths.len()

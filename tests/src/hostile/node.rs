@@ -52,7 +52,7 @@ pub async fn attacked(name: &str, directory: &Path) -> anyhow::Result<()> {
     };
     let _unread = network.streams().consumer::<u64>().with_stream_id("unread").build();
     let producer = network.streams().producer::<Bytes>().with_stream_id("open-out").build()?;
-    // Whoever does not read holds that stream, and nothing else.
+    // A consumer that does not read stalls only this stream.
     let producing = async {
         while producer.send(Bytes::from(vec![7; 64 * 1024])).await.is_ok() {
             sleep(Duration::from_millis(1)).await;
@@ -88,7 +88,7 @@ async fn report(network: &Network, received: &AtomicU64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What the node counts as refused, by reason, as whoever watches it sees it.
+/// Scrapes the node's metrics for its refusal counts, by reason.
 async fn refused(network: &Network) -> anyhow::Result<BTreeMap<String, u64>> {
     let address = network.prometheus_addr().context("its metrics are served")?;
     let mut stream = TcpStream::connect(address).await?;

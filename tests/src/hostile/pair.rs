@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::attacks::Attack;
 use crate::{Process, scaled, secs};
 
-/// How long a process may take to say what it is asked, on a busy machine.
+/// The timeout for a process's response, allowing for a busy machine.
 const PATIENCE: Duration = secs(30);
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -43,7 +43,7 @@ impl Program {
         }
     }
 
-    /// What it says when it is asked.
+    /// Requests a report from the process and returns it.
     fn request_report(&mut self) -> anyhow::Result<String> {
         if self.process.send_line("report").is_err() {
             bail!("it has ended: {}", self.log()?);
@@ -77,18 +77,18 @@ impl Program {
     }
 }
 
-/// What the attacked node says of itself.
+/// A status report from the attacked node.
 #[derive(Debug)]
 pub(super) struct Report {
     pub(super) at: Instant,
     /// Datums from its honest peer.
     pub(super) received: u64,
-    /// What it refused since it started, by reason.
+    /// The refusals since the node started, by reason.
     pub(super) refused: String,
 }
 
 impl Report {
-    /// Whether the node counts what it must.
+    /// Returns true if the node counted the refusals expected for `attack`.
     pub(super) fn counts(&self, attack: Attack) -> bool {
         let counted = |reason: &&str| self.refused.contains(&format!("\"{reason}\""));
         attack.expected().iter().all(|reasons| reasons.iter().any(counted))
@@ -171,7 +171,7 @@ impl Pair {
         self.node.cpu()
     }
 
-    /// What the attacked node has in memory, and the most that it had, in MiB.
+    /// Returns the current and peak resident memory of the attacked node, in MiB.
     pub(super) fn memory(&self) -> anyhow::Result<[u64; 2]> {
         Ok([self.node.memory("VmRSS:")?, self.node.memory("VmHWM:")?])
     }

@@ -20,14 +20,14 @@ use tokio::time::timeout;
 
 use super::wire::{self, Hello, Offer, Opening, RawEntry, Verdict};
 
-/// How often an attacker of this process was let in.
+/// The number of times that an attacker in this process was admitted.
 static ENTERED: AtomicU64 = AtomicU64::new(0);
 
 pub(super) fn entered() -> u64 {
     ENTERED.load(Ordering::Relaxed)
 }
 
-/// How long an attacker waits for an answer.
+/// An attacker's timeout for a response.
 const PATIENCE: Duration = Duration::from_secs(8);
 
 /// One hostile identity with a socket of its own.
@@ -38,7 +38,7 @@ pub struct Attacker {
     pub(super) network: UniqueId,
     pub(super) target: EndpointAddr,
     pub(super) start: u64,
-    /// What its entry says that it produces.
+    /// The streams that its record advertises.
     pub(super) streams: Vec<UniqueId>,
 }
 
@@ -108,7 +108,7 @@ impl Attacker {
         Ok(*hasher.finalize().as_bytes())
     }
 
-    /// What an honest node says first.
+    /// Returns the opening message that an honest node would send.
     pub(super) fn opening(&self, conn: &Connection, role: u8) -> anyhow::Result<Opening> {
         Ok(Opening {
             version: 3,
@@ -129,7 +129,7 @@ impl Attacker {
         self.entry_at(self.version(), tags)
     }
 
-    /// What it offers in the hello: its entry.
+    /// Returns the offer for the hello, and the record that it refers to.
     pub(super) fn offer(&self) -> (Offer, RawEntry) {
         let version = self.version();
         let entry = self.entry_at(version, 0);

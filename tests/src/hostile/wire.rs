@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const CONTROL: &[u8] = b"/mosaik/1";
 pub(super) const BULK: &[u8] = b"/mosaik/1/bulk";
 pub(super) const LOG: &[u8] = b"/mosaik/1/log";
-/// Who says an opening.
+/// The role of an opening's sender.
 pub(super) const DIALLER: u8 = 0;
 pub(super) const ACCEPTOR: u8 = 1;
 /// The first byte of a stream.
@@ -66,7 +66,7 @@ pub(super) struct Offer {
     pub(super) held: Vec<UniqueId>,
 }
 
-/// What comes after the offers: an entry, and tickets.
+/// The message that follows the offers: a record and tickets.
 #[derive(Debug, Serialize)]
 pub(super) struct Bodies {
     pub(super) entry: Option<RawEntry>,
@@ -136,7 +136,7 @@ pub(super) struct Departure {
     pub(super) signature: Signature,
 }
 
-/// What is announced by gossip, and what a sync brings.
+/// An item of a gossip announcement or a sync.
 #[derive(Debug, Clone, Serialize)]
 pub(super) enum Item {
     Entry(RawEntry),
@@ -173,7 +173,7 @@ pub(super) struct Subscribe {
     pub(super) group: Option<UniqueId>,
 }
 
-/// What an attacked node may ask of a lying producer.
+/// A subscription request from the attacked node to a lying producer.
 #[derive(Debug, Deserialize)]
 pub(super) struct Asked {
     #[expect(dead_code, reason = "holds its place")]
@@ -184,7 +184,7 @@ pub(super) struct Asked {
     pub(super) slot: u64,
 }
 
-/// What a subscriber says later.
+/// A message that a subscriber sends after subscribing.
 #[derive(Debug, Serialize)]
 pub(super) enum Word {
     Taken(u64),
@@ -216,7 +216,7 @@ pub(super) fn length(mut length: u64) -> Vec<u8> {
     out
 }
 
-/// Things to tell in a sync.
+/// Builds a sync page from `items`.
 pub(super) fn items<'a>(items: impl IntoIterator<Item = &'a Item>) -> Page {
     Page::Items(items.into_iter().map(|item| encode(item).into()).collect())
 }
@@ -227,7 +227,7 @@ pub(super) fn now() -> u64 {
     u64::try_from(since.as_micros()).expect("it is before the year 500,000")
 }
 
-/// What stands for the network in what is signed.
+/// Returns the tag that identifies the network in signed records.
 pub(super) fn tag(network: &UniqueId) -> UniqueId {
     let context = "mosaik 2026 discovery: tag of the network in signed records";
     UniqueId::from_bytes(blake3::derive_key(context, network.as_bytes()))
@@ -264,12 +264,12 @@ pub(super) fn sign_beat(key: &SecretKey, network: &UniqueId, version: Version, t
     Beat { peer: key.public(), version, time, interval_ms, signature: key.sign(&message) }
 }
 
-/// What asks a node to become a neighbour.
+/// Returns the frame that requests to become a node's gossip neighbour.
 pub(super) fn join() -> Vec<u8> {
     vec![0]
 }
 
-/// What a neighbour tells: items that are encoded already.
+/// Returns a gossip frame of already encoded items.
 pub(super) fn gossip_frame(items: Vec<Vec<u8>>) -> Vec<u8> {
     let items: Vec<Bytes> = items.into_iter().map(Bytes::from).collect();
     encode(&(1_u8, items))

@@ -1,4 +1,4 @@
-//! What is told of vectors: iterators, changes, what comes late, and what was refused.
+//! Observing vectors: iterators, change events, late readers and refused writes.
 
 use mosaik::{
     Network,
@@ -129,7 +129,7 @@ async fn late_reader_gets_all_of_a_long_vector(nodes: [Network; 2]) {
     reach(late.when(), version).await;
     assert_eq!((late.len(), late.version()), (20_000, version));
     assert!(late.iter().eq(writer.iter()));
-    // What comes then goes to the same places.
+    // Later writes land at the same index on both nodes.
     let version = done(writer.insert(10_000, 1)).await;
     reach(late.when(), version).await;
     assert!(late.iter().eq(writer.iter()));

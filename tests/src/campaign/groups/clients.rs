@@ -1,4 +1,4 @@
-//! What the members of a run are asked for meanwhile.
+//! The client workload of a run.
 
 use std::{
     sync::{
@@ -25,19 +25,19 @@ use super::{
     register::Register,
 };
 
-/// How often a client asks again for a command that was not answered.
+/// The maximum number of retries of an unanswered command.
 const RETRIES: u32 = 20;
-/// How often a leader works at the register.
+/// The interval between a leader's writes to the register.
 const WORK: Duration = Duration::from_millis(20);
 
-/// What all clients of a run share.
+/// State shared by all clients of a run.
 #[derive(Clone, Debug)]
 pub struct Shared {
     oracle: Arc<Mutex<Oracle>>,
     register: Arc<Mutex<Register>>,
-    /// Whether clients are to ask for anything.
+    /// True while clients should send requests.
     busy: watch::Sender<bool>,
-    /// How many clients wait for an answer.
+    /// The number of clients waiting for a response.
     asking: Arc<AtomicUsize>,
     seed: u64,
 }
@@ -61,7 +61,7 @@ impl Shared {
         self.busy.send_replace(busy);
     }
 
-    /// Whether somebody still waits for an answer.
+    /// Returns true if a client is still waiting for a response.
     pub fn is_asking(&self) -> bool {
         self.asking.load(Ordering::Relaxed) > 0
     }
@@ -231,7 +231,7 @@ async fn lead(group: Group<Journal>, place: Place, shared: Shared) {
     let _ended: Option<()> = group.while_leader(work).await;
 }
 
-/// Takes in what a member tells.
+/// Records a member's events in the oracle.
 async fn listen(group: Group<Journal>, place: Place, shared: Shared) {
     let mut events = group.events();
     drop(group);
@@ -263,7 +263,7 @@ impl Clients {
         group.leave().await
     }
 
-    /// Whether the member takes commands.
+    /// Returns true if the member accepts commands.
     pub fn online(&self) -> bool {
         use mosaik::futures::FutureExt;
         self.group.when().online().now_or_never().is_some()

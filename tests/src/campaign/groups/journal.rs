@@ -7,8 +7,8 @@ use mosaik::{
 };
 use serde::{Deserialize, Serialize};
 
-/// How far a journal is: how many entries it has, a digest of them all, and the first, by which
-/// the journals of two incarnations differ.
+/// A summary of a journal: its length, a digest of all entries, and the first entry, which
+/// distinguishes the journals of two incarnations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extent {
     pub length: u64,
@@ -31,9 +31,9 @@ impl Extent {
 pub struct Journal {
     pub entries: Vec<u64>,
     pub extent: Extent,
-    /// When the last was logged, in microseconds since 1970.
+    /// The log time of the last entry, in microseconds since 1970.
     logged_us: i64,
-    /// How often one was logged before the one before it.
+    /// The number of entries whose log time precedes that of the previous entry.
     pub backwards: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Judges what clients were told: observations go in, findings come out.
+//! Checks the responses that clients received, and reports violations as findings.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -8,11 +8,11 @@ use super::journal::Extent;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
     pub node: usize,
-    /// How often the node had been restarted.
+    /// The node's restart count.
     pub run: u32,
 }
 
-/// What a client was told of a command.
+/// The response that a client received for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// Applied: how far the journal was then.
@@ -34,29 +34,30 @@ struct Call {
     outcome: Reply,
 }
 
-/// How far the journals must be for whoever asks now, by their origins.
+/// The minimum journal length, per origin, that a request made now must observe.
 #[derive(Clone, Debug)]
 pub struct Floor(BTreeMap<u64, u64>);
 
-/// Every command is applied at most once, and those that were answered are, where it was said; what
-/// was refused is not. In a strict group an answer reflects all that was answered before it was
-/// asked for, anywhere: since the journal only grows, that makes the history linearizable. In an
-/// elastic group that holds within each incarnation, and what was answered in others than the last
-/// may be missing if as much was told to be dropped.
+/// Checks that every command is applied at most once, that acknowledged commands are applied at the
+/// reported position, and that refused ones are not applied. In a strict group, a response reflects
+/// every response given on any node before its request; since the journal only grows, that makes
+/// the history linearizable. In an elastic group this holds within each incarnation, and commands
+/// acknowledged in other incarnations than the last may be missing if as many were reported as
+/// dropped.
 #[derive(Debug, Default)]
 pub struct Oracle {
     strict: bool,
     calls: HashMap<u64, Call>,
     reads: Vec<Extent>,
-    /// The longest journal that anybody was told of, of each origin.
+    /// The longest journal that any client observed, per origin.
     longest: BTreeMap<u64, u64>,
-    /// What each run of a node was told to be dropped.
+    /// The number of commands reported as dropped to each run of a node.
     dropped: BTreeMap<Place, u64>,
     crashed: BTreeSet<Place>,
     evicted: BTreeSet<Place>,
-    /// Who was told that its group can never agree on anything again.
+    /// The members that reported their group as unrecoverable.
     unrecoverable: BTreeSet<Place>,
-    /// What is wrong.
+    /// The violations found.
     pub findings: Vec<String>,
     pub answered: u64,
     pub refused: u64,
@@ -86,7 +87,7 @@ impl Oracle {
         }
     }
 
-    /// Its client was told something.
+    /// Records the response to a command.
     pub fn record_outcome(&mut self, entry: u64, floor: Floor, outcome: Reply) {
         match outcome {
             Reply::Applied(extent) => {
@@ -124,17 +125,18 @@ impl Oracle {
         *longest = extent.length.max(*longest);
     }
 
-    /// A member was told that so many commands of its incarnation are lost.
+    /// Records a member's report that `dropped` commands of its incarnation are lost.
     pub fn merged(&mut self, place: Place, dropped: u64) {
         *self.dropped.entry(place).or_default() += dropped;
     }
 
-    /// A member was to be evicted: what becomes of its incarnation after it only the others are told.
+    /// Records a request to evict a member. From then on, only the other members learn the fate of
+    /// its incarnation.
     pub fn evicted(&mut self, place: Place) {
         self.evicted.insert(place);
     }
 
-    /// Whether this member was to be evicted.
+    /// Returns true if this member's eviction was requested.
     #[must_use]
     pub fn is_evicted(&self, place: Place) -> bool {
         self.evicted.contains(&place)
@@ -145,12 +147,12 @@ impl Oracle {
         self.crashed.insert(place);
     }
 
-    /// A member was told that its group can never agree on anything again.
+    /// Records a member's report that its group is unrecoverable.
     pub fn unrecoverable(&mut self, place: Place) {
         self.unrecoverable.insert(place);
     }
 
-    /// Whether this member was told so.
+    /// Returns true if this member reported its group as unrecoverable.
     #[must_use]
     pub fn is_unrecoverable(&self, place: Place) -> bool {
         self.unrecoverable.contains(&place)
@@ -191,7 +193,7 @@ impl Oracle {
                 (Reply::Applied(extent), Some(at)) if extents[*at as usize] != extent => {
                     self.found(format!("{entry:x} is at {at}, and was answered with {extent:?}"));
                 }
-                // Who feeds and dies has nobody to send it again.
+                // A fed command is not resent if its node crashes.
                 (Reply::Fed, None) if self.crashed.contains(&place) => {}
                 (Reply::Applied(_) | Reply::Fed | Reply::Committed, None) => {
                     *missing.entry(place).or_default() += 1;
@@ -215,13 +217,13 @@ impl Oracle {
         }
     }
 
-    /// What is missing, and nobody was told of.
+    /// Adds a finding for missing commands that were not reported as dropped.
     fn unreported(&mut self, missing: &BTreeMap<Place, u64>) {
         for (place, missing) in missing {
             self.lost += missing;
             let reported = match self.crashed.contains(place) || self.evicted.contains(place) {
                 false => self.dropped.get(place).copied().unwrap_or_default(),
-                // The others of its incarnation were told.
+                // The loss was reported to the other members of its incarnation.
                 true => self.dropped.values().copied().max().unwrap_or_default(),
             };
             if reported < *missing {

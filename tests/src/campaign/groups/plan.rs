@@ -1,4 +1,4 @@
-//! What is done to the members of one run, and when: by the seed alone, as plain values.
+//! The fault schedule of one run, as plain values derived from the seed alone.
 
 use std::time::Duration;
 
@@ -10,18 +10,18 @@ use super::super::fault::{Fault, pair};
 /// The longest an episode lasts.
 const EPISODE_MAX_MS: u64 = 16_000;
 
-/// What one seed stands for.
+/// The scenario generated from one seed.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// How many nodes there are, each of them a member.
+    /// The number of nodes, all of which are members.
     pub nodes: usize,
     /// `Strict(n)`, or elastic.
     pub strict: Option<usize>,
     /// After how many commands a snapshot is taken.
     pub snapshot_every: u64,
-    /// How many clients each member has.
+    /// The number of clients per member.
     pub clients: u32,
-    /// How many more only read: they do not wait for long where nothing is answered.
+    /// The number of additional read-only clients, which give up quickly without a response.
     pub readers: u32,
     /// The longest pause of a client between two calls.
     pub pause: Duration,
@@ -30,7 +30,7 @@ pub struct Plan {
     /// They are cut while they found the group, so long after they join: of a strict one, that must
     /// not become two.
     pub early: Option<(Duration, Fault)>,
-    /// What is done, one spell of faults after the other; between them all must be well.
+    /// The episodes of faults, in order. The group must recover between them.
     pub episodes: Vec<Episode>,
 }
 
@@ -76,7 +76,7 @@ impl Plan {
         plan
     }
 
-    /// What is done is what a fault shows by, and it is done soon.
+    /// Builds a plan that quickly exposes the `deliberate` fault.
     fn provoke(rng: &mut StdRng, deliberate: DeliberateFault) -> Self {
         let snapshots = deliberate == DeliberateFault::ForgetsSessions;
         let (nodes, away) = match deliberate {
@@ -114,7 +114,8 @@ fn late(rng: &mut StdRng, nodes: usize) -> Episode {
     vec![(Duration::from_secs(1), Fault::Crash(node)), (back, Fault::Restart(node))]
 }
 
-/// Whoever leads is away for a while: it is each one's turn, so many at once.
+/// Takes the nodes away in turns, `away` at a time, so that the leader is always among them at some
+/// point.
 fn turns(rng: &mut StdRng, nodes: usize, away: usize) -> Episode {
     let mut places: Vec<usize> = (0..nodes).collect();
     places.shuffle(rng);
@@ -170,7 +171,7 @@ fn fault(rng: &mut StdRng, nodes: usize, strict: Option<usize>) -> (Fault, Optio
         6 => undone(Fault::link(rng, from, to)),
         7 => undone(Fault::links(rng)),
         8 => (Fault::skew(rng, from), Some(Fault::Skew(from, 0))),
-        // Who is evicted at the floor is barred until another takes its place.
+        // A member evicted at the floor is barred until another replaces it.
         9 | 10 if strict.is_none_or(|floor| nodes > floor) => (Fault::Evict(from), None),
         _ => (Fault::StepDown, None),
     }

@@ -1,4 +1,4 @@
-//! An outside system that is worked at by whoever leads, with a token that fences.
+//! An external system that the current leader writes to with a fencing token.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use tokio::time::Instant;
 
 use super::oracle::Place;
 
-/// How long a leader that was replaced may go on: a lease at `fast()`, and its worker notices it.
+/// The time that a replaced leader may keep working: one lease at `fast()`, plus the time for its
+/// worker to notice.
 const GOES_ON_MAX: Duration = Duration::from_millis(400);
 
 /// Knows who has begun to work with the largest token, and when. Tokens of different incarnations
@@ -16,7 +17,7 @@ const GOES_ON_MAX: Duration = Duration::from_millis(400);
 pub struct Register {
     strict: bool,
     holder: Option<Holder>,
-    /// How often somebody began.
+    /// The number of times that a leader began to work.
     pub holders: u64,
     pub findings: Vec<String>,
 }

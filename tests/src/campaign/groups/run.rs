@@ -18,21 +18,21 @@ use super::{
     register::Register,
 };
 
-/// How long a group may take to be well again after the last fault.
+/// The time allowed for the group to recover after the last fault.
 const HEAL_LIMIT: Duration = Duration::from_secs(15);
-/// How long members have between two spells of faults, to become voters again.
+/// The pause between two episodes, in which members become voters again.
 const CALM: Duration = Duration::from_secs(10);
-/// How often conditions are looked at.
+/// The polling interval for conditions.
 const LOOK: Duration = Duration::from_millis(50);
 /// The number of the client that looks whether a member serves.
 const PROBE: u32 = 200;
 
-/// What came of one seed.
+/// The result of one seed.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// What is wrong; empty is good.
+    /// The violations found; empty on success.
     pub findings: Vec<String>,
-    /// What was done, and when.
+    /// The injected faults, with their times.
     pub done: Vec<(Duration, Fault)>,
     /// Commands that were answered.
     pub answered: u64,
@@ -46,7 +46,7 @@ pub struct Outcome {
     pub lost: u64,
     /// An elastic group lost the logs of most voters, and stopped.
     pub stopped: bool,
-    /// How often somebody began to work as the leader.
+    /// The number of times that a leader began to work.
     pub holders: u64,
     /// Virtual time.
     pub elapsed: Duration,
@@ -64,7 +64,7 @@ struct Run {
     shared: Shared,
     begun: Instant,
     done: Vec<(Duration, Fault)>,
-    /// How often it was looked whether the members serve.
+    /// The number of availability probes so far.
     probes: u32,
     stopped: bool,
 }
@@ -191,7 +191,7 @@ impl Run {
         }
     }
 
-    /// Asks whoever leads, or thinks so, for something. What comes of it is not waited for.
+    /// Sends a request to every member that believes it is the leader, without awaiting the result.
     fn request_from_leaders<F>(&self, what: impl Fn(Group<Journal>) -> F)
     where
         F: Future<Output = Result<(), OperateError>> + Send + 'static,
@@ -203,12 +203,12 @@ impl Run {
         }
     }
 
-    /// As if it had crashed, for its clients; but the others are told.
+    /// Leaves the group. The node's clients see a crash, but the other members are notified.
     async fn leave(&mut self, node: usize) {
         self.record_lost_incarnation(node);
         self.shared.oracle().crashed(self.place(node));
         if let Some(member) = self.members.remove(&node) {
-            // That nobody has heard it is one of the things that may be.
+            // The departure may reach no one, which is a valid outcome.
             let _ = member.leave().await;
         }
     }
@@ -220,8 +220,8 @@ impl Run {
         self.members.remove(&node);
     }
 
-    /// An incarnation whose only log is in the memory of a node that crashes is gone, and nobody is
-    /// left to tell it: who was evicted from it may have a log, but is not told what becomes of it.
+    /// Records the loss of an incarnation whose only log is in the memory of a crashing node. No
+    /// member is left to report it: an evicted member may have a log, but is not notified.
     fn record_lost_incarnation(&self, node: usize) {
         let origin = |member: &Clients| member.group.read(|journal| journal.extent.origin);
         let Some(dying) = self.members.get(&node) else { return };
@@ -252,7 +252,7 @@ impl Run {
         let begun = Instant::now();
         let is_well = async {
             self.until(Self::apart).await;
-            // What is answered from here on is due in the end.
+            // Commands acknowledged from here on must be in the final state.
             self.until(Self::asking).await;
             let mut probes: Vec<_> = self.members.keys().map(|node| self.probe(*node)).collect();
             for probe in &mut probes {
@@ -298,7 +298,7 @@ impl Run {
         }
     }
 
-    /// Who is not a part of one group with the others.
+    /// Describes the members that have not converged on one group, if any.
     fn apart(&self) -> Option<String> {
         let leader = self.members.values().next()?.group.leader();
         let of = |(node, member): (&usize, &Clients)| {

@@ -14,7 +14,8 @@ use super::node::{ClientTarget, Exchange, NodeEvent, ReplicaState};
 /// The longest times of a rollout.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct RolloutTimes {
-    /// From a client's first attempt until its operation succeeds, or its node is told to stop.
+    /// From a client's first attempt until its operation succeeds, or its node is signalled to
+    /// stop.
     pub wait: Duration,
     /// From SIGTERM to the exit.
     pub stop: Duration,
@@ -55,7 +56,7 @@ pub struct RolloutChecker {
     pub longest_wait: Option<ClientWait>,
     pub operations: usize,
     pub violations: Vec<String>,
-    /// The errors of calls from nodes that were not told to stop.
+    /// The errors of calls from nodes that were not signalled to stop.
     pub failed_calls: Vec<String>,
     /// The receiver, the thing received, and its sender.
     pub exchanges: BTreeSet<(u64, Exchange, u64)>,

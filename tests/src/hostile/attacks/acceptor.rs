@@ -12,7 +12,7 @@ use crate::hostile::{
     wire::{self, Bodies, Hello, Verdict},
 };
 
-/// How long it waits for the node to dial.
+/// The time to wait for the node to dial.
 const UNTIL_DIALLED: Duration = Duration::from_secs(3);
 
 /// Ever new identities that say that they produce what the node wants, and leave: the node dials

@@ -14,7 +14,7 @@ use crate::hostile::{
 };
 
 const HOUR: u64 = 3_600_000_000;
-/// How long one sync may take.
+/// The timeout of one sync.
 const SYNC_LIMIT: Duration = Duration::from_secs(1);
 
 /// An entry that must be refused, by number: forged, foreign, of the future, of the past, about
@@ -125,7 +125,7 @@ pub(super) async fn sync_flood(aim: &Aim<'_>) -> u64 {
     aim.inside(async |attacker, session| {
         let (mut send, recv) = session.open(wire::SYNC).await?;
         write_message(&mut send, &Page::End).await?;
-        // What comes back is read, so that the exchange goes on.
+        // Drain the responses so that the exchange continues.
         drain(recv);
         for _ in 0..1000 {
             if aim.is_over() {
@@ -172,7 +172,7 @@ pub(super) async fn sync_phantoms(aim: &Aim<'_>) -> u64 {
     named
 }
 
-/// Messages of a neighbour as they are made, by number, until it is over; says how many were told.
+/// Sends numbered gossip messages built by `message` until the deadline, and returns their count.
 async fn gossip(aim: &Aim<'_>, mut message: impl FnMut(&Attacker, u64) -> Vec<u8>) -> u64 {
     let mut sent = 0;
     aim.inside(async |attacker, session| {

@@ -1,4 +1,4 @@
-//! What somebody does who may write to the local directory.
+//! Attacks by a user with write access to the local directory.
 
 use std::{collections::VecDeque, fs, path::PathBuf, time::Duration};
 
@@ -8,10 +8,10 @@ use tokio::time::sleep;
 use super::Aim;
 use crate::hostile::HostileFiles;
 
-/// How many of the last rounds are left lying: the node looks at what is new a moment later.
+/// The number of recent rounds whose files are kept, since the node reads new files with a delay.
 const LEFT: usize = 20;
 const PAUSE: Duration = Duration::from_millis(30);
-/// What is in the file that links lead to.
+/// The content of the file that the links point to.
 const SECRET: &str = "mine";
 
 /// The directory of the attacked node's network: the only one in its base directory.

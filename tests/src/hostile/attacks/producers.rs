@@ -12,10 +12,11 @@ use crate::hostile::{
     wire::{self, Answer, Asked},
 };
 
-/// What they say that they produce: a stream whose consumer reads, and one whose never does.
+/// The streams that the attackers advertise: one whose consumer reads, and one whose consumer never
+/// does.
 const READ: &str = "open";
 const UNREAD: &str = "unread";
-/// So long before the end of the attack datums that were begun are broken off.
+/// The time before the end of the attack at which partial items are aborted.
 pub(super) const BROKEN_OFF: Duration = Duration::from_millis(1200);
 
 /// A peer that says that it produces both.
@@ -39,7 +40,7 @@ async fn accept_subscription(conn: &Connection) -> anyhow::Result<(SendStream, R
     }
 }
 
-/// To whoever subscribes it sends what it should not.
+/// Sends invalid data to every subscriber.
 pub(super) async fn lying_producer(aim: &Aim<'_>, number: usize) -> u64 {
     let Ok(attacker) = producer(aim).await else { return 0 };
     let mut sent = 0;
@@ -57,8 +58,8 @@ pub(super) async fn lying_producer(aim: &Aim<'_>, number: usize) -> u64 {
     sent
 }
 
-/// The longest datum that is allowed, to whoever subscribes, but for its last byte; at the end of
-/// the attack it is broken off.
+/// Sends every subscriber an item of the maximum size without its last byte, and aborts it at the
+/// end of the attack.
 pub(super) async fn begun_datums(aim: &Aim<'_>) -> u64 {
     let Ok(attacker) = producer(aim).await else { return 0 };
     let mut begun = 0;
@@ -109,8 +110,7 @@ async fn lie_to(
             }
         }
         1 => sent = begin(aim, &mut data).await?,
-        // A frame that is longer than allowed; then so many datums that are none that the
-        // subscription ends.
+        // An oversized frame; then enough undecodable items to end the subscription.
         2 => data.write_all(&wire::length(1 << 40)).await?,
         _ => data.write_all(&[wire::length(20), vec![0xff; 20]].concat().repeat(16)).await?,
     }
@@ -119,7 +119,7 @@ async fn lie_to(
     Ok(sent)
 }
 
-/// The longest datum that is allowed, of which the last byte never comes.
+/// Sends an item of the maximum size without its last byte.
 async fn begin(aim: &Aim<'_>, data: &mut SendStream) -> anyhow::Result<u64> {
     let broken_off = aim.until - BROKEN_OFF;
     let mut sent = 0;

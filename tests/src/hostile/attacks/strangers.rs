@@ -1,4 +1,4 @@
-//! What those do who were not let in yet, or want to be.
+//! Attacks by peers that have not been admitted.
 
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use crate::hostile::{
     wire::{self, Answer, Subscribe, Word},
 };
 
-/// What a stream of data begins with, for a slot.
+/// Returns the header of a data stream for `slot`.
 pub(super) fn header(slot: u64) -> Vec<u8> {
     [&[1][..], &slot.to_le_bytes()].concat()
 }
