@@ -39,7 +39,7 @@ pub use counter::{Counter, PANIC, execute_with_retry};
 pub use process::{NodeProcess, Process, http_get};
 
 /// The polling interval of [`eventually`].
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// `limit`, longer on a slow machine: times `TIME_FACTOR`.
 #[must_use]
@@ -86,7 +86,7 @@ pub fn eventually(
     let begun = Instant::now();
     let holds = async move {
         while !condition() {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     let bounded = within(limit, what, holds);

@@ -133,7 +133,7 @@ async fn voter_evicted_at_the_minimum_is_barred_until_a_learner_replaces_it(node
     };
     eventually(secs(5), "the end of its bonds", || cut_off(&groups)).await;
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
-    // The next leader completes the eviction.
+    // The next leader keeps the member barred.
     within(secs(5), "the transfer", groups[leader].transfer_to(ids[other])).await.unwrap();
     await_event(&mut events[other], barred).await;
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
@@ -143,7 +143,7 @@ async fn voter_evicted_at_the_minimum_is_barred_until_a_learner_replaces_it(node
         .await;
     await_event(&mut events[other], GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted))
         .await;
-    // The restarted node is admitted again.
+    // Once replaced, the evicted node may join again.
     within(secs(30), "its return", groups[out].when().online()).await;
     let own = within(secs(5), "its command", groups[out].execute(1)).await.unwrap();
     assert_eq!(*own, 3);

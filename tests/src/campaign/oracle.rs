@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_gets_each_datum_once_unless_it_is_marked() {
+    fn share_group_gets_each_item_once_unless_marked() {
         let found = findings(Kind::Shared, |it| {
             it.got(A, B, &[0, 3]).got(C, B, &[1, 4]);
             it.got_one(C, B, 3, true);

@@ -25,7 +25,7 @@ const SUBSCRIBED_LIMIT: Duration = Duration::from_secs(60);
 /// The time allowed for the last items to arrive.
 const LAST_LIMIT: Duration = Duration::from_secs(60);
 /// The polling interval for conditions.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of one seed.
 #[derive(Clone, Debug, Default)]
@@ -151,7 +151,7 @@ impl Run {
         let deadline = Instant::now() + limit;
         let settled = async {
             while complaint(self).is_some() {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let in_time = timeout_at(deadline, settled).await.is_ok();

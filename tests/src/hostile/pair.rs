@@ -17,7 +17,7 @@ use crate::{Process, scaled, secs};
 
 /// The timeout for a process's response, allowing for a busy machine.
 const PATIENCE: Duration = secs(30);
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process with what it wrote to its error output.
 #[derive(Debug)]
@@ -153,7 +153,7 @@ impl Pair {
             }
             let late = Instant::now() > deadline;
             ensure!(!late, "honest peers stand still: {before:?}, then {now:?}");
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -188,7 +188,7 @@ impl Pair {
             }
             ensure!(received < sent, "{sent} were sent, {received} received");
             ensure!(Instant::now() < deadline, "{sent} were sent, only {received} received");
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
         self.node.process.end_input();
         let ended = self.node.process.end_within(PATIENCE)?;

@@ -23,7 +23,7 @@ const HEAL_LIMIT: Duration = Duration::from_secs(15);
 /// The pause between two episodes, in which members become voters again.
 const CALM: Duration = Duration::from_secs(10);
 /// The polling interval for conditions.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of the client that looks whether a member serves.
 const PROBE: u32 = 200;
 
@@ -257,7 +257,7 @@ impl Run {
             let mut probes: Vec<_> = self.members.keys().map(|node| self.probe(*node)).collect();
             for probe in &mut probes {
                 while !probe.execute().await {
-                    sleep(LOOK).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             }
             self.until(Self::apart).await;
@@ -294,7 +294,7 @@ impl Run {
 
     async fn until(&self, complaint: fn(&Self) -> Option<String>) {
         while complaint(self).is_some() {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
