@@ -13,8 +13,8 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     let state = &model.name;
     let doc = |what: &str| format!("The {what} of [`{state}`]; methods of its handle make them.");
     let results = |what: &str| format!("The {what} of [`{state}`].");
-    let commands = of_kind(model, Kind::Command, asked);
-    let queries = of_kind(model, Kind::Query, asked);
+    let commands = of_kind(model, Kind::Command, request_variant);
+    let queries = of_kind(model, Kind::Query, request_variant);
     let replies = of_kind(model, Kind::Command, result);
     let answers = of_kind(model, Kind::Query, result);
     let types = [
@@ -35,7 +35,7 @@ fn of_kind(
 }
 
 /// `Deposit { account: String, amount: u64 }`
-fn asked(method: &Method) -> TokenStream {
+fn request_variant(method: &Method) -> TokenStream {
     let Method { cfgs, docs, variant, arguments, .. } = method;
     let fields = arguments
         .iter()
