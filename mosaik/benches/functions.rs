@@ -48,7 +48,7 @@ async fn caller(node: &Network, id: &str) -> Call {
     caller
 }
 
-/// Calls a second of one function by so many callers on each of so many nodes.
+/// Returns the calls per second of one function, with `callers` callers on each of `nodes` nodes.
 async fn rate(span: Duration, [nodes, callers]: [usize; 2], answer: Bytes, other: &Handle) -> f64 {
     let (name, length) = (UniqueId::random(), answer.len());
     let serving = other.spawn(async move {

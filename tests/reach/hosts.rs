@@ -140,7 +140,8 @@ impl Lan {
         lan
     }
 
-    /// Connects a host by `eth0`, with a route to everywhere through the router, and says its addresses.
+    /// Connects a host through `eth0` with a default route via the router, and returns its
+    /// addresses.
     pub fn plug(&self, host: &Host) -> Vec<IpAddr> {
         let addresses = self.connect(host, "eth0");
         for address in &addresses {
@@ -169,7 +170,7 @@ impl Lan {
         self.ip.families().iter().map(subnet).collect()
     }
 
-    /// Connects a host by an interface that it does not have yet, and says its addresses.
+    /// Connects a host through a new interface, and returns its addresses.
     pub fn connect(&self, host: &Host, interface: &str) -> Vec<IpAddr> {
         let port = format!("{}{}", host.0, self.number);
         self.router

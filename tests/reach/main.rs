@@ -18,7 +18,7 @@ mod servers;
 
 use std::{env, process::ExitCode};
 
-/// The variable that says what a process of this program is: nothing for the harness.
+/// The environment variable that selects this process's role. Unset for the harness.
 const ROLE: &str = "MOSAIK_REACH";
 
 fn main() -> ExitCode {

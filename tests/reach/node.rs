@@ -64,7 +64,7 @@ impl Node {
         process.line_within(secs(30)).unwrap_or_else(|| panic!("no answer to `{line}`"))
     }
 
-    /// Asks until the answer is as it should be, and says how long that took.
+    /// Repeats the command `line` until the response matches `is_it`, and returns the time it took.
     pub fn until(&self, line: &str, is_it: impl Fn(&str) -> bool) -> Duration {
         let begun = Instant::now();
         loop {
@@ -77,7 +77,7 @@ impl Node {
         }
     }
 
-    /// Waits until this node knows so many others.
+    /// Waits until this node knows `others` peers.
     pub fn knows(&self, others: usize) {
         let others = others.to_string();
         let took = self.until("peers", |answer| answer == others);
@@ -117,7 +117,7 @@ impl Node {
         self.request("received").parse().expect("none is missing and none came twice")
     }
 
-    /// Waits until so many more numbers have come.
+    /// Waits until `more` further numbers have arrived.
     pub fn receives(&self, more: u64) -> Duration {
         let goal = self.received() + more;
         self.until("received", |answer| answer.parse::<u64>().unwrap() >= goal)

@@ -16,10 +16,10 @@ use tokio::time::sleep;
 
 use crate::trace;
 
-/// From the start until nodes that know each other are watched: then each has given signs of life at its
-/// own times.
+/// The time from the start until the steady state is measured, by which the nodes' announcements
+/// have spread out.
 const SETTLED: Duration = Duration::from_secs(200);
-/// The time for which they are watched: one whole interval between signs of life among 2,000 nodes.
+/// The measuring period: one full announce interval among 2,000 nodes.
 const STEADY: Duration = Duration::from_secs(200);
 /// Virtual time that nodes may take to know each other.
 const LIMIT: Duration = Duration::from_secs(600);
@@ -83,7 +83,7 @@ fn converge_within(count: usize, limit: Duration) -> Result<()> {
     })
 }
 
-/// The memory of this process; 0 where the system does not say.
+/// Returns the resident bytes of this process, or 0 if unavailable.
 fn resident_bytes() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

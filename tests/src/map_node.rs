@@ -22,7 +22,7 @@ pub const ID: &str = "tests.map";
 /// The map's type.
 pub type Entries = Map<String, Bytes>;
 
-/// After so many writes a member makes a snapshot.
+/// The number of writes between snapshots.
 pub const SNAPSHOT_EVERY: u64 = 100;
 
 /// Returns the configuration that all members open the map with.

@@ -33,13 +33,13 @@ impl io::Write for Lines {
 }
 
 impl NodeLog {
-    /// Listens to what is said above INFO from now on.
+    /// Starts capturing events at `WARN` and above.
     #[must_use]
     pub fn listen() -> Self {
         Self::listen_at(Level::WARN)
     }
 
-    /// Listens to what is said at this level or above from now on.
+    /// Starts capturing events at `level` and above.
     #[must_use]
     pub fn listen_at(level: Level) -> Self {
         // While there is one listener only, `tracing` asks just the thread that comes to a line first whether

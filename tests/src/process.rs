@@ -153,7 +153,7 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Starts the program at `path` with `arguments`, and waits until it says its ticket.
+    /// Starts the program at `path` with `arguments`, and waits until it prints its ticket.
     ///
     /// # Panics
     /// When it does not start within 10 s.
@@ -210,7 +210,7 @@ impl NodeProcess {
         self.process.resume().expect("the process runs");
     }
 
-    /// Kills the process with SIGKILL: it says no goodbye.
+    /// Kills the process with SIGKILL, without a graceful shutdown.
     pub fn kill(&mut self) {
         self.process.kill();
     }

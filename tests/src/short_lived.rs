@@ -14,8 +14,8 @@ use crate::{Counter, execute_with_retry, lone, resident_bytes};
 /// The number of handles open at once, except for consumers of one stream.
 const TOGETHER: u64 = 20;
 
-/// Opens and ends so many handles of a kind on two nodes. Prints, after each fifth of them,
-/// how many handles those were, how many tasks run and how many bytes are resident.
+/// Opens and closes `count` handles of a kind on two nodes. After each fifth, prints the number of
+/// handles so far, the running tasks and the resident bytes.
 ///
 /// # Errors
 /// When there is no such kind, or a handle does not work.

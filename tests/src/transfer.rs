@@ -26,7 +26,7 @@ pub struct Taken {
     pub receiver: u64,
 }
 
-/// Measures with a map of so many megabytes, and prints [`Taken`].
+/// Measures the transfer of a map of `megabytes` MB, and prints [`Taken`].
 ///
 /// # Errors
 /// When a process does not answer.
@@ -78,7 +78,7 @@ fn settled(node: &mut NodeProcess) -> anyhow::Result<u64> {
     Ok(most)
 }
 
-/// Says something; the answer.
+/// Sends a line and returns the response.
 fn request(node: &mut NodeProcess, line: &str) -> anyhow::Result<String> {
     node.send_line(line);
     node.line_within(PATIENCE).with_context(|| format!("no answer to `{line}`"))

@@ -24,7 +24,7 @@ use crate::figures::{Figures, Goal, Unit, quantile_of};
 #[derive(Clone, Copy, PartialEq)]
 enum Beside {
     Nothing,
-    /// Commands of 4 KiB, so many of them in flight.
+    /// This many 4 KiB commands in flight.
     Appends(usize),
     /// As much as a stream takes, from the leader's node to another.
     Stream,

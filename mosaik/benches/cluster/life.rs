@@ -111,7 +111,8 @@ async fn failover(consensus: ConsensusConfig, is_graceful: bool) -> f64 {
     still.as_secs_f64()
 }
 
-/// The longest time between two answers, until somebody else has led for a while.
+/// Returns the longest gap between two responses, measured until a new leader has served for a
+/// while.
 async fn standstill(
     group: Group<Counter>,
     mut last: Instant,

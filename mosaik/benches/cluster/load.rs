@@ -13,7 +13,7 @@ use crate::figures::{Figures, Goal, Unit, median, quantile_of};
 /// Calls a second, and how long one takes at the median and at the 99th percentile.
 type Measured = [f64; 3];
 
-/// Has so many tasks call, each again when it is answered. The first fifth is not counted.
+/// Runs `call` in a loop on `in_flight` tasks. The first fifth of `span` is not counted.
 pub async fn drive<C, F>(span: Duration, in_flight: usize, call: C) -> Measured
 where
     C: Fn() -> F + Clone + Send + 'static,

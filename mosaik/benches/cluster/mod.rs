@@ -60,7 +60,7 @@ impl StateMachine for Counter {
     }
 }
 
-/// A command that takes so many bytes when it is encoded.
+/// Returns a command that encodes to `size` bytes.
 pub fn command(size: usize) -> Bytes {
     let length_bytes = if size > 128 { 2 } else { 1 };
     Bytes::from(vec![7; size - length_bytes])
@@ -98,7 +98,7 @@ pub async fn nodes_in(count: usize, root: Option<&Path>) -> Vec<Network> {
     nodes
 }
 
-/// Has a node join a group that so many found.
+/// Joins `node` to a group with the given number of founders.
 pub fn join<M: StateMachine>(
     node: &Network,
     key: &str,

@@ -13,7 +13,7 @@ use crate::{
 const CHILD: &str = "--idle-subscriptions";
 /// The settling time before a measurement.
 const CALM: Duration = Duration::from_secs(2);
-/// For so long the processor time is measured.
+/// The period over which processor time is measured.
 const WATCHED: Duration = Duration::from_secs(5);
 
 /// Returns the workload if this is the measured child process: two nodes with a number of
@@ -42,7 +42,8 @@ async fn subscriptions(count: usize) -> String {
     watch(CALM, WATCHED).await
 }
 
-/// Resident bytes of a process with so many idle subscriptions, and its share of one processor.
+/// Returns the resident bytes and the share of one core of a process with `count` idle
+/// subscriptions.
 pub async fn measure(count: usize) -> [f64; 2] {
     of_child(&[CHILD, &count.to_string()])
 }

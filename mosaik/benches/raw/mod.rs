@@ -113,8 +113,8 @@ pub async fn rate(span: Duration, size: usize) -> f64 {
     rate
 }
 
-/// Requests a second of `size` bytes, so many in flight, each answered with `answer` on a stream of its own
-/// by a task of its own, on the other runtime.
+/// Returns the requests per second with `in_flight` concurrent requests. Each is answered with
+/// `answer` on its own stream and task, on the other runtime.
 #[allow(dead_code, reason = "each bench uses some")]
 pub async fn requests(span: Duration, in_flight: usize, answer: Bytes, other: &Handle) -> f64 {
     let here = endpoint().await;

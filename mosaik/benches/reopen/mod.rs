@@ -22,7 +22,7 @@ use crate::{
 
 const CHILD: &str = "--reopen";
 const GIB: usize = 1 << 30;
-/// So many groups hold 1 GiB in their logs without reaching a snapshot.
+/// The number of groups needed to hold 1 GiB of log without triggering a snapshot.
 const GROUPS: usize = 20;
 const COMMAND_BYTES: usize = 16 << 10;
 

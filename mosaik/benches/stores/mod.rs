@@ -53,7 +53,7 @@ pub async fn online(when: &When) {
 }
 
 impl Writers {
-    /// The one at the leader, and one of the others: who writes fastest leads.
+    /// Returns the leader's handle and a follower's. The fastest writer is taken to be the leader.
     pub async fn roles(&self) -> (Numbers, Numbers) {
         let mut times = Vec::new();
         for map in &self.maps {

@@ -45,7 +45,7 @@ pub async fn all(figures: &mut Figures) {
                 async move { [found] }
             })
             .await;
-        // Beside somebody who writes without a pause.
+        // With a concurrent writer that never pauses.
         let writing = map.clone();
         let writer = tokio::spawn(async move {
             for key in 0.. {

@@ -23,7 +23,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 type PeerTicket = (PeerEntry, Ticket);
 type Validation = Result<Expiration, &'static str>;
 
-/// Returns the date so many days after the start of a simulation.
+/// Returns the date `days` days after the start of a simulation.
 fn day(days: i64) -> DateTime<Utc> {
     "2026-01-01T00:00:00Z".parse::<DateTime<Utc>>().unwrap() + TimeDelta::days(days)
 }

@@ -23,10 +23,10 @@ const LARGE: usize = 1_000;
 /// A handful of writes, which are made at once, a hundred times a second.
 const AT_ONCE: u64 = 50;
 const EVERY: Duration = Duration::from_millis(10);
-/// So many handfuls may wait for an answer: a machine that cannot keep that pace has a slower one.
+/// The maximum number of unacknowledged batches. A slow machine writes at a lower rate.
 const UNDER_WAY: usize = 10;
 
-/// Writes at its pace until it is enough; says how long the slowest handful took.
+/// Writes at a fixed rate until `enough` is set, and returns the latency of the slowest batch.
 async fn write(map: &MapWriter<u64, Bytes>, enough: &AtomicBool) -> Duration {
     let mut clock = interval(EVERY);
     let mut slowest = Duration::ZERO;

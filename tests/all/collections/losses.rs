@@ -1,4 +1,4 @@
-//! Collections that cannot go on by themselves say so.
+//! Collections report when they cannot recover on their own.
 
 use mosaik::{
     Network,

@@ -1,4 +1,4 @@
-//! Replicated collections: what runtime-api.md promises of them, on whole nodes.
+//! Tests of replicated collections against runtime-api.md, on real nodes.
 
 use std::future::Future;
 

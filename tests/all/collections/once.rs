@@ -144,7 +144,7 @@ async fn await_value_resolves_on_every_member(nodes: [Network; 4]) {
     assert_eq!(within(secs(5), "the value", late().await.await_value()).await, 8);
 }
 
-/// Before there is anybody to write it.
+/// The wait starts before any writer exists.
 #[mosaik::network_test(sim, seed = 1)]
 async fn await_value_can_start_offline(nodes: [Network; 2]) {
     let reader = Seed::reader_with_config(&nodes[0], "early", config());

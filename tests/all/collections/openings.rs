@@ -1,4 +1,4 @@
-//! Opening collections: who is whom, and what several handles have in common.
+//! Opening collections: roles, and the state that handles share.
 
 use mosaik::{
     Network,
@@ -82,7 +82,7 @@ async fn late_member_comes_online_with_the_full_state(nodes: [Network; 2]) {
     for number in 0..390 {
         done(writer.insert(format!("{number}"), number)).await;
     }
-    // A leader says how far it is once a second.
+    // The leader announces its progress once a second.
     tokio::time::sleep(secs(1)).await;
     let late = Scores::reader_with_config(&nodes[1], "all", config);
     online(late.when()).await;

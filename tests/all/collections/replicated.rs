@@ -232,7 +232,7 @@ async fn abort_on_a_stale_read_is_retried(nodes: [Network; 1]) {
     let outcome = bank.transaction(|tx| {
         runs.set(runs.get() + 1);
         let has = tx.accounts().get(&key("a")).unwrap_or(0);
-        // Somebody pays just then.
+        // A concurrent deposit.
         drop(paid.insert(key("a"), 5));
         tx.require(has >= 5, "broke")?;
         Ok(has)
@@ -263,7 +263,7 @@ async fn transaction_sees_its_own_writes(nodes: [Network; 1]) {
         .await;
     assert_eq!(seen, Ok(vec![(key("b"), 4)]));
     assert_eq!(bank.accounts().iter_sorted().collect::<Vec<_>>(), [(key("c"), 9)]);
-    // Nothing but a look.
+    // A read-only transaction.
     let looked = bank.transaction(|tx| Ok(tx.accounts().len())).await;
     assert_eq!(looked, Ok(1));
     // Nothing at all.

@@ -90,7 +90,7 @@ async fn taken_job_survives_a_lost_response(nodes: [Network; 3]) {
     let worker = usize::from(nodes[0].local().id() == leader);
     let others: Vec<usize> = (0..3).filter(|node| *node != worker).collect();
     done(queues[worker].extend([vec![0], vec![1], vec![2]])).await;
-    // All at once: what is asked later would wait for an answer to what was asked before.
+    // Submit all at once: a later request would wait for the response to an earlier one.
     let queue = queues[worker].clone();
     let taking = tokio::spawn(async move { join_all((0..3).map(|_| queue.take())).await });
     // The worker's requests reach the others, but their responses are dropped.
@@ -98,8 +98,9 @@ async fn taken_job_survives_a_lost_response(nodes: [Network; 3]) {
     let all_taken = || queues[others[0]].counts() == counts(0, 0, 3, 0);
     eventually(secs(20), "all jobs taken", all_taken).await;
     nodes.partition(&[&others, &[worker]]);
-    // It is no member after 10 s, and 10 min later the group forgets its calls. What is written then is
-    // more than is kept for who comes back: that one gets the state, and not the answers.
+    // The worker is removed after 10 s, and 10 min later the group forgets its calls. The writes
+    // after that exceed the retained log, so on its return it gets a snapshot and not the
+    // responses.
     sleep(secs(640)).await;
     for _ in 0..5 {
         done(queues[others[0]].push(vec![9; 4 * 1024 * 1024])).await;

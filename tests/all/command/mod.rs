@@ -55,7 +55,7 @@ async fn as_json(command: &mut Command) -> Value {
     serde_json::from_str(&succeeds(command.arg("--json")).await).unwrap()
 }
 
-/// Checks that a command fails and says this.
+/// Asserts that a command fails with `text` in its error message.
 async fn fails(command: &mut Command, text: &str) {
     let (code, output, errors) = outcome(command).await;
     assert!(code == 1 && errors.contains(text), "{command:?}: {code}\n{output}\n{errors}");

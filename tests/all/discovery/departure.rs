@@ -1,4 +1,4 @@
-//! Nodes that say goodbye.
+//! Graceful departure of nodes.
 
 use std::{thread, time::Duration};
 

@@ -17,7 +17,7 @@ use mosaik_tests::{eventually, secs, unique_name};
 
 use super::{alone, key, knows};
 
-/// A DHT of so many nodes. It ends when this is dropped.
+/// Starts a DHT of `nodes` nodes, which stops when dropped.
 async fn dht(nodes: usize) -> Testnet {
     let build = move || Testnet::builder(nodes).build();
     tokio::task::spawn_blocking(build).await.unwrap().unwrap()
@@ -52,8 +52,8 @@ async fn start(name: &str, dht: &Testnet, keys: &[SecretKey]) -> Vec<Network> {
     nodes
 }
 
-/// So many nodes start together; then all end, and start again at other ports, with a newcomer in the
-/// place of one that has died. What they left in the DHT is wrong then.
+/// Starts `count` nodes together, then restarts them on other ports, with one replaced by a new
+/// node. Their old DHT records are then stale.
 async fn together(count: usize, limit: Duration) {
     let (name, dht) = (unique_name(), dht(5).await);
     let mut keys: Vec<_> = std::iter::repeat_with(key).take(count).collect();

@@ -1,4 +1,4 @@
-//! Nodes that say nothing any more.
+//! Nodes that fall silent.
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +50,7 @@ async fn killed_process_leaves_the_catalog_of_all() {
     let name = unique_name();
     let mut process = announcer(&name);
     let id = process.ticket().id();
-    // Their own signs of life must come often enough for each other, too.
+    // The live nodes must announce often enough not to purge each other.
     let discovery = impatient()
         .with_announce_interval(Duration::from_millis(200))
         .with_bootstrap(process.ticket().clone());

@@ -23,7 +23,7 @@ mod loss;
 mod syncs;
 mod tags;
 
-/// A discovery that looks for nobody by itself.
+/// Returns a discovery configuration without local discovery or mDNS.
 fn alone() -> ConfigBuilder {
     Config::builder().with_local(false).with_mdns(false)
 }

@@ -8,7 +8,7 @@ const PATIENCE: Duration = secs(30);
 /// The number of posts that each member keeps for late joiners, as set in the example.
 const KEPT: usize = 20;
 
-/// Somebody who is in the room.
+/// A chat member's process.
 struct Member(Process);
 
 impl Member {
@@ -23,7 +23,7 @@ impl Member {
         self.0.send_line(line).unwrap();
     }
 
-    /// Waits for a line that begins with this; says how it goes on.
+    /// Waits for a line that starts with `begin`, and returns the rest of it.
     fn await_prefix(&self, begin: &str) -> String {
         let mut output = Vec::new();
         while let Some(line) = self.0.line_within(PATIENCE) {

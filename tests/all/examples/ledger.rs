@@ -6,7 +6,7 @@ use mosaik_tests::{Process, secs, unique_name};
 
 const PATIENCE: Duration = secs(30);
 
-/// Somebody at one of the bank's terminals.
+/// The process of one bank terminal.
 struct Teller(Process);
 
 impl Teller {
@@ -19,7 +19,7 @@ impl Teller {
         self.0.send_line(line).unwrap();
     }
 
-    /// The next line that `is_it`; what comes before is news.
+    /// Returns the next line that matches `is_it`, skipping notifications before it.
     fn await_output(&self, what: &str, is_it: impl Fn(&str) -> bool) -> String {
         let mut output = Vec::new();
         while let Some(line) = self.0.line_within(PATIENCE) {
@@ -35,7 +35,7 @@ impl Teller {
         self.await_output(line, |output| output == line);
     }
 
-    /// Gives a command; what is answered.
+    /// Sends a command and returns the response.
     fn request(&mut self, line: &str) -> String {
         self.send_line(line);
         self.await_output(&format!("answer to `{line}`"), |output| !output.starts_with("* "))
@@ -52,7 +52,7 @@ impl Teller {
         }
     }
 
-    /// Everybody who is here, as this one sees it.
+    /// Returns the member list as this terminal sees it.
     fn members(&mut self) -> String {
         self.send_line("who");
         self.await_output("list of members", |line| line.starts_with("* Members: "))

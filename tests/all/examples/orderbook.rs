@@ -9,7 +9,7 @@ fn demo_conserves_orders_when_the_leader_is_killed() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_orderbook-example"));
     let mut demo = Process::start(command.args(["--demo", "--trades", "20"])).unwrap();
     let mut lines = Vec::new();
-    // It has a limit of its own, after which it says what is missing.
+    // The demo has its own timeout, after which it reports what is missing.
     while let Some(line) = demo.line_within(secs(100)) {
         lines.push(line);
     }

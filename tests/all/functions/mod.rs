@@ -77,7 +77,7 @@ mod text {
     #[derive(Debug, PartialEq)]
     pub struct Silent;
 
-    /// Says it louder.
+    /// Returns `text` in upper case.
     #[mosaik::function("tests.shout", timeout = "20s", concurrency = 8)]
     pub async fn shout(text: String, context: CallContext) -> Result<String, Silent> {
         assert!(!context.caller().functions().contains(&shout::ID));

@@ -97,7 +97,7 @@ async fn client_with_an_expired_session_can_submit_again(nodes: [Network; 2]) {
     // It is removed when it has been silent for 10 s, and forgotten after 10 min more.
     sleep(secs(660)).await;
     nodes.heal();
-    // Nodes that have lost all knowledge of each other look again in minutes.
+    // Nodes that have purged each other retry only after minutes.
     within(secs(400), "its return", observer.when().online()).await;
     within(secs(10), "a command", observer.execute(2)).await.unwrap();
     assert_eq!(all_equal(&[leader, observer]).await, [1, 2]);
@@ -120,7 +120,7 @@ async fn undecodable_command_is_rejected_without_effect(node: Network) {
 async fn command_applies_without_a_waiting_caller(node: Network) {
     let group = builder(&node).join();
     let mut events = group.events();
-    // Before there is anybody to send it to.
+    // Submitted before there is a leader.
     drop(group.execute(1));
     event(&mut events, |event| (*event == GroupEvent::Online).then_some(())).await;
     within(secs(5), "a command", group.execute(2)).await.unwrap();

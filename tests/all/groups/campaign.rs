@@ -20,7 +20,7 @@ fn seeded_faults_lose_and_duplicate_nothing_and_heal() {
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
-/// Something is done wrong on purpose: it is found within so many seeds, by what the oracle says.
+/// Asserts that the oracle detects a deliberate fault within `seeds` seeds.
 fn is_found(deliberate: DeliberateFault, seeds: u64, words: &[&str]) {
     let of_the_oracle = |finding: &String| words.iter().any(|word| finding.contains(word));
     for seed in 1..=seeds {

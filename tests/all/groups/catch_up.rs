@@ -9,7 +9,7 @@ use mosaik_tests::{Counter, secs, within};
 
 use super::{all_equal, all_online, builder, founded, one_leader, votes};
 
-/// Gives a group so many commands.
+/// Executes `count` commands.
 async fn fill(group: &Group<Counter>, count: u64) {
     let calls = (0..count).map(|number| group.execute(number));
     for answer in within(secs(30), "many commands", join_all(calls)).await {

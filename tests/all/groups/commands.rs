@@ -148,7 +148,7 @@ async fn commands_and_strong_queries_fail_without_a_leader(nodes: [Network; 2]) 
     let begun = Instant::now();
     let many = within(LIMIT, "a refusal", groups[0].execute_many([5, 6])).await;
     assert!(matches!(many, Err(CommandError::Offline(back)) if back == [5, 6]));
-    // As long as `forward_timeout` says.
+    // The wait lasts for `forward_timeout`.
     assert!((secs(1)..Duration::from_millis(1_100)).contains(&begun.elapsed()));
     let fed = within(LIMIT, "a refusal", groups[1].feed(7)).await;
     assert!(matches!(fed, Err(CommandError::Offline(back)) if back == [7]));

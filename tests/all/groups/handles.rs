@@ -1,4 +1,4 @@
-//! Handles of a group: who gets one, what is left of it after the end, and what it can be used as.
+//! Group handles: obtaining them, their behaviour after the group ends, and their uses.
 
 use std::fmt::Debug;
 

@@ -215,7 +215,7 @@ async fn reluctant_leader_that_is_cut_off_notices_it_as_soon_as_others(nodes: [N
     within(secs(20), "its notice", groups[leader].when().offline()).await;
     let config = ConsensusConfig::fast();
     let lease = config.election_timeout + config.election_timeout_jitter;
-    // It looks four times a second.
+    // The lease is checked four times a second.
     assert!(begun.elapsed() <= lease + Duration::from_millis(300), "{:?}", begun.elapsed());
 }
 

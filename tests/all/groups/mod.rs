@@ -1,4 +1,4 @@
-//! Consensus groups: what runtime-api.md promises of them, on whole nodes.
+//! Tests of consensus groups against runtime-api.md, on real nodes.
 
 use std::fmt::Debug;
 

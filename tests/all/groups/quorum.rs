@@ -10,7 +10,7 @@ use mosaik_tests::{Counter, eventually, secs, within};
 use super::{all_equal, all_online, await_event, event, founded, join, join_strict, one_leader};
 use crate::tickets::pass;
 
-/// It takes nothing, and says so.
+/// Asserts that the group goes offline and refuses requests.
 async fn stands_still(group: &Group<Counter>) {
     within(secs(5), "its end", group.when().offline()).await;
     let refused = within(secs(5), "a refusal", group.execute(1_000)).await;

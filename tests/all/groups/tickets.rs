@@ -64,7 +64,7 @@ async fn member_is_admitted_when_its_ticket_arrives(nodes: [Network; 2]) {
 #[mosaik::network_test(sim, seed = 1)]
 async fn announced_ticket_that_never_arrives_does_not_count(nodes: [Network; 3]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
-    // Nobody is taken out for his silence.
+    // Do not evict silent members.
     let mut consensus = ConsensusConfig::fast();
     consensus.evict_after = secs(3_600);
     let joined = |node: &Network| {

@@ -57,7 +57,7 @@ impl Scrape {
     }
 }
 
-/// Scrapes until `holds`, for at most ten seconds; says what was seen last if it never does.
+/// Scrapes until `holds`, for at most ten seconds; reports the last scrape on failure.
 async fn scrape_until(address: SocketAddr, what: &str, holds: impl Fn(&Scrape) -> bool) -> Scrape {
     let deadline = tokio::time::Instant::now() + scaled(secs(10));
     loop {

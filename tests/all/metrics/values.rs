@@ -102,7 +102,7 @@ async fn refusals_are_counted_by_reason() {
     let closed = a.streams().producer::<u64>().with_stream_id("closed");
     let _closed = closed.require_ticket(SharedKey::new("a secret")).build().unwrap();
     let _outside = b.streams().consumer::<u64>().with_stream_id("closed").build();
-    // Somebody who knows the address and not the network.
+    // A peer that knows the address but not the network.
     let stranger = lone(&unique_name()).build().await.unwrap();
     let sync = stranger.discovery().sync_with(a.local().addr());
     within(secs(5), "a sync across networks", sync).await.unwrap();

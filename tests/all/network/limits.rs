@@ -1,4 +1,4 @@
-//! The guide's table of limits says what the code says.
+//! The guide's table of limits matches the code.
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! A peer that says no goodbye.
+//! A peer that disappears without a graceful shutdown.
 
 use std::time::Duration;
 

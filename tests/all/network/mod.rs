@@ -1,4 +1,4 @@
-//! Nodes: how they start, what they are reached by, how they end.
+//! Node startup, addresses and shutdown.
 
 mod addresses;
 mod ended;

@@ -1,4 +1,4 @@
-//! Systems that this test does not run on: what they need of the dependencies.
+//! Dependency requirements of platforms that this test does not run on.
 
 use std::process::Command;
 

@@ -2,7 +2,7 @@
 
 use mosaik_tests::{NodeProcess, unique_name};
 
-/// Handles, tasks and resident bytes, as the process says them.
+/// Parses the handles, tasks and resident bytes that the process prints.
 fn measured(line: &str) -> (u64, u64, u64) {
     let numbers: Vec<u64> =
         line.split_whitespace().map(|word| word.parse().expect("a number")).collect();

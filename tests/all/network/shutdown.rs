@@ -12,7 +12,7 @@ use mosaik_tests::{
 };
 use tokio::net::UdpSocket;
 
-/// Ends a node; what its streams have still to bring to consumers takes 3 s at most.
+/// Shuts a node down. Flushing its streams takes at most 3 s.
 async fn ends(node: Network) {
     within(secs(8), "the end of a node", node.shutdown()).await;
 }

@@ -86,7 +86,7 @@ fn handles_are_dropped_before_and_after_the_end_of_their_runtime() {
     let [first, second, third] = nodes;
     drop(first);
     drop(runtime);
-    // Nothing of it runs any more: each says so, or does nothing.
+    // The node has stopped: each operation fails or does nothing.
     assert!(late.producer.try_send(1).is_err());
     assert!(late.map.get(&1).is_none());
     assert!(late.consumer.try_recv().is_err());

@@ -100,7 +100,7 @@ fn key() -> GroupKey {
     GroupKey::from_secret("storage")
 }
 
-/// Adds 1 so many times, and returns the total.
+/// Adds 1 `times` times, and returns the total.
 async fn count(group: &Group<Counter>, times: u64) -> u64 {
     for _ in 0..times {
         within(secs(30), "a command", execute_with_retry(group, 1)).await.unwrap();

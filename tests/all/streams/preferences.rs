@@ -37,7 +37,7 @@ fn tick(node: &Network, begun: Instant) -> Producer<u64> {
     producer
 }
 
-/// Reads until the data come from this producer for a while, and says how long it took them to.
+/// Reads until items come steadily from `producer`, and returns the time that the switch took.
 async fn follows(consumer: &mut Consumer<u64>, next: &mut u64, producer: PeerId) -> Duration {
     let begun = Instant::now();
     let mut since = None;

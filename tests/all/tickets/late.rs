@@ -49,7 +49,7 @@ async fn small_tickets_are_passed_on_with_the_entry(nodes: [Network; 3]) {
     nodes.partition(&[&[0], &[1]]);
     b.discovery().add_ticket(ticket(b, DOOR, Expiration::Never)).unwrap();
     until("news of the ticket", || knows_version(c, b)).await;
-    // The third fetches it, since it has somebody who reads it.
+    // The third node fetches the ticket because one of its consumers requires it.
     let _reader = c.streams().consumer::<u64>().require_ticket(For(DOOR)).build();
     let _producer = b.streams().produce::<u64>();
     until("the ticket at the third", || sees_tickets(c, b) == Some(1)).await;

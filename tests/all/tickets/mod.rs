@@ -1,4 +1,4 @@
-//! Tickets: who is let in, from when, and until when.
+//! Ticket-based admission, and when it starts and ends.
 
 use std::time::Duration;
 

@@ -33,7 +33,7 @@ async fn peer_without_a_valid_ticket_is_not_served(nodes: [Network; 5]) {
         assert_eq!(consumer.producers().count(), 0);
     }
     assert_eq!(producer.consumers().count(), 0);
-    // As soon as there is a valid one, it is let in.
+    // The peer is admitted as soon as it has a valid ticket.
     nodes[1].discovery().add_ticket(ticket(&nodes[1], DOOR, Expiration::Never)).unwrap();
     let took = until("the subscription", || producer.consumers().count() == 1).await;
     assert!(took < secs(1), "{took:?}");
@@ -62,7 +62,7 @@ async fn access_ends_when_the_ticket_expires_and_comes_back_with_another(nodes: 
     assert_eq!(consumer.next().await, Some(2));
 }
 
-/// Passes the time until so many seconds after `begun`, with the subscription up.
+/// Waits until `seconds` after `begun`, with the subscription up.
 async fn until_after(begun: Instant, seconds: u64, producer: &Producer<u64>) {
     tokio::time::sleep_until(begun + secs(seconds)).await;
     assert_eq!(producer.consumers().count(), 1);

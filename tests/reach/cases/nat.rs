@@ -1,4 +1,4 @@
-//! Nodes in homes: their routers give what leaves them one address, and let in what answers it.
+//! Nodes behind home routers, which masquerade outgoing traffic and admit only replies.
 
 use super::{ALONE, Outcome, stream};
 use crate::{

@@ -47,7 +47,7 @@ pub enum Fault {
     Crash(usize),
     /// Starts it again.
     Restart(usize),
-    /// Sets a node's clock ahead by so many milliseconds, or behind.
+    /// Skews a node's clock by this many milliseconds; positive is ahead.
     Skew(usize, i64),
     /// The leader of a group hands on.
     StepDown,

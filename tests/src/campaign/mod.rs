@@ -28,8 +28,8 @@ use mosaik::testing::{Simulation, simulate};
 pub use self::{fault::Fault, plan::Plan, run::Outcome};
 use crate::scaled;
 
-/// So much real time a run gets: virtual time stands still while tasks wake each other without end.
-/// It takes a second or two, of a group 20 s in a debug build, and much longer on a busy machine.
+/// The wall-clock limit of a run, needed because virtual time stands still in a livelock. A run
+/// takes a second or two, a group's run 20 s in a debug build, and much longer on a busy machine.
 const LIMIT: Duration = Duration::from_secs(600);
 
 /// The result of one seed, in any campaign.

@@ -6,9 +6,9 @@ use mosaik::testing::LinkQuality;
 
 use super::fault::Fault;
 
-/// For so long a producer holds the place of a consumer whose connection broke.
+/// The time that a producer keeps the subscription of a disconnected consumer.
 const RESUME_WINDOW: Duration = Duration::from_secs(10);
-/// For so long a producer waits for a consumer that makes no progress.
+/// The time that a producer waits for a consumer that makes no progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Two spells with less than this between them may have been one to a connection that came back in
 /// between: neither end had noticed yet, or the redial fell into the second.

@@ -14,7 +14,7 @@ const FAULT_MAX_MS: u64 = 40_000;
 pub struct Plan {
     /// The number of nodes.
     pub nodes: usize,
-    /// For each stream who produces it and who consumes it.
+    /// The producers and consumers of each stream.
     pub streams: Vec<Stream>,
     /// The faults in order, each with its time since the start.
     pub faults: Vec<(Duration, Fault)>,

@@ -122,7 +122,7 @@ impl Run {
         self.streams.remove(&node);
     }
 
-    /// Ends all faults, and looks whether all is well again. Says how long that took.
+    /// Ends all faults and checks that the network recovers. Returns the time it took.
     async fn heal_and_check(&mut self) -> Duration {
         self.apply(Fault::Heal).await;
         self.apply(Fault::good_links()).await;
@@ -146,7 +146,8 @@ impl Run {
         healed
     }
 
-    /// Waits until there is nothing to complain of; what there still is then is found.
+    /// Waits until `complaint` returns `None`. A complaint that remains after `limit` becomes a
+    /// finding.
     async fn until(&self, limit: Duration, complaint: fn(&Self) -> Option<String>) -> bool {
         let deadline = Instant::now() + limit;
         let settled = async {

@@ -46,7 +46,7 @@ attacks! {
     HelloGarbage = "hello-garbage",
     /// A hello of another network.
     WrongMac = "wrong-mac",
-    /// Hundreds of connections that say nothing.
+    /// Hundreds of connections that send nothing.
     SilentConnections = "silent-connections",
     /// A hello, byte by byte.
     SlowHello = "slow-hello",
@@ -56,9 +56,9 @@ attacks! {
     Crowd = "crowd",
     /// Streams of unknown kinds, and kinds followed by noise, oversized and truncated messages.
     StreamGarbage = "stream-garbage",
-    /// 10,000 subscriptions (each peer may have 4,096) that say no more.
+    /// 10,000 subscriptions (each peer may have 4,096) that send nothing further.
     HalfOpenStreams = "half-open-streams",
-    /// Noise where the lanes are arranged, once it was let in.
+    /// Garbage on the stream that sets up the lanes, after admission.
     SignalGarbage = "signal-garbage",
     /// Bulk lanes without token, with a wrong one, and with streams for nobody or without header.
     BulkGarbage = "bulk-garbage",
@@ -66,7 +66,7 @@ attacks! {
     LogGarbage = "log-garbage",
     /// Subscribers that never read.
     NeverReads = "never-reads",
-    /// Subscribers that read everything and never say so.
+    /// Subscribers that read everything and never acknowledge it.
     NeverAcknowledges = "never-acknowledges",
     /// Subscribers that talk nonsense.
     WordGarbage = "word-garbage",
@@ -136,7 +136,7 @@ impl Aim<'_> {
         Attacker::new(&self.victim.network, self.victim.address.clone()).await
     }
 
-    /// Does it again and again; a refusal is no reason to stop. Says how often it was done.
+    /// Repeats `once` until the deadline, ignoring refusals, and returns the count.
     async fn again(&self, mut once: impl AsyncFnMut(u64) -> anyhow::Result<()>) -> u64 {
         let mut times = 0;
         while !self.is_over() {
@@ -161,7 +161,7 @@ impl Aim<'_> {
         self.again(async |round| once(&attacker, round).await).await
     }
 
-    /// The same, each time let in anew.
+    /// Like `again`, with a newly admitted session each time.
     async fn inside(
         &self,
         mut once: impl AsyncFnMut(&Attacker, Session) -> anyhow::Result<()>,
@@ -231,7 +231,7 @@ impl Attack {
     #[must_use]
     pub const fn least(self) -> Duration {
         match self {
-            // A subscription that says nothing has five seconds.
+            // A silent subscription times out after five seconds.
             Self::HalfOpenStreams => Duration::from_millis(7500),
             // Leave time for the partial items to be aborted and counted.
             Self::BegunDatums => producers::BROKEN_OFF.saturating_mul(2),
@@ -239,8 +239,8 @@ impl Attack {
         }
     }
 
-    /// Attacks a node for a while; says how often it tried, and how often attackers of this process
-    /// have been let in.
+    /// Attacks a node for `span`. Returns the number of attempts, and the number of times that
+    /// attackers in this process were admitted.
     pub async fn run(self, victim: &Victim, span: Duration) -> (u64, u64) {
         let aim = Aim { victim, until: Instant::now() + span };
         let attackers = (0..self.identities()).map(|number| self.attack(&aim, number));

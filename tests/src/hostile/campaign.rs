@@ -1,5 +1,5 @@
-//! The attacks one after the other, each beside an honest pair's own traffic, in processes of
-//! their own: what the pair loses, and what the attacked node spends.
+//! Runs each attack beside an honest pair's traffic, in separate processes, and measures the pair's
+//! throughput and the attacked node's resource use.
 
 use std::{
     fmt,
@@ -19,7 +19,7 @@ const MEMORY_MAX_MIB: u64 = 256_000_000 / (1024 * 1024);
 const GOAL: f64 = 0.5;
 /// The time that an attack runs before the rate is measured.
 const WARM_UP: Duration = Duration::from_millis(300);
-/// Refusals are counted and published so long after an attack, at the latest.
+/// The maximum delay after an attack until its refusals are counted and published.
 const COUNTED_AFTER: Duration = Duration::from_secs(8);
 /// The shortest attack of [`withstand`], and the last try on a machine that is very busy.
 const SHORTEST: Duration = Duration::from_millis(800);
@@ -28,9 +28,9 @@ const LONGEST: Duration = secs(30);
 /// The duration of each phase.
 #[derive(Clone, Copy, Debug)]
 pub struct Scale {
-    /// The rate is measured for so long without an attack, before each.
+    /// The time for which the undisturbed rate is measured before each attack.
     pub quiet: Duration,
-    /// Each attack lasts so long.
+    /// The duration of each attack.
     pub attack: Duration,
 }
 

@@ -24,8 +24,8 @@ use tokio::{
     time::sleep,
 };
 
-/// The node that is attacked: it looks for others in `directory`, consumes `honest`, checks that
-/// nothing is missing, and says on every line of its input how much came and what it refused.
+/// Runs the attacked node. It discovers peers in `directory`, consumes `honest`, checks for gaps,
+/// and answers each input line with its received count and refusals.
 ///
 /// # Errors
 /// When it cannot start, or something that was sent did not come.
@@ -113,9 +113,9 @@ async fn refused(network: &Network) -> anyhow::Result<BTreeMap<String, u64>> {
     Ok(refused)
 }
 
-/// The honest peer: sends numbers on `honest` as fast as they are taken, reads `twin`, and says on
-/// every line of its input how much came. When its input ends it stops, says how much it sent, and
-/// stays until it is killed, so that the last of it can arrive.
+/// Runs the honest peer. It sends numbers on `honest` at full speed, reads `twin`, and answers each
+/// input line with its received count. When its input ends, it stops, prints its sent count, and
+/// stays until killed so that the last items can arrive.
 ///
 /// # Errors
 /// When it cannot start or reach the other.

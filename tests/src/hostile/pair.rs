@@ -139,7 +139,7 @@ impl Pair {
         Ok(Report { at: Instant::now(), received: received.parse()?, refused: refused.into() })
     }
 
-    /// Waits until both have received more than now. Says what the node counts then.
+    /// Waits until both nodes have received more, and returns the attacked node's report.
     pub(super) fn await_progress(&mut self) -> anyhow::Result<Report> {
         let received = |pair: &mut Self| -> anyhow::Result<[u64; 2]> {
             Ok([pair.report()?.received, pair.honest.request_report()?.parse()?])

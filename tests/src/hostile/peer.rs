@@ -1,4 +1,4 @@
-//! A peer made by hand: it knows the network's id, so it is let in, and then says what it likes.
+//! A hand-written peer that knows the network id, so it is admitted, and then sends arbitrary data.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -124,7 +124,7 @@ impl Attacker {
         (self.start, wire::now())
     }
 
-    /// An entry of its own, with a fresh sign of life.
+    /// Returns this peer's record with a fresh heartbeat.
     pub(super) fn entry(&self, tags: usize) -> RawEntry {
         self.entry_at(self.version(), tags)
     }

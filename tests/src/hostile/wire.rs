@@ -102,7 +102,7 @@ impl Body {
         }
     }
 
-    /// With so many tags that nobody else has.
+    /// Sets `tags` random tags.
     pub(super) fn with_tags(mut self, tags: usize) -> Self {
         self.tags = (0..tags).map(|_| UniqueId::random()).collect();
         self.tags.sort_unstable();

@@ -1,4 +1,4 @@
-//! The state machine of the campaign: who knows its answers knows in which order all was applied.
+//! The campaign's state machine. Its responses reveal the order in which commands were applied.
 
 use mosaik::{
     Bytes, UniqueId,

@@ -73,7 +73,7 @@ impl Oracle {
         Self { strict, ..Self::default() }
     }
 
-    /// Somebody asks for something.
+    /// Returns the floor for a request that starts now.
     #[must_use]
     pub fn read_floor(&self) -> Floor {
         Floor(self.longest.clone())

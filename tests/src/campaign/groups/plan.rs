@@ -27,14 +27,14 @@ pub struct Plan {
     pub pause: Duration,
     /// The nodes are split in two when they join.
     pub split: Option<Fault>,
-    /// They are cut while they found the group, so long after they join: of a strict one, that must
-    /// not become two.
+    /// A partition during founding, with its delay after the join. It must not split a strict group
+    /// in two.
     pub early: Option<(Duration, Fault)>,
     /// The episodes of faults, in order. The group must recover between them.
     pub episodes: Vec<Episode>,
 }
 
-/// A spell of faults: what is done, at how much time after its beginning; in order.
+/// A sequence of faults in order, each with its time since the start of the episode.
 pub type Episode = Vec<(Duration, Fault)>;
 
 impl Plan {
@@ -80,7 +80,7 @@ impl Plan {
     fn provoke(rng: &mut StdRng, deliberate: DeliberateFault) -> Self {
         let snapshots = deliberate == DeliberateFault::ForgetsSessions;
         let (nodes, away) = match deliberate {
-            // Somebody who reads is to be away with the leader.
+            // A reader must be cut off together with the leader.
             DeliberateFault::ReadsUnchecked => (5, 2),
             _ => (3, 1),
         };

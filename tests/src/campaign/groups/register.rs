@@ -55,7 +55,7 @@ impl Register {
     pub fn works(&mut self, place: Place, token: FencingToken) {
         let Some(holder) = self.holder.filter(|_| self.strict) else { return };
         let late = holder.since.elapsed();
-        // Once is enough: it would be said again every few milliseconds.
+        // Report it once, or it would repeat every few milliseconds.
         if token < holder.token && late > GOES_ON_MAX && self.findings.is_empty() {
             let text = format!("{place:?} works with {token:?}, {late:?} after {holder:?} began");
             self.findings.push(text);

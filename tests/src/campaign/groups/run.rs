@@ -24,7 +24,7 @@ const HEAL_LIMIT: Duration = Duration::from_secs(15);
 const CALM: Duration = Duration::from_secs(10);
 /// The polling interval for conditions.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The number of the client that looks whether a member serves.
+/// The id of the client that probes whether a member serves.
 const PROBE: u32 = 200;
 
 /// The result of one seed.
@@ -244,8 +244,8 @@ impl Run {
         }
     }
 
-    /// Waits until the group is well: online, serving and equal everywhere. Says how long that took,
-    /// nothing if it took too long.
+    /// Waits until all members are online, serving and equal. Returns the time it took, or `None`
+    /// on timeout.
     async fn heal(&mut self) -> Option<Duration> {
         self.shared.set_busy(false);
         self.probes += 1;
@@ -309,7 +309,7 @@ impl Run {
         self.members.iter().find_map(of)
     }
 
-    /// Somebody is not answered yet.
+    /// Returns a complaint if a client is still waiting for a response.
     fn asking(&self) -> Option<String> {
         self.shared.is_asking().then(|| "some client waits for an answer".into())
     }

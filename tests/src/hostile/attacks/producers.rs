@@ -19,7 +19,7 @@ const UNREAD: &str = "unread";
 /// The time before the end of the attack at which partial items are aborted.
 pub(super) const BROKEN_OFF: Duration = Duration::from_millis(1200);
 
-/// A peer that says that it produces both.
+/// Returns a peer that advertises both streams.
 async fn producer(aim: &Aim<'_>) -> anyhow::Result<Attacker> {
     let mut attacker = aim.attacker().await?;
     attacker.streams = [READ, UNREAD].map(stream_id).into();
@@ -83,7 +83,7 @@ pub(super) async fn begun_datums(aim: &Aim<'_>) -> u64 {
     begun
 }
 
-/// Serves one subscription; says how many bytes the node took.
+/// Serves one subscription; returns the number of bytes that the node accepted.
 async fn lie_to(
     aim: &Aim<'_>,
     bulk: &Connection,

@@ -71,7 +71,7 @@ pub(super) async fn half_open_streams(aim: &Aim<'_>, identities: usize) -> u64 {
         };
         let mut streams = Vec::new();
         while !aim.is_over() && session.conn.close_reason().is_none() {
-            // The other kinds have few places: what is more is refused at once.
+            // The other kinds have low limits, and any excess is refused at once.
             match timeout_at(aim.until, session.open(wire::SUBSCRIBE)).await {
                 Ok(Ok(stream)) => streams.push(stream),
                 // As many as the node allows are open: they are given up, for others.
@@ -204,7 +204,7 @@ async fn subscribe(
     Ok((send, recv))
 }
 
-/// Subscribers that acknowledge nothing; says how many there were.
+/// Runs subscribers that acknowledge nothing, and returns their count.
 async fn mute(
     aim: &Aim<'_>,
     mut meanwhile: impl AsyncFnMut(Connection) -> anyhow::Result<()>,
@@ -231,7 +231,7 @@ pub(super) async fn never_reads(aim: &Aim<'_>) -> u64 {
     .await
 }
 
-/// Takes all that comes, as fast as it can, and never says so.
+/// Reads everything at full speed and never acknowledges it.
 pub(super) async fn never_acknowledges(aim: &Aim<'_>) -> u64 {
     mute(aim, async |bulk| {
         loop {

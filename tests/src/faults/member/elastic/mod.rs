@@ -27,7 +27,7 @@ use crate::faults::{
 
 /// The number of concurrent clients.
 const CLIENTS: u64 = 2;
-/// The interval at which the member looks at its events and its leader.
+/// The interval at which the member polls its events and its leader.
 const POLL: Duration = Duration::from_millis(10);
 
 /// Serves until the harness closes its input. An error is a violation.
