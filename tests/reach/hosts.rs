@@ -97,7 +97,7 @@ impl Host {
     /// Starts a process of this program on the host.
     pub fn start(&self, role: &str, arguments: &[impl AsRef<OsStr>]) -> Process {
         let mut command = self.command(std::env::current_exe().unwrap());
-        // What is set for the developer is not meant for this host.
+        // Keep the developer's environment settings out of this host.
         let foreign = std::env::vars_os().map(|(name, _)| name).filter(|name| {
             let name = name.to_string_lossy().to_lowercase();
             name.ends_with("_proxy") || (name.starts_with("mosaik_") && name != "mosaik_log")
@@ -127,7 +127,7 @@ pub struct Lan {
     router: Host,
     number: u8,
     ip: Ip,
-    /// How many addresses are taken, the router's among them.
+    /// The number of assigned addresses, including the router's.
     taken: Cell<u8>,
 }
 
@@ -140,7 +140,8 @@ impl Lan {
         lan
     }
 
-    /// Connects a host by `eth0`, with a route to everywhere through the router, and says its addresses.
+    /// Connects a host through `eth0` with a default route via the router, and returns its
+    /// addresses.
     pub fn plug(&self, host: &Host) -> Vec<IpAddr> {
         let addresses = self.connect(host, "eth0");
         for address in &addresses {
@@ -169,7 +170,7 @@ impl Lan {
         self.ip.families().iter().map(subnet).collect()
     }
 
-    /// Connects a host by an interface that it does not have yet, and says its addresses.
+    /// Connects a host through a new interface, and returns its addresses.
     pub fn connect(&self, host: &Host, interface: &str) -> Vec<IpAddr> {
         let port = format!("{}{}", host.0, self.number);
         self.router

@@ -1,4 +1,4 @@
-//! What it costs many nodes to know each other.
+//! The cost of discovery converging on many nodes.
 
 use std::{
     fs,
@@ -16,18 +16,18 @@ use tokio::time::sleep;
 
 use crate::trace;
 
-/// From the start until nodes that know each other are watched: then each has given signs of life at its
-/// own times.
+/// The time from the start until the steady state is measured, by which the nodes' announcements
+/// have spread out.
 const SETTLED: Duration = Duration::from_secs(200);
-/// The time for which they are watched: one whole interval between signs of life among 2,000 nodes.
+/// The measuring period: one full announce interval among 2,000 nodes.
 const STEADY: Duration = Duration::from_secs(200);
 /// Virtual time that nodes may take to know each other.
 const LIMIT: Duration = Duration::from_secs(600);
-/// The nodes all others are told of: the first of them.
+/// The number of bootstrap nodes, which are the first ones started.
 const ENTRANCES: usize = 2;
 
-/// Starts so many nodes at once that are told of two of them, waits until each knows all others,
-/// and prints what that took, and what it takes when nothing changes any more.
+/// Starts many nodes at once with two bootstrap nodes and waits until each knows all others. Prints
+/// the cost of converging and of the steady state.
 ///
 /// # Errors
 /// When they do not within ten minutes of virtual time.
@@ -83,7 +83,7 @@ fn converge_within(count: usize, limit: Duration) -> Result<()> {
     })
 }
 
-/// The memory of this process; 0 where the system does not say.
+/// Returns the resident bytes of this process, or 0 if unavailable.
 fn resident_bytes() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -109,7 +109,7 @@ async fn node(simulation: &Simulation, known: Vec<mosaik::PeerId>) -> Network {
     builder.build().await.expect("a simulated node starts")
 }
 
-/// What all nodes have sent.
+/// The total traffic sent by all nodes.
 struct Costs {
     messages: u64,
     bytes: u64,

@@ -1,4 +1,4 @@
-//! What a test's nodes log.
+//! Captures the log output of a test's nodes.
 
 use std::{
     io,
@@ -33,13 +33,13 @@ impl io::Write for Lines {
 }
 
 impl NodeLog {
-    /// Listens to what is said above INFO from now on.
+    /// Starts capturing events at `WARN` and above.
     #[must_use]
     pub fn listen() -> Self {
         Self::listen_at(Level::WARN)
     }
 
-    /// Listens to what is said at this level or above from now on.
+    /// Starts capturing events at `level` and above.
     #[must_use]
     pub fn listen_at(level: Level) -> Self {
         // While there is one listener only, `tracing` asks just the thread that comes to a line first whether
@@ -57,13 +57,13 @@ impl NodeLog {
         Self { lines, _guard: tracing::subscriber::set_default(log) }
     }
 
-    /// How many lines so far contain these words.
+    /// Returns the number of lines so far that contain `words`.
     #[must_use]
     pub fn count(&self, words: &str) -> usize {
         self.lines().lines().filter(|line| line.contains(words)).count()
     }
 
-    /// What has been logged so far.
+    /// Returns the output logged so far.
     #[must_use]
     pub fn lines(&self) -> String {
         let lines = self.lines.0.lock().unwrap_or_else(PoisonError::into_inner);

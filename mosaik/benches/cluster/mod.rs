@@ -60,13 +60,13 @@ impl StateMachine for Counter {
     }
 }
 
-/// A command that takes so many bytes when it is encoded.
+/// Returns a command that encodes to `size` bytes.
 pub fn command(size: usize) -> Bytes {
     let length_bytes = if size > 128 { 2 } else { 1 };
     Bytes::from(vec![7; size - length_bytes])
 }
 
-/// A node that nobody finds who is not told of it.
+/// Starts a node that peers can only find by its address.
 pub async fn node(name: UniqueId) -> Network {
     node_in(name, None).await
 }
@@ -98,7 +98,7 @@ pub async fn nodes_in(count: usize, root: Option<&Path>) -> Vec<Network> {
     nodes
 }
 
-/// Has a node join a group that so many found.
+/// Joins `node` to a group with the given number of founders.
 pub fn join<M: StateMachine>(
     node: &Network,
     key: &str,
@@ -133,7 +133,7 @@ impl<M: StateMachine + Default> Cluster<M> {
         this
     }
 
-    /// Which member leads, and one that does not, if there are several.
+    /// Returns the index of the leader, and of a follower if there is one.
     pub fn roles(&self) -> (usize, Option<usize>) {
         roles(&self.groups)
     }
@@ -147,7 +147,7 @@ impl<M: StateMachine + Default> Cluster<M> {
     }
 }
 
-/// Which member leads, and one that does not, if there are several.
+/// Returns the index of the leader, and of a follower if there is one.
 pub fn roles<M: StateMachine>(groups: &[Group<M>]) -> (usize, Option<usize>) {
     let leader = groups.iter().position(Group::is_leader).expect("a leader");
     (leader, (0..groups.len()).find(|member| *member != leader))

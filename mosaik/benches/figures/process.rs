@@ -1,4 +1,4 @@
-//! What this process takes, as the kernel counts it.
+//! The resource usage of this process, as reported by the kernel.
 
 use std::{process::Command, time::Duration};
 
@@ -21,8 +21,8 @@ pub fn processor_seconds() -> f64 {
     ticks.map(|ticks| ticks.parse::<f64>().expect("a number")).sum::<f64>() / 100.0
 }
 
-/// Resident bytes of another process of this program, and its share of one processor: what `args` make
-/// it do is measured where nothing else has been done before. It prints what [`watch`] returns.
+/// Runs this program with `args` in a fresh process and returns its resident bytes and share of one
+/// core. The child prints the result of [`watch`].
 pub fn of_child(args: &[&str]) -> [f64; 2] {
     let program = std::env::current_exe().expect("this program");
     let output = Command::new(program).args(args).output().expect("it runs");
@@ -31,7 +31,7 @@ pub fn of_child(args: &[&str]) -> [f64; 2] {
     std::array::from_fn(|_| numbers.next().expect("it prints two numbers"))
 }
 
-/// What this process costs while nothing happens, once it has been left alone for `calm`.
+/// Waits for `calm`, then measures the idle cost of this process over `watched`.
 pub async fn watch(calm: Duration, watched: Duration) -> String {
     sleep(calm).await;
     let before = processor_seconds();

@@ -1,4 +1,4 @@
-//! Nodes that say nothing any more.
+//! Nodes that fall silent.
 
 use std::time::{Duration, Instant};
 
@@ -50,12 +50,12 @@ async fn killed_process_leaves_the_catalog_of_all() {
     let name = unique_name();
     let mut process = announcer(&name);
     let id = process.ticket().id();
-    // Their own signs of life must come often enough for each other, too.
+    // The live nodes must announce often enough not to purge each other.
     let discovery = impatient()
         .with_announce_interval(Duration::from_millis(200))
         .with_bootstrap(process.ticket().clone());
-    // Who waits for the dead longer than for signs of life would purge the living as well: those
-    // of whom it hears only through the dead.
+    // Keep the idle timeout below `PURGE_AFTER`. Otherwise a node would also purge live peers whose
+    // announcements reach it only through the dead one.
     let transport = TransportConfig::default()
         .with_idle_timeout(PURGE_AFTER / 4)
         .with_keep_alive(PURGE_AFTER / 20);

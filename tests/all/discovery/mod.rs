@@ -1,4 +1,4 @@
-//! Who finds whom, how soon, and what is told of it.
+//! Peer discovery: reach, speed and events.
 
 use std::path::Path;
 
@@ -23,7 +23,7 @@ mod loss;
 mod syncs;
 mod tags;
 
-/// A discovery that looks for nobody by itself.
+/// Returns a discovery configuration without local discovery or mDNS.
 fn alone() -> ConfigBuilder {
     Config::builder().with_local(false).with_mdns(false)
 }

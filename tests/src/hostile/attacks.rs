@@ -1,4 +1,4 @@
-//! What hostile peers do, each until its time is over.
+//! The attacks of hostile peers. Each runs until its deadline.
 
 use std::{fmt, path::PathBuf, str::FromStr, time::Duration};
 
@@ -46,7 +46,7 @@ attacks! {
     HelloGarbage = "hello-garbage",
     /// A hello of another network.
     WrongMac = "wrong-mac",
-    /// Hundreds of connections that say nothing.
+    /// Hundreds of connections that send nothing.
     SilentConnections = "silent-connections",
     /// A hello, byte by byte.
     SlowHello = "slow-hello",
@@ -56,9 +56,9 @@ attacks! {
     Crowd = "crowd",
     /// Streams of unknown kinds, and kinds followed by noise, oversized and truncated messages.
     StreamGarbage = "stream-garbage",
-    /// 10,000 subscriptions (each peer may have 4,096) that say no more.
+    /// 10,000 subscriptions (each peer may have 4,096) that send nothing further.
     HalfOpenStreams = "half-open-streams",
-    /// Noise where the lanes are arranged, once it was let in.
+    /// Garbage on the stream that sets up the lanes, after admission.
     SignalGarbage = "signal-garbage",
     /// Bulk lanes without token, with a wrong one, and with streams for nobody or without header.
     BulkGarbage = "bulk-garbage",
@@ -66,13 +66,13 @@ attacks! {
     LogGarbage = "log-garbage",
     /// Subscribers that never read.
     NeverReads = "never-reads",
-    /// Subscribers that read everything and never say so.
+    /// Subscribers that read everything and never acknowledge it.
     NeverAcknowledges = "never-acknowledges",
     /// Subscribers that talk nonsense.
     WordGarbage = "word-garbage",
     /// Producers that send noise, frames without end, and far more than the window.
     LyingProducer = "lying-producer",
-    /// Sixteen producers that begin the longest datum, and never send its last byte.
+    /// Sixteen producers that begin the largest item and never send its last byte.
     BegunDatums = "begun-datums",
     /// Peers that the node dials: noise, lies and half a hello from the other end.
     HostileAcceptor = "hostile-acceptor",
@@ -109,12 +109,12 @@ impl FromStr for Attack {
     }
 }
 
-/// Who is attacked.
+/// The node under attack.
 #[derive(Clone, Debug)]
 pub struct Victim {
     /// The name of its network.
     pub network: String,
-    /// Where it listens.
+    /// The node's listen address.
     pub address: EndpointAddr,
     /// Through which it finds nodes of the same machine.
     pub directory: Option<PathBuf>,
@@ -136,7 +136,7 @@ impl Aim<'_> {
         Attacker::new(&self.victim.network, self.victim.address.clone()).await
     }
 
-    /// Does it again and again; a refusal is no reason to stop. Says how often it was done.
+    /// Repeats `once` until the deadline, ignoring refusals, and returns the count.
     async fn again(&self, mut once: impl AsyncFnMut(u64) -> anyhow::Result<()>) -> u64 {
         let mut times = 0;
         while !self.is_over() {
@@ -161,7 +161,7 @@ impl Aim<'_> {
         self.again(async |round| once(&attacker, round).await).await
     }
 
-    /// The same, each time let in anew.
+    /// Like `again`, with a newly admitted session each time.
     async fn inside(
         &self,
         mut once: impl AsyncFnMut(&Attacker, Session) -> anyhow::Result<()>,
@@ -171,7 +171,7 @@ impl Aim<'_> {
 }
 
 impl Attack {
-    /// Whether the attackers must have been let in for this.
+    /// Returns true if the attack requires the attackers to be admitted.
     #[must_use]
     pub const fn is_from_within(self) -> bool {
         !matches!(
@@ -185,7 +185,7 @@ impl Attack {
         )
     }
 
-    /// How many identities attack at once.
+    /// Returns the number of identities that attack at once.
     const fn identities(self) -> usize {
         match self {
             Self::BegunDatums => 16,
@@ -193,7 +193,7 @@ impl Attack {
         }
     }
 
-    /// What the node must count as refused: one reason of each list.
+    /// Returns the refusals that the node must count: one reason from each list.
     #[must_use]
     pub const fn expected(self) -> &'static [&'static [&'static str]] {
         match self {
@@ -227,20 +227,20 @@ impl Attack {
         }
     }
 
-    /// How long it must last to show what it is for.
+    /// Returns the minimum duration for the attack to take effect.
     #[must_use]
     pub const fn least(self) -> Duration {
         match self {
-            // A subscription that says nothing has five seconds.
+            // A silent subscription times out after five seconds.
             Self::HalfOpenStreams => Duration::from_millis(7500),
-            // The datums are begun, and then broken off in time to be counted.
+            // Leave time for the partial items to be aborted and counted.
             Self::BegunDatums => producers::BROKEN_OFF.saturating_mul(2),
             _ => Duration::ZERO,
         }
     }
 
-    /// Attacks a node for a while; says how often it tried, and how often attackers of this process
-    /// have been let in.
+    /// Attacks a node for `span`. Returns the number of attempts, and the number of times that
+    /// attackers in this process were admitted.
     pub async fn run(self, victim: &Victim, span: Duration) -> (u64, u64) {
         let aim = Aim { victim, until: Instant::now() + span };
         let attackers = (0..self.identities()).map(|number| self.attack(&aim, number));

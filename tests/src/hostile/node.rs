@@ -24,8 +24,8 @@ use tokio::{
     time::sleep,
 };
 
-/// The node that is attacked: it looks for others in `directory`, consumes `honest`, checks that
-/// nothing is missing, and says on every line of its input how much came and what it refused.
+/// Runs the attacked node. It discovers peers in `directory`, consumes `honest`, checks for gaps,
+/// and answers each input line with its received count and refusals.
 ///
 /// # Errors
 /// When it cannot start, or something that was sent did not come.
@@ -52,7 +52,7 @@ pub async fn attacked(name: &str, directory: &Path) -> anyhow::Result<()> {
     };
     let _unread = network.streams().consumer::<u64>().with_stream_id("unread").build();
     let producer = network.streams().producer::<Bytes>().with_stream_id("open-out").build()?;
-    // Whoever does not read holds that stream, and nothing else.
+    // A consumer that does not read stalls only this stream.
     let producing = async {
         while producer.send(Bytes::from(vec![7; 64 * 1024])).await.is_ok() {
             sleep(Duration::from_millis(1)).await;
@@ -88,7 +88,7 @@ async fn report(network: &Network, received: &AtomicU64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What the node counts as refused, by reason, as whoever watches it sees it.
+/// Scrapes the node's metrics for its refusal counts, by reason.
 async fn refused(network: &Network) -> anyhow::Result<BTreeMap<String, u64>> {
     let address = network.prometheus_addr().context("its metrics are served")?;
     let mut stream = TcpStream::connect(address).await?;
@@ -113,9 +113,9 @@ async fn refused(network: &Network) -> anyhow::Result<BTreeMap<String, u64>> {
     Ok(refused)
 }
 
-/// The honest peer: sends numbers on `honest` as fast as they are taken, reads `twin`, and says on
-/// every line of its input how much came. When its input ends it stops, says how much it sent, and
-/// stays until it is killed, so that the last of it can arrive.
+/// Runs the honest peer. It sends numbers on `honest` at full speed, reads `twin`, and answers each
+/// input line with its received count. When its input ends, it stops, prints its sent count, and
+/// stays until killed so that the last items can arrive.
 ///
 /// # Errors
 /// When it cannot start or reach the other.

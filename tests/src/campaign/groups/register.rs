@@ -1,4 +1,4 @@
-//! An outside system that is worked at by whoever leads, with a token that fences.
+//! An external system that the current leader writes to with a fencing token.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use tokio::time::Instant;
 
 use super::oracle::Place;
 
-/// How long a leader that was replaced may go on: a lease at `fast()`, and its worker notices it.
+/// The time that a replaced leader may keep working: one lease at `fast()`, plus the time for its
+/// worker to notice.
 const GOES_ON_MAX: Duration = Duration::from_millis(400);
 
 /// Knows who has begun to work with the largest token, and when. Tokens of different incarnations
@@ -16,7 +17,7 @@ const GOES_ON_MAX: Duration = Duration::from_millis(400);
 pub struct Register {
     strict: bool,
     holder: Option<Holder>,
-    /// How often somebody began.
+    /// The number of times that a leader began to work.
     pub holders: u64,
     pub findings: Vec<String>,
 }
@@ -54,7 +55,7 @@ impl Register {
     pub fn works(&mut self, place: Place, token: FencingToken) {
         let Some(holder) = self.holder.filter(|_| self.strict) else { return };
         let late = holder.since.elapsed();
-        // Once is enough: it would be said again every few milliseconds.
+        // Report it once, or it would repeat every few milliseconds.
         if token < holder.token && late > GOES_ON_MAX && self.findings.is_empty() {
             let text = format!("{place:?} works with {token:?}, {late:?} after {holder:?} began");
             self.findings.push(text);
