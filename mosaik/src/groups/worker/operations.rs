@@ -253,11 +253,12 @@ impl Worker {
         let lost_copy = describe_copy(&self.cx).filter(|_| departure.loses_state(view));
         warn_of_departure(&self.cx, view, lost_copy, is_cut_short);
         let is_known = departure.is_known(view, self.persistence.log().is_some());
-        self.persistence.log().iter().for_each(|log| log.flush());
+        let is_removed = departure.is_for_good() && is_known;
+        // A write that fails ends this worker, perhaps before it has queued the removal.
+        self.persistence.log().iter().filter(|_| !is_removed).for_each(|log| log.flush());
         if let Some(node) = self.cx.core.node() {
             node.shutdown().await;
         }
-        let is_removed = departure.is_for_good() && is_known;
         self.persistence.close_log(&self.cx, is_removed, self.handover.is_retaining()).await;
         self.exit = Some(WorkerExit::Left);
         departure.finish(is_known);
