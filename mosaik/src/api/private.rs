@@ -33,7 +33,7 @@ pub mod functions {
     /// The id of a function that is named by these types.
     #[must_use]
     pub fn id_of<T>() -> crate::UniqueId {
-        crate::UniqueId::hash(std::any::type_name::<T>().as_bytes())
+        crate::UniqueId::hash(crate::schema::released_type_name::<T>().as_bytes())
     }
 }
 

@@ -1,11 +1,12 @@
 //! The options common to the handlers and callers of a function.
 
-use std::{any::type_name, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     discovery::PeerInfo,
     eligibility::Require,
     id::{FunctionId, UniqueId},
+    schema::released_type_name,
     schema::sealed::ZoneLabel,
     tickets::{TicketValidator, ZoneRef, Zones},
 };
@@ -56,7 +57,7 @@ impl Contract {
     /// The id by which callers find handlers. It includes the validators, so both sides must
     /// require the same tickets.
     fn effective_id<Req, Res>(&self) -> FunctionId {
-        let by_types = || UniqueId::hash(type_name::<(Req, Res)>().as_bytes());
+        let by_types = || UniqueId::hash(released_type_name::<(Req, Res)>().as_bytes());
         let id = self.function_id.unwrap_or_else(by_types);
         let validators = self.of_callers.iter().chain(&self.of_handlers);
         validators.fold(id, |id, validator| id.derive(validator.signature()))

@@ -1,7 +1,6 @@
 //! Definitions of functions, as values and as types.
 
 use std::{
-    any::type_name,
     future::Future,
     hash::{Hash, Hasher},
     marker::PhantomData,
@@ -12,6 +11,7 @@ use crate::{
     id::{FunctionId, UniqueId},
     network::Network,
     schema::Sent,
+    schema::released_type_name,
 };
 
 /// A function that takes `Req` and returns `Res`, or its own error `E`, under a name.
@@ -87,7 +87,7 @@ pub trait Function: Send + Sync + 'static {
     /// types, which is the same within one build.
     #[must_use]
     fn signature() -> UniqueId {
-        UniqueId::hash(type_name::<(Self::Req, Self::Res, Self)>().as_bytes())
+        UniqueId::hash(released_type_name::<(Self::Req, Self::Res, Self)>().as_bytes())
     }
 }
 

@@ -5,7 +5,7 @@ use std::{borrow::Cow, sync::Arc};
 use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::Schema;
+use super::{Schema, released_type_name};
 use crate::id::StreamId;
 
 /// A type that has a stream name and knows its encoding.
@@ -51,14 +51,14 @@ pub trait Datum: Sized + Send + 'static {
     ///
     /// Default: the id of [`std::any::type_name`], which changes when the type is moved or renamed.
     fn derived_stream_id() -> StreamId {
-        std::any::type_name::<Self>().into()
+        (&*released_type_name::<Self>()).into()
     }
 
     /// The text behind [`derived_stream_id`](Datum::derived_stream_id), for people to read.
     ///
     /// Default: [`std::any::type_name`].
     fn intent() -> Cow<'static, str> {
-        Cow::Borrowed(std::any::type_name::<Self>())
+        released_type_name::<Self>()
     }
 
     /// Encodes the value as the content of one message.

@@ -18,6 +18,7 @@ mod shape;
 mod std_types;
 mod symmetry;
 mod text;
+mod type_name;
 pub(crate) mod varint;
 
 #[cfg(test)]
@@ -37,3 +38,4 @@ pub use reflect::schema_of;
 pub use shape::{Fingerprint, Schema};
 pub(crate) use symmetry::{Sent, check_sent};
 pub use symmetry::{checked_schema_of, encode_sent, encode_sent_into};
+pub(crate) use type_name::released_type_name;
