@@ -3,13 +3,13 @@
 use std::{
     any::Any,
     future::{Future, poll_fn},
-    panic::AssertUnwindSafe,
+    panic::{AssertUnwindSafe, catch_unwind},
     pin::{Pin, pin},
     task::{Context, Poll, Waker},
     time::Duration,
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use tokio::{
     runtime::Handle,
     time::{Instant, error::Elapsed},
@@ -32,6 +32,9 @@ use crate::{
 ///
 /// Tasks always run on the runtime in which the node was built. Users open and drop handles on
 /// threads without a runtime, and in other runtimes, which may end earlier.
+///
+/// Work is boxed before it reaches tokio, whose task code would otherwise be compiled again for each
+/// kind of work. An unboxed future would also be stored twice by each future around it.
 #[derive(Clone, Debug)]
 pub(crate) struct Tasks {
     token: CancellationToken,
@@ -85,13 +88,12 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let token = self.token.clone();
-        // Boxed, here and below: each future around this one would hold it twice, and there may be
-        // thousands of tasks.
-        let future = Box::pin(future);
-        self.spawn_uncancelled(name, async move {
-            token.run_until_cancelled(future).await;
-        });
+        self.spawn_boxed(name, Box::pin(future));
+    }
+
+    fn spawn_boxed(&self, name: &'static str, future: BoxFuture<'static, ()>) {
+        let cancellable = self.token.clone().run_until_cancelled_owned(future);
+        self.spawn_uncancelled(name, cancellable.map(drop));
     }
 
     /// Polls `future` once in the calling task, and spawns it only if it is pending.
@@ -99,11 +101,15 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let mut future = Box::pin(AssertUnwindSafe(future).catch_unwind());
+        self.begin_boxed(name, Box::pin(future));
+    }
+
+    fn begin_boxed(&self, name: &'static str, mut future: BoxFuture<'static, ()>) {
         // A no-op waker is enough: the spawned task polls again with its own.
-        match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(outcome) => report(name, outcome),
-            Poll::Pending => self.spawn(name, async move { report(name, future.await) }),
+        let poll = || future.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        match catch_unwind(AssertUnwindSafe(poll)) {
+            Ok(Poll::Pending) => self.spawn_boxed(name, future),
+            polled => report(name, polled.map(drop)),
         }
     }
 
@@ -113,8 +119,11 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.spawn_tracked(name, Box::pin(future));
+    }
+
+    fn spawn_tracked(&self, name: &'static str, future: BoxFuture<'static, ()>) {
         let span = spans::task(name, &self.ids);
-        let future = Box::pin(future);
         let task = async move {
             report(name, AssertUnwindSafe(future).catch_unwind().await);
         };
@@ -133,6 +142,15 @@ impl Tasks {
         name: &'static str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
+        let output = self.blocking_boxed(name, Box::new(|| Box::new(work()))).await?;
+        output.downcast().ok().map(|output| *output)
+    }
+
+    async fn blocking_boxed(
+        &self,
+        name: &'static str,
+        work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
+    ) -> Option<Box<dyn Any + Send>> {
         let running = match &self.runtime {
             Some(runtime) => self.tracker.spawn_blocking_on(work, runtime),
             None => self.tracker.spawn_blocking(work),

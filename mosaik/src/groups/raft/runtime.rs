@@ -2,6 +2,7 @@
 
 use std::{cell::Cell, future::Future, time::Duration};
 
+use futures::future::BoxFuture;
 use openraft::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -90,8 +91,9 @@ impl AsyncRuntime for Runtime {
     {
         let silence = TASK.try_with(|task| task.silence.clone()).unwrap_or_default();
         let task = Task::new(next_seed(), silence.clone());
-        // Boxed: the future around it would hold it twice.
-        TokioRuntime::spawn(TASK.scope(task, silence.over(Box::pin(future))))
+        // Boxed for the reasons given at `Tasks`.
+        let future: BoxFuture<'static, _> = Box::pin(future);
+        TokioRuntime::spawn(TASK.scope(task, silence.over(future)))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

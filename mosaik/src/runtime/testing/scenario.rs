@@ -1,12 +1,14 @@
 //! A test as its attribute describes it, and how it is run.
 
 use std::{
+    cell::Cell,
     env,
     future::Future,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     time::Duration,
 };
 
+use futures::future::LocalBoxFuture;
 use tokio::{
     runtime::{Builder, Runtime},
     time::timeout,
@@ -96,32 +98,45 @@ pub fn run<Fut>(scenario: Scenario, body: impl Fn(&mut Nodes) -> Fut) -> Fut::Ou
 where
     Fut: Future<Output: TestReturn>,
 {
+    let output = Cell::new(None);
+    run_boxed(&scenario, &|nodes| {
+        let test = body(nodes);
+        Box::pin(async {
+            let returned = test.await;
+            let has_failed = returned.failed();
+            output.set(Some(returned));
+            has_failed
+        })
+    });
+    output.into_inner().expect("a test runs at least once")
+}
+
+/// A test whose future returns true if it has failed. It is boxed so that the runtime's code is not
+/// compiled again for each test.
+type BoxedTest<'a> = dyn Fn(&mut Nodes) -> LocalBoxFuture<'a, bool> + 'a;
+
+fn run_boxed(scenario: &Scenario, body: &BoxedTest<'_>) {
     let Some(SeedRange { first_seed, runs }) = scenario.simulation else {
         let factor = time_factor(env::var("TIME_FACTOR").ok().as_deref());
         let limit = scenario.limit.unwrap_or(LIMIT).mul_f64(factor);
         let runtime = build(Builder::new_multi_thread().worker_threads(2));
-        return run_once(runtime, limit, Nodes::on_loopback(scenario.nodes), &body);
+        run_once(runtime, limit, Nodes::on_loopback(scenario.nodes), body);
+        return;
     };
     let limit = scenario.limit.unwrap_or(SIMULATED_LIMIT);
     let (first_seed, runs) = match requested_seed(env::var(SEED).ok().as_deref()) {
         Some(seed) => (seed, 1),
-        None => (first_seed, runs),
+        None => (first_seed, runs.max(1)),
     };
-    let mut seed = first_seed;
-    loop {
+    for seed in (0..runs).map(|run| first_seed.wrapping_add(run)) {
         let nodes = Nodes::simulated(scenario.nodes, seed);
-        let run = AssertUnwindSafe(|| run_once(paused_runtime(), limit, nodes, &body));
-        let output = catch_unwind(run).unwrap_or_else(|panic| {
-            report(&scenario, seed);
+        let run = AssertUnwindSafe(|| run_once(paused_runtime(), limit, nodes, body));
+        let has_failed = catch_unwind(run).unwrap_or_else(|panic| {
+            report(scenario, seed);
             resume_unwind(panic)
         });
-        if output.failed() {
-            report(&scenario, seed);
-            return output;
-        }
-        seed = seed.wrapping_add(1);
-        if seed.wrapping_sub(first_seed) >= runs {
-            return output;
+        if has_failed {
+            return report(scenario, seed);
         }
     }
 }
@@ -142,12 +157,12 @@ fn build(builder: &mut Builder) -> Runtime {
     builder.enable_all().build().expect("the operating system gives a test its runtime")
 }
 
-fn run_once<Fut: Future>(
+fn run_once(
     runtime: Runtime,
     limit: Duration,
     nodes: impl Future<Output = Nodes>,
-    body: impl Fn(&mut Nodes) -> Fut,
-) -> Fut::Output {
+    body: &BoxedTest<'_>,
+) -> bool {
     let output = runtime.block_on(async {
         let whole = async {
             let mut nodes = nodes.await;

@@ -3,6 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use chrono::{DateTime, TimeDelta};
+use futures::future::LocalBoxFuture;
 use tokio::{
     runtime::{Builder, Runtime},
     time::Instant,
@@ -60,15 +61,21 @@ where
     F: FnOnce(Simulation) -> Fut,
     Fut: Future,
 {
-    let runtime = paused_runtime();
-    let output = runtime.block_on(async {
+    let mut output = None;
+    simulate_boxed(Box::pin(async {
         let simulation = Simulation::new(seed);
         let _date = simulation.set_date();
-        body(simulation).await
-    });
+        output = Some(body(simulation).await);
+    }));
+    output.expect("the body has returned")
+}
+
+/// Not generic, so that the runtime's code is not compiled again for each body.
+fn simulate_boxed(body: LocalBoxFuture<'_, ()>) {
+    let runtime = paused_runtime();
+    runtime.block_on(body);
     // Do not wait for threads that the body left blocked.
     runtime.shutdown_background();
-    output
 }
 
 pub(super) fn paused_runtime() -> Runtime {
