@@ -46,7 +46,7 @@ fn side(declaration: &Declaration, side: Side) -> TokenStream {
             )
         }
 
-        /// The same, once it is online.
+        /// Opens the struct, and waits until it is online.
         #vis fn #online(
             #network: &#private::Network,
         ) -> impl #private::core::future::Future<Output = #opened>

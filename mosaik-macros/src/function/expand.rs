@@ -215,7 +215,7 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
     });
     let idempotent = model.idempotent.then(|| quote!(.idempotent()));
     quote! {
-        /// Calls the function at whoever serves it.
+        /// Returns a caller, which reaches any node that serves the function.
         #[must_use]
         #vis fn caller(network: &#private::Network) -> #caller {
             network
@@ -230,7 +230,7 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
                 .build()
         }
 
-        /// The same, once somebody serves it.
+        /// Returns a caller once a node serves the function.
         #vis fn online_caller(
             network: &#private::Network,
         ) -> impl #private::core::future::Future<Output = #caller>

@@ -115,8 +115,8 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
 
             /// Joins the group of this state, and begins with `initial` if there is none yet.
             ///
-            /// Members may give different values: that of the founder counts, and who joins a group that
-            /// exists takes over its state. `GroupEvent::StartReplaced` tells a member that the group
+            /// Members may give different values: the founder's counts, and a node that joins a group that
+            /// exists takes over its state. `GroupEvent::StartReplaced` reports that the group
             /// began with another value than its own.
             #[must_use = "the group is left when its last handle is dropped"]
             #vis fn join_with(

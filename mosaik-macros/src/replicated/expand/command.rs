@@ -80,9 +80,9 @@ pub(super) fn methods(model: &Model) -> TokenStream {
     let (executed, executed_many) =
         (future(quote!(#command)), future(quote!(#private::std::vec::Vec<#command>)));
     quote! {
-        /// Carries out a write that is a value: as the method of the same name of that field's
-        /// collection, whatever that answers. It is handed over when this is called; dropping the
-        /// future gives up on the answer, not on the write.
+        /// Applies a write that is given as a value, like the method of that name of the field's
+        /// collection, but without its result. This call submits the write; dropping the
+        /// future does not cancel it.
         ///
         /// # Errors
         /// See `mosaik::collections::Error`.
@@ -90,7 +90,7 @@ pub(super) fn methods(model: &Model) -> TokenStream {
             self.__mosaik.execute(#one, #command::__mosaik_part)
         }
 
-        /// Carries out writes together, in order: all or nothing, and all have one version. If there
+        /// Applies writes atomically, in order and at one version. If there
         /// are none the present version is returned, and nothing is logged.
         ///
         /// # Errors

@@ -160,7 +160,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
     let is_free = |name: &str| model.fields.iter().all(|field| field.name.unraw() != name);
     let events = is_free("events").then(|| {
         quote! {
-            /// What happens to it from now on, such as the loss of too many writers.
+            /// Subscribes to its events, such as the loss of too many writers.
             #[must_use]
             #vis fn events(&self) -> #private::collections::CollectionEvents {
                 self.__mosaik.events()
@@ -169,8 +169,8 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
     });
     let watch = is_free("watch").then(|| {
         quote! {
-            /// What a closure makes of all fields at one version: now, and whenever that is another
-            /// value. It is called when the stream is polled.
+            /// Streams a closure's result over all fields at one version: now, and after each change of
+            /// that result. The closure runs when the stream is polled.
             #vis fn watch<T>(
                 &self,
                 #look: impl #private::core::ops::Fn(&#name) -> T + #private::core::marker::Send + 'static,
@@ -191,12 +191,12 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
         impl #handle {
             #(#accessors)*
 
-            /// Looks at all fields at one version. Two accessors, one after the other, may show two.
+            /// Reads all fields at one version. Two successive accessors may see different versions.
             #vis fn read<R>(&self, #look: impl #private::core::ops::FnOnce(&#name) -> R) -> R {
                 #look(&#name::__mosaik_of(&self.__mosaik.snapshot()))
             }
 
-            /// What of its life can be awaited.
+            /// Returns the conditions that can be awaited, such as being online.
             #[must_use]
             #vis fn when(&self) -> &#private::collections::When {
                 self.__mosaik.when()
@@ -206,13 +206,13 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
 
             #watch
 
-            /// The version of what is read here now.
+            /// Returns the version of the local replica.
             #[must_use]
             #vis fn version(&self) -> #private::collections::Version {
                 self.__mosaik.version()
             }
 
-            /// The consensus group that keeps it.
+            /// Returns the id of the group that replicates it.
             #[must_use]
             #vis fn group_id(&self) -> &#private::Digest {
                 self.__mosaik.group_id()
@@ -268,15 +268,15 @@ fn writer(model: &Model) -> TokenStream {
         impl #writer {
             #execute
 
-            /// Changes several fields at once: all or nothing, and nobody sees a part of it.
+            /// Changes several fields atomically.
             ///
-            /// The closure sees a consistent state and its own writes. What it looks at must still
-            /// be so when the transaction is carried out, in the order of all writes; if it is not,
-            /// the closure is run again on the state as it is then, up to 8 times. Writes that look
-            /// at nothing never conflict. An `Abort` ends it without effect, once it is sure that
-            /// what led to it was so.
+            /// The closure sees a consistent state and its own writes. The values that it reads must
+            /// be unchanged when the transaction is applied, in the order of all writes; otherwise
+            /// the closure runs again on the newer state, up to 8 times. Transactions that read
+            /// nothing never conflict. An `Abort` ends it without effect, once its reads are
+            /// confirmed.
             ///
-            /// Dropping the future does not take back a try that is under way.
+            /// Dropping the future does not cancel an attempt that is under way.
             ///
             /// # Errors
             /// `TxError::Aborted` with the message of the `Abort`, `TxError::Conflict` after 8 tries,
@@ -319,7 +319,7 @@ fn transaction(model: &Model) -> TokenStream {
             }
         }
     });
-    let doc = format!("What a transaction sees of a [`{name}`].");
+    let doc = format!("A transaction's view of a [`{name}`].");
     let [condition, message] = ["condition", "message"].map(local);
     quote! {
         #[doc = #doc]
