@@ -50,7 +50,6 @@ pub use bootstrap::{Bootstrap, BootstrapError, BootstrapHost};
 pub use catalog::Catalog;
 pub(crate) use catalog::{PeerDelta, PeerDeltas};
 pub use config::{Config, ConfigBuilder, ConfigBuilderError, IntoConfig};
-pub(crate) use credential as ticket;
 pub use description::Description;
 pub use entry::{PeerEntry, SignedPeerEntry};
 pub use error::Error;

@@ -17,7 +17,7 @@ use super::{
     tickets::{TicketQuorumChange, lacks_quorum},
 };
 use crate::{
-    discovery::ticket::Verdict,
+    discovery::credential::Verdict,
     groups::{
         autopilot::{AutopilotView, Member, VotingPreference},
         error::Error,

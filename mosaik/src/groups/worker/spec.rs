@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use crate::{
-    discovery::{Discovery, ticket::Verdict},
+    discovery::{Discovery, credential::Verdict},
     groups::{
         autopilot,
         bonds::{Agreement, BondTicketCheck, GroupSpec, RequestHandler},
@@ -164,7 +164,7 @@ pub(super) fn verdict(
     peer: &PeerId,
 ) -> Option<Verdict> {
     if validators.is_empty() {
-        return Some(Verdict::Valid(crate::discovery::ticket::Expiration::Never));
+        return Some(Verdict::Valid(crate::discovery::credential::Expiration::Never));
     }
     let catalog = discovery.catalog();
     Some(tickets::check_peer(

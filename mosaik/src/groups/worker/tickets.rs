@@ -16,7 +16,7 @@ use std::{
 use tokio::time::Instant;
 
 use crate::{
-    discovery::ticket::Verdict,
+    discovery::credential::Verdict,
     groups::{majority::is_majority, member::MemberId},
     id::PeerId,
 };
