@@ -39,7 +39,7 @@
 //! ```
 //!
 //! - [`discovery`] finds peers and keeps a catalog of them.
-//! - [`streams`] carry typed data from producers to consumers, without loss.
+//! - [`streams`] carry typed data from producers to consumers, in order and with backpressure.
 //! - [`functions`] are remote calls to any node that serves them.
 //! - [`groups`] replicate a state machine and elect a leader.
 //! - [`collections`] are maps, vectors, sets and more that nodes share.

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 /// Returns the smallest majority of this many voters.
-pub(crate) const fn majority(voters: usize) -> usize {
+#[must_use]
+pub const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 

@@ -22,6 +22,7 @@ use super::{
     settings::{ProgramSettings, unknown_variables},
     signals::Signals,
 };
+pub use crate::groups::majority::majority;
 use crate::{
     Network,
     console::{Console, ConsoleError},

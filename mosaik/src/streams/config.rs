@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backoff_that_panics_is_one_that_has_ended() {
+    fn panicking_backoff_stops_retries() {
         let panics: BackoffFactory = Arc::new(|| panic!("on purpose"));
         let mut pauses = Pauses::new(Some(panics), Random::from_seed(1));
         assert_eq!([pauses.next(), pauses.next()], [LONGEST_PAUSE; 2]);

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_cut_excuses_what_came_after_it_between_those_two() {
+    fn long_cut_explains_later_losses_between_its_two_nodes() {
         let outages =
             after(&[(10, Fault::Cut { from: 0, to: 1 }), (20, Fault::Mend { from: 0, to: 1 })]);
         assert!(outages.excuse(0, 1, secs(9), secs(25)));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_cut_excuses_nothing_and_two_in_a_row_may() {
+    fn short_cuts_explain_a_loss_only_if_they_follow_each_other() {
         let cut = |at, until| {
             let (from, to) = (0, 1);
             [(at, Fault::Cut { from, to }), (until, Fault::Mend { from, to })]
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_ends_with_the_healing_of_all() {
+    fn heal_ends_a_partition() {
         let outages = after(&[(1, Fault::Partition(vec![0], vec![1, 2])), (8, Fault::Heal)]);
         assert!(!outages.excuse(0, 1, secs(0), secs(60)));
         let outages = after(&[(1, Fault::Partition(vec![0], vec![1, 2]))]);
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_link_excuses_when_it_was_slow_for_as_long_as_the_stall_rule_waits() {
+    fn slow_link_explains_a_loss_after_the_stall_timeout() {
         let slow = LinkQuality::default().with_bandwidth(50_000);
         let links = |until| {
             [(5, Fault::Links(slow.clone())), (until, Fault::Links(LinkQuality::default()))]
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_excuses_earlier_where_coming_back_takes_several_attempts() {
+    fn shorter_cut_explains_a_loss_if_reconnecting_takes_several_attempts() {
         let lossy = LinkQuality::default().with_loss(0.2);
         let cut = |secs: u64| {
             let (from, to) = (0, 1);

@@ -93,7 +93,7 @@ impl Observer {
 
     /// Waits for a first peer, and takes its catalog. Returns false if none is found in time, or
     /// if those that are found refuse this node.
-    pub async fn meet(&self) -> bool {
+    pub async fn wait_for_peer(&self) -> bool {
         let discovery = self.network.discovery();
         let mut catalog = discovery.catalog_watch();
         let found = timeout(self.wait, catalog.wait_for(|it| it.peers_count() > 0)).await.is_ok();
@@ -129,7 +129,7 @@ impl Observer {
 
     /// Like [`Observer::meet`], with an error that gives the cause.
     pub async fn join(&self) -> anyhow::Result<()> {
-        if self.meet().await {
+        if self.wait_for_peer().await {
             return Ok(());
         }
         let name = self.network.name();

@@ -93,7 +93,7 @@ impl Jobs {
     pub(super) fn report_tickets(&self, link: Link) {
         let shared = self.reach.shared().clone();
         let version = shared.read(|state| state.local().update_version());
-        self.tasks.for_peer(&link.peer()).spawn("discovery.tell_tickets", async move {
+        self.tasks.for_peer(&link.peer()).spawn("discovery.notify_tickets", async move {
             let changed = DiscoveryRequest::TicketsChanged(version);
             if let Err(error) = send_request(&shared, &link, &changed).await {
                 tracing::debug!(peer = %link.peer().fmt_short(), %error, "failed to report changed tickets");

@@ -6,6 +6,7 @@ use anyhow::{Context, bail, ensure};
 use mosaik::{
     GroupKey, PeerId,
     inspect::{GroupOverview, MemberOverview, MemberRole, MemberStatus, Overview, Survey},
+    private::command::majority,
 };
 use serde_json::json;
 
@@ -161,9 +162,9 @@ fn without(
         && option("quorum").starts_with("elastic")
         && member.status == MemberStatus::Online;
     let votes = group.votes.saturating_sub(usize::from(leaves));
-    let text = format!("{online} of {votes} voters stay online, and it needs {}", votes / 2 + 1);
+    let text = format!("{online} of {votes} voters stay online, and it needs {}", majority(votes));
     match votes {
-        _ if online > votes / 2 => Ok(text),
+        _ if online >= majority(votes) => Ok(text),
         _ if group.votes == 1 => bail!("the node is its only voter"),
         _ => bail!(text),
     }

@@ -20,7 +20,7 @@ use crate::{
 const TOKEN_LEEWAY: Duration = Duration::from_secs(5);
 
 pub async fn check(observer: &Observer) -> Vec<Finding> {
-    let (bootstrap, has_met) = tokio::join!(observer.ping_bootstrap(), observer.meet());
+    let (bootstrap, has_met) = tokio::join!(observer.ping_bootstrap(), observer.wait_for_peer());
     let mut findings: Vec<_> = bootstrap.into_iter().map(bootstrap_node).collect();
     let skew = *observer.network.discovery().clock_skew().borrow();
     if !has_met {
