@@ -30,6 +30,7 @@ mod processes;
 mod quorum;
 mod semantics;
 mod slow_links;
+mod stalls;
 mod tickets;
 mod when;
 

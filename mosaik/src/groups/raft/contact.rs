@@ -5,7 +5,14 @@
 //! (`election_max`). Leases decide only who is online and when elections start: neither commits nor
 //! linearizable reads depend on them.
 
-use std::{collections::BTreeMap, sync::MutexGuard, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        MutexGuard,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use openraft::{Instant as _, async_runtime::WatchReceiver};
 use serde::{Deserialize, Serialize};
@@ -38,6 +45,8 @@ pub(crate) struct Contact {
     me: MemberId,
     lease: Duration,
     state: Mutex<ContactState>,
+    /// See [`RaftView::is_stalled`].
+    is_stalled: AtomicBool,
     /// Wakes the maintenance task.
     pub(super) changed: Notify,
 }
@@ -90,7 +99,17 @@ impl Contact {
             term: 0,
             followers: BTreeMap::new(),
         };
-        Self { me, lease, state: Mutex::new(state), changed: Notify::new() }
+        let (state, is_stalled) = (Mutex::new(state), AtomicBool::new(false));
+        Self { me, lease, state, is_stalled, changed: Notify::new() }
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Relaxed)
+    }
+
+    /// Returns true if that is a change.
+    pub(super) fn set_stalled(&self, is_stalled: bool) -> bool {
+        self.is_stalled.swap(is_stalled, Relaxed) != is_stalled
     }
 
     fn lock(&self) -> MutexGuard<'_, ContactState> {
@@ -215,7 +234,7 @@ impl Contact {
     }
 
     /// Returns true if `time` is within a lease for a quorum. The election counts as the first
-    /// contact.
+    /// contact. A stalled leader has no quorum, so that its followers elect another.
     fn has_quorum(
         &self,
         view: &RaftView,
@@ -225,7 +244,8 @@ impl Contact {
         let is_fresh = |member: &MemberId| {
             *member == self.me || self.is_fresh(time(self.follower(view.term.0, member)), now)
         };
-        self.is_fresh(view.led_since, now) || view.members.is_quorum(is_fresh)
+        !self.is_stalled()
+            && (self.is_fresh(view.led_since, now) || view.members.is_quorum(is_fresh))
     }
 
     pub(super) fn heartbeat(&self, view: &RaftView, now: Instant) -> Heartbeat {
@@ -241,7 +261,7 @@ impl Contact {
             *member == self.me || self.is_fresh(self.follower(view.term.0, member).promised, now)
         };
         match view.role {
-            Role::Leader => view.members.iter().all(has_promised),
+            Role::Leader => !self.is_stalled() && view.members.iter().all(has_promised),
             Role::Follower | Role::Learner => self.is_fresh(Some(self.lock().leader_contact), now),
             Role::Candidate | Role::Stopped => false,
         }

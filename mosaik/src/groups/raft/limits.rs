@@ -42,6 +42,11 @@ impl Timing {
             && self.election_max <= LONGEST
     }
 
+    /// Returns the time after which a write to the disk, or a call of `apply`, counts as hung.
+    pub(crate) fn stall_limit(&self) -> Duration {
+        (self.election_max * 4).max(Duration::from_secs(3))
+    }
+
     /// Returns the timeout for opening an append stream, and for each response on it, without the
     /// transmission time of the request.
     pub(super) fn append_limit(&self) -> Duration {

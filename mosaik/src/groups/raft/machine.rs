@@ -21,6 +21,7 @@ use super::{
     log::{RaftLog, content_len},
     replicated::{ReplicatedState, StateError},
     snapshot::{Builder, Draft, LatestSnapshot, RaftSnapshot, SnapshotBody},
+    stall::ApplyCounter,
     type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, term_of},
     view::AppliedPosition,
 };
@@ -62,6 +63,7 @@ pub(super) struct ApplyChannels {
     /// Has capacity 1: one snapshot is made at a time.
     pub(super) drafts: mpsc::Sender<Draft>,
     pub(super) failed: watch::Sender<Option<String>>,
+    pub(super) calls: ApplyCounter,
 }
 
 /// The amount of log applied since the last snapshot began.
@@ -120,17 +122,14 @@ impl Machine {
     }
 
     pub(super) fn replicated(&mut self) -> io::Result<&mut dyn ReplicatedState> {
-        match self.replicated.as_mut() {
-            Some(replicated) => Ok(&mut **replicated),
-            None => Err(io::Error::other("the state is gone")),
-        }
+        Ok(&mut **self.replicated.as_mut().ok_or_else(state_is_gone)?)
     }
 
     async fn apply_item(&mut self, id: EntryId, item: &LogPayload) -> io::Result<()> {
         let term = term_of(&id);
-        let replicated = self.replicated()?;
-        let step = catch_unwind(AssertUnwindSafe(|| replicated.apply(term, item)));
-        match step {
+        let replicated = self.replicated.as_mut().ok_or_else(state_is_gone)?;
+        let apply = AssertUnwindSafe(|| replicated.apply(term, item));
+        match self.outlets.calls.count(|| catch_unwind(apply)) {
             Ok(Step::Done) => Ok(()),
             Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id).await,
             Ok(Step::Begin) => self.replace_blocking("raft-begin", |state| state.begin()).await,
@@ -207,9 +206,7 @@ impl Machine {
         name: &'static str,
         replace: impl FnOnce(&mut dyn ReplicatedState) -> Result<(), StateError> + Send + 'static,
     ) -> io::Result<()> {
-        let Some(mut replicated) = self.replicated.take() else {
-            return Err(io::Error::other("the state is gone"));
-        };
+        let mut replicated = self.replicated.take().ok_or_else(state_is_gone)?;
         let work = move || {
             let replaced = catch_unwind(AssertUnwindSafe(|| replace(&mut *replicated)))
                 .unwrap_or_else(|_| Err(StateError("the replicated state panicked".into())));
@@ -224,6 +221,10 @@ impl Machine {
             None => Err(self.fail("the state was not read")),
         }
     }
+}
+
+fn state_is_gone() -> io::Error {
+    io::Error::other("the state is gone")
 }
 
 impl RaftStateMachine<Types> for Machine {

@@ -1,5 +1,5 @@
 //! The maintenance task of a Raft node: publishes its view, starts elections, makes snapshots, purges
-//! the log and detects when openraft stops.
+//! the log, and detects when openraft stops or the state machine stalls.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,12 +17,13 @@ use super::{
     node::Raft,
     shutdown::RaftShutdown,
     snapshot::{Draft, LatestSnapshot, RaftSnapshot},
+    stall::StallDetector,
     type_config::EntryId,
-    view::{RaftView, Role},
+    view::{AppliedPosition, RaftView, Role},
     wire::Wire,
 };
 use crate::{
-    groups::member::MemberId,
+    groups::{log_end::LogEndTracker, member::MemberId},
     system::{random::Random, tasks::Tasks},
 };
 
@@ -45,13 +46,19 @@ pub(super) struct MaintenanceTask {
     pub(super) election_factor: u32,
     pub(super) random: Random,
     pub(super) view: watch::Sender<RaftView>,
+    pub(super) applied: watch::Receiver<AppliedPosition>,
     pub(super) failed: watch::Sender<Option<String>>,
     pub(super) tasks: Tasks,
     pub(super) ending: RaftShutdown,
 }
 
 impl MaintenanceTask {
-    pub(super) async fn run(self, mut drafts: mpsc::Receiver<Draft>) {
+    pub(super) async fn run(
+        self,
+        mut drafts: mpsc::Receiver<Draft>,
+        mut appended: watch::Receiver<LogEndTracker>,
+        mut stall: StallDetector,
+    ) {
         let token = self.tasks.token().clone();
         let mut metrics = self.raft.server_metrics();
         let mut snapshotting: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
@@ -82,6 +89,8 @@ impl MaintenanceTask {
                     }
                 }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+                Ok(()) = appended.changed(), if stall.due().is_none() => self.check_stall(&mut stall),
+                Some(()) = OptionFuture::from(stall.due().map(sleep_until)) => self.check_stall(&mut stall),
                 Some(draft) = drafts.recv(), if !busy => {
                     snapshotting = Some(Box::pin(self.take_snapshot(draft)) as BoxFuture<'_, _>).into();
                     busy = true;
@@ -102,6 +111,22 @@ impl MaintenanceTask {
         self.wire.view_changed();
     }
 
+    fn check_stall(&self, stall: &mut StallDetector) {
+        let has_unapplied = self.applied.borrow().entry < self.log.last_entry();
+        let is_stalled = stall.check(has_unapplied, Instant::now());
+        if self.contact.set_stalled(is_stalled) {
+            if is_stalled {
+                let limit = self.timing.stall_limit();
+                tracing::error!(
+                    ?limit,
+                    "`apply` has not returned, and the member is offline until it does; \
+                    move slow or blocking work out of the state machine and of `read`"
+                );
+            }
+            self.publish();
+        }
+    }
+
     /// Draws the time without contact to the leader after which this member stands for election.
     fn draw_election_delay(&self) -> Duration {
         let Timing { election_min, election_max, .. } = self.timing;
@@ -116,6 +141,7 @@ impl MaintenanceTask {
         let view = self.view.borrow();
         let (stands, due) = match view.role {
             Role::Leader | Role::Stopped => (false, None),
+            _ if view.is_stalled => (false, None),
             Role::Candidate => (true, None),
             _ if view.members.is_quorum(|voter| *voter == self.me) => (true, None),
             _ if view.is_healthy => (false, None),
@@ -140,6 +166,7 @@ impl MaintenanceTask {
     pub(super) fn publish(&self) {
         let metrics = self.raft.server_metrics();
         let mut view = RaftView::new(&metrics.borrow_watched(), &self.view.borrow());
+        view.is_stalled = self.contact.is_stalled();
         view.is_healthy = self.contact.is_healthy(&view, Instant::now());
         self.contact.forget_former_members(&view);
         if *self.view.borrow() != view {

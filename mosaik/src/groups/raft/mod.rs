@@ -38,6 +38,7 @@ mod runtime;
 mod serve;
 mod shutdown;
 mod snapshot;
+mod stall;
 mod stamp;
 #[cfg(test)]
 mod tests;

@@ -24,6 +24,7 @@ use super::{
     runtime::Runtime,
     shutdown::{LogSilencer, RaftShutdown},
     snapshot::LatestSnapshot,
+    stall::{ApplyCounter, StallDetector},
     type_config::Types,
     view::{AppliedPosition, MemberProgress, RaftView},
     wire::Wire,
@@ -93,6 +94,8 @@ impl RaftNode {
         let NodeParts { me, incarnation, timing, patience, limits, .. } = parts;
         let NodeParts { replicated, wire, seed, tasks, logged, .. } = parts;
         let tasks = tasks.child();
+        let (appended, calls) = (logged.subscribe(), ApplyCounter::default());
+        let stall = StallDetector::new(calls.clone(), timing.stall_limit());
         let (mut log, current) = disk::load(parts.stored, limits.page_bytes, logged)
             .map_err(|_| StateError("a stored log entry is malformed".into()))?;
         if let Some(initial) = parts.initial {
@@ -101,8 +104,12 @@ impl RaftNode {
         let (applied_tx, applied) = watch::channel(AppliedPosition::default());
         let (failed_tx, failed) = watch::channel(None);
         let (drafts_tx, drafts) = mpsc::channel(1);
-        let outlets =
-            ApplyChannels { applied: applied_tx, drafts: drafts_tx, failed: failed_tx.clone() };
+        let outlets = ApplyChannels {
+            applied: applied_tx,
+            drafts: drafts_tx,
+            failed: failed_tx.clone(),
+            calls,
+        };
         let machine =
             Machine::new(replicated, log.clone(), current.clone(), limits, tasks.clone(), outlets);
         let (view_tx, view) = watch::channel(RaftView::default());
@@ -138,12 +145,13 @@ impl RaftNode {
             election_factor: patience,
             random: Random::from_seed(seed),
             view: view_tx,
+            applied: applied.clone(),
             failed: failed_tx,
             tasks: tasks.clone(),
             ending: ending.clone(),
         };
         maintenance.publish();
-        tasks.spawn_uncancelled("groups.raft", maintenance.run(drafts));
+        tasks.spawn_uncancelled("groups.raft", maintenance.run(drafts, appended, stall));
         let address = Address { incarnation, to: me };
         let rounds = ReadIndexRounds::default();
         Ok(Self(Arc::new(RaftNodeState {

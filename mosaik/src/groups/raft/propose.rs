@@ -66,6 +66,10 @@ impl RaftNode {
         item: LogPayload,
         guard: impl Send + 'static,
     ) -> Result<ProposalHandle, ProposeError> {
+        // Appends would keep the followers from electing another leader.
+        if self.contact().is_stalled() {
+            return Err(ProposeError::NotLeader { leader: None });
+        }
         self.renew_lease().await;
         let (outcome_tx, outcome) = oneshot::channel();
         let on_written = move |result: WriteResult| {

@@ -92,6 +92,8 @@ pub(crate) struct RaftView {
     /// True if, within the last lease, a leader had contact with all members, or another member
     /// with its leader.
     pub(crate) is_healthy: bool,
+    /// True while a call of `apply` has lasted too long.
+    pub(crate) is_stalled: bool,
 }
 
 impl RaftView {
@@ -117,6 +119,7 @@ impl RaftView {
             committed: (&**committed).into(),
             changing: effective.log_id() != committed.log_id(),
             is_healthy: false,
+            is_stalled: false,
         }
     }
 }

@@ -60,6 +60,7 @@ impl Availability<'_> {
         let allowed = takes_commands(&flags)
             && !self.tickets_expired
             && !is_twin
+            && !view.is_stalled
             && active.is_current()
             && self.missing_voters(&view).is_none();
         let online = in_touch && leader.is_some() && allowed && !active.is_behind(self.peers);
@@ -114,6 +115,9 @@ impl Availability<'_> {
     /// Returns the reason why this member is not online; `None` if it waits for its migration.
     fn offline_reason(&self, outage: Option<String>) -> Option<Unready> {
         let (config, name) = (self.cx.config(), self.cx.name());
+        if self.active.is_some_and(|active| active.view().is_stalled) {
+            return Some(Unready::Waiting(format!("{name} waits for `apply` to return")));
+        }
         let has_leader = self.peers.statuses().values().any(|status| status.leading);
         let is_twin = self.active.is_some_and(|active| self.is_twin(active));
         let (refusals, candidates) = (self.peers.refusals(), self.peers.candidates());

@@ -235,6 +235,8 @@ impl ActiveIncarnation {
             log_end: node.log_end_of(&view),
             last_term: node.last().term().0,
             is_stranded: match view.role {
+                // Reforming would not help, and has to wait for `apply` too.
+                _ if view.is_stalled => false,
                 Role::Leader => !in_touch,
                 _ => !view.is_healthy || view.leader.is_none(),
             },

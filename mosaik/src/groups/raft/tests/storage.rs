@@ -60,6 +60,7 @@ impl StoreBuilder<Types, RaftLog, Machine, Option<FileCheck>> for Builder {
             applied: watch::Sender::new(AppliedPosition::default()),
             drafts: mpsc::channel(1).0,
             failed: watch::Sender::new(None),
+            calls: Default::default(),
         };
         let replicated = Box::new(Sums::default());
         let machine = Machine::new(replicated, log.clone(), current, limits, Tasks::new(), outlets);

@@ -1,0 +1,77 @@
+//! Detects a state machine whose `apply` does not return.
+//!
+//! Heartbeats would go on meanwhile. A member that is stalled neither claims to lead nor stands for
+//! election, so the others replace it. It keeps its log, which it could not do by restarting.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+/// The number of checks in a row that must find the same call. Counting these, instead of reading the
+/// clock, leaves out the time for which the process was stopped.
+const CHECKS: u32 = 4;
+
+/// Counts the starts and the ends of calls to `apply`: it is odd during one. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ApplyCounter(Arc<AtomicU64>);
+
+impl ApplyCounter {
+    pub(super) fn count<T>(&self, apply: impl FnOnce() -> T) -> T {
+        self.0.fetch_add(1, Relaxed);
+        let output = apply();
+        self.0.fetch_add(1, Relaxed);
+        output
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct StallDetector {
+    counter: ApplyCounter,
+    interval: Duration,
+    /// The count at the last check, and the number of later checks that found the same call.
+    seen: (u64, u32),
+    /// `None` while the whole log is applied, so that an idle group has no timer.
+    due: Option<Instant>,
+}
+
+impl StallDetector {
+    pub(super) fn new(counter: ApplyCounter, limit: Duration) -> Self {
+        Self { counter, interval: limit / CHECKS, seen: (0, 0), due: None }
+    }
+
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Returns true if one call has lasted for the limit. Schedules the next check while entries are
+    /// left to apply.
+    pub(super) fn check(&mut self, has_unapplied: bool, now: Instant) -> bool {
+        let count = self.counter.0.load(Relaxed);
+        let is_same_call = count % 2 == 1 && count == self.seen.0;
+        self.seen = (count, if is_same_call { self.seen.1.saturating_add(1) } else { 0 });
+        self.due = has_unapplied.then_some(now + self.interval);
+        self.seen.1 >= CHECKS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_long_call_is_a_stall_and_many_short_ones_are_not() {
+        let (counter, now) = (ApplyCounter::default(), Instant::now());
+        let mut detector = StallDetector::new(counter.clone(), Duration::from_secs(4));
+        assert!((0..10).all(|_| !counter.count(|| detector.check(true, now))));
+        let stalled = counter.count(|| [(); 6].map(|()| detector.check(true, now)));
+        assert_eq!(stalled, [false, false, false, false, true, true]);
+        assert_eq!(detector.due(), Some(now + Duration::from_secs(1)));
+        assert_eq!((detector.check(false, now), detector.due()), (false, None));
+    }
+}
