@@ -308,6 +308,7 @@ pub fn main(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// |---|---|
 /// | `timeout = "10s"` | the time limit, times `TIME_FACTOR`; 30 s if not given. In a simulation it is simulated time, and 10 minutes |
 /// | `sim` | on the simulated transport, in paused time, instead of sockets on loopback |
+/// | `disk` | with `sim`: each node keeps its groups on a simulated disk, which can fail and lose power |
 /// | `seed = 7` | the seed of the simulation; 0 if not given |
 /// | `seeds = 100` | that many runs, each with the next seed |
 /// | `crate = ::path` | where a renamed mosaik is found |

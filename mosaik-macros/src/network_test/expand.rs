@@ -19,12 +19,19 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let output = model.function.output();
     let nodes = Ident::new("nodes", Span::mixed_site());
     let parameters = model.function.parameters();
+    let disk_faults = model.simulation.as_ref().filter(|it| it.has_disks).map(|_| {
+        quote! {
+            #[allow(unused_imports)]
+            use #private::testing::DiskFaults as _;
+        }
+    });
     quote! {
         #[#private::core::prelude::v1::test]
         #(#attrs)*
         #vis fn #name() #output {
             #[allow(unused_imports)]
             use #private::testing::Faults as _;
+            #disk_faults
             #inner
             #private::testing::run(
                 #scenario #(.nodes::<#parameters>())*,
@@ -38,7 +45,8 @@ fn scenario(model: &Model) -> TokenStream {
     let private = model.krate.private();
     let simulated = model.simulation.as_ref().map(|simulation| {
         let (seed, runs) = (simulation.first_seed, simulation.runs);
-        quote!(.simulated(#seed, #runs))
+        let disks = simulation.has_disks.then(|| quote!(.with_disks()));
+        quote!(.simulated(#seed, #runs) #disks)
     });
     let timeout = model.timeout.map(|timeout| {
         let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);

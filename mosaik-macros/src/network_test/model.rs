@@ -19,6 +19,7 @@ pub(super) struct Model {
 pub(super) struct Simulation {
     pub(super) first_seed: u64,
     pub(super) runs: u64,
+    pub(super) has_disks: bool,
 }
 
 pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
@@ -40,12 +41,16 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     };
     needs_sim(input.seed.as_ref(), errors);
     needs_sim(input.seeds.as_ref(), errors);
+    if let Some(key) = input.disk.as_ref().filter(|_| !input.sim) {
+        errors.at(key, "`disk` needs `sim`: only simulated nodes have simulated disks");
+    }
     if let Some((key, 0)) = &input.seeds {
         errors.at(key, "`seeds` is the number of runs, at least 1");
     }
     let simulation = input.sim.then(|| Simulation {
         first_seed: input.seed.map_or(0, |(_, seed)| seed),
         runs: input.seeds.map_or(1, |(_, runs)| runs),
+        has_disks: input.disk.is_some(),
     });
     Model {
         krate: input.krate,

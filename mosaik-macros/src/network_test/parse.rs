@@ -24,6 +24,7 @@ const SPEC: Spec = Spec {
     intent: false,
     keys: &[
         Key::flag("sim"),
+        Key::flag("disk"),
         Key::expr("seed", SEED),
         Key::expr("seeds", SEEDS),
         Key::expr("timeout", TIMEOUT),
@@ -34,6 +35,7 @@ const SPEC: Spec = Spec {
 pub(super) struct Input {
     pub(super) krate: CratePath,
     pub(super) sim: bool,
+    pub(super) disk: Option<Ident>,
     pub(super) seed: Option<(Ident, u64)>,
     pub(super) seeds: Option<(Ident, u64)>,
     pub(super) timeout: Option<Duration>,
@@ -54,6 +56,7 @@ pub(super) fn parse(
     Some(Input {
         krate: CratePath::new(options.crate_path()),
         sim: options.key("sim").is_some(),
+        disk: options.key("disk").cloned(),
         seed: number("seed", SEED, errors),
         seeds: number("seeds", SEEDS, errors),
         timeout: options.expr("timeout").and_then(|expr| values::duration(expr, TIMEOUT, errors)),

@@ -89,7 +89,7 @@ pub(crate) use self::{
     registry::{MachineFactory, NewMemberParts},
     report::{GroupChange, GroupProfile},
     state::{CallsReader, MachineResponse},
-    storage::DiskStore,
+    storage::{DirectoryLock, DiskStore},
 };
 use crate::{
     discovery::Discovery,

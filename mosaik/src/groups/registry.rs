@@ -310,7 +310,7 @@ impl Registry {
         };
         let worker = worker::run(WorkerParts {
             core: core.clone(),
-            replica_factory: Arc::new(replica_factory),
+            replica_factory: core.replica_factory.get_or_init(|| Arc::new(replica_factory)).clone(),
             store: self.store.clone().filter(|_| config.storage == Storage::Disk),
             operations,
             bonds: self.bonds.clone(),

@@ -247,6 +247,12 @@ impl NetworkBuilder {
         self.at(SimulatedNode::new(net, date))
     }
 
+    /// Gives a simulated node a simulated disk, in place of its data directory.
+    pub(crate) fn with_simulated_disk(mut self) -> Self {
+        self.sim = self.sim.map(SimulatedNode::with_disk);
+        self
+    }
+
     /// Sets the node's simulation state.
     pub(super) fn at(mut self, node: SimulatedNode) -> Self {
         self.sim = Some(node);

@@ -12,7 +12,10 @@ use tokio::time::{Instant, sleep};
 
 use super::error::Error;
 use crate::{
-    system::{files, text},
+    system::{
+        disk::{self, Disk},
+        files, text,
+    },
     util::hex::{array_from_hex, hex},
 };
 
@@ -49,7 +52,7 @@ impl DataDir {
         for path in above.chain(entries) {
             files::refuse_dangling_link(&path).map_err(|reason| Error::DataDir { path, reason })?;
         }
-        let created = files::create_dir(path);
+        let created = disk::block_on_real(Disk::Real.create_dir(path));
         created.map_err(|reason| Error::DataDir { path: path.to_owned(), reason })?;
         let failed = |reason| Error::DataDir { path: path.join(LOCK_FILE), reason };
         let lock = files::options().create(true).write(true).open(path.join(LOCK_FILE));
@@ -82,7 +85,7 @@ impl DataDir {
             Err(Error::DataDir { reason, .. }) if reason.kind() == io::ErrorKind::NotFound => {
                 let key = generate();
                 let failed = |reason| Error::DataDir { path: path.clone(), reason };
-                files::write_line(&path, &hex(&key.to_bytes())).map_err(failed)?;
+                disk::write_line(&path, &hex(&key.to_bytes())).map_err(failed)?;
                 Ok(key)
             }
             read => read,
@@ -114,7 +117,7 @@ impl DataDir {
     /// Persists the start time, so that the next run can choose a later one.
     pub(super) fn keep_start(&self, start: u64) -> Result<(), Error> {
         let path = self.path.join(START_FILE);
-        let written = files::write_line(&path, &start.to_string());
+        let written = disk::write_line(&path, &start.to_string());
         written.map_err(|reason| Error::DataDir { path, reason })
     }
 }

@@ -1,9 +1,13 @@
-//! The state that lets a simulated node crash, restart and have a skewed clock.
+//! The state that lets a simulated node crash, restart and have a skewed clock and a disk.
 
 use std::sync::{Arc, atomic::AtomicI64};
 
 use super::NetworkBuilder;
-use crate::{id::PeerId, system::clock::Clock, transport::sim::SimNet};
+use crate::{
+    id::PeerId,
+    system::{clock::Clock, disk::SimDisk},
+    transport::sim::SimNet,
+};
 
 /// The simulation state of one node, which survives its restarts.
 #[derive(Clone, derive_more::Debug)]
@@ -15,6 +19,7 @@ pub(crate) struct SimulatedNode {
     /// The offset of the node's clock, in microseconds; positive is ahead.
     #[debug(skip)]
     skew: Arc<AtomicI64>,
+    disk: Option<SimDisk>,
     /// The builder for restarts, without simulation state. It is set at the first start.
     #[debug(skip)]
     builder: Option<Box<NetworkBuilder>>,
@@ -22,7 +27,15 @@ pub(crate) struct SimulatedNode {
 
 impl SimulatedNode {
     pub(crate) fn new(net: &SimNet, date: Clock) -> Self {
-        Self { net: net.clone(), date, skew: Arc::default(), builder: None }
+        Self { net: net.clone(), date, skew: Arc::default(), disk: None, builder: None }
+    }
+
+    pub(crate) fn with_disk(self) -> Self {
+        Self { disk: Some(SimDisk::new(0)), ..self }
+    }
+
+    pub(crate) fn disk(&self) -> Option<&SimDisk> {
+        self.disk.as_ref()
     }
 
     pub(crate) fn net(&self) -> &SimNet {
@@ -33,12 +46,15 @@ impl SimulatedNode {
         &self.skew
     }
 
-    /// Prepares the state for a start. At its first start a node gets its own clock skew, so that
-    /// nodes from cloned builders do not share one.
+    /// Prepares the state for a start. At its first start a node gets its own clock skew and disk,
+    /// so that nodes from cloned builders do not share them.
     pub(super) fn for_start(mut self) -> Self {
         if self.builder.is_none() {
             self.skew = Arc::default();
+            self.disk =
+                self.disk.map(|_| SimDisk::new(u64::from_le_bytes(self.net.keys().bytes())));
         }
+        self.disk.iter().for_each(SimDisk::power_on);
         self
     }
 

@@ -1,6 +1,6 @@
 //! Starts a node: checks its configuration, binds its socket and starts each subsystem.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use futures::future::OptionFuture;
 use iroh::SecretKey;
@@ -19,11 +19,11 @@ use super::{
 use crate::{
     discovery::{self, DiscoveryParts},
     functions::{Functions, FunctionsParts},
-    groups::{DiskStore, Groups, GroupsParts, Storage, StorageError},
+    groups::{DirectoryLock, DiskStore, Groups, GroupsParts, Storage, StorageError},
     inspect::{InspectParts, Inspector},
     lifecycle::{Readiness, Shutdown},
     streams::{Streams, StreamsParts},
-    system::{clock::Clock, random::Random, tasks::Tasks},
+    system::{clock::Clock, disk::Disk, random::Random, tasks::Tasks},
     telemetry::Sampler,
     tickets::Zones,
     transport::{EndpointOptions, Internet, Transport, TransportSetup},
@@ -56,7 +56,9 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let functions_config = config.functions.clone().build()?;
     let groups_config = config.groups.clone().build()?;
     config.transport.check()?;
+    let simulated_disk = sim.as_ref().and_then(SimulatedNode::disk).cloned();
     let data_dir = match &config.data_dir {
+        _ if simulated_disk.is_some() => None,
         Some(path) => Some(Arc::new(DataDir::open_when_free(path).await?)),
         None if config.storage == Storage::Disk => return Err(StorageError::NoDataDir.into()),
         None => None,
@@ -69,14 +71,13 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     };
     let clock = sim.as_ref().map_or_else(Clock::system, SimulatedNode::clock);
     let (tasks, leaving) = (Tasks::of_node(&network_id, &secret_key.public()), Tasks::new());
-    let store = data_dir.as_ref().map(|data_dir| {
-        DiskStore::open(
-            data_dir.path(),
-            data_dir.clone(),
-            secret_key.public(),
-            random.clone(),
-            tasks.clone(),
-        )
+    let place: Option<(Disk, &Path, Arc<DirectoryLock>)> = match (simulated_disk, &data_dir) {
+        (Some(disk), _) => Some((Disk::Simulated(disk), Path::new("/data"), Arc::new(()))),
+        (None, Some(data_dir)) => Some((Disk::Real, data_dir.path(), data_dir.clone())),
+        (None, None) => None,
+    };
+    let store = place.map(|(disk, path, lock)| {
+        DiskStore::open(disk, path, lock, secret_key.public(), random.clone(), tasks.clone())
     });
     let store = OptionFuture::from(store).await.transpose()?;
     let readiness = Readiness::starting();

@@ -22,7 +22,11 @@ use super::{
     settings::{ProgramSettings, unknown_variables},
     signals::Signals,
 };
-pub use crate::groups::majority::majority;
+
+pub use crate::groups::{
+    backup::offline::{StorageCheck, StoredGroup},
+    majority::majority,
+};
 use crate::{
     Network,
     console::{Console, ConsoleError},

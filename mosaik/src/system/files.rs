@@ -2,8 +2,8 @@
 //! the directory that they are in.
 
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
-    io::{self, Write},
+    fs::{DirBuilder, File, OpenOptions},
+    io,
     path::Path,
 };
 
@@ -55,44 +55,11 @@ mod system {
 
 pub(crate) use system::{is_without, options, sync_dir};
 
-/// The extension of a file that is being written.
-pub(crate) const TEMPORARY: &str = "tmp";
-
 /// Makes a directory, and those above it that are missing.
 pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     system::set_private(&mut builder);
     builder.recursive(true).create(path)
-}
-
-/// Writes a one-line file atomically.
-pub(crate) fn write_line(path: &Path, line: &str) -> io::Result<()> {
-    write(path, format!("{line}\n").as_bytes(), || Ok(()))
-}
-
-/// Writes a file atomically, by syncing and renaming a temporary file. A crash leaves all of the
-/// bytes or none.
-pub(crate) fn write(
-    path: &Path,
-    bytes: &[u8],
-    before_rename: impl FnOnce() -> io::Result<()>,
-) -> io::Result<()> {
-    let aside = path.with_extension(TEMPORARY);
-    // A leftover may have another owner or mode. If it cannot be removed, the write fails too.
-    let _ = fs::remove_file(&aside);
-    let written = options().create(true).truncate(true).write(true).open(&aside);
-    let written = written.and_then(|mut file| {
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        before_rename()?;
-        fs::rename(&aside, path)
-    });
-    if written.is_err() {
-        // Free the space: the disk may be full.
-        let _ = fs::remove_file(&aside);
-    }
-    written?;
-    path.parent().map_or(Ok(()), sync_dir)
 }
 
 /// Fails for a link whose target is missing: its volume may not be mounted, and a node that took it

@@ -1,7 +1,8 @@
-//! A node's access to its machine: time, randomness, tasks, files, text and HTTP sockets. Tests
-//! replace the first three.
+//! A node's access to its machine: time, randomness, tasks, the disk, files, text and HTTP
+//! sockets. Tests replace the first four.
 
 pub(crate) mod clock;
+pub(crate) mod disk;
 pub(crate) mod files;
 #[cfg(any(feature = "console", feature = "prometheus"))]
 pub(crate) mod http;

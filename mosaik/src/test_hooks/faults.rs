@@ -29,12 +29,23 @@ pub enum Fault {
     SkipsReplay,
     /// `Replayed` lists no changed command.
     HidesChanges,
+    /// The write-ahead log does not sync its batches.
+    SkipsFsync,
+    /// The write-ahead log does not sync the directory entry of a new segment.
+    SkipsDirSync,
+    /// Log entries count as stored before they are written.
+    AcksBeforeSync,
+    /// A damaged last batch is dropped like a torn one.
+    DropsDamagedBatch,
 }
 
 impl Fault {
     /// The faults that affect strict groups in memory.
     pub const ALL: [Self; 4] =
         [Self::AcknowledgesEarly, Self::ReadsUnchecked, Self::ForgetsSessions, Self::ForgetsGrants];
+
+    /// The faults that show only when a simulated disk loses power.
+    pub const OF_DISKS: [Self; 3] = [Self::SkipsFsync, Self::SkipsDirSync, Self::AcksBeforeSync];
 
     /// Its name on command lines.
     #[must_use]
@@ -47,6 +58,10 @@ impl Fault {
             Self::ForgetsVotes => "forgets-votes",
             Self::SkipsReplay => "skips-replay",
             Self::HidesChanges => "hides-changes",
+            Self::SkipsFsync => "skips-fsync",
+            Self::SkipsDirSync => "skips-dir-sync",
+            Self::AcksBeforeSync => "acks-before-sync",
+            Self::DropsDamagedBatch => "drops-damaged-batch",
         }
     }
 
@@ -77,7 +92,7 @@ impl FromStr for Fault {
     type Err = UnknownFault;
 
     fn from_str(name: &str) -> Result<Self, UnknownFault> {
-        let found = Self::ALL.into_iter().find(|fault| fault.name() == name);
+        let found = Self::ALL.into_iter().chain(Self::OF_DISKS).find(|fault| fault.name() == name);
         found.ok_or_else(|| UnknownFault(name.to_owned()))
     }
 }

@@ -3,6 +3,7 @@
 mod doctor;
 mod operating;
 mod running;
+mod storage;
 mod tickets;
 
 use std::process::Stdio;

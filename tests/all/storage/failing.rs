@@ -112,25 +112,36 @@ fn disk_that_is_full_at_the_founding_or_for_snapshots_loses_nothing() {
 }
 
 #[test]
-fn damaged_log_stops_the_node_and_the_advised_recovery_works() {
+fn node_with_a_damaged_log_keeps_the_files_and_rejoins() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;
         count(&groups[0], 5).await;
         disks.crash(0).await;
         let file = disks.damage(0, "log");
-        let refusal = disks.simulation.builder().data_dir(disks.data_dir(0)).build().await;
-        let refusal = refusal.unwrap_err().to_string();
-        assert!(
-            refusal.contains(file.to_str().unwrap()) && refusal.contains("Move the folder"),
-            "{refusal}"
-        );
-        fs::rename(disks.store(0), disks.root.path().join("damaged")).unwrap();
+        let damaged = fs::read(&file).unwrap();
         assert_eq!(count(&disks.rejoin(0).await, 1).await, 6);
+        let aside = disks.store(0).join("0000000000000001.damaged");
+        assert_eq!(fs::read(aside.join(file.file_name().unwrap())).unwrap(), damaged);
+        sleep(secs(1)).await;
+        assert!(files(&disks.store(0)).all(|file| file.extension().is_none_or(|it| it != "lost")));
     });
 }
 
 #[test]
-fn damaged_snapshot_ends_its_group_and_resets_nothing() {
+fn member_with_a_damaged_snapshot_gets_the_state_from_the_other_voters() {
+    on_disks(3, async |disks| {
+        let groups = disks.online().await;
+        count(&groups[0], 25).await;
+        sleep(secs(1)).await;
+        disks.crash(0).await;
+        disks.damage(0, "snapshot");
+        let group = disks.rejoin(0).await;
+        assert_eq!((count(&group, 1).await, group.storage_error()), (26, None));
+    });
+}
+
+#[test]
+fn damaged_snapshot_of_a_sole_voter_ends_its_group_and_resets_nothing() {
     on_disks(1, async |disks| {
         let group = disks.member(0).join();
         count(&group, 25).await;

@@ -1,5 +1,6 @@
 //! Files that an earlier version wrote must open in every later one. They are in `tests/stored/`, a
-//! folder for each format version, and are never changed.
+//! folder for each format version, and are never changed. The backups in `4` have version 2: they
+//! are from `mosaik storage check --backup`.
 
 use std::{
     fs,
@@ -164,6 +165,10 @@ fn directories_and_backups_of_every_format_open_whole() {
                     job.done().await.unwrap();
                 }
             }
+            // The log now continues in the current format.
+            node.shutdown().await;
+            let (_node, kinds, notes) = open(disks).await;
+            assert_whole(&kinds, &notes);
         });
         on_disks(0, async |disks| {
             let (_node, kinds, notes) = open(disks).await;

@@ -22,6 +22,7 @@ mod processes;
 mod reforming;
 mod restarts;
 mod rollbacks;
+mod simulated;
 mod voters;
 
 /// Simulated nodes that keep their groups on disk, each in a real directory.

@@ -6,6 +6,7 @@ use mosaik::private::command::span;
 
 use crate::{
     files,
+    storage::StorageCommand,
     ticket::{TicketCommand, TicketRequirement},
 };
 
@@ -156,6 +157,9 @@ pub enum Subcommand {
         #[arg(allow_negative_numbers = true)]
         arguments: Vec<String>,
     },
+    /// Verify the data directory of a stopped node, or make backups from it
+    #[command(subcommand)]
+    Storage(StorageCommand),
     /// Issue, show and verify tickets
     #[command(subcommand)]
     Ticket(TicketCommand),

@@ -9,6 +9,7 @@ mod observer;
 mod output;
 mod progress;
 mod select;
+mod storage;
 mod ticket;
 
 use std::{io, process::ExitCode, time::Duration};
@@ -63,6 +64,7 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
         Subcommand::Bootstrap(gate) => {
             commands::bootstrap::run(settings(false)?, &args.access, &gate, out).await?;
         }
+        Subcommand::Storage(command) => return storage::run(command, out).await,
         Subcommand::Doctor => return doctor::run(settings(true)?, &args.access, out).await,
         mut command => {
             files::expand(command.values())?;

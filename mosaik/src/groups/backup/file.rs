@@ -7,12 +7,18 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::BackupError;
 use crate::{
-    groups::{index::Index, raft::SNAPSHOT_LIMIT, storage::MachineFormat},
+    groups::{
+        index::{Index, Term},
+        raft::SNAPSHOT_LIMIT,
+        state::LogPayload,
+        storage::MachineFormat,
+    },
     id::UniqueId,
 };
 
 const MAGIC: &[u8; 8] = b"mosaikBK";
-const VERSION: u32 = 1;
+/// The latest format version.
+const VERSION: u32 = 2;
 const HEADER_BYTES: usize = 64;
 /// The size of the largest backup, in bytes.
 pub(crate) const MAX_BACKUP_BYTES: u64 = HEADER_BYTES as u64 + SNAPSHOT_LIMIT + 32;
@@ -22,23 +28,61 @@ const HASHED_AT_ONCE: usize = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct BackupFile {
     pub(super) machine: MachineFormat,
-    /// The index of the last command in the state.
-    pub(super) index: Index,
-    /// The machine's own encoding of its state.
-    pub(super) state: Bytes,
+    pub(super) content: BackupContent,
+    pub(super) body: Bytes,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BackupContent {
+    /// Version 1: the machine's own encoding of its state, after the command of this index.
+    State(Index),
+    /// Version 2: a snapshot and the entries after it, from a program without the machine's code.
+    Log,
+}
+
+type LogEntries = Vec<(Term, LogPayload)>;
+
 impl BackupFile {
-    /// Returns the header, the state and the checksum.
+    /// Returns the header, the body and the checksum.
     pub(super) async fn encode(&self) -> [Bytes; 3] {
+        let (version, index) = match self.content {
+            BackupContent::State(index) => (1, index),
+            BackupContent::Log => (2, Index::zero()),
+        };
         let mut header = MAGIC.to_vec();
-        header.put_u32_le(VERSION);
+        header.put_u32_le(version);
         header.put_u32_le(self.machine.version);
         header.put_slice(self.machine.schema.as_bytes());
-        header.put_u64_le(self.index.0);
-        header.put_u64_le(self.state.len() as u64);
-        let checksum = checksum(&header, &self.state).await;
-        [header.into(), self.state.clone(), checksum.to_vec().into()]
+        header.put_u64_le(index.0);
+        header.put_u64_le(self.body.len() as u64);
+        let checksum = checksum(&header, &self.body).await;
+        [header.into(), self.body.clone(), checksum.to_vec().into()]
+    }
+
+    /// Returns the body for [`BackupContent::Log`].
+    #[cfg(any(test, feature = "cli"))]
+    pub(super) fn encode_log(snapshot: Option<&[u8]>, entries: &[(Term, LogPayload)]) -> Bytes {
+        let mut body = Vec::new();
+        let entries = entries.iter().map(|(term, entry)| (term.0, &entry.0[..]));
+        for (term, part) in [(0, snapshot.unwrap_or_default())].into_iter().chain(entries) {
+            body.put_u64_le(term);
+            body.put_u64_le(part.len() as u64);
+            body.put_slice(part);
+        }
+        body.into()
+    }
+
+    pub(super) fn decode_log(mut body: Bytes) -> Option<(Option<Bytes>, LogEntries)> {
+        let next = |body: &mut Bytes| {
+            let (term, length) = (body.try_get_u64_le().ok()?, body.try_get_u64_le().ok()?);
+            let length = usize::try_from(length).ok().filter(|length| *length <= body.len())?;
+            Some((Term(term), body.split_to(length)))
+        };
+        let (snapshot, mut entries) = (next(&mut body)?.1, Vec::new());
+        while !body.is_empty() {
+            entries.push(next(&mut body).map(|(term, content)| (term, LogPayload(content)))?);
+        }
+        Some((Some(snapshot).filter(|it| !it.is_empty()), entries))
     }
 
     pub(super) async fn read(mut reader: impl AsyncRead + Unpin) -> Result<Self, BackupError> {
@@ -47,7 +91,7 @@ impl BackupFile {
             .strip_prefix(MAGIC)
             .ok_or(BackupError::Damaged("it is not a backup of mosaik"))?;
         let (found, version, mut schema) = (fields.get_u32_le(), fields.get_u32_le(), [0; 32]);
-        if found != VERSION {
+        if !(1..=VERSION).contains(&found) {
             return Err(BackupError::FormatVersion { found, supported: VERSION });
         }
         fields.copy_to_slice(&mut schema);
@@ -61,7 +105,8 @@ impl BackupFile {
             return Err(BackupError::Damaged("its checksum is wrong"));
         }
         let machine = MachineFormat { version, schema: UniqueId::from_bytes(schema) };
-        Ok(Self { machine, index, state: state.into() })
+        let content = if found == 1 { BackupContent::State(index) } else { BackupContent::Log };
+        Ok(Self { machine, content, body: state.into() })
     }
 }
 
@@ -92,10 +137,26 @@ async fn checksum(header: &[u8], state: &[u8]) -> [u8; 32] {
 mod tests {
     use super::*;
 
+    #[test]
+    fn log_is_decoded_only_at_the_end_of_an_entry() {
+        let entries = vec![(Term(3), LogPayload("entry".into()))];
+        for snapshot in [None, Some(Bytes::from("snapshot"))] {
+            let body = BackupFile::encode_log(snapshot.as_deref(), &entries);
+            let decoded: Vec<_> = (0..=body.len())
+                .filter_map(|end| BackupFile::decode_log(body.slice(..end)))
+                .collect();
+            assert_eq!(decoded, [(snapshot.clone(), Vec::new()), (snapshot, entries.clone())]);
+        }
+    }
+
     #[tokio::test]
     async fn any_changed_or_missing_byte_is_refused() {
         let machine = MachineFormat { version: 3, schema: "schema".into() };
-        let file = BackupFile { machine, index: Index(9), state: "the state".into() };
+        let file = BackupFile {
+            machine,
+            content: BackupContent::State(Index(9)),
+            body: "the state".into(),
+        };
         let bytes = file.encode().await.concat();
         assert_eq!(BackupFile::read(&bytes[..]).await.unwrap(), file);
         for at in 0..bytes.len() {
@@ -103,7 +164,7 @@ mod tests {
             let mut changed = bytes.clone();
             changed[at] ^= 2;
             match BackupFile::read(&changed[..]).await {
-                Err(BackupError::FormatVersion { supported: 1, .. }) => {
+                Err(BackupError::FormatVersion { supported: 2, .. }) => {
                     assert!((8..12).contains(&at))
                 }
                 other => assert!(matches!(other, Err(BackupError::Damaged(_))), "byte {at}"),

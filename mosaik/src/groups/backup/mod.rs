@@ -2,8 +2,10 @@
 
 mod error;
 mod file;
+#[cfg(feature = "cli")]
+pub(crate) mod offline;
 
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 use bytes::Bytes;
 use tokio::{
@@ -12,13 +14,14 @@ use tokio::{
 };
 
 pub use self::error::BackupError;
-use self::file::BackupFile;
 pub(crate) use self::file::MAX_BACKUP_BYTES;
+use self::file::{BackupContent, BackupFile};
 use super::{
     Consistency, Group, Index, MemberState, StateMachine,
     machine::migrate,
     raft::{RaftNode, SNAPSHOT_LIMIT, transmission_limit},
-    state::{self, StartState},
+    replay::apply_log,
+    state::{self, Replica, StartState},
     worker::{catch_up, log_backup_part},
 };
 
@@ -93,7 +96,8 @@ impl MemberState {
         // Without a quorum, the state may still wait for its migration.
         let machine = self.config().formats().find(|format| format.version == version);
         let machine = machine.expect("a replica runs only known versions");
-        Ok((index, BackupFile { machine, index, state: limited(state)? }.encode().await))
+        let (content, body) = (BackupContent::State(index), limited(state)?);
+        Ok((index, BackupFile { machine, content, body }.encode().await))
     }
 
     /// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
@@ -102,12 +106,19 @@ impl MemberState {
         reader: impl AsyncRead + Unpin,
         progress: impl Fn(usize, usize),
     ) -> Result<(), BackupError> {
-        let BackupFile { machine, index, state } = BackupFile::read(reader).await?;
+        let BackupFile { machine, content, body } = BackupFile::read(reader).await?;
         self.config().check_format(machine, || None)?;
         let (earlier, version) = (self.config().earlier.clone(), self.config().machine_version);
+        if self.config().zone.is_some() {
+            return Err(BackupError::InTrustZone);
+        }
+        let new_replica = self.replica_factory.get().ok_or(BackupError::GroupTerminated)?.clone();
         let prepared = self.tasks().blocking("groups.restore", move || {
-            let state =
-                migrate(&earlier, state, machine.version, version).map_err(BackupError::State);
+            let (index, stored, state) = match content {
+                BackupContent::State(index) => (index, machine.version, body),
+                BackupContent::Log => state_after(new_replica(), body)?,
+            };
+            let state = migrate(&earlier, state, stored, version).map_err(BackupError::State);
             limited(state?).map(|state| StartState::of_backup(state, version, index))
         });
         let backup = prepared.await.ok_or(BackupError::GroupTerminated)??;
@@ -172,6 +183,17 @@ impl MemberState {
         let found = timeout(self.config().consensus().query_timeout, found);
         found.await.ok().flatten().ok_or(BackupError::Offline)
     }
+}
+
+/// Applies the log of a backup. Returns the index of its last command, and the machine's version and
+/// bytes.
+fn state_after(replica: Replica, log: Bytes) -> Result<(Index, u32, Bytes), BackupError> {
+    let malformed = BackupError::Damaged("its log is malformed");
+    let (snapshot, entries) = BackupFile::decode_log(log).ok_or(malformed)?;
+    let failed =
+        |error: &dyn Display| BackupError::State(format!("its log cannot be applied: {error}"));
+    let applied = apply_log(replica, snapshot.as_deref(), &entries).map_err(|it| failed(&it))?;
+    state::machine_state(&applied.encode().map_err(|it| failed(&it))?).map_err(|it| failed(&it))
 }
 
 fn limited(state: Bytes) -> Result<Bytes, BackupError> {

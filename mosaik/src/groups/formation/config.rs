@@ -19,6 +19,9 @@ pub(crate) struct Config {
     pub(crate) reluctant: bool,
     /// True if members keep their logs on disk.
     pub(crate) is_on_disk: bool,
+    /// True from the loss of this node's stored log until it is a member again. It founds nothing
+    /// meanwhile: that log may have been the last copy.
+    pub(crate) has_lost_log: bool,
     /// The Raft timing of an incarnation that this node founds.
     pub(crate) timing: Timing,
     /// The longest wait for other candidates to bond before this node may found without them.
@@ -53,6 +56,7 @@ impl Config {
             observer: false,
             reluctant: false,
             is_on_disk: false,
+            has_lost_log: false,
             timing: Timing::default(),
             bootstrap_delay: Duration::from_secs(1),
             date_us: 0,

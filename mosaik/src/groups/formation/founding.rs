@@ -96,6 +96,7 @@ impl Formation {
 
     pub(crate) fn founding_quorum(&self) -> FoundingQuorum {
         match self.config.founders_needed() {
+            _ if self.config.has_lost_log => FoundingQuorum::Promised,
             needed if needed == self.config.strict.unwrap_or(1) => FoundingQuorum::Voters,
             _ if self.was_removed => FoundingQuorum::Promised,
             needed => FoundingQuorum::Members(needed),

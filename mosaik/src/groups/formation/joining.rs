@@ -40,7 +40,7 @@ impl Formation {
     pub(super) fn step_entering(&mut self, mut entering: EnteringPhase) -> Phase {
         let incarnation = entering.incarnation;
         if self.raft.as_ref().is_some_and(|view| view.log_end.is_some()) {
-            (self.rejoins, self.was_removed) = (None, false);
+            (self.rejoins, self.was_removed, self.config.has_lost_log) = (None, false, false);
             self.event(FormationEvent::Entered { incarnation });
             return Phase::Member(MemberPhase::new(incarnation));
         }

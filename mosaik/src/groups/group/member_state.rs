@@ -30,7 +30,7 @@ use crate::{
         raft::RaftNode,
         redundancy::Redundancy,
         replay::ReportId,
-        state::{SessionId, StateOrigin},
+        state::{ReplicaFactory, SessionId, StateOrigin},
         when::When,
     },
     id::PeerId,
@@ -107,6 +107,8 @@ pub(crate) struct MemberState {
     content: OnceLock<Arc<dyn Metered>>,
     /// The entries, if the group is a collection.
     collection: OnceLock<Arc<dyn CollectionContent>>,
+    /// Set when the member starts.
+    pub(in crate::groups) replica_factory: OnceLock<ReplicaFactory>,
     operations: mpsc::Sender<OperationRequest>,
     /// True once the member was requested to leave.
     leaving: AtomicBool,
@@ -144,6 +146,7 @@ impl MemberState {
             counts: MemberCounters::default(),
             content: OnceLock::new(),
             collection: OnceLock::new(),
+            replica_factory: OnceLock::new(),
             operations,
             leaving: AtomicBool::new(false),
             observer: AtomicBool::new(observer),

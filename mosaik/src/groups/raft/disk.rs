@@ -1,5 +1,6 @@
 //! Translates between Raft's types and those of the disk store.
 
+use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -14,7 +15,7 @@ use super::{
 use crate::groups::{
     index::Index,
     log_end::LogEndTracker,
-    storage::{StorageError, StoredEntry, StoredLog},
+    storage::{StorageError, StoredEntry, StoredLog, StoredMember},
 };
 
 /// The stored description of a snapshot; part of the disk format.
@@ -30,6 +31,33 @@ struct StoredSnapshotMeta {
 pub(super) fn stored_entry(entry: &Entry) -> StoredEntry {
     let (kind, content) = encode_payload(&entry.payload);
     StoredEntry { term: term_of(&entry.log_id).0, index: entry.log_id.index, kind, content }
+}
+
+/// Returns the number of voters in a stored member's last membership.
+pub(crate) fn stored_voters(member: &StoredMember) -> usize {
+    let logged = member.entries.iter().rev().find_map(|entry| {
+        match decode_payload(entry.kind, entry.content.clone()) {
+            Ok(EntryPayload::Membership(membership)) => Some(membership),
+            _ => None,
+        }
+    });
+    let membership = logged.or_else(|| {
+        let meta: StoredSnapshotMeta = decode(&member.snapshot.as_ref()?.meta).ok()?;
+        meta.membership.try_into().ok()
+    });
+    membership.map_or(0, |membership| membership.voter_ids().count())
+}
+
+/// Returns the entries that a stored member's replica would apply after its snapshot.
+#[cfg(feature = "cli")]
+pub(crate) fn stored_items(
+    member: &StoredMember,
+) -> Vec<(crate::groups::Term, crate::groups::state::LogPayload)> {
+    let item = |entry: &StoredEntry| match decode_payload(entry.kind, entry.content.clone()) {
+        Ok(EntryPayload::Normal(logged)) => Some((crate::groups::Term(entry.term), logged.item)),
+        _ => None,
+    };
+    member.entries.iter().filter_map(item).collect()
 }
 
 /// Returns the log and the snapshot that a member has stored, or empty ones for a member in memory.

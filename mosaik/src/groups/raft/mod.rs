@@ -47,6 +47,9 @@ mod view;
 mod wire;
 
 pub(crate) use contact::Heartbeat;
+#[cfg(feature = "cli")]
+pub(crate) use disk::stored_items;
+pub(crate) use disk::stored_voters;
 #[cfg(test)]
 pub(crate) use errors::ProposeError;
 pub(crate) use errors::{ChangeError, RaftServeError};

@@ -19,6 +19,6 @@ pub(crate) use self::{
     journal::{RecordedCall, RecordedResponse},
     lineage::Lineage,
     report::{ReplayReport, ReportId},
-    retained::RetainedLog,
+    retained::{RetainedLog, apply_log},
     summary::HistorySummary,
 };

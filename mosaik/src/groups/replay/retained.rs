@@ -21,23 +21,32 @@ pub(crate) struct RetainedLog {
 }
 
 impl RetainedLog {
-    /// Applies the whole log to a new replica. It runs the user's code, and may block.
-    pub(crate) fn apply_to(&self, mut replica: Replica) -> Result<FrozenReplica, RestoreError> {
-        let (snapshot, mut outcomes) = (self.snapshot.as_deref(), Vec::new());
-        if let Some(snapshot) = snapshot {
-            replica.restore(snapshot, &mut outcomes)?;
-        }
-        for (at, (term, entry)) in self.entries.iter().enumerate() {
-            outcomes.clear();
-            match replica.apply(*term, entry, &mut outcomes) {
-                Step::Done => {}
-                Step::Begin | Step::Replace => drop(replica.begin()?),
-                Step::Rebuild(panicked) => {
-                    replica.rebuild(panicked, snapshot, &self.entries[..=at], &mut outcomes)?;
-                }
+    pub(crate) fn apply_to(&self, replica: Replica) -> Result<FrozenReplica, RestoreError> {
+        apply_log(replica, self.snapshot.as_deref(), &self.entries)
+    }
+}
+
+/// Applies a snapshot and the entries after it to a new replica. It runs the user's code, and may
+/// block.
+pub(crate) fn apply_log(
+    mut replica: Replica,
+    snapshot: Option<&[u8]>,
+    entries: &[(Term, LogPayload)],
+) -> Result<FrozenReplica, RestoreError> {
+    let mut outcomes = Vec::new();
+    if let Some(snapshot) = snapshot {
+        replica.restore(snapshot, &mut outcomes)?;
+    }
+    for (at, (term, entry)) in entries.iter().enumerate() {
+        outcomes.clear();
+        match replica.apply(*term, entry, &mut outcomes) {
+            Step::Done => {}
+            Step::Begin | Step::Replace => drop(replica.begin()?),
+            Step::Rebuild(panicked) => {
+                replica.rebuild(panicked, snapshot, &entries[..=at], &mut outcomes)?;
             }
         }
-        replica.publish();
-        Ok(replica.freeze())
     }
+    replica.publish();
+    Ok(replica.freeze())
 }

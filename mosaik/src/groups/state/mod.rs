@@ -24,7 +24,7 @@ pub(crate) use control::Control;
 pub(crate) use item::DecodedPayload;
 pub(crate) use item::LogPayload;
 pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
-pub(crate) use replica::Replica;
+pub(crate) use replica::{Replica, ReplicaFactory};
 pub(crate) use run::{
     CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes, encode_call,
 };

@@ -71,6 +71,9 @@ pub(crate) struct SessionStatus {
     pub(crate) next: u64,
 }
 
+/// Creates a replica in the initial state, with nothing applied.
+pub(crate) type ReplicaFactory = Arc<dyn Fn() -> Replica + Send + Sync>;
+
 impl Replica {
     pub(crate) fn new(machine: Box<dyn ErasedMachine>, group: GroupId, network: NetworkId) -> Self {
         Self {

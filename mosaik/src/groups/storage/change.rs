@@ -14,6 +14,7 @@ use super::history::{DiskMark, StartHistory};
 use crate::{
     groups::member::{IncarnationId, MemberId},
     id::{GroupId, UniqueId},
+    schema,
 };
 
 /// An upper bound on the encoded size of an entry, without its content.
@@ -135,6 +136,35 @@ pub(crate) enum StoredChange {
     MoveTo(GroupId),
 }
 
+impl StoredChange {
+    /// Returns about the encoded size of the change's entries.
+    pub(super) fn size(&self) -> u64 {
+        match self {
+            Self::Append(entries) => entries.iter().map(StoredEntry::size).sum(),
+            Self::Member(member) => member.entries.iter().map(StoredEntry::size).sum(),
+            _ => 0,
+        }
+    }
+}
+
+pub(super) type GroupChange = (GroupId, StoredChange);
+
+/// Returns about the encoded size of the changes' entries.
+pub(super) fn size_of_all(changes: &[GroupChange]) -> u64 {
+    changes.iter().map(|(_, change)| change.size()).sum()
+}
+
+pub(super) fn decode_batch(mut batch: &[u8]) -> Option<Vec<GroupChange>> {
+    let mut changes = Vec::new();
+    while !batch.is_empty() {
+        let (change, rest) = schema::take(batch).ok()?;
+        changes.push(change);
+        batch = rest;
+    }
+    changes.shrink_to_fit();
+    Some(changes)
+}
+
 /// A stored member, and its share of the write-ahead log.
 #[derive(Debug)]
 pub(super) struct MemberSlot {
@@ -198,6 +228,17 @@ impl MemberSlot {
 pub(super) struct StoredMembers(pub(super) BTreeMap<GroupId, MemberSlot>);
 
 impl StoredMembers {
+    /// Applies batches, each at its position.
+    pub(super) fn replay(batches: Vec<(u64, Vec<GroupChange>)>) -> Self {
+        let mut members = Self::default();
+        for (position, changes) in batches {
+            for (group, change) in changes {
+                members.apply(position, group, change);
+            }
+        }
+        members
+    }
+
     /// Applies a change of the batch at `position`. Returns the snapshot that is no longer needed.
     pub(super) fn apply(
         &mut self,

@@ -7,7 +7,7 @@ use std::{
 
 use crate::id::PeerId;
 
-/// The reason why groups cannot use the disk. No stored data was changed or reset because of it.
+/// The reason why groups cannot use the disk. No stored data was changed or deleted because of it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
@@ -23,7 +23,8 @@ pub enum StorageError {
         keep it in memory"
     )]
     InTrustZone,
-    /// The operating system refused an operation. A running member continues once writes succeed.
+    /// The operating system refused an operation, or a write hangs ([`io::ErrorKind::TimedOut`]). A
+    /// running member continues once writes succeed.
     #[error("{}: {reason}; {}", path.display(), remedy(*kind))]
     #[non_exhaustive]
     Io {
@@ -35,9 +36,9 @@ pub enum StorageError {
         reason: String,
     },
     /// A file is missing, or does not hold what was written to it.
-    #[error("{} is damaged: {reason}. Move the folder `groups` out of the data directory and start \
-        again: the node then gets the state from the other voters, if they are a majority. If not, \
-        restore a backup into a new group; `backup_local` makes one on any member that is left", path.display())]
+    #[error("{} is damaged: {reason}. The node gets the state from the other voters, if they \
+        are a majority. If not, restore a backup into a new group; `mosaik storage check --backup` \
+        saves what is left on this disk, and `backup_local` the state of another member", path.display())]
     #[non_exhaustive]
     Damaged {
         /// The file.
@@ -101,6 +102,11 @@ pub enum StorageError {
 impl StorageError {
     pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self {
         |error| Self::Io { path: path.to_owned(), kind: error.kind(), reason: error.to_string() }
+    }
+
+    /// Returns the error for work that ends because the node or the member stops.
+    pub(super) fn interrupted(path: &Path) -> Self {
+        Self::io(path)(io::ErrorKind::Interrupted.into())
     }
 
     pub(super) fn damaged(path: &Path, reason: impl Into<String>) -> Self {

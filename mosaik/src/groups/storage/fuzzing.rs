@@ -4,9 +4,12 @@ use std::path::Path;
 
 use super::{
     MachineFormat, StoredChange, StoredEntry, StoredMember,
-    head::WalHead,
+    change::{StoredMembers, decode_batch},
     names::StoredTypes,
-    writer::{decode_batch, replay},
+    wal::{
+        batch::{BatchRead, MARK, SegmentBytes, header},
+        head::WalHead,
+    },
 };
 use crate::{
     id::{GroupId, PeerId, UniqueId},
@@ -47,10 +50,14 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         Decoder::new("groups/disk-types", |bytes| schema::decode::<StoredTypes>(bytes).is_ok())
             .sample(schema::encode(&(new_member().machine, types.types)).unwrap_or_default()),
         Decoder::new("groups/disk-batch", |bytes| {
-            decode_batch(bytes).map(|changes| replay(vec![(0, changes)])).is_some()
+            decode_batch(bytes).map(|changes| StoredMembers::replay(vec![(0, changes)])).is_some()
         })
         .sample(batch.unwrap_or_default()),
         Decoder::new("groups/disk-head", |bytes| WalHead::decode(Path::new("head"), bytes).is_ok())
-            .sample(WalHead { owner: owner(), first: 7, end: 70 }.encode()),
+            .sample(WalHead::new(owner()).encode()),
+        Decoder::new("groups/disk-segment", |bytes| {
+            matches!(SegmentBytes { start: 0, bytes }.batch(0), BatchRead::Whole { .. })
+        })
+        .sample([&header(0, 0, &[7, MARK])[..], &[7, MARK]].concat()),
     ]
 }

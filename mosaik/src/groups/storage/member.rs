@@ -9,7 +9,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     DiskMark, DiskStore, StorageError, StoredChange, StoredEntry, StoredMember,
     change::StoredSnapshot,
-    store::{OnDurable, QUEUED_BYTES, notification},
+    commit::OnDurable,
+    store::{QUEUED_BYTES, notification},
 };
 use crate::{groups::member::MemberId, id::GroupId, util::sync::Mutex};
 
@@ -49,7 +50,10 @@ impl DiskStore {
     ) -> Result<StoredSnapshot, StorageError> {
         let snapshot =
             StoredSnapshot { file: u64::from_le_bytes(self.random.bytes()), index, hash, meta };
-        self.in_folder(move |folder| snapshot.write(folder, &bytes).map(|()| snapshot)).await
+        let size = bytes.len();
+        let write =
+            |folder| async move { snapshot.write(&folder, &bytes).await.map(|()| snapshot) };
+        self.write_file(size, write).await
     }
 
     /// Counts a start of the group's stored member, or of a `new` one that replaces it.
@@ -64,7 +68,9 @@ impl DiskStore {
         let member = written.and_then(|()| self.read(&group, StoredMember::clone));
         let member = member.ok_or_else(|| self.interrupted())?;
         let snapshot = match member.snapshot.clone() {
-            Some(snapshot) => Some(self.in_folder(move |folder| snapshot.read(folder)).await?),
+            Some(snapshot) => {
+                Some(self.in_folder(|folder| async move { snapshot.read(&folder) }).await?)
+            }
             None => None,
         };
         let (deferred, closed, snapshot_error) = Default::default();
@@ -105,14 +111,15 @@ impl MemberDisk {
         entries: Vec<StoredEntry>,
         on_durable: impl FnOnce() + Send + 'static,
     ) {
-        let bytes = entries.iter().map(StoredEntry::size).sum::<u64>().min(QUEUED_BYTES.into());
+        let change = StoredChange::Append(entries);
+        let bytes = change.size().min(QUEUED_BYTES.into());
         let permits = self.store.capacity.clone().acquire_many_owned(bytes as u32);
         let permits = self.closed.run_until_cancelled(permits).await;
         let on_durable = move || {
             drop(permits);
             on_durable();
         };
-        self.submit(Some(StoredChange::Append(entries)), Box::new(on_durable));
+        self.submit(Some(change), Box::new(on_durable));
     }
 
     /// Stores a snapshot of the log up to `index`, unless the stored one covers as much.

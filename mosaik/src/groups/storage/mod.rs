@@ -4,16 +4,21 @@
 //! node starts: snapshots bound each Raft log, which therefore stays in memory as well.
 
 mod change;
+mod commit;
+mod damage;
 mod error;
+mod folder;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
-mod head;
 mod history;
 mod member;
+mod monitor;
 mod names;
 mod parallel;
 mod refusal;
 mod reserve;
+#[cfg(feature = "cli")]
+mod salvage;
 mod snapshots;
 mod store;
 #[cfg(test)]
@@ -26,7 +31,12 @@ pub(crate) use self::{
     change::{MachineFormat, StoredChange, StoredEntry, StoredMember},
     history::{DiskMark, Testimony},
     member::{MemberDisk, StoredLog},
-    store::DiskStore,
+    store::{DirectoryLock, DiskStore},
+};
+#[cfg(feature = "cli")]
+pub(crate) use self::{
+    folder::{FOLDER, StoreFolder},
+    salvage::{SalvagedMember, SalvagedStore},
 };
 #[cfg(any(test, feature = "faults"))]
 use crate::test_hooks::faults::disk_step;

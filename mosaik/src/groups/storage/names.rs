@@ -1,65 +1,53 @@
 //! Remembers the names of stored groups, since a group's id does not show its name once its key changes,
 //! and their types, since a fingerprint does not show which field has changed.
 //!
-//! Each is a file of its own and not a change in the log, so that earlier releases ignore it.
+//! Each is a file of its own and not a change in the log, so that it outlasts damage to the log.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use super::{
     DiskStore, MachineFormat, StorageError,
     change::StoredMembers,
-    wal::{numbered_file, numbered_files},
+    folder::{StoreFolder, number_of},
 };
 use crate::{
     id::GroupId,
     schema::{self, declaration::TypeReport},
-    system::files,
-    util::sync::Mutex,
 };
 
-const NAME: &str = "name";
-const TYPES: &str = "types";
+pub(super) const NAME: &str = "name";
+pub(super) const TYPES: &str = "types";
 
 /// The content of a file of types.
 pub(super) type StoredTypes = (MachineFormat, Vec<TypeReport>);
 
-/// The stored names, by the numbers of their files. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(super) struct StoredNames(Arc<Mutex<BTreeMap<u64, String>>>);
-
-fn number(group: &GroupId) -> u64 {
-    group.as_bytes().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+/// Reads the names of the stored groups, by their numbers. One that cannot be read is written again.
+pub(super) fn read(folder: &StoreFolder, members: &StoredMembers) -> BTreeMap<u64, String> {
+    let mut names = BTreeMap::new();
+    for number in members.0.keys().map(number_of) {
+        let bytes = folder.disk.read(&folder.file(number, NAME)).ok();
+        names.extend(bytes.and_then(|bytes| Some((number, String::from_utf8(bytes).ok()?))));
+    }
+    names
 }
 
-impl StoredNames {
-    /// Reads the names of the stored groups, and returns them with the files of all others.
-    pub(super) fn read(
-        folder: &Path,
-        members: &StoredMembers,
-    ) -> Result<(Self, Vec<PathBuf>), StorageError> {
-        let mut files: BTreeMap<u64, PathBuf> = numbered_files(folder, NAME)?
-            .into_iter()
-            .map(|number| (number, numbered_file(folder, number, NAME)))
-            .collect();
-        // A name that cannot be read is written again.
-        let read = |number| Some((number, fs::read_to_string(files.remove(&number)?).ok()?));
-        let names = members.0.keys().map(number).filter_map(read).collect();
-        let unused = numbered_files(folder, TYPES)?.into_iter();
-        let unused = unused.filter(|file| members.0.keys().all(|group| number(group) != *file));
-        let unused = files.into_values().chain(unused.map(|it| numbered_file(folder, it, TYPES)));
-        Ok((Self(Arc::new(Mutex::new(names))), unused.collect()))
-    }
+pub(super) fn read_types(folder: &StoreFolder, group: &GroupId) -> Option<StoredTypes> {
+    schema::decode(&folder.disk.read(&folder.file(number_of(group), TYPES)).ok()?).ok()
+}
+
+/// Returns the files of groups that are no longer stored.
+pub(super) fn leftovers(
+    folder: &StoreFolder,
+    members: &StoredMembers,
+) -> Result<Vec<PathBuf>, StorageError> {
+    let is_stored = |number| members.0.keys().any(|group| number_of(group) == number);
+    Ok([folder.unused(NAME, &is_stored)?, folder.unused(TYPES, &is_stored)?].concat())
 }
 
 impl DiskStore {
     /// Returns the name of a stored group, unless only earlier releases have opened it.
     pub(crate) fn name_of(&self, group: &GroupId) -> Option<String> {
-        self.names.0.lock().get(&number(group)).cloned()
+        self.names.lock().get(&number_of(group)).cloned()
     }
 
     /// Reads the types of a group's stored format. It blocks, and is meant for an error message.
@@ -68,8 +56,7 @@ impl DiskStore {
         group: &GroupId,
         format: MachineFormat,
     ) -> Option<Vec<TypeReport>> {
-        let bytes = fs::read(numbered_file(&self.folder, number(group), TYPES)).ok()?;
-        let (stored, types) = schema::decode::<StoredTypes>(&bytes).ok()?;
+        let (stored, types) = read_types(&self.folder, group)?;
         (stored == format).then_some(types)
     }
 
@@ -78,25 +65,24 @@ impl DiskStore {
         group: &GroupId,
         types: StoredTypes,
     ) -> Result<(), StorageError> {
-        let (number, bytes) = (number(group), schema::encode(&types).unwrap_or_default());
-        self.in_folder(move |folder| {
-            let path = numbered_file(folder, number, TYPES);
-            if fs::read(&path).is_ok_and(|stored| stored == bytes) {
-                return Ok(());
-            }
-            files::write(&path, &bytes, || Ok(())).map_err(StorageError::io(&path))
-        })
-        .await
+        self.store_if_changed(group, TYPES, schema::encode(&types).unwrap_or_default().into()).await
     }
 
     pub(crate) async fn store_name(&self, group: &GroupId, name: &str) -> Result<(), StorageError> {
-        let (number, name) = (number(group), name.to_owned());
-        if self.names.0.lock().insert(number, name.clone()).as_ref() == Some(&name) {
-            return Ok(());
-        }
-        self.in_folder(move |folder| {
-            let path = numbered_file(folder, number, NAME);
-            files::write(&path, name.as_bytes(), || Ok(())).map_err(StorageError::io(&path))
+        self.names.lock().insert(number_of(group), name.to_owned());
+        self.store_if_changed(group, NAME, name.into()).await
+    }
+
+    async fn store_if_changed(
+        &self,
+        group: &GroupId,
+        extension: &str,
+        bytes: Vec<u8>,
+    ) -> Result<(), StorageError> {
+        let path = self.folder.file(number_of(group), extension);
+        self.in_folder(|folder| async move {
+            let is_stored = folder.disk.read(&path).is_ok_and(|stored| stored == bytes);
+            if is_stored { Ok(()) } else { folder.replace(&path, &bytes).await }
         })
         .await
     }

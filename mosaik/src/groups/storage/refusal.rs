@@ -3,43 +3,32 @@
 //! That is an empty file and not a change in the log, so that an operator who has put all directories
 //! back on purpose can delete it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use super::{
-    DiskStore, StorageError,
-    change::StoredMembers,
-    wal::{numbered_file, numbered_files},
-};
-use crate::{groups::member::MemberId, system::files};
+use super::{DiskStore, StorageError, change::StoredMembers, folder::StoreFolder};
+use crate::groups::member::MemberId;
 
-const REFUSED: &str = "refused";
+pub(super) const REFUSED: &str = "refused";
 
 impl DiskStore {
     /// Keeps a stored member from resuming.
     pub(crate) async fn refuse(&self, member: MemberId) -> Result<(), StorageError> {
-        self.in_folder(move |folder| {
-            let path = numbered_file(folder, member.session(), REFUSED);
-            files::write(&path, &[], || Ok(())).map_err(StorageError::io(&path))
-        })
-        .await
+        let path = self.folder.file(member.session(), REFUSED);
+        self.write_file(0, |folder| async move { folder.replace(&path, &[]).await }).await
     }
 
     pub(crate) async fn is_refused(&self, member: MemberId) -> bool {
-        let exists = move |folder: &Path| {
-            let path = numbered_file(folder, member.session(), REFUSED);
-            path.try_exists().map_err(StorageError::io(&path))
-        };
+        let refused = self.in_folder(|folder| async move { folder.numbers(REFUSED) }).await;
         // In doubt the member must not vote. It keeps its log until a quorum has readmitted it.
-        self.in_folder(exists).await.unwrap_or(true)
+        refused.ok().is_none_or(|sessions| sessions.contains(&member.session()))
     }
 }
 
 /// Returns the files of members that have been replaced.
 pub(super) fn leftovers(
-    folder: &Path,
+    folder: &StoreFolder,
     members: &StoredMembers,
 ) -> Result<Vec<PathBuf>, StorageError> {
-    let mut sessions = numbered_files(folder, REFUSED)?;
-    sessions.retain(|session| members.0.values().all(|slot| slot.member.id.session() != *session));
-    Ok(sessions.into_iter().map(|session| numbered_file(folder, session, REFUSED)).collect())
+    folder
+        .unused(REFUSED, &|session| members.0.values().any(|it| it.member.id.session() == session))
 }

@@ -5,7 +5,7 @@
 use super::{change::StoredChange, store::DiskStore};
 use crate::id::GroupId;
 
-fn reserve_of(group: GroupId) -> GroupId {
+pub(super) fn reserve_of(group: GroupId) -> GroupId {
     group.derive("retained")
 }
 

@@ -1,89 +1,104 @@
-//! The store that all groups of a node share, and the task that commits their changes together.
+//! The store that all groups of a node share.
 
 use std::{
     any::Any,
-    fs,
-    path::{Path, PathBuf},
+    collections::BTreeMap,
+    io,
+    path::Path,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use tokio::{
-    sync::{Semaphore, mpsc, oneshot, watch},
-    time::sleep,
+    sync::{Semaphore, mpsc, oneshot},
+    time::timeout,
 };
 
 use super::{
     StorageError, StoredChange, StoredMember,
-    names::StoredNames,
-    writer::{DiskWriter, DurableMembers, GroupChange},
+    commit::{GroupCommit, OnDurable, Submission},
+    damage::{self, LOST},
+    folder::{FOLDER, StoreFolder, number_of},
+    monitor::DiskMonitor,
+    names,
+    writer::{DiskWriter, DurableMembers},
 };
 use crate::{
     id::{GroupId, PeerId},
-    system::{random::Random, tasks::Tasks},
+    system::{disk::Disk, random::Random, tasks::Tasks},
+    util::sync::Mutex,
 };
 
-/// The name of the store's folder in the data directory.
-const FOLDER: &str = "groups";
 /// The most bytes of log entries that wait for the disk. Further appends wait in their groups.
 pub(super) const QUEUED_BYTES: u32 = 64 << 20;
-/// The pause before a failed write is tried again.
-const RETRY: Duration = Duration::from_millis(250);
+/// The time for which a node that ends waits for its last writes.
+const LAST_WRITES: Duration = Duration::from_secs(10);
 
 /// Holds the lock of the data directory until it is dropped.
-type DirectoryLock = dyn Any + Send + Sync;
-/// Runs once changes are synced.
-pub(super) type OnDurable = Box<dyn FnOnce() + Send>;
-type Submission = (Vec<GroupChange>, OnDurable);
+pub(crate) type DirectoryLock = dyn Any + Send + Sync;
 
 /// The members that this node keeps on disk. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct DiskStore {
-    pub(super) folder: Arc<Path>,
+    pub(super) folder: StoreFolder,
     members: DurableMembers,
-    pub(super) names: StoredNames,
+    /// The names of the stored groups, by their numbers.
+    pub(super) names: Arc<Mutex<BTreeMap<u64, String>>>,
+    /// The damage by which groups have lost their logs, by their numbers.
+    losses: Arc<Mutex<BTreeMap<u64, StorageError>>>,
     queue: mpsc::UnboundedSender<Submission>,
     /// Has a permit for each byte of `QUEUED_BYTES`.
     pub(super) capacity: Arc<Semaphore>,
-    /// The error of the write that is being retried.
-    failure: watch::Receiver<Option<StorageError>>,
+    monitor: DiskMonitor,
     lock: Weak<DirectoryLock>,
     pub(super) random: Random,
-    tasks: Tasks,
+    /// Counts the work on the disk apart from the node's tasks, since it may never end.
+    disk_tasks: Tasks,
 }
 
 impl DiskStore {
     /// Reads the store in a data directory; its folder is created by the first write. `lock` is
     /// held until `tasks` are cancelled or the store is dropped, and the last write has ended.
     pub(crate) async fn open(
+        disk: Disk,
         data_dir: &Path,
         lock: Arc<DirectoryLock>,
         owner: PeerId,
         random: Random,
         tasks: Tasks,
     ) -> Result<Self, StorageError> {
-        let folder: Arc<Path> = data_dir.join(FOLDER).into();
-        let path = folder.clone();
-        let opened = tasks.blocking("groups.disk", move || DiskWriter::open(&path, owner)).await;
-        let writer = opened.ok_or_else(|| interrupted(&folder))??;
+        let (folder, disk_tasks) = (StoreFolder::new(disk, &data_dir.join(FOLDER)), Tasks::new());
+        let read = folder.clone();
+        let opened = folder.disk.run(&disk_tasks, async move {
+            let writer = DiskWriter::open(read.clone(), owner).await?;
+            let names = names::read(&read, &writer.members.lock());
+            Ok((writer, names, damage::read_losses(&read)?))
+        });
+        let interrupted = || Err(StorageError::interrupted(&folder.path));
+        let (writer, names, losses) = opened.await.unwrap_or_else(interrupted)?;
         let (queue, submissions) = mpsc::unbounded_channel();
-        let (failed, failure) = watch::channel(None);
         let store = Self {
-            folder,
+            folder: folder.clone(),
             members: writer.members.clone(),
-            names: writer.names.clone(),
+            names: Arc::new(Mutex::new(names)),
+            losses: Arc::new(Mutex::new(losses)),
             queue,
             capacity: Arc::new(Semaphore::new(QUEUED_BYTES as usize)),
-            failure,
+            monitor: DiskMonitor::default(),
             lock: Arc::downgrade(&lock),
             random,
-            tasks: tasks.clone(),
+            disk_tasks: disk_tasks.clone(),
         };
-        let commit =
-            GroupCommit { writer, changes: Vec::new(), callbacks: Vec::new(), _lock: lock };
-        store
-            .tasks
-            .spawn("groups.disk", commit.run(submissions, failed, store.folder.clone(), tasks));
+        let commit = GroupCommit::new(writer, store.monitor.clone(), lock);
+        let commit = commit.run(submissions, folder, disk_tasks.clone());
+        let token = tasks.token().clone();
+        tasks.spawn_uncancelled("groups.disk", async move {
+            token.run_until_cancelled(Box::pin(commit)).await;
+            disk_tasks.cancel();
+            if timeout(LAST_WRITES, disk_tasks.ended()).await.is_err() {
+                tracing::warn!("the node ends while its disk hangs in a write; check that disk");
+            }
+        });
         Ok(store)
     }
 
@@ -102,6 +117,24 @@ impl DiskStore {
         members.0.iter().filter(|it| it.1.member.last_index().is_some()).map(|it| *it.0).collect()
     }
 
+    /// Returns the damage by which a group has lost its log, until [`Self::forget_loss`].
+    pub(crate) fn loss_of(&self, group: &GroupId) -> Option<StorageError> {
+        self.losses.lock().get(&number_of(group)).cloned()
+    }
+
+    /// Lets this node found the group again. If the disk refuses, that lasts until the next start.
+    pub(crate) async fn forget_loss(&self, group: &GroupId) {
+        let number = number_of(group);
+        if self.losses.lock().remove(&number).is_some() {
+            let removed = self.write_file(0, move |folder| async move {
+                let path = folder.file(number, LOST);
+                folder.disk.remove(&path).map_err(StorageError::io(&path))?;
+                folder.sync().await
+            });
+            let _ = removed.await;
+        }
+    }
+
     /// Queues changes. They are stored together, and after all that were queued before.
     pub(super) fn submit(&self, group: GroupId, changes: Vec<StoredChange>, on_durable: OnDurable) {
         let changes = changes.into_iter().map(|change| (group, change)).collect();
@@ -116,30 +149,55 @@ impl DiskStore {
         durable.await.ok()
     }
 
-    /// Waits until a write fails. Returns `None` if the node stops. Cancel safe.
-    pub(crate) async fn failed(&self) -> Option<StorageError> {
-        self.failure.clone().wait_for(Option::is_some).await.ok()?.clone()
+    /// Waits until a write fails, or takes `limit` longer than on a slow disk. Cancel safe.
+    pub(crate) async fn failed(&self, limit: Duration) -> StorageError {
+        self.monitor.failed(limit).await.unwrap_or_else(|| {
+            let reason = format!("a write has not ended within {limit:.1?}");
+            StorageError::io(&self.folder.path)(io::Error::new(io::ErrorKind::TimedOut, reason))
+        })
     }
 
-    /// Runs blocking work on the store's folder, which stays locked until the work has ended.
-    pub(super) async fn in_folder<T: Send + 'static>(
+    /// Waits until all queued changes are stored, and no write is overdue. Returns `None` if the node
+    /// stops.
+    pub(crate) async fn recovered(&self) -> Option<()> {
+        self.write(GroupId::zero(), Vec::new()).await?;
+        self.monitor.recovered().await;
+        Some(())
+    }
+
+    /// Runs work on the store's folder, which stays locked until the work has ended.
+    pub(super) async fn in_folder<T: Send + 'static, Work>(
         &self,
-        work: impl FnOnce(&Path) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, StorageError> {
-        let (folder, lock) = (self.folder.clone(), self.lock.clone());
-        let done =
-            self.tasks.blocking("groups.disk", move || lock.upgrade().map(|_lock| work(&folder)));
-        done.await.flatten().ok_or_else(|| self.interrupted())?
+        work: impl FnOnce(StoreFolder) -> Work,
+    ) -> Result<T, StorageError>
+    where
+        Work: Future<Output = Result<T, StorageError>> + Send + 'static,
+    {
+        let lock = self.lock.upgrade().ok_or_else(|| self.interrupted())?;
+        let work = work(self.folder.clone());
+        let done = self.folder.disk.run(&self.disk_tasks, async move {
+            let _lock = lock;
+            work.await
+        });
+        done.await.ok_or_else(|| self.interrupted())?
+    }
+
+    /// Like [`Self::in_folder`], for a write of this many bytes, which is timed.
+    pub(super) async fn write_file<T: Send + 'static, Work>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce(StoreFolder) -> Work,
+    ) -> Result<T, StorageError>
+    where
+        Work: Future<Output = Result<T, StorageError>> + Send + 'static,
+    {
+        self.monitor.time(bytes as u64, Box::pin(self.in_folder(work))).await
     }
 
     /// Returns the error for work that ends because the node or the member stops.
     pub(super) fn interrupted(&self) -> StorageError {
-        interrupted(&self.folder)
+        StorageError::interrupted(&self.folder.path)
     }
-}
-
-fn interrupted(folder: &Path) -> StorageError {
-    StorageError::io(folder)(std::io::ErrorKind::Interrupted.into())
 }
 
 /// Returns a callback, and the channel that it completes.
@@ -147,73 +205,4 @@ pub(super) fn notification() -> (oneshot::Receiver<()>, OnDurable) {
     let (sender, receiver) = oneshot::channel();
     // The caller may have stopped waiting.
     (receiver, Box::new(move || sender.send(()).unwrap_or(())))
-}
-
-/// Commits as one batch all changes that were queued during the previous fsync.
-struct GroupCommit {
-    writer: DiskWriter,
-    changes: Vec<GroupChange>,
-    callbacks: Vec<OnDurable>,
-    _lock: Arc<DirectoryLock>,
-}
-
-impl GroupCommit {
-    async fn run(
-        mut self,
-        mut queue: mpsc::UnboundedReceiver<Submission>,
-        failed: watch::Sender<Option<StorageError>>,
-        folder: Arc<Path>,
-        tasks: Tasks,
-    ) {
-        let mut submissions = Vec::new();
-        while queue.recv_many(&mut submissions, usize::MAX).await > 0 {
-            for (changes, callback) in submissions.drain(..) {
-                self.changes.extend(changes);
-                self.callbacks.push(callback);
-            }
-            loop {
-                let report = failed.clone();
-                // A blocking task, not a thread of its own: simulated time stands still meanwhile.
-                let attempt = tasks.blocking("groups.disk", move || (self.commit(&report), self));
-                let Some((is_durable, this)) = attempt.await else {
-                    // Unless the node stops, the writer has panicked, and the members must not wait for it.
-                    if !tasks.token().is_cancelled() {
-                        failed.send_replace(Some(interrupted(&folder)));
-                    }
-                    return;
-                };
-                self = this;
-                delete(&tasks, self.writer.take_garbage());
-                if is_durable {
-                    break;
-                }
-                sleep(RETRY).await;
-            }
-        }
-    }
-
-    fn commit(&mut self, failed: &watch::Sender<Option<StorageError>>) -> bool {
-        if !self.changes.is_empty()
-            && let Err(error) = self.writer.commit(&mut self.changes)
-        {
-            failed.send_replace(Some(error));
-            return false;
-        }
-        failed.send_if_modified(|failure| failure.take().is_some());
-        self.callbacks.drain(..).for_each(|on_durable| on_durable());
-        self.writer.compact();
-        true
-    }
-}
-
-/// Deletes files in the background, since that is slow for large ones. The next start deletes those
-/// that remain.
-fn delete(tasks: &Tasks, files: Vec<PathBuf>) {
-    if !files.is_empty() {
-        let delete = move || files.iter().for_each(|file| drop(fs::remove_file(file)));
-        let blocking = tasks.clone();
-        tasks.spawn("groups.disk", async move {
-            blocking.blocking("groups.disk", delete).await;
-        });
-    }
 }

@@ -13,24 +13,46 @@ use tempfile::{TempDir, tempdir};
 use super::{
     DiskStore, StorageError, StoredChange, StoredLog, StoredMember, Testimony,
     change::{StoredMembers, StoredSnapshot},
+    damage,
+    folder::StoreFolder,
     fuzzing::{append, new_member, owner},
-    head::{CHECKSUM_BYTES, checksum},
-    wal::SEGMENT_BYTES,
+    monitor::DiskMonitor,
+    wal::{
+        WalContent,
+        batch::{CHECKSUM_BYTES, checksum},
+        segment_bytes,
+    },
     writer::DiskWriter,
 };
 use crate::{
     id::GroupId,
-    system::{random::Random, tasks::Tasks},
+    system::{
+        disk::{Disk, SECTOR, block_on_real},
+        random::Random,
+        tasks::Tasks,
+    },
 };
 
+mod power_cuts;
+
+fn real(folder: &Path) -> StoreFolder {
+    StoreFolder::new(Disk::Real, folder)
+}
+
 fn open(folder: &Path) -> DiskWriter {
-    DiskWriter::open(folder, owner()).unwrap()
+    block_on_real(DiskWriter::open(real(folder), owner())).unwrap()
 }
 
 /// Returns an empty log in a data directory.
 pub(crate) async fn new_log(data_dir: &Path) -> StoredLog {
-    let store =
-        DiskStore::open(data_dir, Arc::new(()), owner(), Random::from_seed(1), Tasks::new());
+    let store = DiskStore::open(
+        Disk::Real,
+        data_dir,
+        Arc::new(()),
+        owner(),
+        Random::from_seed(1),
+        Tasks::new(),
+    );
     store.await.unwrap().start(GroupId::zero(), Some(new_member())).await.unwrap()
 }
 
@@ -40,8 +62,8 @@ pub(crate) fn read_member(data_dir: &Path) -> StoredMember {
 }
 
 fn commit(writer: &mut DiskWriter, group: GroupId, change: StoredChange) {
-    writer.commit(&mut vec![(group, change)]).unwrap();
-    writer.compact();
+    block_on_real(writer.commit(&mut vec![(group, change)])).unwrap();
+    block_on_real(writer.compact(&DiskMonitor::default()));
     writer.take_garbage().iter().for_each(|file| drop(fs::remove_file(file)));
 }
 
@@ -53,7 +75,7 @@ fn last_index(writer: &DiskWriter) -> Option<u64> {
     writer.members.lock().0[&GroupId::zero()].member.last_index()
 }
 
-/// Returns the segments in their order, then the head.
+/// Returns the segments in their order, then the head and its copy.
 fn files(folder: &Path) -> Vec<PathBuf> {
     let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).collect();
     files.sort();
@@ -66,7 +88,7 @@ fn filled() -> (TempDir, DiskWriter) {
     let mut writer = open(folder.path());
     commit(&mut writer, GroupId::zero(), StoredChange::Member(Box::new(new_member())));
     (0..10).for_each(|index| commit(&mut writer, GroupId::zero(), append(index, 1000)));
-    assert_eq!(files(folder.path()).len(), 4);
+    assert_eq!(files(folder.path()).len(), 5);
     (folder, writer)
 }
 
@@ -98,20 +120,24 @@ fn random_changes_are_read_back_and_an_idle_member_does_not_pin_the_log() {
             assert_eq!(members(&writer.members.lock()), members(&model), "step {step}");
             let bytes: u64 =
                 files(folder.path()).iter().map(|it| it.metadata().unwrap().len()).sum();
-            assert!(bytes < 30 * SEGMENT_BYTES, "{bytes} bytes at step {step}");
+            assert!(bytes < 30 * segment_bytes(&Disk::Real) as u64, "{bytes} bytes at step {step}");
         }
     }
     assert_eq!(last_index(&writer), Some(9));
 }
 
 #[test]
-fn a_changed_shortened_or_missing_file_is_named_and_left_as_it_is() {
+fn changed_shortened_or_missing_file_is_named_and_loses_nothing_if_it_is_a_head() {
     let (folder, _) = filled();
     for file in files(folder.path()) {
-        let whole = fs::read(&file).unwrap();
-        let assert_named = || match DiskWriter::open(folder.path(), owner()) {
-            Err(StorageError::Damaged { path, .. }) => assert_eq!(path, file),
-            other => panic!("{}: {:?}", file.display(), other.err()),
+        let (whole, is_log) = (fs::read(&file).unwrap(), file.extension() == Some("log".as_ref()));
+        let assert_named = || {
+            let log = WalContent::read(&real(folder.path())).unwrap();
+            assert_eq!(log.damage.is_empty() && log.batches.len() == 11, !is_log);
+            match log.damage.into_iter().map(|(_, error)| error).chain(log.head_defect).next() {
+                Some(StorageError::Damaged { path, .. }) => assert_eq!(path, file),
+                other => panic!("{}: {other:?}", file.display()),
+            }
         };
         for at in (0..70).chain((70..whole.len()).rev().step_by(41)) {
             let mut changed = whole.clone();
@@ -119,30 +145,80 @@ fn a_changed_shortened_or_missing_file_is_named_and_left_as_it_is() {
             for damaged in [&changed[..], &whole[..at]] {
                 fs::write(&file, damaged).unwrap();
                 assert_named();
-                assert_eq!(fs::read(&file).unwrap(), damaged);
             }
         }
         fs::remove_file(&file).unwrap();
-        assert_named();
+        // The formats 1 to 3 have no copy.
+        if !file.ends_with("head.copy") {
+            assert_named();
+        }
         fs::write(&file, whole).unwrap();
     }
     assert_eq!(last_index(&open(folder.path())), Some(9));
 }
 
 #[test]
-fn an_interrupted_batch_is_dropped_and_overwritten() {
+fn damaged_head_is_mended_by_the_next_write() {
+    let (folder, _) = filled();
+    for (index, name) in [(10, "head"), (11, "head.copy")] {
+        fs::write(folder.path().join(name), [7; 1000]).unwrap();
+        commit(&mut open(folder.path()), GroupId::zero(), append(index, 40));
+        assert_eq!(WalContent::read(&real(folder.path())).unwrap().head_defect, None);
+    }
+    assert_eq!(last_index(&open(folder.path())), Some(11));
+}
+
+#[test]
+fn damaged_log_is_set_aside_unchanged_and_its_groups_are_marked() {
+    let (folder, _) = filled();
+    let segment = files(folder.path()).remove(1);
+    fs::write(&segment, "damaged").unwrap();
+    let contents = |folder| files(folder).into_iter().map(|it| fs::read(it).unwrap()).collect();
+    let before: Vec<_> = contents(folder.path());
+    assert!(open(folder.path()).members.lock().0.is_empty());
+    let aside = folder.path().join("0000000000000001.damaged");
+    assert_eq!(contents(&aside), before);
+    let losses = Vec::from_iter(damage::read_losses(&real(folder.path())).unwrap());
+    let [(0, StorageError::Damaged { path, .. })] = &losses[..] else { panic!("{losses:?}") };
+    assert_eq!(*path, aside.join(segment.file_name().unwrap()));
+}
+
+#[test]
+fn interrupted_batch_is_dropped_and_overwritten() {
     let (folder, mut writer) = filled();
-    let [.., segment, head] = &files(folder.path())[..] else { unreachable!() };
+    let [.., segment, head, _] = &files(folder.path())[..] else { unreachable!() };
     let (synced, old_head) = (fs::read(segment).unwrap().len(), fs::read(head).unwrap());
-    commit(&mut writer, GroupId::zero(), append(10, 40));
+    commit(&mut writer, GroupId::zero(), append(10, 600));
     let whole = fs::read(segment).unwrap();
-    for (cut, zeros) in (synced..whole.len()).flat_map(|cut| [(cut, 0), (cut, 512)]) {
+    for (cut, zeros) in (synced..whole.len()).flat_map(|cut| [(cut, 0), (cut, SECTOR)]) {
+        if zeros > 0 && cut != synced && cut % SECTOR != 0 {
+            continue;
+        }
         fs::write(head, &old_head).unwrap();
         fs::write(segment, [&whole[..cut], &vec![0; zeros]].concat()).unwrap();
         let mut writer = open(folder.path());
         assert_eq!(last_index(&writer), Some(9));
-        commit(&mut writer, GroupId::zero(), append(10, 40));
-        assert_eq!(fs::read(segment).unwrap(), whole);
+        if cut % 32 == 0 {
+            commit(&mut writer, GroupId::zero(), append(10, 600));
+            assert_eq!(fs::read(segment).unwrap(), whole);
+        }
+    }
+}
+
+#[test]
+fn damage_beyond_a_head_that_lags_is_no_interrupted_write() {
+    let (folder, mut writer) = filled();
+    let [.., segment, head, _] = &files(folder.path())[..] else { unreachable!() };
+    let (synced, old_head) = (fs::read(segment).unwrap().len(), fs::read(head).unwrap());
+    (10..12).for_each(|index| commit(&mut writer, GroupId::zero(), append(index, 600)));
+    fs::write(head, old_head).unwrap();
+    let whole = fs::read(segment).unwrap();
+    let (mut flipped, mut zeroed) = (whole.clone(), whole);
+    *flipped.last_mut().unwrap() ^= 1;
+    zeroed[synced..synced.next_multiple_of(SECTOR)].fill(0);
+    for damaged in [flipped, zeroed] {
+        fs::write(segment, damaged).unwrap();
+        assert_eq!(WalContent::read(&real(folder.path())).unwrap().damage.len(), 1);
     }
 }
 
@@ -162,11 +238,11 @@ fn a_later_format_is_refused_with_both_versions() {
     let path = folder.path().join("head");
     let mut head = fs::read(&path).unwrap();
     head.truncate(head.len() - CHECKSUM_BYTES);
-    head[8] = 4;
+    head[8] = 5;
     head.extend(checksum(0, &head));
     fs::write(&path, head).unwrap();
-    let refusal = DiskWriter::open(folder.path(), owner()).unwrap_err();
-    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 4, supported: 3 });
+    let refusal = block_on_real(DiskWriter::open(real(folder.path()), owner())).unwrap_err();
+    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 5, supported: 4 });
 }
 
 #[test]
@@ -180,7 +256,7 @@ fn a_commit_counts_only_for_an_entry_that_is_stored() {
 }
 
 #[test]
-fn a_mark_refutes_each_older_copy_however_often_that_has_started() {
+fn mark_refutes_an_older_copy_after_any_number_of_starts() {
     let mut member = new_member();
     member.history.start(1);
     let stopped = member.clone();
@@ -214,9 +290,10 @@ fn a_snapshot_is_read_whole_and_is_a_leftover_until_the_log_names_it() {
     let ((folder, mut writer), bytes) = (filled(), Random::from_seed(1).bytes::<1000>());
     let snapshot =
         StoredSnapshot { file: 7, index: 5, hash: blake3::hash(&bytes).into(), meta: Bytes::new() };
-    snapshot.write(folder.path(), &bytes).unwrap();
-    assert_eq!(snapshot.read(folder.path()).unwrap(), bytes[..]);
-    assert_eq!(open(folder.path()).take_garbage(), [snapshot.path(folder.path())]);
+    let store = real(folder.path());
+    block_on_real(snapshot.write(&store, &bytes)).unwrap();
+    assert_eq!(snapshot.read(&store).unwrap(), bytes[..]);
+    assert_eq!(open(folder.path()).leftovers, [snapshot.path(&store)]);
     commit(&mut writer, GroupId::zero(), StoredChange::Snapshot(snapshot));
-    assert!(open(folder.path()).take_garbage().is_empty());
+    assert!(open(folder.path()).leftovers.is_empty());
 }

@@ -160,12 +160,21 @@ impl Worker {
 
     /// Starts the Raft node of the stored member, if the formation has resumed one.
     pub(super) async fn resume(&mut self) -> Result<(), StorageError> {
-        if let Some(incarnation) = self.formation.resumed()
-            && let Some((stored, timing)) = self.persistence.resume_log(&self.cx).await?
-        {
-            self.start_node(incarnation, timing, Some(stored), LogStart::Resumed).await?;
-            if let Some(active) = self.raft.active_mut() {
-                active.on_resumed(&self.cx);
+        let Some(incarnation) = self.formation.resumed() else { return Ok(()) };
+        match self.persistence.resume_log(&self.cx).await {
+            Ok(None) => {}
+            Ok(Some((stored, timing))) => {
+                self.start_node(incarnation, timing, Some(stored), LogStart::Resumed).await?;
+                if let Some(active) = self.raft.active_mut() {
+                    active.on_resumed(&self.cx);
+                }
+            }
+            Err(error) => {
+                self.persistence.on_resume_error(&self.cx, error)?;
+                // As after a rollback, the stored member stays until a leader has taken this node in.
+                self.formation.await_readmission();
+                let renewed = self.discard(DiscardReason::RolledBack).await;
+                self.drive(renewed).await;
             }
         }
         Ok(())

@@ -52,7 +52,7 @@ mod supervisor;
 mod tickets;
 mod ticks;
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures::future::OptionFuture;
 use tokio::{
@@ -94,7 +94,7 @@ use super::{
     grid::TickGrid,
     group::OperationRequest,
     member::{IncarnationId, MemberId},
-    state::Replica,
+    state::ReplicaFactory,
     storage::StorageError,
 };
 use crate::{discovery::PeerDeltas, id::Digest};
@@ -103,9 +103,6 @@ use crate::{discovery::PeerDeltas, id::Digest};
 const MAX_REPORTS: usize = 8;
 /// The pause before retrying to register the group's bonds, or to read the leader's index.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
-
-/// Creates a replica in the initial state, with nothing applied.
-pub(crate) type ReplicaFactory = Arc<dyn Fn() -> Replica + Send + Sync>;
 
 struct Worker {
     cx: WorkerContext,
@@ -352,8 +349,7 @@ impl Worker {
         let is_online = self.cx.is_online();
         active.migrate(&self.cx).await;
         if is_online {
-            // A member is online only once its state has this program's format.
-            self.persistence.store_format(&self.cx).await;
+            self.persistence.on_online(&self.cx).await;
         }
         let view = active.formation_view();
         self.report_changes();
@@ -384,6 +380,13 @@ impl Worker {
             }
             self.outages.clear();
             return None;
+        }
+        if let Some(damage) = self.persistence.damage().filter(|_| self.raft.active().is_none()) {
+            self.outages.clear();
+            return Some(format!(
+                "{} waits for a leader among its other members: {damage}",
+                self.cx.name()
+            ));
         }
         let founds = self.raft.active().is_none() && !self.cx.core.is_observer();
         let outage = self.availability().outage(&self.formation);

@@ -15,11 +15,12 @@ use crate::groups::{
     bonds::BondHandle,
     formation::{Formation, Input},
     member::{IncarnationId, MemberId},
-    raft::Timing,
+    raft::{Timing, stored_voters},
     storage::{
         DiskMark, DiskStore, MemberDisk, StorageError, StoredChange, StoredLog, StoredMember,
     },
 };
+use crate::id::GroupId;
 
 /// A change of a member's files. Each is synced before the next begins, so their order decides which
 /// log a member resumes after a crash.
@@ -61,11 +62,34 @@ pub(super) struct Persistence {
     log: Option<Arc<MemberDisk>>,
     /// The mark that was last sent to all peers.
     sent_mark: Option<DiskMark>,
+    /// The damage by which the member has lost its state, until it is online again.
+    damage: Option<StorageError>,
 }
 
 impl Persistence {
-    pub(super) fn new(store: Option<DiskStore>) -> Self {
-        Self { store, log: None, sent_mark: None }
+    pub(super) fn new(store: Option<DiskStore>, group: &GroupId) -> Self {
+        let damage = store.as_ref().and_then(|store| store.loss_of(group));
+        Self { store, log: None, sent_mark: None, damage }
+    }
+
+    pub(super) fn damage(&self) -> Option<&StorageError> {
+        self.damage.as_ref()
+    }
+
+    /// Records that the member cannot resume. Returns the error unless it is damage, and other voters
+    /// have the state.
+    pub(super) fn on_resume_error(
+        &mut self,
+        cx: &WorkerContext,
+        error: StorageError,
+    ) -> Result<(), StorageError> {
+        let voters =
+            self.store.as_ref().and_then(|it| it.read(cx.config().group_id(), stored_voters));
+        if !matches!(error, StorageError::Damaged { .. }) || voters <= Some(1) {
+            return Err(error);
+        }
+        self.damage = Some(error);
+        Ok(())
     }
 
     /// Returns true if the group is kept on disk, even while the member has no log.
@@ -171,8 +195,13 @@ impl Persistence {
         }
     }
 
-    /// Stores the format of this program's state machine, unless that is stored already.
-    pub(super) async fn store_format(&self, cx: &WorkerContext) {
+    /// Records that the member has the group's state, in the format of this program's state machine.
+    pub(super) async fn on_online(&mut self, cx: &WorkerContext) {
+        if let Some(store) = self.store.as_ref().filter(|_| self.damage.take().is_some()) {
+            tracing::info!(group = %cx.group(), "{} has rejoined, with the state of its other members", cx.name());
+            cx.core.set_storage_error(None);
+            store.forget_loss(cx.config().group_id()).await;
+        }
         let format = cx.config().format();
         if let Some(log) = &self.log
             && log.read(|member| member.machine) != Some(format)
@@ -258,7 +287,7 @@ mod tests {
     #[test]
     fn mark_is_sent_only_when_it_changes() {
         let mark = |writes: u64| decode::<DiskMark>(&encode(&(1_u64, 7_u64, writes)));
-        let mut persistence = Persistence::new(None);
+        let mut persistence = Persistence::new(None, &GroupId::zero());
         let sent = [1, 1, 2].map(|writes| persistence.record_mark(mark(writes)));
         assert_eq!(sent, [true, false, true]);
     }

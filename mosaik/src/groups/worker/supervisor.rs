@@ -100,6 +100,7 @@ async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
     let proposer = Proposer { core: core.clone(), clock: parts.clock.clone() };
     core.tasks().spawn("groups.proposer", proposer.run());
     let (group, mut sessions) = (core.config().group_id().fmt_short(), ClientSessions::default());
+    let stall_limit = spec::timing(core.config()).stall_limit();
     let mut suspension = Backoff::new(SUSPENSION, LONGEST_SUSPENSION);
     loop {
         let (mut worker, inputs) = Box::pin(new_worker(&parts, sessions)).await;
@@ -108,14 +109,20 @@ async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
         parts.telemetry.add(meter.clone());
         let work = async {
             Box::pin(worker.resume()).await?;
-            core.set_storage_error(None);
+            let damage = worker.persistence.damage().cloned();
+            if core.set_storage_error(damage.clone())
+                && let Some(error) = damage
+            {
+                tracing::warn!(%group, %error, "the member has lost its state, and is offline until the other voters have a leader");
+            }
             Box::pin(worker.drive(Input::Tick)).await;
             Ok(worker.run(inputs, &mut parts.operations).await)
         };
-        let failed = OptionFuture::from(parts.store.as_ref().map(DiskStore::failed));
+        let failed =
+            OptionFuture::from(parts.store.as_ref().map(|store| store.failed(stall_limit)));
         let exit = tokio::select! {
             biased;
-            Some(Some(error)) = failed => {
+            Some(error) = failed => {
                 suspension.reset();
                 Ok(WorkerExit::Failed(error))
             }
@@ -147,7 +154,7 @@ async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
 async fn wait_for_disk(parts: &mut WorkerParts, pause: Duration) -> Option<()> {
     let mut recovered = pin!(async {
         sleep(pause).await;
-        parts.store.as_ref()?.write(*parts.core.config().group_id(), Vec::new()).await
+        parts.store.as_ref()?.recovered().await
     });
     loop {
         tokio::select! {
@@ -163,20 +170,16 @@ async fn wait_for_disk(parts: &mut WorkerParts, pause: Duration) -> Option<()> {
 async fn new_formation(parts: &WorkerParts, persistence: &Persistence) -> Formation {
     let WorkerParts { core, clock, random, .. } = parts;
     let me = MemberId::new(&core.local(), u64::from_le_bytes(random.bytes()));
-    let mut formation = Formation::new(
-        spec::formation(core, clock),
-        core.local(),
-        me,
-        random.bytes(),
-        Instant::now(),
-    );
+    let mut config = spec::formation(core, clock);
+    config.has_lost_log = persistence.damage().is_some();
+    let mut formation = Formation::new(config, core.local(), me, random.bytes(), Instant::now());
     persistence.restore(core, &mut formation).await;
     formation
 }
 
 async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, GroupWorkerInputs) {
     let WorkerParts { core, discovery, clock, store, .. } = parts;
-    let persistence = Persistence::new(store.clone());
+    let persistence = Persistence::new(store.clone(), core.config().group_id());
     let formation = new_formation(parts, &persistence).await;
     let status = messages::encode(&formation.status());
     let (reports, received_reports) = mpsc::channel(MAX_REPORTS);

@@ -13,7 +13,7 @@ use super::error::SettingsError;
 use crate::{
     id::NetworkId,
     network::NetworkError,
-    system::{files::write_line, text},
+    system::{disk::write_line, text},
 };
 
 const OWNER_FILE: &str = "network.name";

@@ -53,12 +53,12 @@ pub trait Faults {
     /// Returns the link quality from one node to the other.
     fn link(&self, from: usize, to: usize) -> LinkQuality;
 
-    /// Stops a node at once without notifying peers, as a power loss would. Everything created from
+    /// Stops a node at once without notifying peers, as `SIGKILL` would. Everything created from
     /// it ends; peers notice when their connections time out.
     fn crash(&self, node: usize);
 
     /// Stops a node as [`Faults::crash`] does if it still runs, and restarts it with the same key,
-    /// directory and configuration. Other nodes of the list are its bootstrap peers. Streams must
+    /// directory or simulated disk, and configuration. Other nodes of the list are its bootstrap peers. Streams must
     /// be reopened. Not cancel safe: if cancelled, call it again.
     fn restart(&mut self, node: usize) -> impl Future<Output = ()> + Send;
 

@@ -1,5 +1,6 @@
 //! Runtime support for `#[mosaik::network_test]`: connected nodes, a timeout, simulated faults.
 
+mod disks;
 mod faults;
 mod nodes;
 mod scenario;
@@ -7,6 +8,7 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
+pub use disks::DiskFaults;
 pub use faults::Faults;
 pub use nodes::{FromNodes, Nodes};
 pub use scenario::{Scenario, TestReturn, run};

@@ -30,10 +30,11 @@ impl Nodes {
     }
 
     /// Nodes on a simulated transport.
-    pub(super) async fn simulated(count: usize, seed: u64) -> Self {
+    pub(super) async fn simulated(count: usize, seed: u64, has_disks: bool) -> Self {
         let simulation = Simulation::new(seed);
         let date = simulation.set_date();
-        let nodes = Self::start(vec![simulation.builder(); count]).await;
+        let builder = if has_disks { simulation.builder_with_disk() } else { simulation.builder() };
+        let nodes = Self::start(vec![builder; count]).await;
         Self { _date: Some(date), ..nodes }
     }
 

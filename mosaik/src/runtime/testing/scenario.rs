@@ -36,6 +36,7 @@ pub struct Scenario {
     nodes: usize,
     limit: Option<Duration>,
     simulation: Option<SeedRange>,
+    has_disks: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -61,6 +62,13 @@ impl Scenario {
     #[must_use]
     pub fn simulated(mut self, first_seed: u64, runs: u64) -> Self {
         self.simulation = Some(SeedRange { first_seed, runs });
+        self
+    }
+
+    /// Gives each simulated node a simulated disk.
+    #[must_use]
+    pub fn with_disks(mut self) -> Self {
+        self.has_disks = true;
         self
     }
 
@@ -129,7 +137,7 @@ fn run_boxed(scenario: &Scenario, body: &BoxedTest<'_>) {
         None => (first_seed, runs.max(1)),
     };
     for seed in (0..runs).map(|run| first_seed.wrapping_add(run)) {
-        let nodes = Nodes::simulated(scenario.nodes, seed);
+        let nodes = Nodes::simulated(scenario.nodes, seed, scenario.has_disks);
         let run = AssertUnwindSafe(|| run_once(paused_runtime(), limit, nodes, body));
         let has_failed = catch_unwind(run).unwrap_or_else(|panic| {
             report(scenario, seed);

@@ -12,6 +12,7 @@ use tokio::{
 use super::nodes::connected;
 use crate::{
     Network,
+    groups::Storage,
     id::NetworkId,
     network::NetworkBuilder,
     system::clock::{Clock, ClockScope},
@@ -104,6 +105,17 @@ impl Simulation {
         // The id depends only on the seed, because it enters every hash and signature of the run.
         let id = NetworkId::from(format!("simulated {}", self.seed).as_str());
         Network::builder(id).simulated(&self.net, self.date.clone())
+    }
+
+    /// Like [`Self::builder`], for a node that keeps its groups on a simulated disk of its own; see
+    /// [`DiskFaults`](super::DiskFaults).
+    pub fn builder_with_disk(&self) -> NetworkBuilder {
+        self.builder().with_simulated_disk().with_storage(Storage::Disk)
+    }
+
+    /// Like [`Self::nodes`], with [`Self::builder_with_disk`].
+    pub async fn nodes_with_disks(&self, count: usize) -> Vec<Network> {
+        connected(vec![self.builder_with_disk(); count]).await
     }
 
     /// Starts `count` nodes and waits until each has discovered all others.

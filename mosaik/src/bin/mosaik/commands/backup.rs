@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use mosaik::{
-    GroupKey, PeerId,
+    GroupId, GroupKey, PeerId,
     groups::Consistency,
     inspect::{GroupOverview, Overview, Survey},
     primitives::ShortFmtExt,
@@ -51,14 +51,15 @@ pub async fn backup(
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
     if let Some(group) = &args.group {
         let group = select::group(&run.overview, group)?;
-        run.confirm_replacing([&args.path]).await?;
+        confirm_replacing([&args.path], out).await?;
         let saved = run.save(group, &args.path, consistency).await?;
         return Ok(if is_standard(&args.path) { Ok(()) } else { out.either(&saved, || Ok(())) }?);
     }
     ensure!(!is_standard(&args.path), "the groups of a node need a directory, not standard output");
     let groups = run.groups_of_node()?.into_iter();
-    let files: Vec<_> = groups.map(|it| (it, args.path.join(file_name(it)))).collect();
-    run.confirm_replacing(files.iter().map(|(_, path)| path)).await?;
+    let files: Vec<_> =
+        groups.map(|it| (it, args.path.join(file_name(&name(it), &it.id)))).collect();
+    confirm_replacing(files.iter().map(|(_, path)| path), out).await?;
     fs::create_dir_all(&args.path)
         .with_context(|| format!("cannot create {}", args.path.display()))?;
     let mut outcomes = Vec::new();
@@ -124,23 +125,6 @@ impl<'a> BackupRun<'a> {
         let groups: Vec<_> = groups.collect();
         ensure!(!groups.is_empty(), "{title} has no group");
         Ok(groups)
-    }
-
-    async fn confirm_replacing(
-        &self,
-        paths: impl IntoIterator<Item = &PathBuf>,
-    ) -> anyhow::Result<()> {
-        let existing: Vec<_> =
-            paths.into_iter().filter(|it| !is_standard(it) && it.exists()).collect();
-        if let Some(other) = existing.iter().find(|path| !path.is_file()) {
-            bail!("{} is no regular file; name a file, or - for standard output", other.display());
-        }
-        if existing.is_empty() {
-            return Ok(());
-        }
-        self.out
-            .confirm(format_args!("this replaces {}", list(existing.iter().map(|it| it.display()))))
-            .await
     }
 
     async fn save(
@@ -245,6 +229,21 @@ impl<'a> BackupRun<'a> {
     }
 }
 
+pub async fn confirm_replacing(
+    paths: impl IntoIterator<Item = &PathBuf>,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let existing: Vec<_> = paths.into_iter().filter(|it| !is_standard(it) && it.exists()).collect();
+    if let Some(other) = existing.iter().find(|path| !path.is_file()) {
+        bail!("{} is no regular file; name a file, or - for standard output", other.display());
+    }
+    if existing.is_empty() {
+        return Ok(());
+    }
+    out.confirm(format_args!("this replaces {}", list(existing.iter().map(|it| it.display()))))
+        .await
+}
+
 fn name(group: &GroupOverview) -> String {
     select::name(&group.id, &group.name)
 }
@@ -254,14 +253,14 @@ fn is_standard(path: &Path) -> bool {
 }
 
 /// Returns the part of a file name that follows from a group's name, which a peer has chosen.
-fn stem(group: &GroupOverview) -> String {
+fn stem(name: &str) -> String {
     let safe = |it: char| if it.is_ascii_alphanumeric() || "-_.".contains(it) { it } else { '_' };
-    name(group).trim_start_matches(['.', '-']).chars().take(128).map(safe).collect()
+    name.trim_start_matches(['.', '-']).chars().take(128).map(safe).collect()
 }
 
 /// Returns `NAME.ID.backup`.
-fn file_name(group: &GroupOverview) -> String {
-    format!("{}.{}{EXTENSION}", stem(group), group.id.short())
+pub fn file_name(name: &str, id: &GroupId) -> String {
+    format!("{}.{}{EXTENSION}", stem(name), id.short())
 }
 
 /// Returns the file with a group's id. A group under a new key has another id, and gets the file
@@ -272,6 +271,7 @@ fn file_of<'f>(
     files: &'f [String],
 ) -> Option<&'f String> {
     let parts = |file: &'f String| file.strip_suffix(EXTENSION)?.rsplit_once('.');
+    let stem = |group: &GroupOverview| stem(&name(group));
     let (id, name) = (group.id.short().to_string(), stem(group));
     let by_id = files.iter().find(|file| parts(file).is_some_and(|(_, it)| it == id));
     let by_name: Vec<_> =
@@ -290,13 +290,13 @@ fn backups_in(directory: &Path) -> io::Result<Vec<String>> {
 }
 
 /// A file that takes its name only when it is complete, and is otherwise deleted.
-struct PartialFile {
-    file: File,
+pub struct PartialFile {
+    pub file: File,
     path: PathBuf,
 }
 
 impl PartialFile {
-    async fn create(target: &Path) -> io::Result<Self> {
+    pub async fn create(target: &Path) -> io::Result<Self> {
         let mut path = target.as_os_str().to_owned();
         path.push(format!(".{}.partial", std::process::id()));
         let mut options = OpenOptions::new();
@@ -309,7 +309,7 @@ impl PartialFile {
     }
 
     /// Syncs and renames the file, and returns its size.
-    async fn finish(self, target: &Path) -> io::Result<u64> {
+    pub async fn finish(self, target: &Path) -> io::Result<u64> {
         self.file.sync_all().await?;
         fs::rename(&self.path, target)?;
         #[cfg(unix)]

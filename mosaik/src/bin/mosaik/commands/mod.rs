@@ -1,6 +1,6 @@
 //! The commands that query a running network.
 
-mod backup;
+pub mod backup;
 pub mod bench;
 pub mod bootstrap;
 mod call;
@@ -67,6 +67,7 @@ pub async fn run(
             bench::link(observer, &peer, span, out).await
         }
         Subcommand::Bench { peer: None, .. }
+        | Subcommand::Storage(_)
         | Subcommand::Ticket(_)
         | Subcommand::Bootstrap(_)
         | Subcommand::Doctor

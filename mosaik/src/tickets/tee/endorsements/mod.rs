@@ -18,7 +18,7 @@ use std::{
 pub use self::refresh::{EndorsementRequest, EndorsementSource};
 use crate::{
     id::UniqueId,
-    system::files::{TEMPORARY, sync_dir},
+    system::{disk::TEMPORARY, files::sync_dir},
     util::hex::array_from_hex,
     util::sync::{Mutex, RwLock},
 };
@@ -208,7 +208,7 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Replaces a file atomically, unless it holds the same or a newer endorsement.
 ///
-/// Processes of other users may share the directory, so `files::write`, with its private mode and fixed
+/// Processes of other users may share the directory, so `Disk::replace`, with its private mode and fixed
 /// temporary name, does not fit.
 fn save(path: &Path, content: &[u8]) -> io::Result<()> {
     let stored = Endorsements::new();

@@ -1,0 +1,128 @@
+//! `storage`: works on the data directory of a node that does not run.
+
+use std::{
+    fs::{self, File, TryLockError},
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use anyhow::{Context, bail, ensure};
+use mosaik::{
+    primitives::ShortFmtExt,
+    private::command::{StorageCheck, StoredGroup},
+};
+use tokio::io::AsyncWriteExt;
+
+use crate::{
+    commands::backup::{PartialFile, confirm_replacing, file_name},
+    files,
+    output::{Output, Styled, scaled},
+    select,
+};
+
+#[derive(Debug, clap::Subcommand)]
+pub enum StorageCommand {
+    /// Verify a data directory, and list the groups in it
+    ///
+    /// Exits with 1 if a file is damaged. It changes nothing in the directory.
+    Check {
+        /// The data directory, or a folder of damaged files in it
+        #[arg(value_name = "DIR", value_parser = files::path())]
+        directory: PathBuf,
+        /// Write a backup of each group to this directory, with all that is left of its log
+        #[arg(long, value_name = "DIR", value_parser = files::path())]
+        backup: Option<PathBuf>,
+    },
+}
+
+pub async fn run(command: StorageCommand, out: &Output) -> anyhow::Result<ExitCode> {
+    let StorageCommand::Check { directory, backup } = command;
+    let name = directory.display();
+    fs::read_dir(&directory).with_context(|| format!("cannot read {name}"))?;
+    let _lock = lock(&directory)?;
+    let check = StorageCheck::run(&directory)?;
+    ensure!(
+        check.format.is_some() || !check.defects.is_empty() || !check.set_aside.is_empty(),
+        "{name} holds no groups; name the directory that a node with disk storage gets as --data-dir"
+    );
+    out.either(&check, || print(&check, out))?;
+    let mut is_sound = check.defects.is_empty();
+    if let Some(target) = backup {
+        ensure!(!check.groups.is_empty(), "there is no group to back up");
+        let paths = check.groups.iter().map(|it| target.join(file_name(&name_of(it), &it.id)));
+        let paths: Vec<_> = paths.collect();
+        confirm_replacing(&paths, out).await?;
+        fs::create_dir_all(&target)
+            .with_context(|| format!("cannot create {}", target.display()))?;
+        for (group, path) in check.groups.iter().zip(paths) {
+            let saved = save(group, &path, out).await;
+            let saved = saved.with_context(|| format!("{} is not saved", name_of(group)));
+            is_sound &= saved.inspect_err(|error| out.error(error)).is_ok();
+        }
+    }
+    Ok(if is_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Keeps a node from starting on the directory, and fails if one runs: its files change while they
+/// are read, and would seem damaged.
+fn lock(directory: &Path) -> anyhow::Result<Option<File>> {
+    let data_dir = if directory.ends_with("groups") { &directory.join("..") } else { directory };
+    let Ok(file) = File::open(data_dir.join("node.lock")) else { return Ok(None) };
+    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+        bail!("a node runs on {}; stop it, or use `mosaik backup`", directory.display());
+    }
+    Ok(Some(file))
+}
+
+/// Returns a group's name without its kind, as a running node reports it.
+fn name_of(group: &StoredGroup) -> String {
+    let title = group.name.as_deref().map(|title| title.strip_prefix("work ").unwrap_or(title));
+    let name = title.and_then(|title| title.split_once(' '));
+    select::name(&group.id, &name.map(|(_, name)| name.to_owned()))
+}
+
+fn print(check: &StorageCheck, out: &Output) -> std::io::Result<()> {
+    if let Some((format, node)) = check.format.zip(check.node) {
+        let folder = check.folder.display();
+        out.line(format_args!("{folder}: format {format}, of node {}", node.fmt_short()))?;
+    }
+    let row = |group: &StoredGroup| {
+        let snapshot = group.snapshot_bytes.map(|bytes| scaled(bytes as f64, "B"));
+        let cells = [
+            name_of(group),
+            group.id.short().to_string(),
+            group.version.to_string(),
+            group.voters.to_string(),
+            snapshot.unwrap_or_else(|| "-".to_owned()),
+            group.entries.to_string(),
+            group.last_entry.unwrap_or(0).to_string(),
+            group.problem.unwrap_or_default().to_owned(),
+        ];
+        cells.map(Styled::from).into()
+    };
+    let heading = ["GROUP", "ID", "VERSION", "VOTERS", "SNAPSHOT", "ENTRIES", "LAST", "PROBLEM"];
+    if !check.groups.is_empty() {
+        out.table(&heading, check.groups.iter().map(row).collect())?;
+    }
+    for folder in &check.set_aside {
+        out.line(format_args!("set aside: {}", folder.display()))?;
+    }
+    if check.lost_groups > 0 {
+        out.line(format_args!("groups that the node has not rejoined: {}", check.lost_groups))?;
+    }
+    check.defects.iter().try_for_each(|defect| out.line(format_args!("damaged: {defect}")))?;
+    if check.defects.is_empty() { out.line("no damage") } else { Ok(()) }
+}
+
+async fn save(group: &StoredGroup, path: &Path, out: &Output) -> anyhow::Result<()> {
+    let (parts, cannot_write) =
+        (group.backup().await?, || format!("cannot write {}", path.display()));
+    let mut partial = PartialFile::create(path).await.with_context(cannot_write)?;
+    for part in parts {
+        partial.file.write_all(&part).await.with_context(cannot_write)?;
+    }
+    partial.file.flush().await.with_context(cannot_write)?;
+    let bytes = scaled(partial.finish(path).await.with_context(cannot_write)? as f64, "B");
+    out.note(format_args!("saved {} to {} ({bytes})", name_of(group), path.display()));
+    Ok(())
+}

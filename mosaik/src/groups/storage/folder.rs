@@ -1,0 +1,72 @@
+//! The folder of a store, whose files are named by a number and an extension.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::StorageError;
+use crate::{id::GroupId, system::disk::Disk};
+
+/// The name of the store's folder in the data directory.
+pub(crate) const FOLDER: &str = "groups";
+
+#[derive(Clone, Debug)]
+pub(crate) struct StoreFolder {
+    pub(super) disk: Disk,
+    pub(super) path: Arc<Path>,
+}
+
+impl StoreFolder {
+    pub(crate) fn new(disk: Disk, path: &Path) -> Self {
+        Self { disk, path: path.into() }
+    }
+
+    pub(super) fn file(&self, number: u64, extension: &str) -> PathBuf {
+        self.path.join(format!("{number:016x}.{extension}"))
+    }
+
+    /// Returns the numbers of the files with this extension, in ascending order.
+    pub(super) fn numbers(&self, extension: &str) -> Result<Vec<u64>, StorageError> {
+        let paths = match self.disk.list(&self.path) {
+            Err(error) if is_absent(&error) => Vec::new(),
+            paths => paths.map_err(StorageError::io(&self.path))?,
+        };
+        let number = |path: PathBuf| {
+            let number = u64::from_str_radix(path.file_stem()?.to_str()?, 16).ok()?;
+            (path == self.file(number, extension)).then_some(number)
+        };
+        let mut numbers: Vec<u64> = paths.into_iter().filter_map(number).collect();
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    /// Returns the files with this extension whose numbers are not in use.
+    pub(super) fn unused(
+        &self,
+        extension: &str,
+        is_used: &dyn Fn(u64) -> bool,
+    ) -> Result<Vec<PathBuf>, StorageError> {
+        let unused = self.numbers(extension)?.into_iter().filter(|number| !is_used(*number));
+        Ok(unused.map(|number| self.file(number, extension)).collect())
+    }
+
+    /// Writes a file atomically.
+    pub(super) async fn replace(&self, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+        self.disk.replace(path, bytes, || Ok(())).await.map_err(StorageError::io(path))
+    }
+
+    pub(super) async fn sync(&self) -> Result<(), StorageError> {
+        self.disk.sync_dir(&self.path).await.map_err(StorageError::io(&self.path))
+    }
+}
+
+/// Returns the number in the names of a group's files: the first bytes of its id.
+pub(super) fn number_of(group: &GroupId) -> u64 {
+    group.as_bytes().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+pub(super) fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}

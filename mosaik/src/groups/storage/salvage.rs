@@ -1,0 +1,176 @@
+//! Reads what is left of a store whose node does not run. It blocks, and writes nothing.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{
+    MachineFormat, StorageError, StoredChange, StoredMember,
+    change::{GroupChange, StoredMembers},
+    damage::{self, DAMAGED},
+    folder::{StoreFolder, number_of},
+    names,
+    refusal::REFUSED,
+    reserve::reserve_of,
+    wal::WalContent,
+};
+use crate::id::{GroupId, PeerId};
+
+/// The content of a store.
+#[derive(Debug)]
+pub(crate) struct SalvagedStore {
+    /// The format version and the owner, if a head can be read.
+    pub(crate) head: Option<(u32, PeerId)>,
+    /// The defects of the head and the log.
+    pub(crate) defects: Vec<StorageError>,
+    pub(crate) members: Vec<SalvagedMember>,
+    /// The number of groups that have not rejoined since their logs were set aside.
+    pub(crate) lost_groups: usize,
+    pub(crate) set_aside: Vec<std::path::PathBuf>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SalvagedMember {
+    pub(crate) group: GroupId,
+    pub(crate) name: Option<String>,
+    /// Its entries follow the snapshot without a gap.
+    pub(crate) member: StoredMember,
+    /// True if readable entries were dropped, because some before them are lost.
+    pub(crate) has_gap: bool,
+    pub(crate) is_refused: bool,
+}
+
+impl SalvagedMember {
+    /// Reads and verifies the member's snapshot, if it has one.
+    pub(crate) fn snapshot(&self, folder: &StoreFolder) -> Result<Option<Bytes>, StorageError> {
+        self.member.snapshot.as_ref().map(|snapshot| snapshot.read(folder)).transpose()
+    }
+}
+
+impl SalvagedStore {
+    pub(crate) fn read(folder: &StoreFolder) -> Result<Self, StorageError> {
+        let log = WalContent::read(folder)?;
+        let (holes, damage): (Vec<u64>, Vec<_>) = log.damage.into_iter().unzip();
+        let format_of = |group: &GroupId| Some(names::read_types(folder, group)?.0);
+        let (mut stored, breaks) = replay(log.batches, &holes, &format_of);
+        // As at a start, a log in reserve replaces that of a member that has not caught up.
+        for group in Vec::from_iter(stored.0.keys().copied()) {
+            stored.apply(0, reserve_of(group), StoredChange::MoveTo(group));
+        }
+        let (mut names, refused) = (names::read(folder, &stored), folder.numbers(REFUSED)?);
+        let members = stored.0.into_iter().filter(|(_, slot)| slot.member.last_index().is_some());
+        let members = members.map(|(group, slot)| {
+            let mut member = slot.member;
+            SalvagedMember {
+                group,
+                name: names.remove(&number_of(&group)),
+                has_gap: drop_after_gap(&mut member, breaks.get(&group).map_or(&[], Vec::as_slice)),
+                is_refused: refused.contains(&member.id.session()),
+                member,
+            }
+        });
+        Ok(Self {
+            head: log.head.map(|head| (head.version, head.owner)),
+            defects: log.head_defect.into_iter().chain(damage).collect(),
+            members: members.collect(),
+            lost_groups: damage::read_losses(folder)?.len(),
+            set_aside: folder.unused(DAMAGED, &|_| false)?,
+        })
+    }
+}
+
+/// Applies batches, of which some are lost at the positions `holes`. Also returns for each group the
+/// indices of the entries that may not follow those before them.
+fn replay(
+    batches: Vec<(u64, Vec<GroupChange>)>,
+    holes: &[u64],
+    format_of: &dyn Fn(&GroupId) -> Option<MachineFormat>,
+) -> (StoredMembers, BTreeMap<GroupId, Vec<u64>>) {
+    let (mut members, mut breaks) = (StoredMembers::default(), BTreeMap::<_, Vec<u64>>::new());
+    let mut holes_passed = BTreeMap::new();
+    for (position, changes) in batches {
+        let passed = holes.partition_point(|hole| *hole < position);
+        for (group, change) in changes {
+            // The hole may have held the member, which a later snapshot replaces anyway.
+            if passed > 0
+                && !members.0.contains_key(&group)
+                && let Some(format) = format_of(&group)
+            {
+                let member = StoredMember::new(Default::default(), Default::default(), format);
+                members.apply(position, group, StoredChange::Member(Box::new(member)));
+            }
+            match &change {
+                StoredChange::Member(_) => {
+                    breaks.remove(&group);
+                    holes_passed.insert(group, passed);
+                }
+                StoredChange::Append(entries)
+                    if holes_passed.insert(group, passed).unwrap_or(0) < passed =>
+                {
+                    let last = members.0.get(&group).and_then(|slot| slot.member.entries.back());
+                    let next = last.map(|last| (last.term, last.index.saturating_add(1)));
+                    // Consecutive entries of one term are from one leader's log. Otherwise the hole
+                    // may have replaced the earlier entries.
+                    if let Some(first) =
+                        entries.first().filter(|it| Some((it.term, it.index)) != next)
+                    {
+                        let before = StoredChange::TruncateAfter(first.index.checked_sub(1));
+                        members.apply(position, group, before);
+                        breaks.entry(group).or_default().push(first.index);
+                    }
+                }
+                _ => {}
+            }
+            members.apply(position, group, change);
+        }
+    }
+    (members, breaks)
+}
+
+/// Drops the entries from the first that does not follow the one before. Returns true if there is one.
+fn drop_after_gap(member: &mut StoredMember, breaks: &[u64]) -> bool {
+    let first = member.snapshot_index().map_or(0, |index| index.saturating_add(1));
+    let gap = member.entries.iter().zip(first..=u64::MAX).position(|(entry, expected)| {
+        entry.index != expected || expected != first && breaks.contains(&expected)
+    });
+    gap.inspect(|gap| member.entries.truncate(*gap)).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::storage::{StoredEntry, change::StoredSnapshot, fuzzing::new_member};
+
+    fn entry(term: u64, index: u64) -> StoredChange {
+        StoredChange::Append(vec![StoredEntry { term, index, kind: 0, content: Bytes::new() }])
+    }
+
+    /// Returns the entries that are kept of 0 and 1 in term 1, a lost batch, and these changes.
+    fn kept(after_hole: &[StoredChange]) -> Vec<u64> {
+        let before = [StoredChange::Member(Box::new(new_member())), entry(1, 0), entry(1, 1)];
+        let batch =
+            |it: &[StoredChange]| it.iter().map(|it| (GroupId::zero(), it.clone())).collect();
+        let (mut members, breaks) =
+            replay(vec![(0, batch(&before)), (2, batch(after_hole))], &[1], &|_| None);
+        let mut member = members.0.pop_first().unwrap().1.member;
+        drop_after_gap(&mut member, breaks.values().next().map_or(&[], Vec::as_slice));
+        member.entries.iter().map(|entry| entry.index).collect()
+    }
+
+    #[test]
+    fn member_whose_first_batch_is_lost_is_read_with_the_format_of_its_types() {
+        let batches = vec![(1, vec![(GroupId::zero(), entry(1, 0))])];
+        let (members, _) = replay(batches, &[0], &|_| Some(new_member().machine));
+        assert_eq!(members.0[&GroupId::zero()].member.last_index(), Some(0));
+    }
+
+    #[test]
+    fn entries_after_a_lost_batch_are_kept_only_if_they_certainly_follow() {
+        assert_eq!(kept(&[entry(1, 2), entry(2, 3)]), [0, 1, 2, 3]);
+        assert_eq!(kept(&[entry(1, 3)]), [0, 1]);
+        assert_eq!(kept(&[entry(2, 2)]), [0, 1]);
+        assert_eq!(kept(&[entry(2, 1), entry(2, 2)]), [0]);
+        let snapshot = StoredSnapshot { file: 1, index: 3, hash: [0; 32], meta: Bytes::new() };
+        assert_eq!(kept(&[entry(2, 3), entry(2, 4), StoredChange::Snapshot(snapshot)]), [4]);
+    }
+}

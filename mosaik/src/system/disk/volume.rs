@@ -1,0 +1,213 @@
+//! A file system in memory that knows what is synced. Nothing here takes time.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, ErrorKind},
+    mem,
+    path::{Path, PathBuf},
+};
+
+use super::SECTOR;
+use crate::system::random::Random;
+
+pub(crate) type Inode = u64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DirectoryEntry {
+    Directory,
+    File(Inode),
+}
+
+/// The entries that one operation sets or removes. It survives a power cut whole or not at all.
+type EntryChange = Vec<(PathBuf, Option<DirectoryEntry>)>;
+
+#[derive(Debug, Default)]
+pub(super) struct Volume {
+    /// The entries as programs see them.
+    entries: BTreeMap<PathBuf, DirectoryEntry>,
+    synced_entries: BTreeMap<PathBuf, DirectoryEntry>,
+    unsynced_changes: Vec<EntryChange>,
+    files: BTreeMap<Inode, CachedFile>,
+    last_inode: Inode,
+}
+
+#[derive(Debug, Default)]
+struct CachedFile {
+    /// The content as programs see it.
+    cached: Vec<u8>,
+    stored: Vec<u8>,
+    /// The sectors that the next sync stores.
+    dirty: BTreeSet<usize>,
+    /// The smallest size to which the file was truncated since the last sync.
+    truncated: Option<usize>,
+}
+
+impl CachedFile {
+    /// Stores the changes that `is_stored` selects, and forgets that the others are missing.
+    fn write_back(&mut self, mut is_stored: impl FnMut() -> bool) {
+        if let Some(size) = self.truncated.take_if(|_| is_stored()) {
+            self.stored.truncate(size);
+        }
+        if self.stored.len() < self.cached.len() && is_stored() {
+            self.stored.resize(self.cached.len(), 0);
+        }
+        for start in mem::take(&mut self.dirty).into_iter().map(|sector| sector * SECTOR) {
+            let end = (start + SECTOR).min(self.cached.len()).min(self.stored.len());
+            if start < end && is_stored() {
+                self.stored[start..end].copy_from_slice(&self.cached[start..end]);
+            }
+        }
+    }
+}
+
+impl Volume {
+    pub(super) fn open(&self, path: &Path) -> io::Result<Inode> {
+        match self.entries.get(path) {
+            Some(DirectoryEntry::File(inode)) => Ok(*inode),
+            Some(DirectoryEntry::Directory) => Err(ErrorKind::IsADirectory.into()),
+            None => Err(ErrorKind::NotFound.into()),
+        }
+    }
+
+    pub(super) fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
+        self.check_directory(directory)?;
+        Ok(self.entries.keys().filter(|path| path.parent() == Some(directory)).cloned().collect())
+    }
+
+    pub(super) fn bytes(&self, inode: Inode) -> io::Result<&[u8]> {
+        Ok(&self.files.get(&inode).ok_or(ErrorKind::NotFound)?.cached)
+    }
+
+    pub(super) fn create(&mut self, path: &Path) -> io::Result<Inode> {
+        self.check_directory(path.parent().unwrap_or(path))?;
+        self.last_inode += 1;
+        self.files.insert(self.last_inode, CachedFile::default());
+        self.change_entries(vec![(path.to_owned(), Some(DirectoryEntry::File(self.last_inode)))]);
+        Ok(self.last_inode)
+    }
+
+    /// Creates a directory and those above it, and returns its path.
+    pub(super) fn create_dir(&mut self, path: &Path) -> io::Result<PathBuf> {
+        for directory in path.ancestors() {
+            if self.check_directory(directory).is_err() {
+                self.change_entries(vec![(directory.to_owned(), Some(DirectoryEntry::Directory))]);
+            }
+        }
+        Ok(path.to_owned())
+    }
+
+    /// Moves a file, or removes it.
+    pub(super) fn rename(&mut self, from: &Path, to: Option<&Path>) -> io::Result<()> {
+        let file = DirectoryEntry::File(self.open(from)?);
+        let added = to.map(|to| (to.to_owned(), Some(file)));
+        self.change_entries([(from.to_owned(), None)].into_iter().chain(added).collect());
+        Ok(())
+    }
+
+    pub(super) fn write(&mut self, inode: Inode, offset: usize, bytes: &[u8]) -> io::Result<()> {
+        let (file, end) = (self.file(inode)?, offset + bytes.len());
+        if !bytes.is_empty() {
+            file.cached.resize(file.cached.len().max(end), 0);
+            file.cached[offset..end].copy_from_slice(bytes);
+            file.dirty.extend(offset / SECTOR..end.div_ceil(SECTOR));
+        }
+        Ok(())
+    }
+
+    pub(super) fn truncate(&mut self, inode: Inode, size: usize) -> io::Result<()> {
+        let file = self.file(inode)?;
+        file.cached.resize(size, 0);
+        file.truncated = Some(file.truncated.map_or(size, |earlier| earlier.min(size)));
+        Ok(())
+    }
+
+    /// Stores the changes of a file that `is_stored` selects. No later sync stores the other sectors.
+    pub(super) fn sync(&mut self, inode: Inode, is_stored: impl FnMut() -> bool) -> io::Result<()> {
+        self.file(inode).map(|file| file.write_back(is_stored))
+    }
+
+    pub(super) fn sync_dir(&mut self, directory: &Path) -> io::Result<()> {
+        self.check_directory(directory)?;
+        let is_inside =
+            |change: &mut EntryChange| change.iter().any(|it| it.0.parent() == Some(directory));
+        for change in self.unsynced_changes.extract_if(.., is_inside) {
+            apply(&mut self.synced_entries, change);
+        }
+        self.free_unlinked();
+        Ok(())
+    }
+
+    /// Keeps a random subset of what is not synced.
+    pub(super) fn cut_power(&mut self, random: &Random) {
+        // Losing all or nothing is common too, and would be rare with even odds.
+        let kept_quarters = random.below(5);
+        let is_kept = || random.below(4) < kept_quarters;
+        for file in self.files.values_mut() {
+            file.write_back(is_kept);
+            (file.cached, file.truncated) = (file.stored.clone(), None);
+        }
+        for change in mem::take(&mut self.unsynced_changes).into_iter().filter(|_| is_kept()) {
+            apply(&mut self.synced_entries, change);
+        }
+        self.entries.clear();
+        // A directory sorts before its entries.
+        for (path, entry) in mem::take(&mut self.synced_entries) {
+            if self.check_directory(path.parent().unwrap_or(&path)).is_ok() {
+                self.entries.insert(path, entry);
+            }
+        }
+        self.synced_entries = self.entries.clone();
+        self.free_unlinked();
+    }
+
+    /// Flips a stored bit of a random file, and returns that file. Every other flip is among the
+    /// file's last bytes that are not zero, where damage is hardest to tell from a torn write.
+    pub(super) fn flip_bit(&mut self, random: &Random) -> Option<PathBuf> {
+        let used = |(path, entry): (&PathBuf, &DirectoryEntry)| {
+            let DirectoryEntry::File(inode) = entry else { return None };
+            let last = self.files.get(inode)?.stored.iter().rposition(|byte| *byte != 0)?;
+            Some((path.clone(), *inode, last))
+        };
+        let files: Vec<_> = self.entries.iter().filter_map(used).collect();
+        let (path, inode, last) = files.get(random.below(files.len().max(1)))?.clone();
+        let span = if random.below(2) == 0 { last + 1 } else { (last + 1).min(64) };
+        let (at, bit) = (last - random.below(span), 1 << random.below(8));
+        let file = self.files.get_mut(&inode)?;
+        file.stored[at] ^= bit;
+        if let Some(byte) = file.cached.get_mut(at) {
+            *byte ^= bit;
+        }
+        Some(path)
+    }
+
+    fn file(&mut self, inode: Inode) -> io::Result<&mut CachedFile> {
+        Ok(self.files.get_mut(&inode).ok_or(ErrorKind::NotFound)?)
+    }
+
+    fn check_directory(&self, path: &Path) -> io::Result<()> {
+        let is_root = path.parent().is_none();
+        let exists = is_root || self.entries.get(path) == Some(&DirectoryEntry::Directory);
+        if exists { Ok(()) } else { Err(ErrorKind::NotFound.into()) }
+    }
+
+    fn change_entries(&mut self, change: EntryChange) {
+        apply(&mut self.entries, change.clone());
+        self.unsynced_changes.push(change);
+    }
+
+    /// Drops the files that no entry names, even after a power cut.
+    fn free_unlinked(&mut self) {
+        let unsynced = self.unsynced_changes.iter().flatten().filter_map(|(_, entry)| *entry);
+        let entries: Vec<_> = self.synced_entries.values().copied().chain(unsynced).collect();
+        self.files.retain(|inode, _| entries.contains(&DirectoryEntry::File(*inode)));
+    }
+}
+
+fn apply(entries: &mut BTreeMap<PathBuf, DirectoryEntry>, change: EntryChange) {
+    for (path, entry) in change {
+        match entry {
+            Some(entry) => entries.insert(path, entry),
+            None => entries.remove(&path),
+        };
+    }
+}

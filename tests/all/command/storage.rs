@@ -1,0 +1,77 @@
+//! `storage check`.
+
+use std::{fs, path::Path};
+
+use mosaik::{
+    GroupKey, Network,
+    groups::{Group, Quorum, Storage},
+};
+use mosaik_tests::{Counter, eventually, execute_with_retry, lone, private_dir, secs, unique_name};
+
+use super::{as_json, assert_has, fails, mosaik, outcome, succeeds};
+
+async fn counter(directory: &Path) -> (Network, Group<Counter>) {
+    let node = lone(&unique_name()).data_dir(directory).with_storage(Storage::Disk);
+    let node = node.build().await.unwrap();
+    let builder = node.groups().with_key(GroupKey::from_secret("check")).snapshot_every(20);
+    let group =
+        builder.with_state_machine(Counter::default()).with_quorum(Quorum::Strict(1)).join();
+    (node, group)
+}
+
+/// Returns the total of a new group that restores the only backup in a directory.
+async fn restored_total(backups: &Path) -> u64 {
+    let (file, directory) = (backups.read_dir().unwrap().next().unwrap(), private_dir().unwrap());
+    let (_node, group) = counter(directory.path()).await;
+    group.when().online().await;
+    group.restore(&fs::read(file.unwrap().path()).unwrap()[..]).await.unwrap();
+    group.read(|counter| counter.total)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_lists_groups_finds_damage_and_saves_what_is_left() {
+    let root = private_dir().unwrap();
+    let [data, whole, rest] = ["data", "whole", "rest"].map(|name| root.path().join(name));
+    let check = |directory: &Path| {
+        let mut command = mosaik("storage check");
+        command.arg(directory);
+        command
+    };
+    fails(&mut check(&data), "cannot read").await;
+    fails(&mut check(root.path()), "holds no groups").await;
+    let (node, group) = counter(&data).await;
+    for _ in 0..25 {
+        execute_with_retry(&group, 1).await.unwrap();
+    }
+    let has = |extension: &str| {
+        let mut files = data.join("groups").read_dir().unwrap().map(|it| it.unwrap().path());
+        files.any(|file| file.extension().is_some_and(|it| it == extension))
+    };
+    eventually(secs(10), "a snapshot", || has("snapshot")).await;
+    execute_with_retry(&group, 1000).await.unwrap();
+    fails(&mut check(&data), "a node runs on").await;
+    node.shutdown().await;
+
+    assert_has(
+        &succeeds(check(&data).arg("--backup").arg(&whole)).await,
+        &["format 4", "no damage"],
+    );
+    let report = as_json(&mut check(&data)).await;
+    assert_eq!((&report["groups"][0]["voters"], &report["defects"][0]), (&1.into(), &().into()));
+    assert_eq!(restored_total(&whole).await, 1025);
+
+    // The last command is the only place with its encoding, as a length and a varint.
+    let log = data.join("groups/0000000000000000.log");
+    let mut bytes = fs::read(&log).unwrap();
+    let at = bytes.windows(3).rposition(|it| it == [2, 0xe8, 0x07]).unwrap();
+    bytes[at] ^= 1;
+    fs::write(&log, bytes).unwrap();
+    let (node, group) = counter(&data).await;
+    eventually(secs(10), "the report", || group.storage_error().is_some()).await;
+    node.shutdown().await;
+    assert_has(&succeeds(&mut check(&data)).await, &["set aside: ", "has not rejoined: 1"]);
+    let aside = data.join("groups/0000000000000001.damaged");
+    let (code, output, _) = outcome(check(&aside).arg("--backup").arg(&rest)).await;
+    assert_has(&output, &["damaged: ", "0000000000000000.log: the data at byte"]);
+    assert_eq!((code, restored_total(&rest).await), (1, 25));
+}
