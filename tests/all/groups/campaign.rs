@@ -3,16 +3,18 @@
 
 use std::sync::Mutex;
 
-use mosaik_tests::campaign::groups::{DeliberateFault, command, run_seed, run_seeds};
+use mosaik_tests::campaign::groups::{Campaign, DeliberateFault};
 
 #[test]
 fn seeded_faults_lose_and_duplicate_nothing_and_heal() {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse().ok());
     let (first, runs) = (number("MOSAIK_SEED").unwrap_or(1), number("MOSAIK_RUNS").unwrap_or(4));
     let failed = Mutex::new(Vec::new());
-    run_seeds(first, runs, None, |seed, outcome| {
+    let campaign = Campaign::default();
+    campaign.run_seeds(first, runs, |seed, outcome| {
         if !outcome.findings.is_empty() {
-            let text = format!("seed {seed}: {:?}\n    {}", outcome.findings, command(seed, None));
+            let text =
+                format!("seed {seed}: {:?}\n    {}", outcome.findings, campaign.command(seed));
             failed.lock().unwrap().push(text);
         }
     });
@@ -24,7 +26,7 @@ fn seeded_faults_lose_and_duplicate_nothing_and_heal() {
 fn is_found(deliberate: DeliberateFault, seeds: u64, words: &[&str]) {
     let of_the_oracle = |finding: &String| words.iter().any(|word| finding.contains(word));
     for seed in 1..=seeds {
-        let outcome = run_seed(seed, Some(deliberate));
+        let outcome = Campaign { has_disks: false, deliberate: Some(deliberate) }.run_seed(seed);
         if let Some(finding) = outcome.findings.iter().find(|finding| of_the_oracle(finding)) {
             println!("{deliberate} was found by seed {seed}: {finding}");
             return;

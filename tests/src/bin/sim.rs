@@ -5,6 +5,8 @@
 //! how many went the same way from beginning to end. `sim groups --runs 1000 --seed 1`: the same with
 //! one group and its clients; `--fault NAME` puts a deliberate fault into the code, which is to be
 //! found (`acknowledges-early`, `reads-unchecked`, `forgets-sessions`, `forgets-grants`).
+//! `sim disks`: the same on simulated disks that fail and lose power (`skips-fsync`, `skips-dir-sync`,
+//! `acks-before-sync`). It stops at the first seed that finds such a fault.
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 
 use std::{
@@ -30,7 +32,8 @@ fn main() -> Result<ExitCode> {
         nodes.into_iter().try_for_each(converge)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let of_groups = arguments.next_if(|argument| argument == "groups").is_some();
+    let kind = arguments.next_if(|argument| argument == "groups" || argument == "disks");
+    let (of_groups, has_disks) = (kind.is_some(), kind.as_deref() == Some("disks"));
     let (mut runs, mut seed, mut verbose, mut twice) = (100, 1, false, false);
     let mut deliberate = None;
     while let Some(argument) = arguments.next() {
@@ -48,11 +51,13 @@ fn main() -> Result<ExitCode> {
             _ => bail!("unknown argument `{argument}`; see the top of tests/src/bin/sim.rs"),
         }
     }
+    let groups = groups::Campaign { has_disks, deliberate };
     Ok(match (of_groups, twice) {
         (true, true) => repeat(runs, |each| {
-            groups::run_seeds(seed, runs, deliberate, |seed, it| each(seed, (it.digest, it.done)));
+            groups.run_seeds(seed, runs, |seed, it| each(seed, (it.digest, it.done)));
         }),
-        (true, false) => campaign_of_groups(runs, seed, deliberate, verbose),
+        (true, false) if has_disks && deliberate.is_some() => find_fault(groups, runs, seed),
+        (true, false) => campaign_of_groups(groups, runs, seed, verbose),
         (false, true) => {
             repeat(runs, |each| run_seeds(seed, runs, |seed, it| each(seed, (it.digest, it.done))))
         }
@@ -122,28 +127,43 @@ fn campaign(runs: u64, first: u64, verbose: bool) -> ExitCode {
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+/// Fails unless one of the seeds finds the deliberate fault.
+fn find_fault(campaign: groups::Campaign, runs: u64, first: u64) -> ExitCode {
+    for seed in (0..runs).map(|run| first.wrapping_add(run)) {
+        if let Some(finding) = campaign.run_seed(seed).findings.first() {
+            println!("found by seed {seed}: {finding}\n    {}", campaign.command(seed));
+            return ExitCode::SUCCESS;
+        }
+    }
+    println!("not found by {runs} seeds from {first}");
+    ExitCode::FAILURE
+}
+
 fn campaign_of_groups(
+    campaign: groups::Campaign,
     runs: u64,
     first: u64,
-    deliberate: Option<groups::DeliberateFault>,
     verbose: bool,
 ) -> ExitCode {
     trace();
     let begun = Instant::now();
     let mut total = groups::Outcome::default();
     let mut failed = Vec::new();
-    let (mut faults, mut stopped) = (0, 0);
-    groups::run_seeds(first, runs, deliberate, |seed, outcome| {
+    let (mut faults, mut stopped, mut reformed) = (0, 0, 0);
+    campaign.run_seeds(first, runs, |seed, outcome| {
         if verbose || runs == 1 {
-            println!("seed {seed}: {outcome:#?}\n{:#?}", groups::Plan::new(seed, deliberate));
+            println!("seed {seed}: {outcome:#?}\n{:#?}", campaign.plan(seed));
         }
         if !outcome.findings.is_empty() {
-            let command = groups::command(seed, deliberate);
+            let command = campaign.command(seed);
             println!("seed {seed} failed: {}\n    {command}", outcome.findings[0]);
             failed.push(seed);
         }
         faults += outcome.done.len();
         total.holders += outcome.holders;
+        total.disk_failures += outcome.disk_failures;
+        total.damage_reports += outcome.damage_reports;
+        reformed += usize::from(outcome.reformed);
         total.answered += outcome.answered;
         total.refused += outcome.refused;
         total.unknown += outcome.unknown;
@@ -170,6 +190,17 @@ fn campaign_of_groups(
         total.healed,
         begun.elapsed()
     );
+    if campaign.has_disks {
+        println!(
+            "members reported {} failed or hung disks and {} damaged ones; {reformed} elastic groups \
+             reformed, which alone may lose commands",
+            total.disk_failures, total.damage_reports
+        );
+    }
     // A deliberate fault is to be found.
-    if failed.is_empty() == deliberate.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if failed.is_empty() == campaign.deliberate.is_none() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }

@@ -1,5 +1,6 @@
 //! A node with one list, for tests of `--data-dir` and `--storage`. It responds to each input line:
-//! `push` appends 8 KiB, and `length` waits until the list is online.
+//! `push` appends 8 KiB and `push TEXT` that text; `length`, `items` and `role` wait until the list is
+//! online.
 
 use mosaik::{
     Network,
@@ -19,19 +20,32 @@ async fn main(network: Network, args: StoredNodeArgs) -> anyhow::Result<()> {
     let list = List::<String>::writer_with_config(&network, args.list.as_str(), config);
     let mut lines = mosaik_examples::input::lines();
     while let Some(line) = lines.recv().await {
-        match line.as_str() {
-            "push" => match list.push_back("x".repeat(8 << 10)).await {
-                Ok(_) => println!("pushed"),
-                Err(error) => println!(
-                    "{}",
-                    list.storage_error().map_or(error.to_string(), |it| it.to_string())
-                ),
-            },
+        let (word, text) = line.split_once(' ').unzip();
+        match word.unwrap_or(&line) {
+            "push" => {
+                match list.push_back(text.map_or_else(|| "x".repeat(8 << 10), Into::into)).await {
+                    Ok(_) => println!("pushed"),
+                    Err(error) => println!(
+                        "{}",
+                        list.storage_error().map_or(error.to_string(), |it| it.to_string())
+                    ),
+                }
+            }
             "length" => {
                 list.when().online().await;
                 println!("{}", list.len());
             }
-            other => anyhow::bail!("`{other}` is neither `push` nor `length`"),
+            "items" => {
+                list.when().online().await;
+                println!("items: {}", Vec::from_iter(list.iter()).join(" "));
+            }
+            "role" => {
+                list.when().online().await;
+                let leader = network.topology().leaders.into_values().next();
+                let leads = leader == Some(network.local().id());
+                println!("{}", if leads { "leader" } else { "follower" });
+            }
+            other => anyhow::bail!("`{other}` is not `push`, `length`, `items` or `role`"),
         }
     }
     Ok(())

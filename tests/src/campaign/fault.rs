@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mosaik::{
     Network,
-    testing::{Faults, LinkQuality},
+    testing::{DiskCondition, DiskFaults, Faults, LinkQuality},
 };
 use rand::{RngExt, rngs::StdRng, seq::SliceRandom};
 
@@ -57,6 +57,12 @@ pub enum Fault {
     Leave(usize),
     /// It joins again.
     Rejoin(usize),
+    /// Crashes a node, whose disk loses a part of what is not synced.
+    CutPower(usize),
+    /// Sets the condition of a node's disk.
+    Disk(usize, DiskCondition),
+    /// Flips a bit on a node's disk.
+    FlipBit(usize),
 }
 
 impl Fault {
@@ -76,7 +82,9 @@ impl Fault {
                     false => nodes.set_clock_ahead(node, by),
                 }
             }
-            Self::Crash(_) | Self::Restart(_) => {}
+            Self::Disk(node, condition) => nodes.set_disk(node, condition),
+            Self::FlipBit(node) => drop(nodes.flip_bit(node)),
+            Self::Crash(_) | Self::Restart(_) | Self::CutPower(_) => {}
             Self::StepDown | Self::Evict(_) | Self::Leave(_) | Self::Rejoin(_) => {}
         }
     }

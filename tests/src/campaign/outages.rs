@@ -49,6 +49,7 @@ impl Outages {
             }
             Fault::Crash(_) | Fault::Restart(_) | Fault::Skew(..) => {}
             Fault::StepDown | Fault::Evict(_) | Fault::Leave(_) | Fault::Rejoin(_) => {}
+            Fault::CutPower(_) | Fault::Disk(..) | Fault::FlipBit(_) => {}
         }
     }
 

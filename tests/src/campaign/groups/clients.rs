@@ -10,10 +10,14 @@ use std::{
 
 use mosaik::groups::{
     CommandError, Committed, Consistency, FencingToken, Group, GroupEvent, OperateError,
+    StorageError,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{
-    sync::{broadcast::error::RecvError, watch},
+    sync::{
+        broadcast::{Receiver, error::RecvError},
+        watch,
+    },
     task::JoinSet,
     time::sleep,
 };
@@ -40,13 +44,21 @@ pub struct Shared {
     /// The number of clients waiting for a response.
     asking: Arc<AtomicUsize>,
     seed: u64,
+    has_disks: bool,
 }
 
 impl Shared {
-    pub fn new(seed: u64, strict: bool) -> Self {
+    pub fn new(seed: u64, strict: bool, has_disks: bool) -> Self {
         let oracle = Arc::new(Mutex::new(Oracle::new(strict)));
         let register = Arc::new(Mutex::new(Register::new(strict)));
-        Self { oracle, register, busy: watch::Sender::new(true), asking: Arc::default(), seed }
+        Self {
+            oracle,
+            register,
+            busy: watch::Sender::new(true),
+            asking: Arc::default(),
+            seed,
+            has_disks,
+        }
     }
 
     pub fn oracle(&self) -> MutexGuard<'_, Oracle> {
@@ -192,6 +204,9 @@ impl Client {
     }
 
     async fn read(&mut self) {
+        if self.shared.has_disks {
+            self.shared.oracle().reads_locally(self.group.read(|journal| journal.extent));
+        }
         let floor = self.shared.oracle().read_floor();
         if let Ok(read) = self.group.query((), Consistency::Strong).await {
             self.shared.oracle().reads(floor, *read);
@@ -213,7 +228,7 @@ impl Clients {
             let client = Client::new(group.clone(), place, number, shared.clone());
             tasks.spawn(client.run(plan.pause, number > plan.clients));
         }
-        tasks.spawn(listen(group.clone(), place, shared.clone()));
+        tasks.spawn(listen(group.events(), place, shared.clone()));
         tasks.spawn(lead(group.clone(), place, shared.clone()));
         Self { group, _tasks: tasks }
     }
@@ -232,9 +247,7 @@ async fn lead(group: Group<Journal>, place: Place, shared: Shared) {
 }
 
 /// Records a member's events in the oracle.
-async fn listen(group: Group<Journal>, place: Place, shared: Shared) {
-    let mut events = group.events();
-    drop(group);
+async fn listen(mut events: Receiver<GroupEvent>, place: Place, shared: Shared) {
     loop {
         match events.recv().await {
             Ok(GroupEvent::Merged { dropped, .. }) => shared.oracle().merged(place, dropped),
@@ -245,6 +258,13 @@ async fn listen(group: Group<Journal>, place: Place, shared: Shared) {
             Ok(GroupEvent::QuorumUnrecoverable { dead, voters }) => {
                 tracing::info!(?place, dead, voters, "for good");
                 shared.oracle().unrecoverable(place);
+            }
+            Ok(GroupEvent::StorageFailed(StorageError::Damaged { .. })) => {
+                shared.oracle().damage_reports += 1;
+            }
+            Ok(GroupEvent::StorageFailed(_)) => shared.oracle().disk_failures += 1,
+            Ok(GroupEvent::Reformed { .. }) if shared.has_disks => {
+                shared.oracle().has_reformed = true
             }
             Ok(_) => {}
             Err(RecvError::Lagged(events)) => {

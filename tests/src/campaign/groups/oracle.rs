@@ -65,6 +65,11 @@ pub struct Oracle {
     pub read: u64,
     /// Commands that were answered and are gone, with a report.
     pub lost: u64,
+    pub disk_failures: u64,
+    pub damage_reports: u64,
+    /// True once a group that is checked as a strict one has reformed. It may then lose what only the
+    /// absent members had, but applies no command twice.
+    pub has_reformed: bool,
 }
 
 impl Oracle {
@@ -110,6 +115,11 @@ impl Oracle {
         self.check("a read", &floor, 0, extent);
     }
 
+    /// Records a member's own state, which may be old.
+    pub fn reads_locally(&mut self, extent: Extent) {
+        self.reads.push(extent);
+    }
+
     fn check(&mut self, what: &str, floor: &Floor, more: u64, extent: Extent) {
         let due = match self.strict {
             true => floor.0.values().copied().max(),
@@ -117,7 +127,7 @@ impl Oracle {
             false => floor.0.get(&extent.origin).copied(),
         };
         let least = due.unwrap_or_default() + more;
-        if extent.length < least {
+        if extent.length < least && !self.has_reformed {
             let text = format!("{what} saw {} entries, and {least} were due", extent.length);
             self.found(format!("not linearizable: {text}"));
         }
@@ -187,6 +197,10 @@ impl Oracle {
         calls.sort_unstable_by_key(|(entry, _)| *entry);
         for (entry, Call { place, outcome }) in calls {
             match (outcome, places.get(&entry)) {
+                (Reply::Applied(_), at) if self.has_reformed => {
+                    self.lost += u64::from(at.is_none())
+                }
+                (Reply::Fed | Reply::Committed, None) if self.has_reformed => {}
                 (Reply::Refused, Some(at)) => {
                     self.found(format!("{entry:x} was refused, and is applied at {at}"));
                 }
@@ -208,7 +222,8 @@ impl Oracle {
         }
         for read in std::mem::take(&mut self.reads) {
             let of_the_last = self.strict || Some(&read.origin) == origin;
-            if of_the_last && extents.get(read.length as usize) != Some(&read) {
+            if of_the_last && !self.has_reformed && extents.get(read.length as usize) != Some(&read)
+            {
                 self.found(format!("a read saw {read:?}, which never was"));
             }
         }

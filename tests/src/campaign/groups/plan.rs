@@ -17,6 +17,8 @@ pub struct Plan {
     pub nodes: usize,
     /// `Strict(n)`, or elastic.
     pub strict: Option<usize>,
+    /// True if the members keep their logs on simulated disks.
+    pub has_disks: bool,
     /// After how many commands a snapshot is taken.
     pub snapshot_every: u64,
     /// The number of clients per member.
@@ -61,6 +63,7 @@ impl Plan {
         let mut plan = Self {
             nodes,
             strict,
+            has_disks: false,
             snapshot_every: [5, 50, 20_000][rng.random_range(0..3)],
             clients: rng.random_range(1..=2),
             readers: 0,
@@ -87,6 +90,7 @@ impl Plan {
         Self {
             nodes,
             strict: Some(3),
+            has_disks: false,
             snapshot_every: 5,
             // Enough that the log is purged.
             clients: if snapshots { 6 } else { 2 },

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use mosaik::{
     Network,
     groups::{ConsensusConfig, Group, GroupKey, OperateError, Quorum},
-    testing::{Faults, Simulation},
+    testing::{DiskCondition, DiskFaults, Faults, Simulation},
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -48,6 +48,12 @@ pub struct Outcome {
     pub stopped: bool,
     /// The number of times that a leader began to work.
     pub holders: u64,
+    /// The number of times that a member reported a failed or hung disk.
+    pub disk_failures: u64,
+    /// The number of times that a member reported damage.
+    pub damage_reports: u64,
+    /// True if an elastic group on disks has reformed.
+    pub reformed: bool,
     /// Virtual time.
     pub elapsed: Duration,
     /// The longest that the group took to be well after faults.
@@ -70,8 +76,13 @@ struct Run {
 }
 
 pub async fn run(simulation: Simulation, seed: u64, plan: Plan) -> Outcome {
-    let nodes = simulation.nodes(plan.nodes).await;
-    let shared = Shared::new(seed, plan.strict.is_some());
+    let nodes = match plan.has_disks {
+        true => simulation.nodes_with_disks(plan.nodes).await,
+        false => simulation.nodes(plan.nodes).await,
+    };
+    // On disks, an elastic group has all its voters before the first fault, and so loses nothing
+    // unless it reforms.
+    let shared = Shared::new(seed, plan.strict.is_some() || plan.has_disks, plan.has_disks);
     let runs = vec![0; plan.nodes];
     let members = BTreeMap::new();
     let mut run = Run {
@@ -98,10 +109,18 @@ pub async fn run(simulation: Simulation, seed: u64, plan: Plan) -> Outcome {
         }
     }
     let register = std::mem::replace(&mut *run.shared.register(), Register::new(true));
-    oracle.findings.extend(register.findings);
+    let is_long = |(at, _): &(Duration, Fault)| *at > ConsensusConfig::fast().reform_after;
+    if oracle.has_reformed && !run.plan.episodes.iter().flatten().any(is_long) {
+        oracle.found("the group has reformed, although its majority was back in time".into());
+    }
+    // Tokens of different incarnations cannot be compared.
+    oracle.findings.extend(register.findings.into_iter().filter(|_| !oracle.has_reformed));
     Outcome {
         findings: oracle.findings,
         holders: register.holders,
+        disk_failures: oracle.disk_failures,
+        damage_reports: oracle.damage_reports,
+        reformed: oracle.has_reformed,
         done: run.done,
         answered: oracle.answered,
         refused: oracle.refused,
@@ -121,7 +140,12 @@ impl Run {
         if let Some(split) = self.plan.split.clone() {
             self.apply(split).await;
         }
+        self.shared.set_busy(!self.plan.has_disks);
         (0..self.nodes.len()).for_each(|node| self.open(node));
+        if self.plan.has_disks {
+            sleep(CALM).await;
+            self.shared.set_busy(true);
+        }
         if let Some((after, fault)) = self.plan.early.clone() {
             sleep(after).await;
             self.apply(fault).await;
@@ -170,9 +194,13 @@ impl Run {
             Fault::Crash(node) => self.crash(node),
             Fault::Restart(node) => {
                 self.crash(node);
-                self.nodes.restart(node).await;
+                self.restart(node).await;
                 self.runs[node] += 1;
                 self.open(node);
+            }
+            Fault::CutPower(node) => {
+                self.crash(node);
+                self.nodes.cut_power(node);
             }
             Fault::Leave(node) => self.leave(node).await,
             Fault::Rejoin(node) => {
@@ -213,6 +241,14 @@ impl Run {
         }
     }
 
+    async fn restart(&mut self, node: usize) {
+        // A node starts only if it can set a damaged log aside.
+        if self.done.iter().any(|(_, fault)| *fault == Fault::FlipBit(node)) {
+            self.nodes.set_disk(node, DiskCondition::Sound);
+        }
+        self.nodes.restart(node).await;
+    }
+
     fn crash(&mut self, node: usize) {
         self.record_lost_incarnation(node);
         self.nodes.crash(node);
@@ -224,7 +260,7 @@ impl Run {
     /// member is left to report it: an evicted member may have a log, but is not notified.
     fn record_lost_incarnation(&self, node: usize) {
         let origin = |member: &Clients| member.group.read(|journal| journal.extent.origin);
-        let Some(dying) = self.members.get(&node) else { return };
+        let Some(dying) = self.members.get(&node).filter(|_| !self.plan.has_disks) else { return };
         let is_left = |(other, member): (&usize, &Clients)| {
             let stays = *other != node && !self.shared.oracle().is_evicted(self.place(*other));
             stays && origin(member) == origin(dying)
@@ -238,6 +274,9 @@ impl Run {
         self.apply(Fault::Heal).await;
         self.apply(Fault::good_links()).await;
         for node in 0..self.nodes.len() {
+            if self.plan.has_disks {
+                self.nodes.set_disk(node, DiskCondition::Sound);
+            }
             if !self.members.contains_key(&node) {
                 self.apply(Fault::Restart(node)).await;
             }
@@ -263,7 +302,10 @@ impl Run {
             self.until(Self::apart).await;
             self.until(Self::unequal).await;
         };
-        if timeout(HEAL_LIMIT, is_well).await.is_ok() {
+        // An elastic group on disks may have to reform first.
+        let limit =
+            HEAL_LIMIT * if self.plan.has_disks && self.plan.strict.is_none() { 3 } else { 1 };
+        if timeout(limit, is_well).await.is_ok() {
             return Some(begun.elapsed());
         }
         if self.is_unrecoverable() {
@@ -273,7 +315,7 @@ impl Run {
         let complaint = self.apart().or_else(|| self.asking()).or_else(|| self.unequal());
         let complaint = complaint.unwrap_or_else(|| "some member does not serve".into());
         let state = self.state();
-        self.shared.oracle().found(format!("after {HEAL_LIMIT:?}: {complaint}; {state}"));
+        self.shared.oracle().found(format!("after {limit:?}: {complaint}; {state}"));
         None
     }
 
@@ -282,6 +324,7 @@ impl Run {
     fn is_unrecoverable(&self) -> bool {
         let says = |node: &usize| self.shared.oracle().is_unrecoverable(self.place(*node));
         self.plan.strict.is_none()
+            && !self.plan.has_disks
             && self.members.values().all(|member| !member.online())
             && self.members.keys().any(says)
     }
@@ -330,7 +373,8 @@ impl Run {
             let leader = group.leader().and_then(place);
             let bonds = group.bonds().len();
             let length = group.read(|journal| journal.extent.length);
-            format!("{node}: leader {leader:?}, {bonds} bonds, {length} entries")
+            let error = group.storage_error().map(|it| format!(", {it}")).unwrap_or_default();
+            format!("{node}: leader {leader:?}, {bonds} bonds, {length} entries{error}")
         };
         self.members.iter().map(of).collect::<Vec<_>>().join("; ")
     }
