@@ -53,6 +53,22 @@ mod faults {
     }
 }
 
+mod disks {
+    use mosaik::{Network, collections::Map};
+
+    #[mosaik::network_test(sim, disk, seeds = 5)]
+    async fn a_write_survives_a_power_cut(mut nodes: [Network; 1]) {
+        let scores = Map::<String, u64>::writer(&nodes[0], "game.scores");
+        scores.when().online().await;
+        scores.insert("ada".into(), 7).await.unwrap();
+        nodes.cut_power(0);
+        nodes.restart(0).await;
+        let scores = Map::<String, u64>::writer(&nodes[0], "game.scores");
+        scores.when().online().await;
+        assert_eq!(scores.get(&"ada".into()), Some(7));
+    }
+}
+
 mod simulations {
     use mosaik::testing::simulate;
 
