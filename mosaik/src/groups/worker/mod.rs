@@ -238,7 +238,12 @@ impl Worker {
             }
             if is_event {
                 // The event may have made periodic work necessary.
-                let within = if self.is_about_to_open() { OPENING } else { TICK };
+                let is_at_risk = |it: &ActiveIncarnation| it.leads() && !it.view().is_healthy;
+                let within = match self.raft.active() {
+                    _ if self.is_about_to_open() => OPENING,
+                    Some(active) if is_at_risk(active) => self.lease_check_interval(),
+                    _ => TICK,
+                };
                 self.ticks.within(within);
             }
         }
@@ -291,10 +296,15 @@ impl Worker {
             _ if !has_tickets && self.is_stable() => self.sessions.has_orphans().then_some(REST),
             _ if self.is_stable() && may_rest() => Some(REVOCATION),
             _ if !has_tickets && self.is_following() => Some(FOLLOWING),
-            // A leader notices soon after its lease that it has lost its quorum.
-            true => Some(TICK.min(self.cx.config().consensus().lease() / 4)),
+            true => Some(self.lease_check_interval()),
             false => Some(REST),
         }
+    }
+
+    /// Returns the tick interval at which a leader notices soon after its lease that it has lost its
+    /// quorum.
+    fn lease_check_interval(&self) -> Duration {
+        TICK.min(self.cx.config().consensus().lease() / 4)
     }
 
     /// Returns true if the membership needs periodic checks, now or soon.
