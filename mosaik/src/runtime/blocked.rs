@@ -24,16 +24,16 @@ pub(super) fn watch(
         Signals::listen()?
     };
     let watching = async move {
-        signals.next().await;
+        signals.first().await;
         let is_hurried = select! {
             () = drain => false,
-            () = signals.next() => true,
+            () = signals.second() => true,
         };
         sleep(DROPPED_WITHIN).await;
         tracing::warn!("the program's main function blocks its thread: leaving without it");
         select! {
             () = leave, if !is_hurried => {}
-            () = signals.next(), if !is_hurried => {}
+            () = signals.second(), if !is_hurried => {}
             else => {}
         }
         process::exit(0);

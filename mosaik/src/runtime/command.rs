@@ -164,7 +164,7 @@ pub fn read_key_file(path: &Path) -> Result<SecretKey, NetworkError> {
 /// Waits for Ctrl-C or SIGTERM; for ever if signals cannot be received.
 pub async fn interrupted() {
     match Signals::listen() {
-        Ok(mut signals) => signals.next().await,
+        Ok(mut signals) => signals.first().await,
         Err(_) => std::future::pending().await,
     }
 }

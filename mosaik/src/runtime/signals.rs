@@ -18,6 +18,7 @@ pub(super) struct Signals {
     interrupt: CtrlC,
     #[cfg(windows)]
     terminate: CtrlBreak,
+    received: u32,
 }
 
 impl Signals {
@@ -31,14 +32,28 @@ impl Signals {
             interrupt: ctrl_c()?,
             #[cfg(windows)]
             terminate: ctrl_break()?,
+            received: 0,
         })
     }
 
-    /// Waits for the next one. Cancel safe.
-    pub(super) async fn next(&mut self) {
-        select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
+    /// Waits until one has been received, which begins a shutdown. Cancel safe.
+    pub(super) async fn first(&mut self) {
+        self.count_to(1).await;
+    }
+
+    /// Waits until two have been received, which cuts a shutdown short. The first may still be
+    /// pending here when another listener has begun the shutdown. Cancel safe.
+    pub(super) async fn second(&mut self) {
+        self.count_to(2).await;
+    }
+
+    async fn count_to(&mut self, count: u32) {
+        while self.received < count {
+            select! {
+                _ = self.interrupt.recv() => {}
+                _ = self.terminate.recv() => {}
+            }
+            self.received += 1;
         }
     }
 }

@@ -136,7 +136,7 @@ async fn serve<N: MainNetwork, Fut: Future>(
     let console = settings.console.clone();
     let networks = select! {
         networks = nodes::start(settings) => networks?,
-        () = signals.next() => return Ok(Outcome::stopped(ExitCode::SUCCESS)),
+        () = signals.first() => return Ok(Outcome::stopped(ExitCode::SUCCESS)),
     };
     let (left, closed) = (nodes::leave(&networks), nodes::closed(&networks));
     #[cfg(feature = "console")]
@@ -164,12 +164,12 @@ async fn serve<N: MainNetwork, Fut: Future>(
         select! {
             value = &mut body => Outcome::returned(value),
             Err(error) = closed => return Err(StartError::Stopped(error)),
-            () = signals.next() => {
+            () = signals.first() => {
                 tracing::info!("leaving the network; a second signal exits immediately");
                 // The body goes on meanwhile: it owns the handlers, and may have work to finish.
                 select! {
                     biased;
-                    () = signals.next() => return Ok(stopped()),
+                    () = signals.second() => return Ok(stopped()),
                     () = drained => stopped(),
                     value = &mut body => Outcome::returned(value),
                 }
@@ -179,7 +179,7 @@ async fn serve<N: MainNetwork, Fut: Future>(
     drop((watchdog, current));
     select! {
         () = left => {}
-        () = signals.next() => {}
+        () = signals.second() => {}
     }
     Ok(outcome)
 }
