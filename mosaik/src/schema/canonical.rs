@@ -50,7 +50,7 @@ pub(crate) fn encode_for_digest<T: Serialize + ?Sized>(value: &T) -> Result<Byte
 
 /// Strips pointers, the module path and parameters from a type name. The name is needed because
 /// serde distinguishes neither sets from lists nor ordered from unordered maps.
-fn own_name(name: &str) -> &str {
+pub(super) fn own_name(name: &str) -> &str {
     const POINTERS: [&str; 5] =
         ["&mut ", "&", "alloc::boxed::Box<", "alloc::sync::Arc<", "alloc::rc::Rc<"];
     let mut name = name;

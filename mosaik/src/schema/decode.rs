@@ -20,11 +20,11 @@ use access::{EnumDecoder, SequenceDecoder};
 
 /// Maximum nesting depth of a value, including values encoded inside it. The receiver refuses a
 /// deeper one with [`DecodeError::TooDeep`].
-const MAX_DEPTH: u8 = 128;
+pub(super) const MAX_DEPTH: u8 = 128;
 
 /// Zero-byte elements (such as `()`) allowed beyond the number of bytes consumed. More fail with
 /// [`DecodeError::TooLong`].
-const SPARE_EMPTY_ELEMENTS: usize = 4096;
+pub(super) const SPARE_EMPTY_ELEMENTS: usize = 4096;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 

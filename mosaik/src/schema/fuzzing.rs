@@ -171,7 +171,16 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let ids = Decoder::new("schema/id-text", parses::<UniqueId>)
         .sample("a name")
         .sample(UniqueId::from("a name").to_string());
-    vec![datum, nested_datum, own, empty, schemas, differences, ids]
+    vec![
+        datum,
+        nested_datum,
+        own,
+        empty,
+        schemas,
+        differences,
+        ids,
+        super::evolution::fuzzing::decoder(),
+    ]
 }
 
 /// Decodes a value, and asserts that it encodes and decodes again. The bytes are not compared: each

@@ -8,6 +8,7 @@ mod decode;
 mod difference;
 mod dynamic;
 mod encoded;
+pub(crate) mod evolution;
 mod fingerprint;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;

@@ -1,11 +1,16 @@
 //! A schema as plain data.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{codec, fingerprint};
+use super::{
+    codec,
+    evolution::Layout,
+    fingerprint,
+    reflect::{EncodingPass, trace_layout},
+};
 use crate::id::UniqueId;
 
 /// Maximum structs and enums in a transmitted schema. A larger schema is not sent, and a receiver
@@ -30,17 +35,58 @@ pub struct Schema {
     fingerprint: Fingerprint,
     /// The reason that values do not round-trip, if any. Known only for local types.
     fault: Option<Arc<str>>,
+    layout: LazyLayout,
 }
+
+/// The layout of a local type that is checked, which is traced when it is first needed.
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("..")]
+struct LazyLayout(Option<(EncodingPass, OnceLock<Arc<Layout>>)>);
+
+/// It says nothing about the schema.
+impl PartialEq for LazyLayout {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for LazyLayout {}
 
 impl Schema {
     /// The parts must be consistent: each [`Shape::Named`] is the index of a type.
     pub(super) fn new(parts: Parts) -> Self {
-        Self { fingerprint: fingerprint::of(&parts), parts, fault: None }
+        Self { fingerprint: fingerprint::of(&parts), parts, fault: None, layout: LazyLayout(None) }
     }
 
     /// Returns a copy that marks the type's values as failing to round-trip.
     pub(super) fn with_fault(&self, fault: String) -> Self {
         Self { fault: Some(fault.into()), ..self.clone() }
+    }
+
+    /// Returns a copy that has a [layout](Self::layout).
+    pub(super) fn with_layout(&self, pass: EncodingPass) -> Self {
+        Self { layout: LazyLayout(Some((pass, OnceLock::new()))), ..self.clone() }
+    }
+
+    /// Returns the layout by which other versions of the type are read. Only the schemas of
+    /// [`checked_schema_of`](super::checked_schema_of) have one. The first call runs the type's code.
+    pub(crate) fn layout(&self) -> Option<&Arc<Layout>> {
+        let (pass, layout) = self.layout.0.as_ref()?;
+        Some(layout.get_or_init(|| Arc::new(trace_layout(self, *pass))))
+    }
+
+    /// Returns [`Layout::id`], which for most types needs no layout.
+    pub(crate) fn layout_id(&self) -> UniqueId {
+        let layout = self.has_numbered_variants().then(|| self.layout()).flatten();
+        layout.map_or(self.fingerprint, |layout| layout.id())
+    }
+
+    /// Returns true if an enum has aliases, so that the fingerprint lacks the names of its variants.
+    pub(super) fn has_numbered_variants(&self) -> bool {
+        self.parts.types.iter().any(|ty| match &ty.content {
+            Content::Enum(variants) => variants.first().is_some_and(|first| first.name == "0"),
+            _ => false,
+        })
     }
 
     /// Returns the reason that the type's values do not round-trip, if any, with advice on what to

@@ -1,11 +1,13 @@
 //! The tracer's serde accessors, which fill sequences, maps, structs and enums with samples.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use serde::de::{
     DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
 use super::{
-    plan::{PositionGroup, RequestedVariant, TypeId},
+    plan::{PositionGroup, ProbeKind, RequestedVariant, TypeId},
     stop::TraceError,
     tracer::Scope,
 };
@@ -80,11 +82,7 @@ pub(super) fn read_fields<'de, V: Visitor<'de>>(
     visitor: V,
 ) -> Result<V::Value> {
     let count = names.len() as u32;
-    let (as_seq, order) = {
-        let mut plan = scope.plan.borrow_mut();
-        let fields = plan.fields(scope.group);
-        (fields.as_seq, fields.order(count))
-    };
+    let (as_seq, order) = plan_fields(scope, count);
     if as_seq {
         return visitor.visit_seq(SampleElements::new(scope, count));
     }
@@ -95,12 +93,35 @@ pub(super) fn read_fields<'de, V: Visitor<'de>>(
     let mut plan = scope.plan.borrow_mut();
     match (&result, given) {
         (Err(TraceError::DuplicateField(name)), Some(field)) => {
-            plan.field_given_before(scope.group, field, names[field as usize] == *name);
+            plan.field_given_before(scope.group, field, (names[field as usize], name));
         }
         (Err(_), _) if !requested => plan.feed_as_seq(scope.group),
         _ => {}
     }
     result
+}
+
+/// Returns true if the struct is fed as a sequence, and else the fields to supply.
+fn plan_fields(scope: Scope<'_>, count: u32) -> (bool, Vec<u32>) {
+    let mut plan = scope.plan.borrow_mut();
+    let omitted = match plan.probe_kind() {
+        Some(ProbeKind::Omit { group, field, .. }) if group == scope.group => field,
+        _ => None,
+    };
+    let fields = plan.fields(scope.group);
+    let mut order = fields.order(count);
+    order.retain(|field| Some(*field) != omitted);
+    // A sequence cannot leave a field out, so the probe fails, as it does for a required field.
+    (fields.as_seq && omitted.is_none(), order)
+}
+
+/// Records the result of a probe, and ends its pass. Serde's types for names are private enums, of
+/// which only the discriminants can be compared.
+fn end_probe<T>(scope: Scope<'_>, taken: Result<T>) -> TraceError {
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    let accepted = taken.ok().map(|taken| hasher.hash_one(std::mem::discriminant(&taken)));
+    scope.plan.borrow_mut().accept_probe(accepted);
+    TraceError::Incomplete
 }
 
 /// The fields of a struct as a map from names.
@@ -119,6 +140,10 @@ impl<'de> MapAccess<'de> for SampleFields<'_> {
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         self.requested = true;
+        let probe = self.scope.plan.borrow().probe_kind();
+        if probe == Some(ProbeKind::UnknownField(self.scope.group)) {
+            return Err(end_probe(self.scope, seed.deserialize("\0".into_deserializer())));
+        }
         let Some(field) = self.ahead.next() else { return Ok(None) };
         self.given = Some(field);
         let name = self.names[field as usize];
@@ -157,6 +182,16 @@ impl<'de> EnumAccess<'de> for SampleVariant<'_> {
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self)> {
+        let probe = self.scope.plan.borrow().probe_kind();
+        match probe {
+            Some(ProbeKind::VariantAt(ty, index)) if ty == self.ty => {
+                return Err(end_probe(self.scope, seed.deserialize(index.into_deserializer())));
+            }
+            Some(ProbeKind::VariantNamed(ty, name)) if ty == self.ty => {
+                return Err(end_probe(self.scope, seed.deserialize(name.into_deserializer())));
+            }
+            _ => {}
+        }
         let index = IntoDeserializer::<TraceError>::into_deserializer(self.index);
         match seed.deserialize(index) {
             Ok(variant) => Ok((variant, self)),

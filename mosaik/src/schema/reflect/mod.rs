@@ -16,6 +16,7 @@
 
 mod access;
 mod build;
+mod layout;
 mod plan;
 mod samples;
 mod stop;
@@ -32,10 +33,13 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use serde::de::DeserializeOwned;
+use bytes::{Bytes, BytesMut};
+use serde::{Serialize, de::DeserializeOwned};
 
-use super::Schema;
+use super::{Schema, encode_canonical_into};
 use crate::{schema::sealed, util::sync::RwLock};
+use layout::TracePlan;
+pub(super) use layout::{EncodingPass, trace_layout};
 use plan::Plan;
 use stop::TraceError;
 use tracer::Tracer;
@@ -92,6 +96,16 @@ pub(super) fn each_value<T: DeserializeOwned>(see: &mut dyn FnMut(T) -> bool) ->
         });
     }
     any && goes_on && plan.into_inner().has_built_all()
+}
+
+/// The [`EncodingPass`] of a type.
+pub(super) fn encoding_pass<T: Serialize + DeserializeOwned>(plan: &TracePlan) -> Option<Bytes> {
+    let mut encoded = None;
+    pass(&plan.0, |value: T| {
+        let mut out = BytesMut::new();
+        encoded = encode_canonical_into(&value, &mut out).ok().map(|()| out.freeze());
+    });
+    encoded
 }
 
 fn pass<T: DeserializeOwned>(plan: &RefCell<Plan>, see: impl FnOnce(T)) {

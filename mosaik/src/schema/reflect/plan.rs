@@ -1,16 +1,19 @@
 //! The tracer's state across passes: the shapes found and the samples to supply next.
 
 mod fields;
+mod probe;
 mod variants;
 
 use std::collections::HashMap;
 
 use fields::FieldsPlan;
+use probe::Probe;
 use variants::VariantPlan;
 
+pub(super) use probe::{ProbeKind, Route};
 pub(super) use variants::{RequestedVariant, VariantState};
 
-use crate::schema::shape::Leaf;
+use crate::schema::{canonical::own_name, shape::Leaf};
 
 /// Maximum passes; an enum takes about one per variant. Beyond it the trace ends incomplete.
 const MAX_PASSES: u32 = 4096;
@@ -52,6 +55,8 @@ pub(super) enum RequestedShape {
 #[derive(Debug, Default)]
 pub(super) struct TracedPosition {
     pub(super) requested: Option<RequestedShape>,
+    /// True for a sequence whose type is named as a set.
+    pub(super) is_set: bool,
     /// An option or a list whose content cannot be built.
     left_empty: bool,
     /// True once a pass has supplied the alternative value: `None`, an empty list or `true`.
@@ -121,6 +126,7 @@ pub(super) struct Plan {
     varies: bool,
     /// True once this pass has supplied its alternative value.
     has_varied: bool,
+    pub(super) probe: Option<Probe>,
 }
 
 impl Plan {
@@ -197,9 +203,13 @@ impl Plan {
         }
     }
 
+    pub(super) fn note_sequence(&mut self, position: PositionId, rust_name: &str) {
+        self.positions[position].is_set = own_name(rust_name).ends_with("Set");
+    }
+
     /// Applies `change` after a failure, unless a nested value has already changed the plan.
     fn change(&mut self, change: impl FnOnce(&mut Self)) {
-        if !self.changed && !self.varies {
+        if !self.changed && !self.varies && self.probe.is_none() {
             self.changed = true;
             self.progress = true;
             change(self);
@@ -262,12 +272,16 @@ impl Plan {
         if sample >= samples {
             return None;
         }
+        let is_varied = matches!(self.probe_kind(), Some(ProbeKind::Omit { is_varied: true, .. }));
+        let sample = (sample + usize::from(is_varied)).min(samples - 1);
         self.given = Some(LastSample { position, time: self.time, sample, samples });
         Some(sample)
     }
 
     pub(super) fn sample_accepted(&mut self, rust_name: &'static str, sample: usize) {
-        self.accepted.entry(rust_name).or_insert(sample);
+        if self.probe.is_none() {
+            self.accepted.entry(rust_name).or_insert(sample);
+        }
     }
 
     /// Records a refused sample, so that the next pass tries the next one, if any.

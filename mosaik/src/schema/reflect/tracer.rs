@@ -43,7 +43,8 @@ impl<'a> Scope<'a> {
             return Err(TraceError::Incomplete);
         }
         let position = plan.position(self.group, index);
-        Ok(Tracer { plan: self.plan, position, explore: self.explore, depth: self.depth + 1 })
+        let explore = self.explore && plan.explores(position);
+        Ok(Tracer { plan: self.plan, position, explore, depth: self.depth + 1 })
     }
 
     /// Builds the value at `index` with `read`. A refusal is blamed on the last sample supplied.
@@ -224,6 +225,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.plan.borrow_mut().note_sequence(self.position, type_name::<V::Value>());
         let empty = SampleElements::new(self.inside(), 0);
         self.optional(RequestedShape::Seq, |content| {
             visitor.visit_seq(content.map_or(empty, |scope| SampleElements::new(scope, 1)))

@@ -70,7 +70,7 @@ fn checked<T: Sent>() -> CheckedType {
     if let Some(checked) = CHECKED.read().get(&id) {
         return checked.clone();
     }
-    let schema = schema_of::<T>();
+    let schema = Arc::new(schema_of::<T>().with_layout(reflect::encoding_pass::<T>));
     let read = match schema.is_complete() {
         true => schema.clone(),
         false => Arc::new(reflect::schema_by_all_samples::<T>()),

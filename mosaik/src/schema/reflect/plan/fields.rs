@@ -1,6 +1,6 @@
 //! Plans which struct fields the tracer supplies, and in which order.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use super::{Plan, PositionGroup};
 
@@ -11,8 +11,8 @@ pub(crate) struct FieldsPlan {
     pub(crate) as_seq: bool,
     /// Fields that cannot be built and are left out.
     pub(super) refused: HashSet<u32>,
-    /// Indices of the names that are aliases.
-    aliases: HashSet<u32>,
+    /// Indices of the names that are aliases, with the true name of each.
+    aliases: BTreeMap<u32, &'static str>,
     /// The field that is supplied first, to reveal its aliases.
     first: Option<u32>,
 }
@@ -23,7 +23,7 @@ impl Plan {
     }
 
     pub(crate) fn is_alias(&self, group: PositionGroup, field: u32) -> bool {
-        self.fields.get(&group).is_some_and(|fields| fields.aliases.contains(&field))
+        self.fields.get(&group).is_some_and(|fields| fields.aliases.contains_key(&field))
     }
 
     /// Switches to a sequence for a visitor that failed before requesting the first map key.
@@ -43,14 +43,14 @@ impl Plan {
         &mut self,
         group: PositionGroup,
         field: u32,
-        is_true_name: bool,
+        (given, true_name): (&str, &'static str),
     ) {
         self.change(|plan| {
             let fields = plan.fields(group);
-            if is_true_name && fields.first != Some(field) {
+            if given == true_name && fields.first != Some(field) {
                 fields.first = Some(field);
             } else {
-                fields.aliases.insert(field);
+                fields.aliases.insert(field, true_name);
             }
         });
     }
@@ -62,9 +62,21 @@ impl FieldsPlan {
         self.refused.is_empty()
     }
 
+    /// Returns the index of each field, and its true name followed by its aliases.
+    pub(crate) fn names(&self, names: &[&str]) -> Vec<(u32, Vec<String>)> {
+        let with_aliases = |(index, name): (u32, &&str)| {
+            let aliases = self.aliases.iter().filter(|(_, of)| *of == name);
+            let aliases = aliases.map(|(alias, _)| names[*alias as usize]);
+            (index, [*name].into_iter().chain(aliases).map(String::from).collect())
+        };
+        let fields = (0..).zip(names).filter(|(index, _)| !self.aliases.contains_key(index));
+        fields.map(with_aliases).collect()
+    }
+
     /// The indices of the fields to supply, out of `count`, in order.
     pub(crate) fn order(&self, count: u32) -> Vec<u32> {
-        let given = |field: &u32| !self.aliases.contains(field) && !self.refused.contains(field);
+        let given =
+            |field: &u32| !self.aliases.contains_key(field) && !self.refused.contains(field);
         let rest = (0..count).filter(|field| self.first != Some(*field));
         self.first.into_iter().chain(rest).filter(given).collect()
     }

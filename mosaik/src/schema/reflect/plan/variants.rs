@@ -48,6 +48,9 @@ impl Plan {
     /// leads to an untried variant or to a position still to be varied. Otherwise chooses the base
     /// variant, which is known to work.
     pub(crate) fn choose_variant(&mut self, ty: TypeId, explore: bool) -> Option<u32> {
+        if let Some(probed) = self.probed_variant(ty, explore) {
+            return probed;
+        }
         let variants = &self.types[ty].variants;
         if explore {
             let untried = variants.iter().position(|it| it.state == VariantState::Untried);

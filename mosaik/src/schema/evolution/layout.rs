@@ -1,0 +1,165 @@
+//! A type's schema together with all that serde allows to differ between its versions.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    id::UniqueId,
+    schema::{difference, shape::Leaf},
+};
+
+/// The longest name of a type, field or variant in a received layout, in bytes.
+const MAX_NAME: usize = 256;
+
+pub(in crate::schema) type NodeId = u32;
+
+/// One version of a type: its shape, aliases and defaults. The encoding is part of the protocols
+/// and of the disk format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "(UniqueId, NodeId, Vec<Node>)")]
+pub(crate) struct Layout {
+    pub(in crate::schema) id: UniqueId,
+    pub(in crate::schema) root: NodeId,
+    pub(in crate::schema) nodes: Vec<Node>,
+}
+
+/// A value's shape. Its parts are other nodes of the same layout.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(in crate::schema) enum Node {
+    /// The tracer never got here.
+    Unknown,
+    Leaf(Leaf),
+    Option(NodeId),
+    Seq(NodeId),
+    Set(NodeId),
+    Map(NodeId, NodeId),
+    Tuple(Vec<NodeId>),
+    Newtype(NodeId),
+    TupleStruct(Vec<NodeId>),
+    /// A struct, or the content of a variant with named fields.
+    Struct {
+        name: String,
+        fields: Vec<Member>,
+        denies_unknown: bool,
+    },
+    /// `other` is the variant with `#[serde(other)]`.
+    Enum {
+        name: String,
+        variants: Vec<Member>,
+        other: Option<u32>,
+    },
+}
+
+/// A field or a variant.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(in crate::schema) struct Member {
+    /// Its name and its aliases. A field's name is the first; serde does not say which is a variant's.
+    pub(in crate::schema) names: Vec<String>,
+    pub(in crate::schema) node: NodeId,
+    pub(in crate::schema) default: FieldDefault,
+}
+
+/// The value of a field that the writer lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(in crate::schema) enum FieldDefault {
+    Required,
+    /// In the canonical encoding.
+    Value(Bytes),
+    /// It differs from one value to the next.
+    Varying,
+    /// No sample of the struct could be built.
+    Untraced,
+}
+
+impl Layout {
+    /// Returns a digest that is equal for layouts whose bytes mean the same. It is the schema's
+    /// fingerprint, unless that leaves out the names of variants.
+    pub(crate) fn id(&self) -> UniqueId {
+        self.id
+    }
+
+    pub(super) fn node(&self, id: NodeId) -> &Node {
+        &self.nodes[id as usize]
+    }
+
+    /// Returns the first part of a path.
+    pub(super) fn root_name(&self) -> &str {
+        match self.node(self.root) {
+            Node::Struct { name, .. } | Node::Enum { name, .. } => name,
+            _ => "the type",
+        }
+    }
+
+    pub(super) fn describe(&self, id: NodeId) -> String {
+        match self.node(id) {
+            Node::Unknown => "unknown".into(),
+            Node::Leaf(leaf) => difference::name(*leaf).into(),
+            Node::Option(_) => "an option".into(),
+            Node::Seq(_) => "a sequence".into(),
+            Node::Set(_) => "a set".into(),
+            Node::Map(..) => "a map".into(),
+            Node::Tuple(parts) => format!("a tuple of {}", parts.len()),
+            Node::Newtype(_) => "a newtype".into(),
+            Node::TupleStruct(parts) => format!("a tuple struct of {}", parts.len()),
+            Node::Struct { .. } => "a struct".into(),
+            Node::Enum { .. } => "an enum".into(),
+        }
+    }
+
+    /// Returns this layout as a struct of a function's parameters, in which options may be missing.
+    /// With `is_list` they are the elements of the type, which must be a tuple or `()`.
+    pub(super) fn as_parameters(&self, is_list: bool) -> Option<Self> {
+        let parameters = match self.node(self.root) {
+            _ if !is_list => std::slice::from_ref(&self.root),
+            Node::Tuple(parts) => parts,
+            Node::Leaf(Leaf::Unit) => &[],
+            _ => return None,
+        };
+        let field = |(at, &node): (usize, &NodeId)| Member {
+            names: vec![at.to_string()],
+            node,
+            default: match self.node(node) {
+                Node::Option(_) => FieldDefault::Value(Bytes::from_static(&[0])),
+                _ => FieldDefault::Required,
+            },
+        };
+        let fields = parameters.iter().enumerate().map(field).collect();
+        let mut nodes = self.nodes.clone();
+        nodes.push(Node::Struct { name: "the type".into(), fields, denies_unknown: false });
+        Some(Self { id: self.id, root: self.nodes.len() as NodeId, nodes })
+    }
+}
+
+impl Node {
+    fn is_valid(&self, count: usize) -> bool {
+        let exists = |id: &NodeId| (*id as usize) < count;
+        let is_name = |name: &String| name.len() <= MAX_NAME && !name.contains(char::is_control);
+        let is_member = |member: &Member| {
+            exists(&member.node) && !member.names.is_empty() && member.names.iter().all(is_name)
+        };
+        match self {
+            Self::Unknown | Self::Leaf(_) => true,
+            Self::Option(id) | Self::Seq(id) | Self::Set(id) | Self::Newtype(id) => exists(id),
+            Self::Map(key, value) => exists(key) && exists(value),
+            Self::Tuple(parts) | Self::TupleStruct(parts) => parts.iter().all(exists),
+            Self::Struct { name, fields, .. } => is_name(name) && fields.iter().all(is_member),
+            Self::Enum { name, variants, other } => {
+                is_name(name)
+                    && variants.iter().all(is_member)
+                    && other.is_none_or(|other| (other as usize) < variants.len())
+            }
+        }
+    }
+}
+
+impl TryFrom<(UniqueId, NodeId, Vec<Node>)> for Layout {
+    type Error = &'static str;
+
+    fn try_from((id, root, nodes): (UniqueId, NodeId, Vec<Node>)) -> Result<Self, Self::Error> {
+        let count = nodes.len();
+        if root as usize >= count || !nodes.iter().all(|node| node.is_valid(count)) {
+            return Err("the layout refers to a missing part, or has an invalid name");
+        }
+        Ok(Self { id, root, nodes })
+    }
+}

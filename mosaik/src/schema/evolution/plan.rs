@@ -1,0 +1,351 @@
+//! Compares two layouts, and plans the conversion between them.
+
+use std::{collections::HashMap, sync::Arc};
+
+use super::{
+    Conversion, FieldDefault, Incompatibility, Layout, Member, Node, NodeId, ReadLimit,
+    ReadLimitKind,
+    convert::{Integer, PartStep, Step, StepId, VariantStep},
+};
+
+/// The most parts and names that are compared for one pair of layouts. A larger pair is refused.
+const MAX_WORK: usize = 1 << 15;
+/// A path is cut after this many bytes.
+const MAX_PATH: usize = 160;
+
+const KEEP_TYPE: &str =
+    "keep the type and add a field for the new one; only an integer may be widened";
+const KEEP_KEY: &str =
+    "keep the type of a map's key or a set's element, which are compared by their bytes";
+const MAKE_OPTIONAL: &str = "a field that only one side has must be an `Option` or have \
+    `#[serde(default)]`";
+const ADD_ALIAS: &str = "if the field was renamed, give it `#[serde(alias = \"..\")]` with its \
+    old name; otherwise remove one field and add the other in separate releases";
+
+type Verdict<T> = Result<T, Incompatibility>;
+
+impl Layout {
+    /// Returns the conversion by which this type reads the values of `writer`, which may be
+    /// untrusted, or the reason why it cannot.
+    pub(crate) fn can_read(&self, writer: &Arc<Self>) -> Verdict<Conversion> {
+        let mut planner = Planner::new(self, writer);
+        let steps = match self.id == writer.id {
+            true => vec![Step::Copy(writer.root)],
+            false => planner.plan()?,
+        };
+        Ok(Conversion { writer: writer.clone(), steps, limits: planner.limits })
+    }
+
+    /// Like [`Self::can_read`], for the parameters of a function: `()`, one value or a tuple. Either
+    /// side may have further `Option`s at the end.
+    pub(crate) fn can_read_parameters(&self, writer: &Arc<Self>) -> Verdict<Conversion> {
+        self.can_read(writer).or_else(|whole| {
+            let as_lists = |(ours, theirs)| {
+                let writer = Arc::new(writer.as_parameters(theirs)?);
+                self.as_parameters(ours)?.can_read(&writer).ok()
+            };
+            [(true, true), (true, false), (false, true)].into_iter().find_map(as_lists).ok_or(whole)
+        })
+    }
+}
+
+/// A node of each layout, at the same location.
+#[derive(Clone)]
+struct NodePair {
+    reader: NodeId,
+    writer: NodeId,
+    path: String,
+}
+
+struct Planner<'a> {
+    reader: &'a Layout,
+    writer: &'a Layout,
+    /// The pairs by the ids of their steps.
+    pairs: Vec<NodePair>,
+    ids: HashMap<(NodeId, NodeId), StepId>,
+    /// The step that is being planned.
+    current: StepId,
+    /// For each step, the steps that use it.
+    users: Vec<Vec<StepId>>,
+    /// The steps that change bytes by themselves.
+    changing: Vec<StepId>,
+    /// The steps of keys, which must change nothing.
+    keys: Vec<(StepId, String)>,
+    limits: Vec<ReadLimit>,
+    work_left: usize,
+}
+
+impl<'a> Planner<'a> {
+    fn new(reader: &'a Layout, writer: &'a Layout) -> Self {
+        let root =
+            NodePair { reader: reader.root, writer: writer.root, path: reader.root_name().into() };
+        Self {
+            reader,
+            writer,
+            pairs: vec![root],
+            ids: HashMap::from([((reader.root, writer.root), 0)]),
+            current: 0,
+            users: vec![Vec::new()],
+            changing: Vec::new(),
+            keys: Vec::new(),
+            limits: Vec::new(),
+            work_left: MAX_WORK,
+        }
+    }
+
+    fn plan(&mut self) -> Verdict<Vec<Step>> {
+        let mut steps = Vec::new();
+        while let Some(pair) = self.pairs.get(steps.len()).cloned() {
+            self.current = steps.len();
+            self.charge(&pair)?;
+            steps.push(self.step(&pair)?);
+        }
+        let mut changes = vec![false; steps.len()];
+        while let Some(step) = self.changing.pop() {
+            if !std::mem::replace(&mut changes[step], true) {
+                self.changing.extend(&self.users[step]);
+            }
+        }
+        if let Some((key, path)) = self.keys.iter().find(|(key, _)| changes[*key]) {
+            let pair = NodePair { path: path.clone(), ..self.pairs[*key] };
+            return Err(self.differ(&pair, KEEP_KEY));
+        }
+        for (at, step) in steps.iter_mut().enumerate().filter(|(at, _)| !changes[*at]) {
+            *step = Step::Copy(self.pairs[at].writer);
+        }
+        Ok(steps)
+    }
+
+    fn charge(&mut self, pair: &NodePair) -> Verdict<()> {
+        let size = |node: &Node| match node {
+            Node::Tuple(parts) | Node::TupleStruct(parts) => parts.len(),
+            Node::Struct { fields: members, .. } | Node::Enum { variants: members, .. } => {
+                members.iter().map(|member| member.names.len()).sum()
+            }
+            _ => 0,
+        };
+        let work = size(self.reader.node(pair.reader)).max(size(self.writer.node(pair.writer)));
+        let too_large = || self.differ(pair, "the types are too large to be compared");
+        self.work_left = self.work_left.checked_sub(1 + work).ok_or_else(too_large)?;
+        Ok(())
+    }
+
+    fn differ(&self, pair: &NodePair, advice: &'static str) -> Incompatibility {
+        let reader = self.reader.describe(pair.reader);
+        let mut writer = self.writer.describe(pair.writer);
+        if writer == reader && advice == KEEP_KEY {
+            writer = "another one".into();
+        }
+        refusal(&pair.path, reader, writer, advice)
+    }
+
+    /// Returns the step for a part of the current pair, which is planned later if it is new.
+    fn part(&mut self, name: &str, reader: NodeId, writer: NodeId) -> StepId {
+        let step = *self.ids.entry((reader, writer)).or_insert(self.pairs.len());
+        if step == self.pairs.len() {
+            self.pairs.push(NodePair { reader, writer, path: self.path_of(name) });
+            self.users.push(Vec::new());
+        }
+        self.users[step].push(self.current);
+        step
+    }
+
+    fn key(&mut self, name: &str, reader: NodeId, writer: NodeId) -> StepId {
+        let step = self.part(name, reader, writer);
+        self.keys.push((step, self.path_of(name)));
+        step
+    }
+
+    fn path_of(&self, name: &str) -> String {
+        let path = &self.pairs[self.current].path;
+        if name.is_empty() || path.len() > MAX_PATH {
+            path.clone()
+        } else {
+            format!("{path}.{name}")
+        }
+    }
+
+    /// Records a part of the current pair that the reader cannot hold, and returns its number.
+    fn limit(&mut self, name: &str, kind: ReadLimitKind) -> usize {
+        self.changing.push(self.current);
+        self.limits.push(ReadLimit { path: format!("`{}`", self.path_of(name)), kind });
+        self.limits.len() - 1
+    }
+
+    fn step(&mut self, pair: &NodePair) -> Verdict<Step> {
+        let in_order = |parts| Step::Parts { parts, order: None };
+        Ok(match (self.reader.node(pair.reader), self.writer.node(pair.writer)) {
+            (Node::Unknown, _) | (_, Node::Unknown) => {
+                let advice = "a type cannot change while a part of it refuses all sample values";
+                return Err(self.differ(pair, advice));
+            }
+            (Node::Leaf(ours), Node::Leaf(theirs)) if ours == theirs => Step::Copy(pair.writer),
+            (Node::Leaf(ours), Node::Leaf(theirs)) => {
+                let integers = Integer::of(*ours).zip(Integer::of(*theirs));
+                let step = integers.and_then(|(to, from)| self.integer(to, from));
+                step.ok_or_else(|| self.differ(pair, self.advice_on_type()))?
+            }
+            (Node::Option(ours), Node::Option(theirs)) => {
+                Step::Option(self.part("_", *ours, *theirs))
+            }
+            (Node::Seq(ours), Node::Seq(theirs)) => Step::Seq(self.part("_", *ours, *theirs)),
+            (Node::Seq(ours) | Node::Set(ours), Node::Seq(theirs) | Node::Set(theirs)) => {
+                Step::Seq(self.key("_", *ours, *theirs))
+            }
+            (Node::Map(our_key, ours), Node::Map(their_key, theirs)) => {
+                Step::Map(self.key("key", *our_key, *their_key), self.part("value", *ours, *theirs))
+            }
+            (Node::Newtype(ours), Node::Newtype(theirs)) => {
+                in_order(vec![PartStep::Convert(self.part("0", *ours, *theirs))])
+            }
+            (Node::Tuple(ours), Node::Tuple(theirs))
+            | (Node::TupleStruct(ours), Node::TupleStruct(theirs))
+                if ours.len() == theirs.len() =>
+            {
+                let part = |at: usize| self.part(&at.to_string(), ours[at], theirs[at]);
+                in_order((0..ours.len()).map(part).map(PartStep::Convert).collect())
+            }
+            (Node::Struct { fields, denies_unknown, .. }, Node::Struct { fields: theirs, .. }) => {
+                self.fields(fields, theirs, *denies_unknown)?
+            }
+            (Node::Enum { variants, other, .. }, Node::Enum { variants: theirs, .. }) => {
+                self.variants(variants, theirs, *other)?
+            }
+            _ => return Err(self.differ(pair, self.advice_on_type())),
+        })
+    }
+
+    fn advice_on_type(&self) -> &'static str {
+        if self.keys.iter().any(|(key, _)| *key == self.current) { KEEP_KEY } else { KEEP_TYPE }
+    }
+
+    fn integer(&mut self, to: Integer, from: Integer) -> Option<Step> {
+        self.changing.push(self.current);
+        let limit = match to.is_wider_than(from) {
+            // Every value fits.
+            true => usize::MAX,
+            false => from.is_wider_than(to).then(|| self.limit("", ReadLimitKind::Range))?,
+        };
+        Some(Step::Integer { from, to, limit })
+    }
+
+    /// Returns, for each of the writer's members, the reader's that shares a name with it.
+    fn match_names(&self, ours: &[Member], theirs: &[Member]) -> Verdict<Vec<Option<usize>>> {
+        let names = ours.iter().enumerate();
+        let by_name: HashMap<&String, usize> =
+            names.flat_map(|(at, it)| it.names.iter().map(move |name| (name, at))).collect();
+        let mut is_taken = vec![false; ours.len()];
+        let find = |member: &Member| {
+            let mut found = member.names.iter().filter_map(|name| by_name.get(name).copied());
+            let Some(first) = found.next() else { return Ok(None) };
+            if found.any(|at| at != first) || std::mem::replace(&mut is_taken[first], true) {
+                let names = |it: &Member| format!("named `{}`", it.names.join("` or `"));
+                let advice = "a name and its aliases must belong to one field or variant";
+                let path = self.path_of(&member.names[0]);
+                return Err(refusal(&path, names(&ours[first]), names(member), advice));
+            }
+            Ok(Some(first))
+        };
+        theirs.iter().map(find).collect()
+    }
+
+    fn fields(
+        &mut self,
+        ours: &[Member],
+        theirs: &[Member],
+        denies_unknown: bool,
+    ) -> Verdict<Step> {
+        let targets = self.match_names(ours, theirs)?;
+        let mut missing: Vec<_> = ours.iter().map(Some).collect();
+        targets.iter().flatten().for_each(|at| missing[*at] = None);
+        let unknown = theirs.iter().zip(&targets).find(|(_, target)| target.is_none());
+        match (missing.iter().flatten().next(), unknown) {
+            (Some(added), Some((removed, _))) => {
+                let [ours, theirs] = [added, removed].map(|it| format!("with `{}`", it.names[0]));
+                return Err(refusal(&self.path_of(""), ours, theirs, ADD_ALIAS));
+            }
+            (_, Some((field, _))) if denies_unknown => {
+                let (path, theirs) =
+                    (self.path_of(&field.names[0]), self.writer.describe(field.node));
+                let advice = "remove `#[serde(deny_unknown_fields)]` first";
+                return Err(refusal(&path, "no field".into(), theirs, advice));
+            }
+            _ => {}
+        }
+        // Each part has its position in the reader's struct; a dropped one that of its predecessor.
+        let (mut parts, mut position) = (Vec::new(), 0);
+        for (field, target) in theirs.iter().zip(targets) {
+            position = target.unwrap_or(position);
+            parts.push((position, self.field(target.map(|at| &ours[at]), field)));
+        }
+        let is_in_order = parts.is_sorted_by_key(|(position, _)| *position);
+        for (position, field) in (0..).zip(missing).filter_map(|(at, it)| Some((at, it?))) {
+            parts.push((position, self.fill(field)?));
+        }
+        let mut order = None;
+        if is_in_order {
+            parts.sort_by_key(|(position, _)| *position);
+        } else {
+            self.changing.push(self.current);
+            order.insert(Vec::from_iter(0..parts.len())).sort_by_key(|at| parts[*at].0);
+        }
+        Ok(Step::Parts { parts: parts.into_iter().map(|(_, part)| part).collect(), order })
+    }
+
+    fn field(&mut self, ours: Option<&Member>, theirs: &Member) -> PartStep {
+        match ours {
+            Some(ours) => PartStep::Convert(self.part(&ours.names[0], ours.node, theirs.node)),
+            None => PartStep::Drop {
+                node: theirs.node,
+                default: match &theirs.default {
+                    FieldDefault::Value(default) => Some(default.clone()),
+                    _ => None,
+                },
+                limit: self.limit(&theirs.names[0], ReadLimitKind::Field),
+            },
+        }
+    }
+
+    fn fill(&mut self, field: &Member) -> Verdict<PartStep> {
+        self.changing.push(self.current);
+        let advice = match &field.default {
+            FieldDefault::Value(default) => return Ok(PartStep::Fill(default.clone())),
+            FieldDefault::Required => MAKE_OPTIONAL,
+            FieldDefault::Varying => "give it a default that is always the same",
+            FieldDefault::Untraced => {
+                "its default is unknown, since a type beside it refuses all sample values"
+            }
+        };
+        let (path, ours) = (self.path_of(&field.names[0]), self.reader.describe(field.node));
+        Err(refusal(&path, ours, "no field".into(), advice))
+    }
+
+    fn variants(
+        &mut self,
+        ours: &[Member],
+        theirs: &[Member],
+        other: Option<u32>,
+    ) -> Verdict<Step> {
+        let targets = self.match_names(ours, theirs)?;
+        // Bytes that are no variant of the writer must not pass as one of the reader.
+        if !targets.iter().copied().eq((0..ours.len()).map(Some)) {
+            self.changing.push(self.current);
+        }
+        let step = |(variant, target): (&Member, Option<usize>)| match target {
+            Some(at) => VariantStep::Convert {
+                index: at as u32,
+                content: self.part(&ours[at].names.join("/"), ours[at].node, variant.node),
+            },
+            None => VariantStep::Unknown {
+                content: variant.node,
+                other,
+                limit: self.limit(&variant.names.join("/"), ReadLimitKind::Variant),
+            },
+        };
+        Ok(Step::Enum(theirs.iter().zip(targets).map(step).collect()))
+    }
+}
+
+fn refusal(path: &str, reader: String, writer: String, advice: &'static str) -> Incompatibility {
+    Incompatibility { path: format!("`{path}`"), reader, writer, advice }
+}

@@ -1,0 +1,67 @@
+//! Passes that put one question to a traced type: which names it takes, and what it does without one.
+
+use super::{Plan, PositionGroup, PositionId, TypeId};
+
+/// The way from the outermost value to a struct or an enum.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Route {
+    pub(crate) positions: Vec<PositionId>,
+    pub(crate) variants: Vec<(TypeId, u32)>,
+    /// True to fill options and lists beside the route too, for types that refuse empty ones.
+    pub(crate) is_wide: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProbeKind {
+    /// Builds a value without this field. `is_varied` changes the samples of the others.
+    Omit { group: PositionGroup, field: Option<u32>, is_varied: bool },
+    /// Offers a struct a field that it does not have.
+    UnknownField(PositionGroup),
+    /// Offers an enum the variant with this number.
+    VariantAt(TypeId, u32),
+    /// Offers an enum the variant with this name.
+    VariantNamed(TypeId, &'static str),
+}
+
+#[derive(Debug)]
+pub(crate) struct Probe {
+    route: Route,
+    pub(crate) kind: ProbeKind,
+    /// Set if the type has accepted what it was offered, to a hash of the variant that it chose.
+    pub(crate) accepted: Option<u64>,
+}
+
+impl Plan {
+    /// Begins a pass that learns nothing of the shape.
+    pub(crate) fn begin_probe(&mut self, route: Route, kind: ProbeKind) {
+        self.probe = Some(Probe { route, kind, accepted: None });
+        (self.pass, self.time) = (self.pass + 1, 0);
+    }
+
+    pub(crate) fn probe_kind(&self) -> Option<ProbeKind> {
+        self.probe.as_ref().map(|probe| probe.kind)
+    }
+
+    pub(crate) fn accept_probe(&mut self, accepted: Option<u64>) {
+        self.probe.iter_mut().for_each(|probe| probe.accepted = accepted);
+    }
+
+    /// Returns false if a probe needs only the smallest value at this position.
+    pub(crate) fn explores(&self, position: PositionId) -> bool {
+        self.probe
+            .as_ref()
+            .is_none_or(|it| it.route.is_wide || it.route.positions.contains(&position))
+    }
+
+    /// Returns the variant that a probe needs of this enum; `None` outside of probes.
+    pub(super) fn probed_variant(&self, ty: TypeId, explore: bool) -> Option<Option<u32>> {
+        let Probe { route, kind, .. } = self.probe.as_ref()?;
+        Some(match kind {
+            ProbeKind::VariantAt(it, _) | ProbeKind::VariantNamed(it, _) if *it == ty => Some(0),
+            _ => {
+                let on_route = route.variants.iter().find(|(it, _)| explore && *it == ty);
+                on_route.map(|(_, variant)| *variant).or(self.types[ty].base)
+            }
+        })
+    }
+}
