@@ -33,6 +33,14 @@ struct Small {
     values: [f64; 7],
 }
 
+/// The next version of [`Small`].
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Evolved {
+    sequence: u64,
+    unit: Option<String>,
+    values: [f64; 7],
+}
+
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Block {
     sequence: u64,
@@ -47,10 +55,10 @@ fn small(sequence: u64) -> Small {
     Small { sequence: FIRST + sequence, values: [1.5; 7] }
 }
 
-/// A pair of nodes, and a stream from the one to the other.
-struct Pair<D> {
+/// A pair of nodes, and a stream from the one to the other, which reads it as `R`.
+struct Pair<D, R = D> {
     producer: Producer<D>,
-    consumer: Consumer<D>,
+    consumer: Consumer<R>,
     _nodes: [Network; 2],
 }
 
@@ -75,10 +83,14 @@ async fn pair<D: Serialize + DeserializeOwned + Send + 'static>() -> Pair<D> {
     pair_of(nodes().await).await
 }
 
-async fn pair_of<D: Serialize + DeserializeOwned + Send + 'static>(nodes: [Network; 2]) -> Pair<D> {
+async fn pair_of<D, R>(nodes: [Network; 2]) -> Pair<D, R>
+where
+    D: Serialize + DeserializeOwned + Send + 'static,
+    R: Serialize + DeserializeOwned + Send + 'static,
+{
     let producer = nodes[0].streams().producer::<D>().with_stream_id("bench").build();
     let producer = producer.expect("a producer");
-    let consumer = nodes[1].streams().consumer::<D>().with_stream_id("bench").build();
+    let consumer = nodes[1].streams().consumer::<R>().with_stream_id("bench").build();
     producer.when().online().await;
     Pair { producer, consumer, _nodes: nodes }
 }
@@ -100,12 +112,18 @@ where
     rate_of_pair(pair().await, span, style, make, sequence).await
 }
 
-async fn rate_of_pair<D: Send + 'static>(
-    Pair { mut producer, mut consumer, _nodes }: Pair<D>,
+/// Like [`rate`], for a consumer with another version of the type.
+async fn evolved_rate(span: Duration) -> f64 {
+    let sequence = |item: &Evolved| item.sequence - FIRST;
+    rate_of_pair(pair_of(nodes().await).await, span, Style::Feed, small, sequence).await
+}
+
+async fn rate_of_pair<D: Send + 'static, R: Send + 'static>(
+    Pair { mut producer, mut consumer, _nodes }: Pair<D, R>,
     span: Duration,
     style: Style,
     make: fn(u64) -> D,
-    sequence: fn(&D) -> u64,
+    sequence: fn(&R) -> u64,
 ) -> f64 {
     let begun = Instant::now();
     let sending = tokio::spawn(async move {
@@ -317,7 +335,10 @@ async fn main() {
         )
         .await;
     figures.compare("ping-pong", Unit::Seconds, Goal::Ratio(1.1), ping_pong, raw::ping_pong).await;
-    // The twins of these are ours: one consumer, an idle bulk lane, nodes without subscriptions.
+    // The twins of these are ours: equal types, one consumer, an idle bulk lane, nodes without
+    // subscriptions.
+    let equal = |span| rate(span, Style::Feed, small, small_of);
+    figures.compare("64B-evolved", Unit::PerSecond, Goal::Ratio(0.5), evolved_rate, equal).await;
     let (eight, one) = (|span| fan_out(span, 8), |span| fan_out(span, 1));
     figures.compare("8-consumers", Unit::PerSecond, Goal::Ratio(0.8), eight, one).await;
     figures

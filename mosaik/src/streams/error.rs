@@ -40,16 +40,17 @@ pub enum SubscribeError {
     /// up to 30 s.
     #[error("this node has too many subscriptions at the producer's node")]
     TooManySubscriptions,
-    /// The two sides disagree on what the type looks like on the wire: bring them to the same
-    /// version. Tried again when the producer's record changes, or after 30 s.
+    /// This version of the type cannot read the producer's; the consumer's log says what would
+    /// work. A producer of the previous release of mosaik refuses any other version. Tried again when
+    /// the producer's record changes, or after 30 s.
     #[error("the types differ: {}", difference_text(.producer, .consumer, .difference.as_ref()))]
     SchemaMismatch {
         /// The fingerprint of the producer's type.
         producer: Fingerprint,
         /// The fingerprint of the consumer's type.
         consumer: Fingerprint,
-        /// The first difference; `None` if the producer's schema is too large to send (over 64
-        /// KiB).
+        /// The incompatible part, or the first difference if the versions could not be compared;
+        /// `None` if the producer's schema is too large to send (over 64 KiB).
         difference: Option<Difference>,
     },
     /// The producer did not wait for this consumer any longer. Tried again with growing pauses of
@@ -86,10 +87,14 @@ impl SubscribeError {
 }
 
 impl SubscribeError {
-    pub(super) fn from_refusal(refusal: &SubscribeRefusal, ours: Option<&Schema>) -> Self {
+    /// `incompatible` is the part of the producer's type that the consumer has found it cannot read.
+    pub(super) fn from_refusal(
+        refusal: &SubscribeRefusal,
+        ours: Option<&Schema>,
+        incompatible: Option<Difference>,
+    ) -> Self {
         let Some(mismatch) = &refusal.mismatch else { return Self::from_reason(refusal.reason()) };
-        let theirs = mismatch.schema.as_ref();
-        let difference = theirs.zip(ours).and_then(|(theirs, ours)| ours.difference_of(theirs));
+        let difference = incompatible.or_else(|| ours?.difference_of(mismatch.schema.as_ref()?));
         Self::SchemaMismatch {
             producer: mismatch.producer,
             consumer: mismatch.consumer,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    consumer::position::ConsumerPosition,
+    consumer::{conversion::ItemConverter, position::ConsumerPosition},
     criteria::Criteria,
     frames::{self, DataFrame, FrameMark, Splitter},
     protocol::{
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     id::StreamId,
-    schema::{self, fuzzing::encoded},
+    schema::{self, checked_schema_of, fuzzing::encoded},
     test_hooks::decoder::Decoder,
 };
 
@@ -28,11 +28,14 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         consumer: 7,
         from,
         group,
+        layout: fingerprint,
     };
     let subscriptions = Decoder::new("streams/subscribe", |bytes| {
         schema::decode_prefix::<Subscribe>(bytes).is_ok()
     })
     .sample(encoded(&subscribe(Some(id), 1, From::Live, None)))
+    // The previous release sends no layout id.
+    .sample(encoded(&(VERSION, id, Some(id), 1_u64, 7_u64, From::Live, Some(id))))
     .sample(encoded(&subscribe(None, u64::MAX, From::Retained, Some(id))))
     .sample(encoded(&subscribe(
         None,
@@ -44,7 +47,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         schema::decode_prefix::<ConsumerMessage>(bytes).is_ok()
     })
     .sample(encoded(&ConsumerMessage::Taken(u64::MAX)))
-    .sample(encoded(&ConsumerMessage::Held { complete: true }));
+    .sample(encoded(&ConsumerMessage::Held { complete: true }))
+    .sample(encoded(&ConsumerMessage::CanRead(true)));
+    let layout = encoded(&**checked_schema_of::<Vec<u16>>().layout().expect("it is checked"));
+    let layouts = Decoder::new("streams/layout", |bytes| {
+        ItemConverter::plan(Some(&checked_schema_of::<Vec<u64>>()), Some(bytes)).is_ok()
+    })
+    .sample(layout.clone());
     let mismatch = StreamTypeMismatch { producer: id, consumer: id, schema: Some(vec![1; 30]) };
     let responses = Decoder::new("streams/answer", |bytes| {
         schema::decode_prefix::<ProducerMessage>(bytes).is_ok()
@@ -57,6 +66,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })))
     .sample(encoded(&ProducerMessage::AskAgain))
     .sample(encoded(&ProducerMessage::Ended { code: 10_413 }))
+    .sample(encoded(&ProducerMessage::Layout(Some(layout.into()))))
+    .sample(encoded(&ProducerMessage::Layout(None)))
     .sample(encoded(&ProducerMessage::Closing));
     let mut requests =
         Decoder::new("streams/request", |bytes| protocol::read_request(bytes).is_ok());
@@ -77,7 +88,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             [at(u64::MAX), framed(&[1]), self::marked(&[FrameMark::Skipped(u64::MAX)])].concat(),
         )
         .sample([at(1), self::marked(&[FrameMark::Redelivered(u64::MAX)])].concat());
-    vec![subscriptions, requests, acknowledgements, responses, items, positions]
+    vec![subscriptions, requests, acknowledgements, responses, layouts, items, positions]
 }
 
 /// Marks, and an item after each.

@@ -3,17 +3,20 @@
 //! The consumer opens the stream and sends its request; the stream stays open as long as the
 //! subscription lasts. Data flow on a stream of the bulk lane, which the producer opens for the
 //! slot that the consumer reserved. The consumer acknowledges them on the control stream. A later
-//! version may append fields to each message; any other change needs a new version number, which is
-//! refused.
+//! version may append fields to each message, and send a new kind to a peer that has said that it
+//! reads it; any other change needs a new version number, which is refused.
+//!
+//! If the types differ, the producer first sends its layout and waits for the consumer's verdict.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 
 use super::criteria::Criteria;
 use crate::{
     id::{StreamId, UniqueId},
-    schema::{self, Fingerprint, Schema},
+    schema::{self, Fingerprint, Schema, evolution::Layout},
     transport::{self, CloseReason, MessageError, MessageReader, decode_opening},
 };
 
@@ -24,8 +27,8 @@ pub(super) const VERSION: u16 = 1;
 const _: () = assert!(VERSION as u32 <= transport::VERSION);
 /// The largest message of a consumer, in bytes. With a larger one the subscription is refused.
 pub(super) const MESSAGE_LIMIT: usize = 4096;
-/// The largest encoded schema in a refusal. A larger one is omitted, so the consumer cannot name
-/// the differing field.
+/// The largest encoded schema or layout that a producer sends. A larger one is omitted: without the
+/// schema the consumer cannot name the differing field, and without the layout it is refused.
 const SCHEMA_LIMIT: usize = 64 * 1024;
 /// The largest message of a producer, in bytes.
 pub(super) const RESPONSE_LIMIT: usize = SCHEMA_LIMIT + 1024;
@@ -63,6 +66,25 @@ pub(super) struct Subscribe {
     pub(super) from: From,
     /// The share group that it is a member of.
     pub(super) group: Option<UniqueId>,
+    /// The layout id of the consumer's type, which says that it reads [`ProducerMessage::Layout`].
+    /// The previous release ends its request before this field.
+    #[serde(deserialize_with = "or_none")]
+    pub(super) layout: Option<UniqueId>,
+}
+
+/// Decodes a last field that may be missing.
+fn or_none<'de, D: Deserializer<'de>>(decoder: D) -> Result<Option<UniqueId>, D::Error> {
+    Ok(Option::deserialize(decoder).unwrap_or_default())
+}
+
+impl Subscribe {
+    /// Returns true if the consumer's type is equal to `ours`.
+    pub(super) fn has_type(&self, ours: &Schema) -> bool {
+        // An id that is the fingerprint adds no names of variants to compare.
+        let names = |id: Option<UniqueId>| id.filter(|id| *id != ours.fingerprint());
+        self.fingerprint == Some(ours.fingerprint())
+            && names(self.layout).zip(names(Some(ours.layout_id()))).is_none_or(|(a, b)| a == b)
+    }
 }
 
 /// The consumer's later messages.
@@ -74,6 +96,8 @@ pub(super) enum ConsumerMessage {
     /// After [`ProducerMessage::Closing`]: the consumer has taken data into memory; all of them if
     /// `complete`. Then the producer's node may stop.
     Held { complete: bool },
+    /// The response to [`ProducerMessage::Layout`]: true if the consumer reads that version.
+    CanRead(bool),
 }
 
 /// The producer's messages.
@@ -89,6 +113,15 @@ pub(super) enum ProducerMessage {
     Ended { code: u32 },
     /// Only items already queued for the consumer follow; it should buffer them in memory.
     Closing,
+    /// The producer has another version of the type: its encoded layout, unless that is too large.
+    /// The response to the request follows [`ConsumerMessage::CanRead`].
+    Layout(Option<Bytes>),
+}
+
+impl ProducerMessage {
+    pub(super) fn layout(layout: &Layout) -> Self {
+        Self::Layout(schema::encode(layout).ok().filter(|bytes| bytes.len() <= SCHEMA_LIMIT))
+    }
 }
 
 /// The reason for refusing a subscription.
@@ -169,6 +202,7 @@ mod tests {
             consumer: u64::MAX,
             from: From::At(StreamOffset { epoch: u64::MAX, next: u64::MAX }),
             group: Some(UniqueId::from("a group")),
+            layout: Some(UniqueId::from("a layout")),
         }
     }
 

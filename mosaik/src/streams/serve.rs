@@ -54,13 +54,19 @@ pub(super) async fn handle_request(
     if let (Err(reason), Some(registry)) = (&admitted, registry.upgrade()) {
         registry.unserved.rejected(*reason);
     }
+    let mut subscriber = Subscriber { link, writer, reader };
+    let (core, peer, request) = match admitted {
+        Ok(admitted) => admitted,
+        Err(reason) => return subscriber.refuse(SubscribeRefusal::new(reason)).await,
+    };
+    if let Err(refusal) = subscriber.check_type(&core, &request).await {
+        return subscriber.refuse(refusal).await;
+    }
+    // That may have taken a round trip, in which the peer's record may have changed.
+    let newest = registry.upgrade().and_then(|it| it.peer(peer.id(), subscriber.link.rtt()));
     // Nothing here may keep the streams of a node alive that is shutting down.
     drop(registry);
-    let subscriber = Subscriber { link, writer, reader };
-    match admitted {
-        Ok((core, peer, request)) => subscriber.serve(core, peer, request).await,
-        Err(reason) => subscriber.refuse(SubscribeRefusal::new(reason)).await,
-    }
+    subscriber.serve(core, newest.unwrap_or(peer), request).await;
 }
 
 /// Looks up the producer and the requesting peer; fails if either is unknown.

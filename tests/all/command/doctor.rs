@@ -73,7 +73,7 @@ async fn mismatched_settings_are_reported_with_their_nodes() {
     let _groups = [a, b].map(|node| super::running::join_total(node, GroupKey::random()));
     let _producer = a.streams().producer::<u8>().with_stream_id("prices").build().unwrap();
     let _consumers =
-        ["prices", "prizes"].map(|it| b.streams().consumer::<u16>().with_stream_id(it).build());
+        ["prices", "prizes"].map(|it| b.streams().consumer::<f32>().with_stream_id(it).build());
     let _caller = b.functions().caller::<u8, u8, ()>().with_function_id("square").build();
     discover_all(&nodes).await;
     let (code, output, _) = outcome(&mut observing(&name, a, "doctor")).await;

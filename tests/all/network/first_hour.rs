@@ -78,7 +78,18 @@ async fn both_ends_log_a_schema_mismatch([a, b]: [Network; 2]) {
     assert_logged(&log, 1, &format!("\"first.greeting\" is not sent to {receiver}"));
     assert_logged(&log, 2, &format!("\"first.greeting\" is not received from {sender}"));
     assert_logged(&log, 2, "`Greeting.lang` is no field at the producer and a string here");
+    assert_logged(&log, 2, "here; a field that only one side has must be an `Option`");
     assert_logged(&log, 3, "first.greeting");
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn compatible_version_of_a_type_is_logged_once([a, b]: [Network; 2]) {
+    let log = NodeLog::listen_at(Level::INFO);
+    let _producer = a.streams().producer::<u32>().with_stream_id("first.numbers").build().unwrap();
+    let _consumer = b.streams().consumer::<u64>().with_stream_id("first.numbers").build();
+    sleep(secs(120)).await;
+    assert_logged(&log, 1, "\"first.numbers\" has another, compatible version of its type");
+    assert_logged(&log, 1, "first.numbers");
 }
 
 #[mosaik::network_test(sim, seed = 1)]

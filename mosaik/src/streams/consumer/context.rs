@@ -34,8 +34,14 @@ impl SubscriptionContext {
 pub(super) enum Report {
     /// The producer could not be reached.
     Unreached { number: u64, peer: PeerId },
-    /// The subscription's latest error; `None` once it is connected.
-    Refused { number: u64, peer: PeerId, error: Option<SubscribeError> },
+    /// The subscription's latest error; `None` once it is connected. `advice` is the change that
+    /// would make incompatible types work.
+    Refused {
+        number: u64,
+        peer: PeerId,
+        error: Option<SubscribeError>,
+        advice: Option<&'static str>,
+    },
     /// The subscription's channel; `None` once that has ended.
     Channel { number: u64, channel: Option<ChannelInfo> },
     /// The subscription's producer announces the stream no more, and its data have ended.

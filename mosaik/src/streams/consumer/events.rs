@@ -36,8 +36,9 @@ pub enum Event {
     /// Items of a producer are missing. Reported after all earlier items were received, and
     /// before any later one is.
     Gap(Gap),
-    /// The type refuses an item of a producer, or panics while it reads it. The item is skipped;
-    /// the next one follows at once.
+    /// The type refuses an item of a producer, or panics while it reads it, or the item has a
+    /// variant or a number that this version of the type cannot hold. The item is skipped, in a
+    /// share group for all members; the next one follows at once.
     Undecodable {
         /// The sender of the item.
         #[debug("{}", producer.fmt_short())]

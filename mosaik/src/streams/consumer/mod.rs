@@ -5,6 +5,7 @@ mod builder;
 mod config;
 mod context;
 mod control;
+pub(super) mod conversion;
 mod events;
 mod inflow;
 pub(super) mod position;
@@ -60,6 +61,9 @@ use crate::{
 ///
 /// It discovers producers, connects and reconnects by itself. Unread items apply backpressure: a
 /// consumer that is kept but not read makes its producers wait.
+///
+/// Each producer may have another version of the type: its items are converted by serde's rules for
+/// names, aliases and defaults. See [upgrading](crate::guide::upgrading).
 ///
 /// Clones share the subscriptions: each item goes to one of them. The subscriptions end with the
 /// last clone.

@@ -272,22 +272,27 @@ impl Reader {
                     source.skip_duplicate();
                     continue;
                 }
-                Ok(Some(DataFrame::Item(frame))) => match decode(frame) {
-                    Ok(item) => {
-                        let bytes = frame.len();
-                        let redelivered = source.count(bytes);
-                        total.count(1, bytes);
-                        return Poll::Ready(Some(wrap(item, source, redelivered)));
-                    }
-                    Err(error) => {
-                        let bytes = frame.len();
-                        self.meter.count_undecodable();
-                        if source.skip_undecodable(bytes, &error, &self.events) {
-                            continue;
+                Ok(Some(DataFrame::Item(frame))) => {
+                    let bytes = frame.len();
+                    let decoded = match &mut source.converter {
+                        None => decode(frame),
+                        Some(converter) => converter.decode(frame, &decode),
+                    };
+                    match decoded {
+                        Ok(item) => {
+                            let redelivered = source.count(bytes);
+                            total.count(1, bytes);
+                            return Poll::Ready(Some(wrap(item, source, redelivered)));
                         }
-                        SourceEnd::Undecodable(error)
+                        Err(error) => {
+                            self.meter.count_undecodable();
+                            if source.skip_undecodable(bytes, &error, &self.events) {
+                                continue;
+                            }
+                            SourceEnd::Undecodable(error)
+                        }
                     }
-                },
+                }
                 Ok(Some(DataFrame::Mark(mark))) => {
                     source.apply_mark(mark, &self.events);
                     continue;

@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     budget::{Budget, FrameReservation},
+    conversion::ItemConverter,
     events::ConsumerEvents,
     inflow::{BufferingStatus, HeldBytes, Inflow},
     position::{ConsumerPosition, MissingItems},
@@ -34,7 +35,8 @@ const SHORT_CHUNK_BYTES: usize = 1000;
 const ACKNOWLEDGED_CHUNKS: usize = 64;
 
 /// If this many items in a row, from the first on, cannot be decoded, the producer is assumed to
-/// send another type and the subscription ends.
+/// send another type and the subscription ends. Not so if items are converted: they may all be of a
+/// new variant.
 const MAX_UNDECODABLE_AT_FIRST: u64 = 16;
 
 /// Signals that the application has taken items that are not acknowledged yet.
@@ -107,6 +109,8 @@ pub(super) struct SourceOutcome {
 pub(super) struct ItemSource {
     inflow: Inflow,
     pub(super) splitter: Splitter,
+    /// Set if the producer's version of the type has another encoding.
+    pub(super) converter: Option<ItemConverter>,
     pub(super) channel: Arc<Channel>,
     ended: Option<oneshot::Sender<SourceOutcome>>,
     pub(super) position: ConsumerPosition,
@@ -133,16 +137,18 @@ pub(super) struct ItemSourceParts {
     /// The start position; `None` in a share group.
     pub(super) offset: Option<StreamOffset>,
     pub(super) taken: Arc<TakenSignal>,
+    pub(super) converter: Option<ItemConverter>,
 }
 
 impl ItemSource {
     /// Creates a source, and a receiver that resolves when its data end for any reason.
     pub(super) fn new(parts: ItemSourceParts) -> (Self, oneshot::Receiver<SourceOutcome>) {
-        let ItemSourceParts { stream, slot, channel, offset, taken } = parts;
+        let ItemSourceParts { stream, slot, channel, offset, taken, converter } = parts;
         let (ended, end) = oneshot::channel();
         let source = Self {
             inflow: Inflow::new(stream),
             splitter: Splitter::new(),
+            converter,
             channel,
             ended: Some(ended),
             position: ConsumerPosition::new(offset),
@@ -207,7 +213,9 @@ impl ItemSource {
             );
         }
         events.undecodable(*producer, error);
-        stats.datums() > 0 || self.undecodable < MAX_UNDECODABLE_AT_FIRST
+        self.converter.is_some()
+            || stats.datums() > 0
+            || self.undecodable < MAX_UNDECODABLE_AT_FIRST
     }
 
     /// Records newly read chunks, and requests an acknowledgement if many were short.

@@ -15,17 +15,20 @@ use super::{
         DataEnd, END_CHECK_INTERVAL, RESPONSE_TIMEOUT, SubscriptionControl, acknowledge, arrival,
         linger,
     },
+    conversion::{ItemConverter, TypeRefusal},
     events::Event,
     retry::{ResubscribeTrigger, SubscriptionRetry},
     source::{ItemSource, ItemSourceParts, SourceEnd, TakenSignal},
 };
 use crate::{
     discovery::PeerEntry,
-    id::PeerId,
+    id::{PeerId, UniqueId},
     streams::{
         config::Pauses,
         error::SubscribeError,
-        protocol::{From, PROTOCOL, ProducerMessage, StreamOffset, Subscribe, VERSION},
+        protocol::{
+            ConsumerMessage, From, PROTOCOL, ProducerMessage, StreamOffset, Subscribe, VERSION,
+        },
         status::{Channel, ChannelInfo, State, Stats},
     },
     transport::{
@@ -44,7 +47,14 @@ pub(super) struct Subscription {
     retry: SubscriptionRetry,
     /// The data of the subscription before, which may not have been read to the end.
     draining: Option<oneshot::Receiver<()>>,
+    /// A digest of the producer and the layout that were last logged as compatible.
+    logged_layout: Option<UniqueId>,
+    /// The change that would work, if the last attempt ended with incompatible types.
+    advice: Option<&'static str>,
 }
+
+/// The consumer's verdict on the producer's version of the type.
+type TypeVerdict = Result<Option<ItemConverter>, TypeRefusal>;
 
 /// The way a subscription ended, which decides what happens to its control stream and unread data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +84,17 @@ impl Subscription {
     ) -> Self {
         let pauses = Pauses::new(core.config.backoff.clone(), context.random.clone());
         let retry = SubscriptionRetry::new(pauses);
-        Self { number, core, context, peer, dial, retry, draining: None }
+        Self {
+            number,
+            core,
+            context,
+            peer,
+            dial,
+            retry,
+            draining: None,
+            logged_layout: None,
+            advice: None,
+        }
     }
 
     pub(super) async fn run(mut self) {
@@ -143,11 +163,15 @@ impl Subscription {
             Ok(control) => control,
             Err(error) => return (ResubscribeTrigger::Pause, error),
         };
-        let offset = match timeout(RESPONSE_TIMEOUT, control.next()).await {
-            Ok(Ok(Some(ProducerMessage::Accepted(offset)))) => offset,
-            Ok(Ok(Some(ProducerMessage::Refused(refusal)))) => {
+        let response = self.receive_response(*entry.id(), &mut control);
+        let (offset, converter) = match timeout(RESPONSE_TIMEOUT, response).await {
+            Ok(Ok((Some(ProducerMessage::Accepted(offset)), Ok(converter)))) => (offset, converter),
+            Ok(Ok((Some(ProducerMessage::Refused(refusal)), verdict))) => {
                 log_version_refusal(&link, refusal.reason(), PROTOCOL, VERSION);
-                let error = SubscribeError::from_refusal(&refusal, self.core.schema.as_deref());
+                self.advice = verdict.as_ref().err().map(|it| it.advice);
+                let difference = verdict.err().and_then(|it| it.difference);
+                let ours = self.core.schema.as_deref();
+                let error = SubscribeError::from_refusal(&refusal, ours, difference);
                 let (control, discovery) = (Some(Box::new(control)), &self.context.discovery);
                 return (self.retry.after_refusal(&entry, &error, control, discovery).await, error);
             }
@@ -155,7 +179,37 @@ impl Subscription {
             Ok(Err(error)) => return lost(reason_of(&error)),
             Err(_) => return lost(CloseReason::Timeout),
         };
-        self.subscribed(entry, control, slot, offset).await
+        self.subscribed(entry, control, slot, offset, converter).await
+    }
+
+    /// Receives the response to the request. A producer with another version of the type first gets
+    /// the verdict on it.
+    async fn receive_response(
+        &mut self,
+        producer: PeerId,
+        control: &mut SubscriptionControl,
+    ) -> Result<(Option<ProducerMessage>, TypeVerdict), MessageError> {
+        let layout = match control.next().await? {
+            Some(ProducerMessage::Layout(layout)) => layout,
+            response => return Ok((response, Ok(None))),
+        };
+        let verdict = ItemConverter::plan(self.core.schema.as_deref(), layout.as_deref());
+        control.writer.send(&ConsumerMessage::CanRead(verdict.is_ok())).await?;
+        if let (Ok(_), Some(layout)) = (&verdict, &layout) {
+            self.log_compatible(producer, layout);
+        }
+        Ok((control.next().await?, verdict))
+    }
+
+    /// Logs that a producer has a compatible version of the type, but not at each new attempt.
+    fn log_compatible(&mut self, producer: PeerId, layout: &[u8]) {
+        let digest = UniqueId::hash(layout).derive(producer.as_bytes());
+        if self.logged_layout.replace(digest) != Some(digest) {
+            let (stream, producer) = (&self.core.config.name, producer.fmt_short());
+            tracing::info!(
+                "\"{stream}\" has another, compatible version of its type at {producer}"
+            );
+        }
     }
 
     async fn send_request(
@@ -185,6 +239,7 @@ impl Subscription {
             consumer: self.core.id,
             from,
             group: config.group,
+            layout: self.core.schema.as_ref().map(|schema| schema.layout_id()),
         };
         let sent = control.writer.send(&request).await;
         sent.map_err(|error| SubscribeError::Lost(reason_of(&error)))?;
@@ -198,6 +253,7 @@ impl Subscription {
         mut control: SubscriptionControl,
         mut slot: BulkSlot,
         offset: StreamOffset,
+        converter: Option<ItemConverter>,
     ) -> (ResubscribeTrigger, SubscribeError) {
         let channel = Arc::new(Channel {
             stream: self.core.config.stream_id,
@@ -230,6 +286,7 @@ impl Subscription {
             channel: channel.clone(),
             offset,
             taken: taken.clone(),
+            converter,
         };
         let (source, outcome) = ItemSource::new(parts);
         let mut ended = DataEnd::new(outcome);
@@ -387,8 +444,9 @@ impl Subscription {
     }
 
     /// Reports why the producer is not subscribed to, or that it is.
-    fn report_refusal(&self, peer: PeerId, error: Option<SubscribeError>) {
-        let refused = Report::Refused { number: self.number, peer, error };
+    fn report_refusal(&mut self, peer: PeerId, error: Option<SubscribeError>) {
+        let refused =
+            Report::Refused { number: self.number, peer, error, advice: self.advice.take() };
         self.context.report(refused);
     }
 }

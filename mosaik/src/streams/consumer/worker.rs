@@ -373,10 +373,10 @@ impl Worker {
                     self.avoid(&peer);
                 }
             }
-            Report::Refused { number, peer, error } => {
+            Report::Refused { number, peer, error, advice } => {
                 let subscribed = self.subscriptions.get(&peer);
                 if subscribed.is_some_and(|it| it.number == number && !it.is_draining()) {
-                    error.iter().for_each(|error| self.log.log_refusal(&peer, error));
+                    error.iter().for_each(|error| self.log.log_refusal(&peer, error, advice));
                     let is_lasting = error.as_ref().is_some_and(is_lasting);
                     self.core.set_refusal(peer, error);
                     if is_lasting {

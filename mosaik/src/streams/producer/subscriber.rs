@@ -29,6 +29,9 @@ const WAIT_FOR_CHANGE: Duration = Duration::from_secs(30);
 /// The time for a consumer to accept a control message. After it the stream is reset with
 /// `Timeout`.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for a consumer to say if it reads the producer's version of the type. After it the
+/// consumer is refused with `Timeout`.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a consumer may make no progress on data already sent, once the producer has ended.
 /// After it the connection is no longer kept open for that consumer.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(600);
@@ -65,6 +68,45 @@ impl Subscriber {
         send(&mut self.writer, message).await
     }
 
+    /// Checks that the consumer has the producer's type, or reads that version of it.
+    pub(in crate::streams) async fn check_type(
+        &mut self,
+        core: &ProducerState,
+        request: &Subscribe,
+    ) -> Result<(), SubscribeRefusal> {
+        let (Some(ours), Some(theirs)) = (&core.schema, request.fingerprint) else { return Ok(()) };
+        if request.has_type(ours) {
+            return Ok(());
+        }
+        let can_read = match request.layout.and_then(|_| ours.layout()) {
+            Some(layout) => self.request_verdict(ProducerMessage::layout(layout)).await,
+            None => Ok(false),
+        };
+        let refusal = match can_read {
+            Ok(true) => return Ok(()),
+            Ok(false) => {
+                core.log_mismatch(&self.link.peer(), theirs);
+                SubscribeRefusal::mismatch(ours, theirs)
+            }
+            Err(reason) => SubscribeRefusal::new(reason),
+        };
+        core.meter.rejected(refusal.reason());
+        Err(refusal)
+    }
+
+    /// Sends the producer's layout. Returns true if the consumer reads it.
+    async fn request_verdict(&mut self, layout: ProducerMessage) -> Result<bool, CloseReason> {
+        let exchange = async {
+            self.writer.send(&layout).await?;
+            self.reader.next().await
+        };
+        match timeout(VERDICT_TIMEOUT, exchange).await.map_err(|_| CloseReason::Timeout)? {
+            Ok(Some(ConsumerMessage::CanRead(can_read))) => Ok(can_read),
+            Ok(None) | Err(MessageError::Stream(_)) => Err(CloseReason::Cancelled),
+            _ => Err(CloseReason::ProtocolViolation),
+        }
+    }
+
     /// Serves the consumer until either side ends the subscription.
     pub(in crate::streams) async fn serve(
         mut self,
@@ -72,13 +114,6 @@ impl Subscriber {
         peer: PeerInfo,
         request: Subscribe,
     ) {
-        if let (Some(ours), Some(theirs)) = (&core.schema, request.fingerprint)
-            && ours.fingerprint() != theirs
-        {
-            core.meter.rejected(CloseReason::SchemaMismatch);
-            core.log_mismatch(peer.id(), theirs);
-            return self.refuse(SubscribeRefusal::mismatch(ours, theirs)).await;
-        }
         let (slot, is_member) = (request.slot, request.group.is_some());
         let (reply, response) = oneshot::channel();
         let response = match core.requests.unbounded_send(SubscriberRequest::Join(Box::new(Join {
@@ -304,6 +339,7 @@ async fn receive_acknowledgements(
                 core.leaving.count_report();
                 let next = match message {
                     ConsumerMessage::Taken(next) => next,
+                    ConsumerMessage::CanRead(_) => continue,
                     ConsumerMessage::Held { complete } => {
                         if complete {
                             outlet.set_held();

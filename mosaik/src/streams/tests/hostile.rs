@@ -56,6 +56,7 @@ impl Raw {
             consumer,
             from,
             group,
+            layout: None,
         };
         writer.send(&request).await.unwrap();
         let answer = soon(reader.next()).await.unwrap().unwrap();

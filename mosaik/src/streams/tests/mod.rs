@@ -2,6 +2,7 @@
 
 pub(in crate::streams) mod dated;
 mod eligibility;
+mod evolution;
 mod groups;
 mod hostile;
 mod lag;

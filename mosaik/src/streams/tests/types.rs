@@ -87,7 +87,7 @@ async fn types_that_differ_are_refused_with_both_fingerprints_and_the_field() {
     assert_eq!(*ours, crate::schema::schema_of::<Renamed>().fingerprint());
     assert!(difference.is_some());
     let text = error.to_string();
-    assert!(text.ends_with("is `celsius` as field 1 at the producer and `kelvin` as field 1 here"));
+    assert!(text.ends_with("is with `celsius` at the producer and with `kelvin` here"));
     assert!(!producer.is_online());
 }
 

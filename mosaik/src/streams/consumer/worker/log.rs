@@ -46,14 +46,20 @@ impl ConsumerLog {
     }
 
     /// Logs a producer's refusal, once for each cause.
-    pub(super) fn log_refusal(&mut self, producer: &PeerId, error: &SubscribeError) {
+    pub(super) fn log_refusal(
+        &mut self,
+        producer: &PeerId,
+        error: &SubscribeError,
+        advice: Option<&str>,
+    ) {
         let Some(remedy) = remedy(error) else { return };
         if self.is_logged(error) {
             return;
         }
         self.logged.push((*producer, discriminant(error)));
         let (stream, producer) = (&self.stream, producer.fmt_short());
-        tracing::warn!("\"{stream}\" is not received from {producer}: {error}; {remedy}");
+        let advice = advice.map(|advice| format!("{advice}; or ")).unwrap_or_default();
+        tracing::warn!("\"{stream}\" is not received from {producer}: {error}; {advice}{remedy}");
     }
 
     fn is_logged(&self, error: &SubscribeError) -> bool {

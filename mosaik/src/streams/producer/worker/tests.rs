@@ -45,6 +45,7 @@ async fn expiry_check_uses_the_renewed_ticket() {
         consumer: 1,
         from: From::Retained,
         group: None,
+        layout: None,
     };
     let info = PeerInfo::new(discovery.catalog().get(&peer).unwrap().clone(), None);
     let mut permit = worker.join(info, request).unwrap();
