@@ -50,9 +50,14 @@ pub enum CallError<E> {
     /// The request could not be encoded. The function was not called.
     #[error("the request could not be encoded: {0}")]
     Encode(EncodeError),
-    /// The function was called, and its response could not be decoded.
+    /// The function was called, and its response could not be decoded, for example because it has a
+    /// variant that the caller's version of the type lacks.
     #[error("the answer could not be decoded: {0}")]
     Decode(DecodeError),
+    /// The handlers have another version of the request's type, which lacks a variant that this request
+    /// uses, or has too narrow an integer for it. The text names it. The function was not called.
+    #[error("the function was not called, since its version cannot take this request: {0}")]
+    Unsupported(String),
 }
 
 /// A [`CallError`] that involves no encoding or decoding.
@@ -64,6 +69,7 @@ pub(super) enum Failure {
     Rejected(CloseReason),
     /// The text names the first difference.
     OtherTypes(String),
+    Unsupported(String),
     HandlerFailed,
     Transport(Box<dyn StdError + Send + Sync>),
 }
@@ -79,6 +85,7 @@ impl<E> From<Failure> for CallError<E> {
                 reason: format!("SchemaMismatch: {difference}").into(),
                 ..CloseReason::SchemaMismatch.into()
             }),
+            Failure::Unsupported(reason) => Self::Unsupported(reason),
             Failure::HandlerFailed => Self::HandlerFailed,
             Failure::Transport(error) => Self::Transport(error),
         }

@@ -1,21 +1,19 @@
 //! Fuzz targets for the messages of callers and handlers.
 
 use super::{
-    protocol::{CallHeader, CallResponseKind},
+    caller::resolution::CallConversions,
+    protocol::{CallHeader, CallResponseKind, HandlerTypes},
     report::FunctionProfile,
 };
 use crate::{
-    id::FunctionId,
-    schema::{declaration::TypeReport, fuzzing::encoded},
-    test_hooks::decoder::Decoder,
-    trace::TraceContext,
+    schema::fuzzing::encoded, test_hooks::decoder::Decoder, trace::TraceContext,
     transport::decode_message,
 };
 
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-fn types() -> Vec<TypeReport> {
-    FunctionProfile::of::<(u8, String), Option<u64>, ()>(None, None).types(FunctionId::zero())
+fn profile() -> FunctionProfile {
+    FunctionProfile::of::<(u8, String), Option<u64>, ()>(None, None)
 }
 
 pub(crate) fn decoders() -> Vec<Decoder> {
@@ -25,6 +23,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         wait_ms: 30_000,
         length: 7,
         trace: TraceContext::from_headers([(&"traceparent", &PARENT), (&"tracestate", &"a=b")]),
+        unusable: None,
     };
     let calls = Decoder::new("functions/call", |bytes| {
         decode_message::<CallHeader>(bytes).is_ok_and(|head| {
@@ -35,20 +34,22 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     });
     let responses = Decoder::new("functions/response", |bytes| {
         match CallResponseKind::split(&bytes.to_vec().into()) {
-            Some((CallResponseKind::OtherTypes, theirs)) => decode_message::<Vec<_>>(theirs)
-                .map(|theirs| TypeReport::first_difference(&types(), &theirs, "there"))
-                .is_ok(),
+            Some((CallResponseKind::OtherTypes, theirs)) => HandlerTypes::decode(theirs)
+                .map(|theirs| CallConversions::plan(&profile(), theirs))
+                .is_some(),
             other => other.is_some(),
         }
     });
     let message =
         |kind: CallResponseKind| kind.with(&"a response".to_owned()).expect("text can be encoded");
+    let other = || FunctionProfile::of::<u16, Option<u32>, ()>(None, None).handler_types(1);
     vec![
-        calls.sample(encoded(&head)),
+        calls.sample(encoded(&head)).sample(encoded(&CallHeader { unusable: Some(9), ..head })),
         responses
             .sample(message(CallResponseKind::Done))
             .sample(message(CallResponseKind::Failed))
             .sample([2])
-            .sample(CallResponseKind::OtherTypes.with(&types()).expect("types can be encoded")),
+            .sample(other().into_response())
+            .sample(HandlerTypes { layouts: None, ..other() }.into_response()),
     ]
 }

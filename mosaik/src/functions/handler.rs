@@ -10,7 +10,7 @@ pub use super::served::Stats;
 use super::{
     CallContext, Function, Functions, Streamed,
     contract::Contract,
-    protocol::{CallResponseKind, Response},
+    protocol::{CallResponseKind, Response, prefix},
     registry::FunctionRegistry,
     report::FunctionProfile,
     served::{FunctionOutput, ServedFunction},
@@ -56,8 +56,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         Self { functions, contract, max_concurrent: None, types: PhantomData }
     }
 
-    /// The id by which callers find it. Default: one that follows from the names of request and
-    /// response.
+    /// The id by which callers find it. Default: one that follows from the names of the request and
+    /// response types, so that it changes with a parameter or the name of a type.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
         self.contract.function_id = Some(id.into());
         self
@@ -163,12 +163,13 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     {
         let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
-        let serve = Arc::new(serve);
+        let (serve, types) = (Arc::new(serve), Res::schema());
         let service = Arc::new(ServedFunction {
             id,
             name,
             intent: self.contract.intent(),
-            types: Res::types(),
+            types: types.fingerprint(),
+            layout_id: prefix(&types.layout_id()),
             profile: FunctionProfile::of::<Req, Res, E>(zone, self.max_concurrent),
             serve: Box::new(move |request, context| {
                 let serve = serve.clone();

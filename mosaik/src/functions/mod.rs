@@ -54,7 +54,7 @@ pub use self::{
     protocol::{Response, Streamed},
 };
 use self::{
-    caller::{CallerState, MismatchLog},
+    caller::{CallerState, MismatchLog, ResolutionCache},
     meter::RejectedCallsMeter,
     registry::FunctionRegistry,
     report::HandlerReport,
@@ -101,6 +101,7 @@ struct FunctionsState {
     registry: Arc<FunctionRegistry>,
     callers: WeakList<CallerState>,
     mismatches: MismatchLog,
+    resolutions: ResolutionCache,
     zones: Zones,
 }
 
@@ -143,6 +144,7 @@ impl Functions {
             registry,
             callers: WeakList::default(),
             mismatches: MismatchLog::default(),
+            resolutions: ResolutionCache::default(),
             zones,
         }))
     }

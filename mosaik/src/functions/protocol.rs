@@ -3,11 +3,14 @@
 use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{
     id::UniqueId,
-    schema::{EncodeError, Fingerprint, Schema, Sent, checked_schema_of, encode_sent_into},
+    schema::{
+        self, EncodeError, Schema, Sent, checked_schema_of, declaration::TypeReport,
+        encode_sent_into, evolution::Layout,
+    },
     trace::TraceContext,
 };
 
@@ -19,6 +22,11 @@ const SMALL_BYTES: usize = 128;
 pub(super) const HEAD_BYTES: usize = 4 * 1024;
 /// The time for each part of a call to arrive. After it the call fails.
 pub(super) const ARRIVAL: Duration = Duration::from_secs(30);
+/// The largest [`HandlerTypes`], in bytes. A larger one is sent without layouts, and callers with
+/// other types are refused.
+const MAX_TYPES_BYTES: usize = 192 * 1024;
+/// The value of [`CallHeader::types`] that no handler has. It asks for the handler's types.
+pub(super) const NO_TYPES: u64 = 0;
 
 /// The first message of a call. The request follows as a separate message, which is read only if
 /// the header is accepted. Later versions append fields.
@@ -26,13 +34,23 @@ pub(super) const ARRIVAL: Duration = Duration::from_secs(30);
 pub(super) struct CallHeader {
     /// The first bytes of the function's id: enough to tell those apart that a node serves.
     pub(super) function: u64,
-    /// The first bytes of the fingerprint of request, response and error together.
+    /// The first bytes of the fingerprint of request, response and error together. For a handler with
+    /// `Capability::CallTypes` those of their layout id, or the [`digest`] of its own types.
     pub(super) types: u64,
     /// The caller's remaining timeout, in milliseconds.
     pub(super) wait_ms: u64,
     /// The length of the request, in bytes.
     pub(super) length: u64,
     pub(super) trace: Option<TraceContext>,
+    /// The [`digest`] of types with which the caller cannot make this call. A handler that still has
+    /// them refuses it.
+    #[serde(deserialize_with = "or_none", skip_serializing_if = "Option::is_none")]
+    pub(super) unusable: Option<u64>,
+}
+
+/// Decodes a last field that may be missing.
+fn or_none<'de, D: Deserializer<'de>>(decoder: D) -> Result<Option<u64>, D::Error> {
+    Ok(Option::deserialize(decoder).unwrap_or_default())
 }
 
 impl CallHeader {
@@ -40,6 +58,37 @@ impl CallHeader {
         // It is plain data, and all of it can be encoded.
         postcard::to_extend(self, Vec::with_capacity(48)).unwrap_or_default()
     }
+}
+
+/// The body of [`CallResponseKind::OtherTypes`]. Later versions append fields.
+#[derive(Serialize, Deserialize)]
+pub(super) struct HandlerTypes {
+    pub(super) reports: Vec<TypeReport>,
+    /// The first bytes of the layout id of all three types.
+    pub(super) layout_id: u64,
+    /// The layouts of request, response and error; `None` if they are too large.
+    pub(super) layouts: Option<[Layout; 3]>,
+}
+
+impl HandlerTypes {
+    /// Encodes the whole response.
+    pub(super) fn into_response(mut self) -> Bytes {
+        // It is plain data, and all of it can be encoded.
+        let encode = |it: &Self| {
+            schema::encode(&(CallResponseKind::OtherTypes as u8, it)).unwrap_or_default()
+        };
+        self.layouts = (encode(&self).len() <= MAX_TYPES_BYTES).then_some(self.layouts).flatten();
+        encode(&self)
+    }
+
+    pub(super) fn decode(body: &[u8]) -> Option<Self> {
+        (body.len() <= MAX_TYPES_BYTES).then(|| schema::decode_prefix(body).ok())?
+    }
+}
+
+/// Identifies encoded [`HandlerTypes`]. Unlike a layout id, it covers defaults and aliases.
+pub(super) fn digest(body: &[u8]) -> u64 {
+    prefix(&UniqueId::hash(body))
 }
 
 /// Encodes a request.
@@ -65,7 +114,7 @@ pub(super) enum CallResponseKind {
     Failed = 1,
     /// Nothing follows here: the items come over the bulk lane, one message each.
     Streamed = 2,
-    /// The function was not called, since its types differ. They follow. Only for a caller with
+    /// The function was not called, since its types differ. [`HandlerTypes`] follow. Only for a caller with
     /// `Capability::CallTypes`; any other gets the refusal `SchemaMismatch`.
     OtherTypes = 3,
 }
@@ -93,9 +142,9 @@ pub struct Streamed<T>(PhantomData<fn() -> T>);
 
 /// A function's response type: a value, or [a stream](Streamed) of values.
 pub trait Response<Req, E> {
-    /// The fingerprint of the request, response and error types.
+    /// The schema of the request, response and error types together.
     #[doc(hidden)]
-    fn types() -> Fingerprint;
+    fn schema() -> Arc<Schema>;
 
     /// The schemas of those types, each with its role.
     #[doc(hidden)]
@@ -104,8 +153,8 @@ pub trait Response<Req, E> {
 
 #[diagnostic::do_not_recommend]
 impl<Req: Sent, T: Sent, E: Sent> Response<Req, E> for T {
-    fn types() -> Fingerprint {
-        checked_schema_of::<(Req, T, E)>().fingerprint()
+    fn schema() -> Arc<Schema> {
+        checked_schema_of::<(Req, T, E)>()
     }
 
     fn schemas() -> [(&'static str, Arc<Schema>); 3] {
@@ -121,8 +170,8 @@ struct Items<T> {
 }
 
 impl<Req: Sent, T: Sent, E: Sent> Response<Req, E> for Streamed<T> {
-    fn types() -> Fingerprint {
-        checked_schema_of::<(Req, Items<T>, E)>().fingerprint()
+    fn schema() -> Arc<Schema> {
+        checked_schema_of::<(Req, Items<T>, E)>()
     }
 
     fn schemas() -> [(&'static str, Arc<Schema>); 3] {

@@ -49,7 +49,7 @@ pub(super) struct FunctionRegistry {
     /// By the first bytes of their ids.
     services: Mutex<BTreeMap<u64, Arc<ServedFunction>>>,
     budget: RequestBudget,
-    rejected: Arc<RejectedCallsMeter>,
+    pub(super) rejected: Arc<RejectedCallsMeter>,
     ids: SpanIds,
     pub(super) shutdown: Shutdown,
     has_served: AtomicBool,
@@ -64,6 +64,7 @@ struct AdmittedCall {
     /// The length of the request, in bytes.
     length: usize,
     has_same_types: bool,
+    unusable: Option<u64>,
     work: WorkGuard,
 }
 
@@ -130,7 +131,7 @@ impl FunctionRegistry {
             exchange.refuse(reason);
             Ok(())
         };
-        let AdmittedCall { service, context, until, length, has_same_types, work: _work } =
+        let AdmittedCall { service, context, until, length, has_same_types, unusable, work: _work } =
             match self.admit(caller, &head) {
                 Ok(admitted) => admitted,
                 Err(reason) => return refuse(exchange, reason),
@@ -141,15 +142,13 @@ impl FunctionRegistry {
             request = exchange.receive_within(limits).await?;
         }
         if !has_same_types {
-            // The sender of a long request waits for a slot, and would not read a response.
-            if request.is_none() || !exchange.link().supports(Capability::CallTypes) {
+            let (types, digest) = service.encoded_types();
+            if unusable == Some(*digest) || !exchange.link().supports(Capability::CallTypes) {
                 return refuse(exchange, CloseReason::SchemaMismatch);
             }
-            self.rejected.count(CloseReason::SchemaMismatch);
-            let encode =
-                || CallResponseKind::OtherTypes.with(&service.profile.types(service.id)).ok();
-            let types = service.encoded_types.get_or_init(encode).clone();
-            let types = types.ok_or(CloseReason::SchemaMismatch);
+            // Not counted, since the caller comes again. The sender of a long request waits for a
+            // slot and would not read a response, so it asks for the types separately.
+            let types = request.map(|_| types.clone()).ok_or(CloseReason::SchemaMismatch);
             return Box::pin(exchange.respond(types, Instant::now() + ARRIVAL)).await;
         }
         // The permit is held until all is sent, the memory until the function returns.
@@ -228,7 +227,7 @@ impl FunctionRegistry {
 
     /// Admits or refuses a call by its header.
     fn admit(&self, caller: &PeerId, head: &[u8]) -> Result<AdmittedCall, CloseReason> {
-        let CallHeader { function, types, wait_ms, length, trace } =
+        let CallHeader { function, types, wait_ms, length, trace, unusable } =
             decode_message(head).map_err(|_| CloseReason::ProtocolViolation)?;
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BYTES);
         let length = length.ok_or(CloseReason::ProtocolViolation)?;
@@ -237,12 +236,12 @@ impl FunctionRegistry {
         let caller = known.ok_or(CloseReason::UnknownPeer)?;
         let service =
             self.services.lock().get(&function).cloned().ok_or(CloseReason::FunctionNotFound)?;
-        let has_same_types = prefix(&service.types) == types;
         let until = self.authorize(&caller, &service)?;
+        let has_same_types = service.has_types(types);
         let left = LONGEST.min(Duration::from_millis(wait_ms));
         let trace = trace.and_then(TraceContext::checked);
         let context = CallContext { caller, deadline: Instant::now() + left, trace };
-        Ok(AdmittedCall { service, context, until, length, has_same_types, work })
+        Ok(AdmittedCall { service, context, until, length, has_same_types, unusable, work })
     }
 
     /// Checks that a peer may call, and returns when its access expires.

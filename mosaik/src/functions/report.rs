@@ -4,12 +4,17 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Functions, protocol::Response, served::ServedFunction};
+use super::{
+    Functions,
+    protocol::{HandlerTypes, Response},
+    served::ServedFunction,
+};
 use crate::{
     id::{FunctionId, PeerId},
     schema::{
         Fingerprint, Schema,
         declaration::{Declaration, Declarations, TypeReport},
+        evolution::Layout,
         sealed::ZoneLabel,
     },
 };
@@ -21,7 +26,7 @@ pub struct HandlerReport {
     /// The function. Its types have the roles `request`, `response` (`item` if it responds with a
     /// stream) and `error`.
     pub declaration: Declaration,
-    /// The digest of all three types, which a caller must share.
+    /// The digest of all three types. A caller with another one converts its calls, or is refused.
     pub fingerprint: Fingerprint,
     /// The number of calls that got a response.
     pub served: u64,
@@ -41,16 +46,16 @@ pub struct HandlerReport {
 pub struct CallerReport {
     /// The function, with the types of [`HandlerReport::declaration`].
     pub declaration: Declaration,
-    /// The digest of all three types, which a handler must share.
+    /// The digest of all three types. Calls to a handler with another one are converted, or refused.
     pub fingerprint: Fingerprint,
     /// The handlers that it may call.
     pub handlers: Vec<PeerId>,
 }
 
-/// The parts of a function's declaration that only reports need.
+/// The parts of a function's declaration that calls with equal types do not need.
 #[derive(Clone, Debug)]
 pub(super) struct FunctionProfile {
-    schemas: fn() -> [(&'static str, Arc<Schema>); 3],
+    pub(super) schemas: fn() -> [(&'static str, Arc<Schema>); 3],
     zone: Option<&'static ZoneLabel>,
     max_concurrent: Option<usize>,
 }
@@ -64,8 +69,20 @@ impl FunctionProfile {
     }
 
     /// Returns the function's types, with as many schemas as fit into a short message.
-    pub(super) fn types(&self, id: FunctionId) -> Vec<TypeReport> {
-        Declarations::within(48 * 1024).declare((id, None), None, (self.schemas)()).types
+    pub(super) fn types(&self) -> Vec<TypeReport> {
+        let mut declarations = Declarations::within(48 * 1024);
+        declarations.declare((FunctionId::zero(), None), None, (self.schemas)()).types
+    }
+
+    /// Returns the layouts of request, response and error. The first call traces them.
+    pub(super) fn layouts(&self) -> Option<[Arc<Layout>; 3]> {
+        let [request, response, error] = (self.schemas)().map(|(_, it)| it.layout().cloned());
+        Some([request?, response?, error?])
+    }
+
+    pub(super) fn handler_types(&self, layout_id: u64) -> HandlerTypes {
+        let layouts = self.layouts().map(|layouts| layouts.map(Arc::unwrap_or_clone));
+        HandlerTypes { reports: self.types(), layout_id, layouts }
     }
 }
 

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     CallContext,
     contract::Validators,
-    protocol::{ARRIVAL, CallResponseKind, MAX_BYTES},
+    protocol::{ARRIVAL, CallResponseKind, MAX_BYTES, digest, prefix},
     report::FunctionProfile,
 };
 use crate::{
@@ -50,9 +50,11 @@ pub(super) struct ServedFunction {
     /// The name, unless it is only the first digits of the id.
     pub(super) intent: Option<Arc<str>>,
     pub(super) types: Fingerprint,
+    /// The first bytes of the layout id of those types.
+    pub(super) layout_id: u64,
     pub(super) profile: FunctionProfile,
-    /// The response to a call with other types, encoded at the first one.
-    pub(super) encoded_types: OnceLock<Option<Bytes>>,
+    /// The response to a call with other types and its digest, encoded at the first one.
+    pub(super) encoded_types: OnceLock<(Bytes, u64)>,
     pub(super) serve: Box<Serve>,
     pub(super) require: Vec<Require>,
     pub(super) validators: Validators,
@@ -104,6 +106,19 @@ impl ServedFunction {
     /// Returns true if any peer may call.
     pub(super) fn is_open(&self) -> bool {
         self.require.is_empty() && self.validators.is_empty()
+    }
+
+    /// Returns true if a call whose header has these `types` is in this handler's encoding.
+    pub(super) fn has_types(&self, types: u64) -> bool {
+        types == self.layout_id || types == prefix(&self.types) || types == self.encoded_types().1
+    }
+
+    pub(super) fn encoded_types(&self) -> &(Bytes, u64) {
+        self.encoded_types.get_or_init(|| {
+            let response = self.profile.handler_types(self.layout_id).into_response();
+            let digest = digest(response.get(1..).unwrap_or_default());
+            (response, digest)
+        })
     }
 
     pub(super) async fn run(

@@ -67,7 +67,7 @@ impl NetworkKey {
 pub(crate) enum Capability {
     /// A request that the node has read does not count against the quota of its kind.
     LastingRequests = 1,
-    /// The node reads a handler's types as the response to a call with other types.
+    /// The node sends and reads a handler's types and layouts as the response to a call with other types.
     CallTypes = 2,
 }
 

@@ -16,12 +16,12 @@ use crate::{
         Functions,
         contract::Contract,
         meter::CallerMeter,
-        protocol::Response,
+        protocol::{Response, prefix},
         report::FunctionProfile,
         status::{HandlerConditions, When},
     },
     id::FunctionId,
-    schema::Fingerprint,
+    schema::{Fingerprint, Schema},
     tickets::{self, TicketValidator, ZoneRef},
 };
 
@@ -59,7 +59,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         }
     }
 
-    /// The function's id. Default: one that follows from the names of request and response.
+    /// The function's id. Default: one that follows from the names of the request and response
+    /// types, so that it changes with a parameter or the name of a type.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
         self.contract.function_id = Some(id.into());
         self
@@ -134,14 +135,19 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     where
         Res: Response<Req, E>,
     {
-        let functions = self.functions;
-        let caller = self.build_with(Res::types());
+        let (functions, schema) = (self.functions, Res::schema());
+        let caller = self.build_with(schema.fingerprint(), Some(schema));
         functions.0.callers.add(&caller.core);
         caller
     }
 
-    /// Builds a caller that presents this fingerprint of its types.
-    pub(super) fn build_with(mut self, types: Fingerprint) -> Caller<Req, Res, E>
+    /// Builds a caller that presents this fingerprint of its types. Without their `schema` it
+    /// converts nothing.
+    pub(super) fn build_with(
+        mut self,
+        types: Fingerprint,
+        schema: Option<Arc<Schema>>,
+    ) -> Caller<Req, Res, E>
     where
         Res: Response<Req, E>,
     {
@@ -173,6 +179,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             name,
             profile: FunctionProfile::of::<Req, Res, E>(zone, None),
             types,
+            layout_id: prefix(&schema.as_ref().map_or(types, |schema| schema.layout_id())),
+            schema,
             functions: self.functions.clone(),
             candidates: known,
             call_timeout: self.call_timeout,

@@ -31,11 +31,11 @@ impl Functions {
             return Err(CallError::TooLarge { size: request.len(), limit: MAX_BYTES });
         }
         let builder = Builder::<(), (), ()>::new(self, Some(function.declaration.id));
-        let caller = builder.build_with(function.fingerprint);
+        let caller = builder.build_with(function.fingerprint, None);
         let (call, response) = caller.core.call(request, timeout).await?;
         let value = match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
-                let beginning = Responses::<(), ()>::of(call, None);
+                let beginning = Responses::<(), ()>::of(call);
                 let responses = tokio::time::timeout(timeout, beginning).await;
                 let messages = responses.unwrap_or(Err(Failure::Timeout))?.into_messages();
                 return Ok(messages.map(|it| it.map_err(|it| Failure::from(it).into())).boxed());

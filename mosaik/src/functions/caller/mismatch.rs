@@ -1,15 +1,16 @@
-//! Explains to a caller how a handler's types differ from its own.
+//! Logs that a handler's types are incompatible with a caller's.
 
 use std::collections::BTreeSet;
 
 use super::CallerState;
 use crate::{
     id::{FunctionId, PeerId},
-    schema::declaration::TypeReport,
-    transport::decode_message,
-    util::{fmt::shown, sync::Mutex},
+    util::sync::Mutex,
 };
 
+/// The explanation of a mismatch without both sides' types.
+pub(super) const SAME_VERSION: &str =
+    "`mosaik describe` shows both; run the same version of them at both ends";
 /// The most mismatches that are remembered. Beyond it, an earlier one may be logged again.
 const MAX_LOGGED: usize = 256;
 
@@ -29,20 +30,10 @@ impl MismatchLog {
     }
 }
 
-/// Returns the first difference, and logs it once. `theirs` holds the handler's encoded types,
-/// if it has sent them.
-pub(super) fn explain_mismatch(caller: &CallerState, handler: PeerId, theirs: &[u8]) -> String {
-    let difference = decode_message::<Vec<TypeReport>>(theirs).ok().and_then(|theirs| {
-        TypeReport::first_difference(&caller.profile.types(caller.id), &theirs, "at the handler")
-    });
-    let difference = difference.map_or_else(|| "`mosaik describe` shows both".into(), shown);
+/// Logs the difference, once for each function and handler.
+pub(super) fn log_mismatch(caller: &CallerState, handler: PeerId, difference: &str) {
     if caller.functions.0.mismatches.insert(caller.id, handler) {
-        tracing::warn!(
-            "\"{}\" cannot be called at {}: the types differ: {difference}; run the same version \
-             of them at both ends",
-            caller.name,
-            handler.fmt_short(),
-        );
+        let (name, handler) = (&caller.name, handler.fmt_short());
+        tracing::warn!("\"{name}\" cannot be called at {handler}: the types differ: {difference}");
     }
-    difference
 }

@@ -4,6 +4,7 @@ mod builder;
 mod candidates;
 mod encoded;
 mod mismatch;
+pub(super) mod resolution;
 mod responses;
 mod search;
 
@@ -12,8 +13,9 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use self::resolution::ResponseDecoder;
 pub use self::{builder::Builder, responses::Responses};
-pub(super) use self::{mismatch::MismatchLog, search::CallerState};
+pub(super) use self::{mismatch::MismatchLog, resolution::ResolutionCache, search::CallerState};
 use super::{
     CallError, Streamed,
     error::Failure,
@@ -22,13 +24,15 @@ use super::{
 };
 use crate::{
     id::{FunctionId, PeerId},
-    schema::{self, DecodeError, Sent, sealed},
+    schema::{Sent, sealed},
     telemetry::Metered,
     transport::{MessageError, RequestError},
 };
 
 /// Calls a function at whichever peer serves it: the nearest, or one that is about as near. This
 /// node's own handler responds if no other can. Clones share what they know.
+///
+/// It converts requests and responses for a handler with a compatible version of the types.
 pub struct Caller<Req, Res, E = ()> {
     core: Arc<CallerState>,
     when: When,
@@ -61,9 +65,9 @@ impl<Req: Sent, Res: Sent, E: Sent> Caller<Req, Res, E> {
         call.exchange.conclude();
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Done, value)) => {
-                self.core.decode(value).map_err(CallError::Decode)
+                call.decoder.decode(CallResponseKind::Done, value).map_err(CallError::Decode)
             }
-            other => Err(self.core.error_of(other)),
+            other => Err(call.decoder.error_of(other)),
         }
     }
 }
@@ -80,13 +84,12 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
                 let left = timeout.saturating_sub(begun.elapsed());
-                let beginning =
-                    tokio::time::timeout(left, Responses::of(call, self.core.zone)).await;
+                let beginning = tokio::time::timeout(left, Responses::of(call)).await;
                 Ok(beginning.unwrap_or(Err(Failure::Timeout))?)
             }
             other => {
                 call.exchange.conclude();
-                Err(self.core.error_of(other))
+                Err(call.decoder.error_of(other))
             }
         }
     }
@@ -110,16 +113,14 @@ impl CallerState {
             _ => Ok(request),
         }
     }
+}
 
-    fn decode<T: Sent>(&self, value: &[u8]) -> Result<T, DecodeError> {
-        sealed::within(self.zone, || schema::decode(value))
-    }
-
+impl ResponseDecoder {
     /// Decodes a response without a value: the function's own error, or a malformed one.
     fn error_of<E: Sent>(&self, response: Option<(CallResponseKind, &[u8])>) -> CallError<E> {
         match response {
-            Some((CallResponseKind::Failed, error)) => {
-                self.decode(error).map_or_else(CallError::Decode, CallError::Application)
+            Some((kind @ CallResponseKind::Failed, error)) => {
+                self.decode(kind, error).map_or_else(CallError::Decode, CallError::Application)
             }
             _ => CallError::Transport(RequestError::Message(MessageError::Malformed).into()),
         }

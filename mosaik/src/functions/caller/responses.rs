@@ -9,13 +9,14 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream, stream::BoxStream};
 
-use super::search::OpenCall;
+use super::{resolution::ResponseDecoder, search::OpenCall};
 use crate::{
-    functions::{CallError, error::Failure, protocol::MAX_BYTES},
-    schema::{
-        self, Sent,
-        sealed::{self, ZoneLabel},
+    functions::{
+        CallError,
+        error::Failure,
+        protocol::{CallResponseKind, MAX_BYTES},
     },
+    schema::Sent,
     transport::RequestError,
 };
 
@@ -29,16 +30,14 @@ use crate::{
 #[debug("Responses")]
 pub struct Responses<T, E = ()> {
     messages: BoxStream<'static, Result<Bytes, RequestError>>,
-    zone: Option<&'static ZoneLabel>,
+    decoder: ResponseDecoder,
     types: PhantomData<fn() -> Result<T, E>>,
 }
 
 impl<T, E> Responses<T, E> {
     /// Receives the items of this call from the bulk lane.
-    pub(super) async fn of(
-        mut call: OpenCall,
-        zone: Option<&'static ZoneLabel>,
-    ) -> Result<Self, Failure> {
+    pub(super) async fn of(mut call: OpenCall) -> Result<Self, Failure> {
+        let decoder = call.decoder.clone();
         let reader = call.exchange.receive_stream(MAX_BYTES).await?;
         let messages = stream::unfold(Some((call, reader)), async |state| {
             let (mut call, mut reader) = state?;
@@ -56,7 +55,7 @@ impl<T, E> Responses<T, E> {
                 Err(error) => Some((Err(error), None)),
             }
         });
-        Ok(Self { messages: messages.boxed(), zone, types: PhantomData })
+        Ok(Self { messages: messages.boxed(), decoder, types: PhantomData })
     }
 
     pub(super) fn into_messages(self) -> BoxStream<'static, Result<Bytes, RequestError>> {
@@ -69,10 +68,9 @@ impl<T: Sent, E> Stream for Responses<T, E> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let message = ready!(self.messages.poll_next_unpin(cx));
-        let zone = self.zone;
         Poll::Ready(message.map(|message| match message {
             Ok(message) => {
-                sealed::within(zone, || schema::decode(&message)).map_err(CallError::Decode)
+                self.decoder.decode(CallResponseKind::Streamed, &message).map_err(CallError::Decode)
             }
             Err(error) => Err(Failure::from(error).into()),
         }))

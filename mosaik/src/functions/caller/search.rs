@@ -11,12 +11,14 @@ use tracing::Instrument;
 
 use super::{
     candidates::{HandlerCandidate, choose},
-    mismatch::explain_mismatch,
+    mismatch::{SAME_VERSION, log_mismatch},
+    resolution::{HandlerVersion, PreparedRequest, ResponseDecoder},
 };
 use crate::{
     functions::{
         Functions,
         access::HandlerAccess,
+        budget::SHORT_BYTES,
         contract::Validators,
         error::Failure,
         meter::CallerMeter,
@@ -24,11 +26,12 @@ use crate::{
         report::FunctionProfile,
     },
     id::{FunctionId, PeerId},
-    schema::{Fingerprint, sealed::ZoneLabel},
+    schema::{Fingerprint, Schema, sealed::ZoneLabel},
     system::spans,
     trace::{self, TraceContext},
     transport::{
-        CloseReason, DialError, Exchange, LEAST_UNUSED, OpenError, RequestError, StreamKind,
+        Capability, CloseReason, DialError, Exchange, LEAST_UNUSED, OpenError, RequestError,
+        StreamKind,
     },
     util::backoff::Backoff,
 };
@@ -42,6 +45,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The cap on timeouts: a century, in effect unlimited.
 const LONGEST_CALL: Duration = Duration::from_secs(100 * 365 * 86_400);
+/// The most exchanges about types in one attempt. Two suffice, unless the handler changes meanwhile.
+const MAX_TYPE_EXCHANGES: usize = 4;
 
 /// The state shared by all clones of a caller.
 pub(in crate::functions) struct CallerState {
@@ -51,6 +56,10 @@ pub(in crate::functions) struct CallerState {
     pub(in crate::functions) profile: FunctionProfile,
     /// The fingerprint of the request, response and error types.
     pub(in crate::functions) types: Fingerprint,
+    /// The first bytes of their layout id.
+    pub(super) layout_id: u64,
+    /// Their schema; `None` if this program does not have the types.
+    pub(super) schema: Option<Arc<Schema>>,
     pub(super) functions: Functions,
     pub(super) candidates: watch::Receiver<Vec<HandlerCandidate>>,
     pub(in crate::functions) call_timeout: Duration,
@@ -65,6 +74,7 @@ pub(in crate::functions) struct CallerState {
 pub(super) struct OpenCall {
     pub(super) exchange: Exchange,
     pub(super) access: HandlerAccess,
+    pub(super) decoder: ResponseDecoder,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -96,10 +106,12 @@ enum CallAttemptError {
 }
 
 /// The reason why a handler was not called.
-enum HandlerSkipReason {
+pub(super) enum HandlerSkipReason {
     Refused(CloseReason),
     /// The text names the first difference.
     OtherTypes(String),
+    /// The handler's version cannot take this request. The text says why.
+    Unsupported(String),
     /// The most calls are open at that peer.
     Full,
     Unreachable(Box<dyn StdError + Send + Sync>),
@@ -110,6 +122,7 @@ impl From<HandlerSkipReason> for Failure {
         match missed {
             HandlerSkipReason::Refused(reason) => Self::Rejected(reason),
             HandlerSkipReason::OtherTypes(difference) => Self::OtherTypes(difference),
+            HandlerSkipReason::Unsupported(reason) => Self::Unsupported(reason),
             HandlerSkipReason::Full => Self::Rejected(CloseReason::NoCapacity),
             HandlerSkipReason::Unreachable(error) => Self::Transport(error),
         }
@@ -146,7 +159,8 @@ impl CallerState {
                     Failure::Unavailable
                     | Failure::NetworkDown
                     | Failure::Rejected(_)
-                    | Failure::OtherTypes(_),
+                    | Failure::OtherTypes(_)
+                    | Failure::Unsupported(_),
                 ),
                 Some(lost),
             ) => Err(lost.into()),
@@ -201,9 +215,9 @@ impl CallerState {
                 outcome = self.attempt(&candidate, request, search, deadline, is_last) => outcome,
             };
             let failure = match outcome {
-                Ok((exchange, _permit, response)) => {
+                Ok((exchange, _permit, decoder, response)) => {
                     candidate.trust();
-                    return Ok((OpenCall { exchange, access, _permit }, response));
+                    return Ok((OpenCall { exchange, access, decoder, _permit }, response));
                 }
                 Err(failure) => failure,
             };
@@ -218,9 +232,14 @@ impl CallerState {
             search.attempted.push(*candidate.entry.id());
             match failure {
                 CallAttemptError::Passed(why) => {
+                    if let HandlerSkipReason::OtherTypes(difference) = &why {
+                        log_mismatch(self, *candidate.entry.id(), difference);
+                    }
                     search.hopeless += usize::from(matches!(
                         why,
-                        HandlerSkipReason::OtherTypes(_) | HandlerSkipReason::Full
+                        HandlerSkipReason::OtherTypes(_)
+                            | HandlerSkipReason::Unsupported(_)
+                            | HandlerSkipReason::Full
                     ));
                     search.missed = Some(why);
                 }
@@ -240,7 +259,7 @@ impl CallerState {
         search: &mut Search,
         deadline: Instant,
         is_last: bool,
-    ) -> Result<(Exchange, OwnedSemaphorePermit, Bytes), CallAttemptError> {
+    ) -> Result<(Exchange, OwnedSemaphorePermit, ResponseDecoder, Bytes), CallAttemptError> {
         let _under_way = candidate.begin();
         self.meter.attempt();
         let (inner, peer) = (&self.functions.0, &candidate.entry);
@@ -264,7 +283,13 @@ impl CallerState {
             }
         };
         let mut is_first = true;
-        loop {
+        let (mut version, mut type_exchanges) = (self.cached_version(*peer.id()), 0);
+        while type_exchanges <= MAX_TYPE_EXCHANGES {
+            let has_layouts = link.supports(Capability::CallTypes);
+            let request = match has_layouts {
+                true => self.prepare(request, &version),
+                false => PreparedRequest::new(prefix(&self.types), request.clone()),
+            };
             let Some(permit) = link.reserve_call() else {
                 return Err(CallAttemptError::Passed(HandlerSkipReason::Full));
             };
@@ -274,23 +299,35 @@ impl CallerState {
             search.is_in_flight = true;
             let sent = Instant::now();
             let left = deadline.saturating_duration_since(sent);
-            let head = self.head(request, search.trace.as_ref(), left).to_bytes();
+            let head = self.head(&request, search.trace.as_ref(), left).to_bytes();
             let exchange = async {
                 let mut exchange = opened?;
-                exchange.send_request(Some(&head), request.clone()).await?;
+                exchange.send_request(Some(&head), request.body.clone()).await?;
                 let response = exchange.receive_response(MAX_BYTES + 1).await?;
                 Ok((exchange, response))
             };
-            let other_types = |theirs: &[u8]| {
-                let difference = explain_mismatch(self, *peer.id(), theirs);
-                CallAttemptError::Passed(HandlerSkipReason::OtherTypes(difference))
-            };
             return Err(match exchange.await {
                 Ok((exchange, response)) => match CallResponseKind::split(&response) {
-                    Some((CallResponseKind::OtherTypes, theirs)) => other_types(theirs),
-                    _ => return Ok((exchange, permit, response)),
+                    Some((CallResponseKind::OtherTypes, theirs)) => {
+                        exchange.conclude();
+                        version = self.resolve(*peer.id(), theirs);
+                        type_exchanges += 1;
+                        continue;
+                    }
+                    _ => {
+                        let decoder =
+                            ResponseDecoder { zone: self.zone, conversions: request.conversions };
+                        return Ok((exchange, permit, decoder, response));
+                    }
                 },
-                Err(RequestError::Refused(CloseReason::SchemaMismatch)) => other_types(&[]),
+                Err(RequestError::Refused(CloseReason::SchemaMismatch)) => match request.refusal {
+                    Some((_, reason)) => CallAttemptError::Passed(reason),
+                    None if has_layouts && request.body.len() > SHORT_BYTES => {
+                        (version, type_exchanges) = (HandlerVersion::Unknown, type_exchanges + 1);
+                        continue;
+                    }
+                    None => break,
+                },
                 Err(RequestError::Open(OpenError::NoCapacity)) => {
                     CallAttemptError::Passed(HandlerSkipReason::Refused(CloseReason::NoCapacity))
                 }
@@ -325,15 +362,22 @@ impl CallerState {
                 Err(error) => CallAttemptError::Lost(error),
             });
         }
+        Err(CallAttemptError::Passed(HandlerSkipReason::OtherTypes(SAME_VERSION.to_owned())))
     }
 
-    fn head(&self, request: &Bytes, trace: Option<&TraceContext>, left: Duration) -> CallHeader {
+    fn head(
+        &self,
+        request: &PreparedRequest,
+        trace: Option<&TraceContext>,
+        left: Duration,
+    ) -> CallHeader {
         CallHeader {
             function: prefix(&self.id),
-            types: prefix(&self.types),
+            types: request.types,
             wait_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX).saturating_add(1),
-            length: request.len() as u64,
+            length: request.body.len() as u64,
             trace: trace.cloned(),
+            unusable: request.refusal.as_ref().map(|(digest, _)| *digest),
         }
     }
 }

@@ -1,0 +1,206 @@
+//! Converts calls for a handler that has another version of the function's types.
+//!
+//! Such a handler does not run the call, and responds with its layouts. The caller plans the
+//! conversions, and calls again in the handler's encoding. That call names the layouts by their digest,
+//! so a handler that has changed since responds with its new ones.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::{Bytes, BytesMut};
+
+use super::{CallerState, mismatch::SAME_VERSION, search::HandlerSkipReason};
+use crate::{
+    functions::{
+        protocol::{CallResponseKind, HandlerTypes, MAX_BYTES, NO_TYPES, digest},
+        report::FunctionProfile,
+    },
+    id::{FunctionId, PeerId},
+    schema::{
+        self, DecodeError, Sent,
+        declaration::TypeReport,
+        evolution::{Conversion, ConvertError, Fidelity, Incompatibility},
+        sealed::{self, ZoneLabel},
+    },
+    util::{fmt::shown, sync::Mutex},
+};
+
+/// The most resolutions that a node keeps. Beyond it, all handlers send their layouts again.
+const MAX_RESOLUTIONS: usize = 1024;
+
+/// The function, the address of the caller's schema, and the handler. The address stands for the Rust
+/// types, whose defaults and aliases no fingerprint covers.
+type ResolutionKey = (FunctionId, usize, PeerId);
+
+/// The resolutions of all callers of a node. Programs often build a caller for each call.
+#[derive(Default)]
+pub(in crate::functions) struct ResolutionCache(Mutex<BTreeMap<ResolutionKey, Arc<Resolution>>>);
+
+/// A handler's types, relative to the caller's.
+pub(super) enum HandlerVersion {
+    /// They are equal, or not known to differ.
+    Same,
+    /// They differ, and the handler could not send them.
+    Unknown,
+    Other(Arc<Resolution>),
+}
+
+/// The verdict on the types of one handler.
+pub(super) struct Resolution {
+    digest: u64,
+    /// The error names the first incompatibility.
+    conversions: Result<Arc<CallConversions>, String>,
+}
+
+pub(in crate::functions) struct CallConversions {
+    request: Conversion,
+    response: Conversion,
+    error: Conversion,
+}
+
+/// A request as it is sent to one handler.
+pub(super) struct PreparedRequest {
+    /// The header's field of that name.
+    pub(super) types: u64,
+    pub(super) body: Bytes,
+    pub(super) conversions: Option<Arc<CallConversions>>,
+    /// The digest of types with which the call cannot be made, and the reason. The handler is still
+    /// asked, since it may have others by now.
+    pub(super) refusal: Option<(u64, HandlerSkipReason)>,
+}
+
+impl PreparedRequest {
+    pub(super) fn new(types: u64, body: Bytes) -> Self {
+        Self { types, body, conversions: None, refusal: None }
+    }
+}
+
+impl CallerState {
+    fn resolution_key(&self, handler: PeerId) -> Option<ResolutionKey> {
+        Some((self.id, Arc::as_ptr(self.schema.as_ref()?).addr(), handler))
+    }
+
+    /// Returns the version that the handler had at the last call.
+    pub(super) fn cached_version(&self, handler: PeerId) -> HandlerVersion {
+        let cached = |key| self.functions.0.resolutions.0.lock().get(&key).cloned();
+        let resolution = self.resolution_key(handler).and_then(cached);
+        resolution.map_or(HandlerVersion::Same, HandlerVersion::Other)
+    }
+
+    /// Resolves the encoded [`HandlerTypes`] that a handler has sent, and caches the result.
+    pub(super) fn resolve(&self, handler: PeerId, encoded: &[u8]) -> HandlerVersion {
+        let conversions = match HandlerTypes::decode(encoded) {
+            Some(theirs) if theirs.layout_id == self.layout_id => None,
+            Some(theirs) if self.schema.is_some() => {
+                Some(CallConversions::plan(&self.profile, theirs).map(Arc::new))
+            }
+            _ => Some(Err(SAME_VERSION.to_owned())),
+        };
+        let resolution = conversions
+            .map(|conversions| Arc::new(Resolution { digest: digest(encoded), conversions }));
+        if let Some(key) = self.resolution_key(handler) {
+            let mut cache = self.functions.0.resolutions.0.lock();
+            cache.remove(&key);
+            if cache.len() >= MAX_RESOLUTIONS {
+                cache.clear();
+            }
+            cache.extend(resolution.clone().map(|resolution| (key, resolution)));
+        }
+        resolution.map_or(HandlerVersion::Same, HandlerVersion::Other)
+    }
+
+    pub(super) fn prepare(&self, request: &Bytes, version: &HandlerVersion) -> PreparedRequest {
+        let inquiry = PreparedRequest::new(NO_TYPES, Bytes::new());
+        let Resolution { digest, conversions } = match version {
+            HandlerVersion::Same => return PreparedRequest::new(self.layout_id, request.clone()),
+            HandlerVersion::Unknown => return inquiry,
+            HandlerVersion::Other(resolution) => &**resolution,
+        };
+        let converted = conversions.clone().map_err(HandlerSkipReason::OtherTypes).and_then(|it| {
+            Ok((it.convert_request(request).map_err(HandlerSkipReason::Unsupported)?, Some(it)))
+        });
+        match converted {
+            Ok((body, conversions)) => {
+                PreparedRequest { conversions, ..PreparedRequest::new(*digest, body) }
+            }
+            Err(reason) => PreparedRequest { refusal: Some((*digest, reason)), ..inquiry },
+        }
+    }
+}
+
+impl CallConversions {
+    /// Plans the conversions between a caller and a handler, or describes the first incompatibility.
+    pub(in crate::functions) fn plan(
+        ours: &FunctionProfile,
+        theirs: HandlerTypes,
+    ) -> Result<Self, String> {
+        let (role, at) = ((ours.schemas)()[1].0, "at the handler");
+        let has_same_role = theirs.reports.get(1).is_some_and(|it| it.role == role);
+        let layouts = theirs.layouts.filter(|_| has_same_role).zip(ours.layouts());
+        let Some((theirs, [request, response, error])) = layouts else {
+            let difference = TypeReport::first_difference(&ours.types(), &theirs.reports, at);
+            let difference = difference.map_or_else(|| "names of variants differ".into(), shown);
+            let advice = match has_same_role {
+                true => "the types are too large to be converted, so they must be equal",
+                false => "a function that begins or ceases to stream needs another name",
+            };
+            return Err(format!("{difference}; {advice}"));
+        };
+        // The handler has chosen a part of each text.
+        let cut = |Incompatibility { path, reader, writer, advice }| {
+            let [path, reader, writer] = [path, reader, writer].map(shown);
+            Incompatibility { path, reader, writer, advice }
+        };
+        let written = |it| format!("in the request, {}", cut(it).for_writer(at));
+        let read = |role, it| format!("in the {role}, {}", cut(it).for_reader(at));
+        let theirs = theirs.map(Arc::new);
+        Ok(Self {
+            request: theirs[0].can_read_parameters(&request).map_err(written)?,
+            response: response.can_read(&theirs[1]).map_err(|it| read(role, it))?,
+            error: error.can_read(&theirs[2]).map_err(|it| read("error", it))?,
+        })
+    }
+
+    /// Returns the request in the handler's encoding, or the reason why it has none.
+    fn convert_request(&self, request: &Bytes) -> Result<Bytes, String> {
+        if self.request.is_identity() {
+            return Ok(request.clone());
+        }
+        match convert(&self.request, request) {
+            Ok(request) if request.len() <= MAX_BYTES => Ok(request),
+            Ok(_) => Err("it would be longer than 64 MiB".into()),
+            Err(ConvertError::Exceeds(limit)) => Err(shown(format!("it needs {limit}"))),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+fn convert(conversion: &Conversion, value: &[u8]) -> Result<Bytes, ConvertError> {
+    let mut out = BytesMut::with_capacity(value.len());
+    conversion.convert(value, Fidelity::Lossy, &mut out)?;
+    Ok(out.freeze())
+}
+
+/// Decodes the responses of one call.
+#[derive(Clone)]
+pub(super) struct ResponseDecoder {
+    pub(super) zone: Option<&'static ZoneLabel>,
+    pub(super) conversions: Option<Arc<CallConversions>>,
+}
+
+impl ResponseDecoder {
+    pub(super) fn decode<T: Sent>(
+        &self,
+        kind: CallResponseKind,
+        value: &[u8],
+    ) -> Result<T, DecodeError> {
+        let is_error = kind == CallResponseKind::Failed;
+        let conversion =
+            self.conversions.as_ref().map(|it| if is_error { &it.error } else { &it.response });
+        let converted = conversion.filter(|it| !it.is_identity()).map(|it| convert(it, value));
+        let converted = converted.transpose()?;
+        sealed::within(self.zone, || schema::decode(converted.as_deref().unwrap_or(value)))
+    }
+}
+
+#[cfg(test)]
+mod tests;
