@@ -8,6 +8,10 @@ use smallvec::SmallVec;
 use super::{ConvertError, Layout, NodeId, ReadLimit, cursor::ValueCursor};
 use crate::schema::{DecodeError, shape::Leaf, varint};
 
+/// The bytes of defaults that a value may gain, and as many again for each MiB of its own. Beyond them
+/// it fails with [`DecodeError::TooLong`], since the reader's layout may be untrusted too.
+const MAX_FILLED: usize = 16 << 20;
+
 pub(super) type StepId = usize;
 
 /// The plan for converting the values of one pair of layouts; see [`Layout::can_read`].
@@ -157,8 +161,9 @@ impl Conversion {
         fidelity: Fidelity,
         out: &mut BytesMut,
     ) -> Result<&'a [u8], ConvertError> {
+        let fill_left = MAX_FILLED.saturating_add(input.len().saturating_mul(MAX_FILLED >> 20));
         let mut input = ValueCursor::new(input);
-        Converter { plan: self, fidelity, out }.step(0, &mut input)?;
+        Converter { plan: self, fidelity, out, fill_left }.step(0, &mut input)?;
         Ok(input.rest)
     }
 }
@@ -168,6 +173,7 @@ struct Converter<'a> {
     plan: &'a Conversion,
     fidelity: Fidelity,
     out: &'a mut BytesMut,
+    fill_left: usize,
 }
 
 impl Converter<'_> {
@@ -220,7 +226,12 @@ impl Converter<'_> {
     fn part(&mut self, part: &PartStep, input: &mut ValueCursor<'_>) -> Result<(), ConvertError> {
         match part {
             PartStep::Convert(step) => return self.step(*step, input),
-            PartStep::Fill(default) => self.out.extend_from_slice(default),
+            PartStep::Fill(default) => {
+                // Even an empty default takes time.
+                let left = self.fill_left.checked_sub(default.len().max(1));
+                self.fill_left = left.ok_or(DecodeError::TooLong)?;
+                self.out.extend_from_slice(default);
+            }
             PartStep::Drop { node, default, limit } => {
                 let dropped = input.value(&self.plan.writer, *node)?;
                 if self.fidelity == Fidelity::Lossless && default.as_deref() != Some(dropped) {

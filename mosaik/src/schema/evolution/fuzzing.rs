@@ -50,7 +50,7 @@ fn with_field(nodes: impl FnOnce(NodeId) -> Vec<Node>) -> Vec<u8> {
     let mut layout = Layout::clone(checked_schema_of::<Read>().layout().expect("it is checked"));
     let (first, names) = (layout.nodes.len() as NodeId, vec!["more".into()]);
     if let Node::Struct { fields, .. } = &mut layout.nodes[layout.root as usize] {
-        fields.insert(0, Member { names, node: first, default: FieldDefault::Required });
+        fields.insert(0, Member { names, node: first, default: FieldDefault::Varying });
     }
     layout.nodes.extend(nodes(first));
     encoded(&Layout { id: UniqueId::zero(), ..layout })

@@ -258,16 +258,21 @@ impl<'a> Planner<'a> {
         let targets = self.match_names(ours, theirs)?;
         let mut missing: Vec<_> = ours.iter().map(Some).collect();
         targets.iter().flatten().for_each(|at| missing[*at] = None);
-        let unknown = theirs.iter().zip(&targets).find(|(_, target)| target.is_none());
+        let unknown = theirs.iter().zip(&targets).filter(|(_, target)| target.is_none());
+        let is_required = |field: &Member| field.default == FieldDefault::Required;
+        let unknown = unknown.min_by_key(|(field, _)| !is_required(field));
         match (missing.iter().flatten().next(), unknown) {
             (Some(added), Some((removed, _))) => {
                 let [ours, theirs] = [added, removed].map(|it| format!("with `{}`", it.names[0]));
                 return Err(refusal(&self.path_of(""), ours, theirs, ADD_ALIAS));
             }
-            (_, Some((field, _))) if denies_unknown => {
+            (_, Some((field, _))) if denies_unknown || is_required(field) => {
                 let (path, theirs) =
                     (self.path_of(&field.names[0]), self.writer.describe(field.node));
-                let advice = "remove `#[serde(deny_unknown_fields)]` first";
+                let advice = match is_required(field) {
+                    true => MAKE_OPTIONAL,
+                    false => "remove `#[serde(deny_unknown_fields)]` first",
+                };
                 return Err(refusal(&path, "no field".into(), theirs, advice));
             }
             _ => {}

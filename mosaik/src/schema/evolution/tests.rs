@@ -166,7 +166,7 @@ fn each_pair_reads_as_through_json_or_is_refused() {
     let pairs = versions.iter().flat_map(|reader| versions.iter().map(move |it| (reader, it)));
     let accepted: Vec<_> =
         pairs.filter_map(|(reader, writer)| compare(reader, writer, rng)).collect();
-    assert!(accepted.len() > 140 && accepted.iter().all(|compared| *compared > 0), "{accepted:?}");
+    assert!(accepted.len() > 120 && accepted.iter().all(|compared| *compared > 0), "{accepted:?}");
 }
 
 #[test]
@@ -174,6 +174,9 @@ fn refusals_name_the_field_and_what_would_work() {
     let required = refusal::<Nested<Required>, Nested<Base>>();
     assert!(required.starts_with("`Nested.first._.unit` is a string here and no field there"));
     assert!(required.contains("must be an `Option` or have `#[serde(default)]`"));
+    assert!(
+        refusal::<Base, Required>().starts_with("`Base.unit` is no field here and a string there")
+    );
     let replaced = refusal::<Replaced, Base>();
     assert!(replaced.contains("with `key` here and with `id` there") && replaced.contains("alias"));
     assert!(refusal::<Closed, Optional>().contains("deny_unknown_fields"));
@@ -244,6 +247,26 @@ fn parameters_may_differ_by_trailing_options() {
     assert_eq!(read((5_u8, 6_u8)), Some(((5_u8, 6_u8), None::<u8>)));
     assert_eq!(read((5_u8, 6_u8, Some(7_u8))), Some((5_u8, 6_u8)));
     assert_eq!(read::<(u8, u8), _>(5_u8), None);
+    assert_eq!(read::<u8, _>((5_u8, 6_u8)), None);
+}
+
+#[test]
+fn defaults_cannot_multiply_a_value_without_limit() {
+    fn large() -> String {
+        "x".repeat(1 << 20)
+    }
+    types! {
+        struct Small { id: u8 }
+        struct Large { id: u8, #[serde(default = "large")] text: String }
+    }
+    let read = |count| {
+        convert::<Vec<Large>, _>(
+            &Vec::from_iter((0..count).map(|id| Small { id })),
+            Fidelity::Lossy,
+        )
+    };
+    assert_eq!(read(3).map(|all| all.len()), Ok(3));
+    assert!(read(17).is_err());
 }
 
 #[test]
