@@ -98,7 +98,8 @@ impl SettingsCheck<'_> {
             Finding::problem(
                 check,
                 text,
-                "run the same version on all; `mosaik describe` shows the types",
+                "finish the rollout; the logs say whether the versions are compatible, and `mosaik \
+                 describe` shows them",
             )
         });
         types.collect()
