@@ -8,9 +8,9 @@ use crate::schema::{
     varint::{self, VarintError},
 };
 
-/// The parts without bytes, such as `()`, that each byte of the input pays for. An element of a
-/// sequence without bytes counts as this many.
-const EMPTY_PARTS_PER_BYTE: usize = 16;
+/// The values with parts, and those without bytes such as `()`, that each byte of the input pays for.
+/// An element of a sequence without bytes counts as this many. More fail with [`DecodeError::TooLong`].
+const PARTS_PER_BYTE: usize = 16;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
@@ -18,15 +18,14 @@ type Result<T> = std::result::Result<T, DecodeError>;
 pub(super) struct ValueCursor<'a> {
     pub(super) rest: &'a [u8],
     levels_left: u8,
-    empty_parts_left: usize,
+    parts_left: usize,
 }
 
 impl<'a> ValueCursor<'a> {
     pub(super) fn new(input: &'a [u8]) -> Self {
-        let empty_parts_left =
-            (SPARE_EMPTY_ELEMENTS + input.len()).saturating_mul(EMPTY_PARTS_PER_BYTE);
+        let parts_left = (SPARE_EMPTY_ELEMENTS + input.len()).saturating_mul(PARTS_PER_BYTE);
         // A variant's content is a level of its own here, and not in the decoder.
-        Self { rest: input, levels_left: MAX_DEPTH.saturating_mul(2), empty_parts_left }
+        Self { rest: input, levels_left: MAX_DEPTH.saturating_mul(2), parts_left }
     }
 
     #[inline]
@@ -75,11 +74,11 @@ impl<'a> ValueCursor<'a> {
         &mut self,
         read: impl FnOnce(&mut Self) -> std::result::Result<(), E>,
     ) -> std::result::Result<(), E> {
-        let before = self.rest.len();
+        self.count_parts(1)?;
         self.levels_left = self.levels_left.checked_sub(1).ok_or(DecodeError::TooDeep)?;
         read(self)?;
         self.levels_left += 1;
-        Ok(self.count_if_empty(before, 1)?)
+        Ok(())
     }
 
     /// Reads the elements of a sequence or map.
@@ -92,17 +91,16 @@ impl<'a> ValueCursor<'a> {
         for _ in 0..count {
             let before = self.rest.len();
             read(self)?;
-            self.count_if_empty(before, EMPTY_PARTS_PER_BYTE - 1)?;
+            if self.rest.len() == before {
+                self.count_parts(PARTS_PER_BYTE - 1)?;
+            }
         }
         Ok(())
     }
 
     #[inline]
-    fn count_if_empty(&mut self, before: usize, parts: usize) -> Result<()> {
-        if self.rest.len() == before {
-            self.empty_parts_left =
-                self.empty_parts_left.checked_sub(parts).ok_or(DecodeError::TooLong)?;
-        }
+    fn count_parts(&mut self, parts: usize) -> Result<()> {
+        self.parts_left = self.parts_left.checked_sub(parts).ok_or(DecodeError::TooLong)?;
         Ok(())
     }
 
@@ -117,7 +115,7 @@ impl<'a> ValueCursor<'a> {
     #[inline]
     fn skip(&mut self, layout: &Layout, id: NodeId) -> Result<()> {
         let length = match layout.node(id) {
-            Node::Leaf(Leaf::Unit) => return self.count_if_empty(self.rest.len(), 1),
+            Node::Leaf(Leaf::Unit) => return self.count_parts(1),
             Node::Leaf(Leaf::Bool | Leaf::I8 | Leaf::U8) => 1,
             Node::Leaf(Leaf::F32) => 4,
             Node::Leaf(Leaf::F64) => 8,

@@ -10,8 +10,8 @@ use super::{
 
 /// The most parts and names that are compared for one pair of layouts. A larger pair is refused.
 const MAX_WORK: usize = 1 << 15;
-/// A path is cut after this many bytes.
-const MAX_PATH: usize = 160;
+/// A path is cut after this many characters.
+const MAX_PATH: usize = 128;
 
 const KEEP_TYPE: &str =
     "keep the type and add a field for the new one; only an integer may be widened";
@@ -19,8 +19,8 @@ const KEEP_KEY: &str =
     "keep the type of a map's key or a set's element, which are compared by their bytes";
 const MAKE_OPTIONAL: &str = "a field that only one side has must be an `Option` or have \
     `#[serde(default)]`";
-const ADD_ALIAS: &str = "if the field was renamed, give it `#[serde(alias = \"..\")]` with its \
-    old name; otherwise remove one field and add the other in separate releases";
+const ADD_ALIAS: &str = "if it was renamed, give it `#[serde(alias = \"..\")]` with its \
+    old name; otherwise remove one and add the other in separate releases";
 
 type Verdict<T> = Result<T, Incompatibility>;
 
@@ -158,11 +158,8 @@ impl<'a> Planner<'a> {
 
     fn path_of(&self, name: &str) -> String {
         let path = &self.pairs[self.current].path;
-        if name.is_empty() || path.len() > MAX_PATH {
-            path.clone()
-        } else {
-            format!("{path}.{name}")
-        }
+        let dot = if name.is_empty() { "" } else { "." };
+        path.chars().chain(dot.chars()).chain(name.chars()).take(MAX_PATH).collect()
     }
 
     /// Records a part of the current pair that the reader cannot hold, and returns its number.
@@ -208,9 +205,10 @@ impl<'a> Planner<'a> {
             (Node::Struct { fields, denies_unknown, .. }, Node::Struct { fields: theirs, .. }) => {
                 self.fields(fields, theirs, *denies_unknown)?
             }
-            (Node::Enum { variants, other, .. }, Node::Enum { variants: theirs, .. }) => {
-                self.variants(variants, theirs, *other)?
-            }
+            (
+                Node::Enum { variants, other, .. },
+                Node::Enum { variants: theirs, other: their_other, .. },
+            ) => self.variants((variants, *other), (theirs, *their_other))?,
             _ => return Err(self.differ(pair, self.advice_on_type())),
         })
     }
@@ -262,10 +260,7 @@ impl<'a> Planner<'a> {
         let is_required = |field: &Member| field.default == FieldDefault::Required;
         let unknown = unknown.min_by_key(|(field, _)| !is_required(field));
         match (missing.iter().flatten().next(), unknown) {
-            (Some(added), Some((removed, _))) => {
-                let [ours, theirs] = [added, removed].map(|it| format!("with `{}`", it.names[0]));
-                return Err(refusal(&self.path_of(""), ours, theirs, ADD_ALIAS));
-            }
+            (Some(added), Some((removed, _))) => return Err(self.probable_rename(added, removed)),
             (_, Some((field, _))) if denies_unknown || is_required(field) => {
                 let (path, theirs) =
                     (self.path_of(&field.names[0]), self.writer.describe(field.node));
@@ -297,6 +292,11 @@ impl<'a> Planner<'a> {
         Ok(Step::Parts { parts: parts.into_iter().map(|(_, part)| part).collect(), order })
     }
 
+    fn probable_rename(&self, ours: &Member, theirs: &Member) -> Incompatibility {
+        let [ours, theirs] = [ours, theirs].map(|it| format!("with `{}`", it.names[0]));
+        refusal(&self.path_of(""), ours, theirs, ADD_ALIAS)
+    }
+
     fn field(&mut self, ours: Option<&Member>, theirs: &Member) -> PartStep {
         match ours {
             Some(ours) => PartStep::Convert(self.part(&ours.names[0], ours.node, theirs.node)),
@@ -321,13 +321,21 @@ impl<'a> Planner<'a> {
         Err(refusal(&path, ours, "no field".into(), advice))
     }
 
+    /// Each enum comes with the number of its `#[serde(other)]` variant.
     fn variants(
         &mut self,
-        ours: &[Member],
-        theirs: &[Member],
-        other: Option<u32>,
+        (ours, other): (&[Member], Option<u32>),
+        (theirs, their_other): (&[Member], Option<u32>),
     ) -> Verdict<Step> {
         let targets = self.match_names(ours, theirs)?;
+        let mut missing: Vec<_> = ours.iter().map(Some).collect();
+        let known = targets.iter().flatten().copied().chain(other.map(|at| at as usize));
+        known.for_each(|at| missing[at] = None);
+        let unknown =
+            (0..).zip(&targets).position(|(at, it)| it.is_none() && Some(at) != their_other);
+        if let (Some(added), Some(removed)) = (missing.into_iter().flatten().next(), unknown) {
+            return Err(self.probable_rename(added, &theirs[removed]));
+        }
         // Bytes that are no variant of the writer must not pass as one of the reader.
         if !targets.iter().copied().eq((0..ours.len()).map(Some)) {
             self.changing.push(self.current);

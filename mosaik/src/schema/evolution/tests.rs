@@ -170,6 +170,7 @@ fn refusals_name_the_field_and_what_would_work() {
     );
     let replaced = refusal::<Replaced, Base>();
     assert!(replaced.contains("with `key` here and with `id` there") && replaced.contains("alias"));
+    assert!(refusal::<Result<u8, u8>, Kind>().contains("with `Ok` here and with `Idle` there"));
     assert!(refusal::<Closed, Optional>().contains("deny_unknown_fields"));
     assert!(refusal::<Base<Kind, i16>, Base>().starts_with("`Base.id` is i16 here and u16 there"));
     for key in [
