@@ -3,7 +3,7 @@
 use mosaik::{futures::StreamExt, tag};
 use mosaik_tests::{eventually, nodes, secs, within};
 
-mod narrow {
+mod whole {
     #[mosaik::stream("tests.streams.shape")]
     #[derive(Debug, Clone, PartialEq)]
     pub struct Shape {
@@ -11,11 +11,11 @@ mod narrow {
     }
 }
 
-mod wide {
+mod fractional {
     #[mosaik::stream("tests.streams.shape")]
     #[derive(Debug, Clone, PartialEq)]
     pub struct Shape {
-        pub side: u64,
+        pub side: f32,
     }
 }
 
@@ -30,10 +30,10 @@ mod moved {
 #[tokio::test]
 async fn consumer_is_refused_by_schema_and_not_by_type_name() {
     let [a, b, c] = nodes().await;
-    let producer = narrow::Shape::producer(&a);
-    let other_shape = wide::Shape::consumer(&b);
+    let producer = whole::Shape::producer(&a);
+    let other_shape = fractional::Shape::consumer(&b);
     let mut other_name = moved::Renamed::consumer(&c);
-    within(secs(5), "a send", producer.send(narrow::Shape { side: 3 })).await.unwrap();
+    within(secs(5), "a send", producer.send(whole::Shape { side: 3 })).await.unwrap();
     let received = within(secs(5), "its arrival", other_name.next()).await;
     assert_eq!(received, Some(moved::Renamed { side: 3 }));
     assert_eq!(producer.consumers().count(), 1);
