@@ -13,8 +13,7 @@ const MAX_NAME: usize = 256;
 
 pub(in crate::schema) type NodeId = u32;
 
-/// One version of a type: its shape, aliases and defaults. The encoding is part of the protocols
-/// and of the disk format.
+/// One version of a type: its shape, aliases and defaults. The encoding is part of the protocols.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "(UniqueId, NodeId, Vec<Node>)")]
 pub(crate) struct Layout {
