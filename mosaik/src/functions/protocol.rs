@@ -3,7 +3,7 @@
 use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     id::UniqueId,
@@ -44,13 +44,11 @@ pub(super) struct CallHeader {
     pub(super) trace: Option<TraceContext>,
     /// The [`digest`] of types with which the caller cannot make this call. A handler that still has
     /// them refuses it.
-    #[serde(deserialize_with = "or_none", skip_serializing_if = "Option::is_none")]
+    #[serde(
+        deserialize_with = "crate::schema::or_default",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub(super) unusable: Option<u64>,
-}
-
-/// Decodes a last field that may be missing.
-fn or_none<'de, D: Deserializer<'de>>(decoder: D) -> Result<Option<u64>, D::Error> {
-    Ok(Option::deserialize(decoder).unwrap_or_default())
 }
 
 impl CallHeader {

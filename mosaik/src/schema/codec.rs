@@ -74,6 +74,15 @@ pub(crate) fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), Deco
     Ok((T::deserialize(&mut decoder)?, decoder.rest()))
 }
 
+/// For `deserialize_with` on the last fields of a message, which earlier releases do not send.
+pub(crate) fn or_default<'de, T, D>(decoder: D) -> Result<T, D::Error>
+where
+    T: serde::Deserialize<'de> + Default,
+    D: serde::Deserializer<'de>,
+{
+    Ok(T::deserialize(decoder).unwrap_or_default())
+}
+
 /// Lets postcard append to an existing buffer.
 pub(super) struct Append<'a>(pub(super) &'a mut BytesMut);
 

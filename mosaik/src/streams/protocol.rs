@@ -11,7 +11,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::criteria::Criteria;
 use crate::{
@@ -68,13 +68,8 @@ pub(super) struct Subscribe {
     pub(super) group: Option<UniqueId>,
     /// The layout id of the consumer's type, which says that it reads [`ProducerMessage::Layout`].
     /// The previous release ends its request before this field.
-    #[serde(deserialize_with = "or_none")]
+    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) layout: Option<UniqueId>,
-}
-
-/// Decodes a last field that may be missing.
-fn or_none<'de, D: Deserializer<'de>>(decoder: D) -> Result<Option<UniqueId>, D::Error> {
-    Ok(Option::deserialize(decoder).unwrap_or_default())
 }
 
 impl Subscribe {

@@ -1,6 +1,6 @@
 //! The status that a node sends to its bonded peers.
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::groups::{
     member::{IncarnationId, MemberId},
@@ -72,7 +72,7 @@ pub(crate) struct FormationStatus {
     pub(crate) quorum: QuorumStatus,
     pub(crate) lineage: Lineage,
     /// Only nodes with equal values found together. The previous release sends none.
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) founding_quorum: FoundingQuorum,
 }
 
@@ -87,11 +87,6 @@ pub(crate) enum FoundingQuorum {
     Members(usize),
     /// The node takes part in no founding, since an incarnation may still count on its promise.
     Promised,
-}
-
-/// Decodes a last field that may be missing.
-fn or_default<'de, D: Deserializer<'de>>(decoder: D) -> Result<FoundingQuorum, D::Error> {
-    Ok(FoundingQuorum::deserialize(decoder).unwrap_or_default())
 }
 
 impl FormationStatus {
