@@ -18,7 +18,7 @@ use crate::{
     schema::{
         self, DecodeError, Sent,
         declaration::TypeReport,
-        evolution::{Conversion, ConvertError, Incompatibility},
+        evolution::{Conversion, ConvertError, Fidelity, Incompatibility},
         sealed::{self, ZoneLabel},
     },
     util::{fmt::shown, sync::Mutex},
@@ -176,7 +176,7 @@ impl CallConversions {
 
 fn convert(conversion: &Conversion, value: &[u8]) -> Result<Bytes, ConvertError> {
     let mut out = BytesMut::with_capacity(value.len());
-    conversion.convert(value, &mut out)?;
+    conversion.convert(value, Fidelity::Lossy, &mut out)?;
     Ok(out.freeze())
 }
 

@@ -23,6 +23,15 @@ pub(crate) struct Conversion {
     pub(super) limits: Vec<ReadLimit>,
 }
 
+/// The treatment of what the reader's type has no room for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fidelity {
+    /// As serde reads: unknown fields are dropped, and unknown variants become `#[serde(other)]`.
+    Lossy,
+    /// Only a field at its default is dropped. Anything else is an error.
+    Lossless,
+}
+
 /// Converts one node of the writer. A `limit` is an index into [`Conversion::limits`].
 #[derive(Debug)]
 pub(super) enum Step {
@@ -46,7 +55,7 @@ pub(super) enum Step {
 #[derive(Debug)]
 pub(super) enum PartStep {
     Convert(StepId),
-    Drop(NodeId),
+    Drop { node: NodeId, default: Option<Bytes>, limit: usize },
     Fill(Bytes),
 }
 
@@ -122,26 +131,47 @@ impl Conversion {
         matches!(self.steps[0], Step::Copy(_))
     }
 
+    /// Returns the parts of the writer's type that the reader cannot hold.
+    pub(crate) fn limits(&self) -> &[ReadLimit] {
+        &self.limits
+    }
+
     /// Appends the conversion of a whole value, whose bytes may be untrusted. After an error `out` may
     /// end with a part of it.
-    pub(crate) fn convert(&self, value: &[u8], out: &mut BytesMut) -> Result<(), ConvertError> {
+    pub(crate) fn convert(
+        &self,
+        value: &[u8],
+        fidelity: Fidelity,
+        out: &mut BytesMut,
+    ) -> Result<(), ConvertError> {
         if self.is_identity() {
             out.extend_from_slice(value);
             return Ok(());
         }
-        let fill_left = MAX_FILLED.saturating_add(value.len().saturating_mul(MAX_FILLED >> 20));
-        let mut input = ValueCursor::new(value);
-        Converter { plan: self, out, fill_left }.step(0, &mut input)?;
-        match input.rest.len() {
+        match self.convert_prefix(value, fidelity, out)?.len() {
             0 => Ok(()),
             count => Err(DecodeError::TrailingBytes { count }.into()),
         }
+    }
+
+    /// Like [`Self::convert`], for the value at the start of `input`. Returns the bytes after it.
+    pub(crate) fn convert_prefix<'a>(
+        &self,
+        input: &'a [u8],
+        fidelity: Fidelity,
+        out: &mut BytesMut,
+    ) -> Result<&'a [u8], ConvertError> {
+        let fill_left = MAX_FILLED.saturating_add(input.len().saturating_mul(MAX_FILLED >> 20));
+        let mut input = ValueCursor::new(input);
+        Converter { plan: self, fidelity, out, fill_left }.step(0, &mut input)?;
+        Ok(input.rest)
     }
 }
 
 /// Converts one value.
 struct Converter<'a> {
     plan: &'a Conversion,
+    fidelity: Fidelity,
     out: &'a mut BytesMut,
     fill_left: usize,
 }
@@ -202,7 +232,12 @@ impl Converter<'_> {
                 self.fill_left = left.ok_or(DecodeError::TooLong)?;
                 self.out.extend_from_slice(default);
             }
-            PartStep::Drop(node) => _ = input.value(&self.plan.writer, *node)?,
+            PartStep::Drop { node, default, limit } => {
+                let dropped = input.value(&self.plan.writer, *node)?;
+                if self.fidelity == Fidelity::Lossless && default.as_deref() != Some(dropped) {
+                    return Err(self.exceeds(*limit));
+                }
+            }
         }
         Ok(())
     }
@@ -239,6 +274,7 @@ impl Converter<'_> {
                 self.step(content, input)
             }
             VariantStep::Unknown { content, other, limit } => {
+                let other = other.filter(|_| self.fidelity == Fidelity::Lossy);
                 let other = other.ok_or_else(|| self.exceeds(limit))?;
                 varint::put(self.out, other.into());
                 Ok(input.value(&self.plan.writer, content).map(drop)?)

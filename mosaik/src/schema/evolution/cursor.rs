@@ -1,5 +1,7 @@
 //! Walks untrusted bytes by an untrusted layout, within the decoder's limits.
 
+use bytes::BytesMut;
+
 use super::{Layout, Node, NodeId};
 use crate::schema::{
     DecodeError,
@@ -177,9 +179,39 @@ impl<'a> ValueCursor<'a> {
             node => self.parts(node, |cursor, part| cursor.visit(layout, part, visit)),
         }
     }
+
+    /// Sorts the entries of the maps and sets of one value in `out`, which is a copy of the input.
+    fn sort(&mut self, layout: &Layout, id: NodeId, out: &mut [u8]) -> Result<()> {
+        let (node, total) = (layout.node(id), out.len());
+        let parts_per_entry = match node {
+            Node::Leaf(_) => return self.skip(layout, id),
+            Node::Set(_) => 1,
+            Node::Map(..) => 2,
+            _ => return self.parts(node, |cursor, part| cursor.sort(layout, part, out)),
+        };
+        let mut starts = Vec::new();
+        self.parts(node, |cursor, part| {
+            starts.push(total - cursor.rest.len());
+            cursor.sort(layout, part, out)
+        })?;
+        let end = total - self.rest.len();
+        let bounds: Vec<_> = starts.into_iter().step_by(parts_per_entry).chain([end]).collect();
+        let mut entries: Vec<_> = bounds.windows(2).map(|it| &out[it[0]..it[1]]).collect();
+        entries.sort_unstable();
+        let sorted = entries.concat();
+        out[bounds[0]..end].copy_from_slice(&sorted);
+        Ok(())
+    }
 }
 
 impl Layout {
+    /// Returns an encoding that is equal for equal values, whatever the order of their maps and sets.
+    pub(crate) fn sorted(&self, value: &[u8]) -> Result<BytesMut> {
+        let mut out = BytesMut::from(value);
+        ValueCursor::new(value).sort(self, self.root, &mut out)?;
+        Ok(out)
+    }
+
     /// Returns the encoded fields of the first struct `wanted` in a value.
     pub(in crate::schema) fn fields_in<'a>(
         &self,

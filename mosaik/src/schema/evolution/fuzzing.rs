@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::BytesMut;
 use serde::{Deserialize, Serialize};
 
-use super::{FieldDefault, Layout, Member, Node, NodeId};
+use super::{Fidelity, FieldDefault, Layout, Member, Node, NodeId};
 use crate::{
     id::UniqueId,
     schema::{checked_schema_of, fuzzing::encoded, shape::Leaf, take},
@@ -40,8 +40,9 @@ struct Read {
 fn read(bytes: &[u8]) -> Option<()> {
     let (writer, value) = take::<Layout>(bytes).ok()?;
     let (reader, writer) = (checked_schema_of::<Read>(), Arc::new(writer));
+    let _ = writer.sorted(value);
     let conversion = reader.layout()?.can_read_parameters(&writer).ok()?;
-    conversion.convert(value, &mut BytesMut::new()).ok()
+    conversion.convert(value, Fidelity::Lossy, &mut BytesMut::new()).ok()
 }
 
 /// Returns the layout of [`Read`] with one more field, which is node `first` of those that `nodes` makes.

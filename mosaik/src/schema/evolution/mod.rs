@@ -2,7 +2,7 @@
 //!
 //! A [`Layout`] describes one version. [`Layout::can_read`] gives the verdict on a pair, and the
 //! [`Conversion`] that rewrites the writer's bytes as the reader's. It needs neither side's code, so
-//! either side can convert.
+//! the same plan serves streams, functions, groups, stored data and the lock file.
 
 mod convert;
 mod cursor;
@@ -14,8 +14,7 @@ mod plan;
 mod tests;
 mod verdict;
 
-pub(crate) use convert::Conversion;
+pub(crate) use convert::{Conversion, Fidelity};
 pub(crate) use layout::Layout;
 pub(super) use layout::{FieldDefault, Member, Node, NodeId};
-pub(crate) use verdict::{ConvertError, Incompatibility};
-use verdict::{ReadLimit, ReadLimitKind};
+pub(crate) use verdict::{ConvertError, Incompatibility, ReadLimit, ReadLimitKind};

@@ -300,10 +300,14 @@ impl<'a> Planner<'a> {
     fn field(&mut self, ours: Option<&Member>, theirs: &Member) -> PartStep {
         match ours {
             Some(ours) => PartStep::Convert(self.part(&ours.names[0], ours.node, theirs.node)),
-            None => {
-                self.changing.push(self.current);
-                PartStep::Drop(theirs.node)
-            }
+            None => PartStep::Drop {
+                node: theirs.node,
+                default: match &theirs.default {
+                    FieldDefault::Value(default) => Some(default.clone()),
+                    _ => None,
+                },
+                limit: self.limit(&theirs.names[0], ReadLimitKind::Field),
+            },
         }
     }
 

@@ -1,7 +1,7 @@
 //! Conversions between versions of types, compared with the way through `serde_json`.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -17,10 +17,10 @@ fn layout<T: Sent>() -> Arc<Layout> {
     checked_schema_of::<T>().layout().unwrap().clone()
 }
 
-fn convert<R: Sent, W: Sent>(value: &W) -> Result<R, String> {
+fn convert<R: Sent, W: Sent>(value: &W, fidelity: Fidelity) -> Result<R, String> {
     let conversion = layout::<R>().can_read(&layout::<W>()).map_err(|it| it.for_reader("there"))?;
     let mut out = BytesMut::new();
-    conversion.convert(&encode(value).unwrap(), &mut out).map_err(|it| it.to_string())?;
+    conversion.convert(&encode(value).unwrap(), fidelity, &mut out).map_err(|it| it.to_string())?;
     Ok(decode(&out).unwrap())
 }
 
@@ -126,7 +126,7 @@ fn compare(reader: &Version, writer: &Version, rng: &mut StdRng) -> Option<usize
         let (mut value, mut out) = (BytesMut::new(), BytesMut::new());
         generate(&writer.layout, writer.layout.root, rng, &mut value);
         let json = (writer.to_json)(&value).unwrap();
-        let converted = conversion.convert(&value, &mut out);
+        let converted = conversion.convert(&value, Fidelity::Lossy, &mut out);
         let read = converted.ok().map(|()| (reader.to_json)(&out).unwrap());
         let expected = [json.clone(), with_old_names(&json)].map(reader.through_json);
         // JSON refuses an unknown variant with content even where there is an `other`.
@@ -136,8 +136,17 @@ fn compare(reader: &Version, writer: &Version, rng: &mut StdRng) -> Option<usize
             None => expected == [None, None],
         };
         assert!(is_right, "{json} was read as {read:?}, and not as {expected:?}");
-        assert!(read.is_some() || !conversion.limits.is_empty());
+        assert!(read.is_some() || !conversion.limits().is_empty());
         compared += usize::from(read.is_some());
+
+        out.clear();
+        if conversion.convert(&value, Fidelity::Lossless, &mut out).is_ok()
+            && let Ok(back) = writer.layout.can_read(&reader.layout)
+        {
+            let mut again = BytesMut::new();
+            back.convert(&out, Fidelity::Lossless, &mut again).unwrap();
+            assert_eq!(again, value, "{json} was not converted without loss");
+        }
     }
     Some(compared)
 }
@@ -183,20 +192,25 @@ fn refusals_name_the_field_and_what_would_work() {
 }
 
 #[test]
-fn unknown_variant_is_reported_or_read_as_other() {
-    assert_eq!(convert(&Extended::Pair(1, 2)), Ok(Open::Unknown));
-    let error = convert::<Kind, _>(&Extended::Pair(1, 2)).unwrap_err();
-    assert!(error.contains("the variant `Kind.Pair`"), "{error}");
+fn lossless_conversion_drops_only_defaults() {
+    let with = |level| Defaulted { level, kind: Kind::Idle, id: 3, tags: Vec::new() };
+    let base: Base = Base { id: 3, kind: Kind::Idle };
+    assert_eq!(convert(&base, Fidelity::Lossless), Ok(with(Some(7))));
+    let error = convert::<Base, _>(&with(None), Fidelity::Lossless).unwrap_err();
+    assert!(error.contains("the field `Base.level`"), "{error}");
+    assert_eq!(convert(&with(Some(7)), Fidelity::Lossless), Ok(base));
+    assert_eq!(convert(&Extended::Pair(1, 2), Fidelity::Lossy), Ok(Open::Unknown));
+    assert!(convert::<Open, _>(&Extended::Pair(1, 2), Fidelity::Lossless).is_err());
 }
 
 #[test]
 fn extreme_integers_fit_or_are_reported() {
-    assert_eq!(convert(&i8::MIN), Ok(i128::from(i8::MIN)));
-    assert_eq!(convert(&u64::MAX), Ok(i128::from(u64::MAX)));
-    assert_eq!(convert(&-128_i128), Ok(i8::MIN));
-    assert!(convert::<i8, _>(&128_i16).is_err());
-    assert!(convert::<u8, _>(&-1_i16).is_err());
-    assert!(convert::<u64, _>(&u128::MAX).is_err());
+    assert_eq!(convert(&i8::MIN, Fidelity::Lossy), Ok(i128::from(i8::MIN)));
+    assert_eq!(convert(&u64::MAX, Fidelity::Lossy), Ok(i128::from(u64::MAX)));
+    assert_eq!(convert(&-128_i128, Fidelity::Lossy), Ok(i8::MIN));
+    assert!(convert::<i8, _>(&128_i16, Fidelity::Lossy).is_err());
+    assert!(convert::<u8, _>(&-1_i16, Fidelity::Lossy).is_err());
+    assert!(convert::<u64, _>(&u128::MAX, Fidelity::Lossy).is_err());
 }
 
 #[test]
@@ -208,7 +222,7 @@ fn reordered_variants_with_aliases_differ_although_their_fingerprints_do_not() {
     let (one, other) = (checked_schema_of::<One>(), checked_schema_of::<Other>());
     assert_eq!(one.fingerprint(), other.fingerprint());
     assert_ne!(one.layout_id(), other.layout_id());
-    assert_eq!(convert(&One::A), Ok(Other::A));
+    assert_eq!(convert(&One::A, Fidelity::Lossless), Ok(Other::A));
 }
 
 #[test]
@@ -226,7 +240,7 @@ fn parameters_may_differ_by_trailing_options() {
     fn read<R: Sent, W: Sent>(value: W) -> Option<R> {
         let mut out = BytesMut::new();
         let conversion = layout::<R>().can_read_parameters(&layout::<W>()).ok()?;
-        conversion.convert(&encode(&value).unwrap(), &mut out).unwrap();
+        conversion.convert(&encode(&value).unwrap(), Fidelity::Lossy, &mut out).unwrap();
         decode(&out).ok()
     }
     assert_eq!(read(()), Some(None::<u8>));
@@ -246,7 +260,23 @@ fn defaults_cannot_multiply_a_value_without_limit() {
         struct Small { id: u8 }
         struct Large { id: u8, #[serde(default = "large")] text: String }
     }
-    let read = |count| convert::<Vec<Large>, _>(&Vec::from_iter((0..count).map(|id| Small { id })));
+    let read = |count| {
+        convert::<Vec<Large>, _>(
+            &Vec::from_iter((0..count).map(|id| Small { id })),
+            Fidelity::Lossy,
+        )
+    };
     assert_eq!(read(3).map(|all| all.len()), Ok(3));
     assert!(read(17).is_err());
+}
+
+#[test]
+fn sorted_encoding_ignores_the_order_of_maps() {
+    type State = HashMap<u16, HashMap<String, u8>>;
+    let state = || -> State {
+        (0..50).map(|n| (n, (0..9).map(|m| (m.to_string(), m)).collect())).collect()
+    };
+    let sorted = |state: &State| layout::<State>().sorted(&encode(state).unwrap()).unwrap();
+    assert_eq!(sorted(&state()), sorted(&state()));
+    assert_eq!(decode(&sorted(&state())), Ok(state()));
 }

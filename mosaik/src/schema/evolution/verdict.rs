@@ -39,6 +39,8 @@ pub(crate) struct ReadLimit {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadLimitKind {
+    /// The reader ignores this field.
+    Field,
     /// The reader fails on this variant, or takes its `#[serde(other)]`.
     Variant,
     /// The reader fails on a value that does not fit its narrower integer.
@@ -48,6 +50,7 @@ pub(crate) enum ReadLimitKind {
 impl fmt::Display for ReadLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self.kind {
+            ReadLimitKind::Field => "the field",
             ReadLimitKind::Variant => "the variant",
             ReadLimitKind::Range => "the range of",
         };

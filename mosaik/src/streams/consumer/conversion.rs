@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use crate::{
     schema::{
         self, DecodeError, Difference, Schema,
-        evolution::{Conversion, Incompatibility, Layout},
+        evolution::{Conversion, Fidelity, Incompatibility, Layout},
     },
     streams::codec::CodecError,
 };
@@ -59,7 +59,7 @@ impl ItemConverter {
         decode: impl Fn(&[u8]) -> Result<D, CodecError>,
     ) -> Result<D, CodecError> {
         self.scratch.clear();
-        let decoded = match self.conversion.convert(item, &mut self.scratch) {
+        let decoded = match self.conversion.convert(item, Fidelity::Lossy, &mut self.scratch) {
             Ok(()) => decode(&self.scratch),
             Err(error) => Err(CodecError::new(DecodeError::from(error))),
         };
