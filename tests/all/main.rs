@@ -25,4 +25,5 @@ mod storage;
 mod streams;
 mod tickets;
 mod traces;
+mod upgrades;
 mod zones;

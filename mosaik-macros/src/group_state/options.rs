@@ -24,6 +24,9 @@ pub(crate) const VERSION: &str = "version = 2";
 pub(crate) const READY: &str = "ready = false";
 const REBUILD: &str = "rebuild = restate";
 const MIGRATE: &str = "migrate = from_v1";
+const COMPATIBLE_WITH: &str = "compatible_with = 1";
+const ON_UPGRADE: &str = "on_upgrade = fill_new_fields";
+pub(crate) const UPGRADE: &str = "upgrade = \"by-hand\"";
 const TWO_WAYS: &str = "say who must agree, in one of two ways:\n\
     - `quorum = 3`: three members found the group, and a majority decides ever after; below it, \
     the group stops\n\
@@ -48,6 +51,9 @@ const SPEC: Spec = Spec {
         Key::expr("consensus", CONSENSUS),
         Key::expr("version", VERSION),
         Key::expr("migrate", MIGRATE),
+        Key::expr("compatible_with", COMPATIBLE_WITH),
+        Key::expr("on_upgrade", ON_UPGRADE),
+        Key::expr("upgrade", UPGRADE),
         Key::expr("rebuild", REBUILD),
         Key::expr("ready", READY),
         Key::expr("serde", "serde = false"),
@@ -67,6 +73,10 @@ pub(super) struct Settings {
     pub(super) consensus: Option<Expr>,
     pub(super) version: Option<Expr>,
     pub(super) migrate: Option<Expr>,
+    pub(super) compatible_with: Option<Expr>,
+    pub(super) on_upgrade: Option<Expr>,
+    /// The name of the runtime's variant.
+    pub(super) upgrade: Option<TokenStream>,
     pub(super) rebuild: Option<Expr>,
     pub(super) ready: Option<bool>,
     pub(super) serde: bool,
@@ -124,6 +134,9 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         consensus: options.expr("consensus").and_then(|expr| consensus(expr, errors)),
         version: options.expr("version").and_then(|expr| version(expr, errors)),
         migrate: migrate(&options, errors),
+        compatible_with: compatible_with(&options, errors),
+        on_upgrade: options.expr("on_upgrade").cloned(),
+        upgrade: options.expr("upgrade").and_then(|expr| upgrade(expr, errors)),
         ready: options.expr("ready").and_then(|expr| values::boolean(expr, "ready", errors)),
         serde: options
             .expr("serde")
@@ -292,6 +305,32 @@ fn migrate(options: &Options, errors: &mut Errors) -> Option<Expr> {
             .at(expr, format!("`migrate` needs a version above the previous one: add `{VERSION}`"));
     }
     Some(expr.clone())
+}
+
+/// The compiler checks anything but literals.
+fn compatible_with(options: &Options, errors: &mut Errors) -> Option<Expr> {
+    let expr = options.expr("compatible_with")?;
+    let number = |expr| match literal(expr) {
+        Some(Lit::Int(int)) => int.base10_parse::<u32>().ok(),
+        _ => None,
+    };
+    let own = options.expr("version").map_or(Some(0), number);
+    if number(expr).zip(own).is_some_and(|(lowest, own)| lowest >= own) {
+        let advice = format!("write `{VERSION}, {COMPATIBLE_WITH}`");
+        errors.at(expr, format!("`compatible_with` names a version below `version`: {advice}"));
+        return None;
+    }
+    Some(expr.clone())
+}
+
+pub(crate) fn upgrade(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {
+    let text = values::text(expr, UPGRADE, errors)?;
+    match text.value().as_str() {
+        "automatic" => return Some(quote::quote!(Automatic)),
+        "by-hand" => return Some(quote::quote!(ByHand)),
+        _ => errors.at(text, "`upgrade` is `\"automatic\"` or `\"by-hand\"`"),
+    }
+    None
 }
 
 pub(crate) fn consensus(expr: &Expr, errors: &mut Errors) -> Option<Expr> {

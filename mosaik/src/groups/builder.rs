@@ -8,10 +8,11 @@ use super::{
         ConsensusConfig, ConsensusConfigBuilderError, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY,
         GroupConfig, OnRivals, Quorum, Storage,
     },
+    format::{DeclaredFormats, Upgrade, translate_machine},
     group::Group,
     health::FailureCause,
     key::GroupKey,
-    machine::{NoOp, StateMachine},
+    machine::{NoOp, StateMachine, format_of},
     outage::Title,
     report::GroupProfile,
 };
@@ -58,6 +59,7 @@ struct GroupOptions {
     validators: Vec<Arc<dyn TicketValidator>>,
     zone: Option<ZoneRef>,
     holds_readiness: bool,
+    upgrade: Option<Upgrade>,
 }
 
 /// An error from joining a group. Nothing was started.
@@ -142,6 +144,7 @@ impl<'g> GroupBuilder<'g> {
             validators: Vec::new(),
             zone: None,
             holds_readiness: true,
+            upgrade: None,
         };
         Self { groups, key, options, machine: () }
     }
@@ -229,6 +232,13 @@ impl<M> GroupBuilder<'_, M> {
     /// true.
     pub const fn with_readiness(mut self, counts: bool) -> Self {
         self.options.holds_readiness = counts;
+        self
+    }
+
+    /// Sets the moment at which the group switches to newer types. Default: that of the
+    /// [node](super::Config::upgrade).
+    pub const fn with_upgrade(mut self, upgrade: Upgrade) -> Self {
+        self.options.upgrade = Some(upgrade);
         self
     }
 
@@ -330,10 +340,13 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             snapshot_every: options.snapshot_every,
             validators: options.validators,
             preference: machine.leadership_preference(),
-            machine_version: machine.version(),
             schema: machine.schema(),
-            earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
-            state_schema: M::__state_schema().map(|schema| schema.fingerprint()),
+            formats: Arc::new(DeclaredFormats {
+                own: Arc::new(format_of(&machine)),
+                earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
+                translate: translate_machine,
+            }),
+            upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: options.holds_readiness,
             zone: zone.map(|zone| zone.label()),
         };
@@ -343,7 +356,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
 
 pub(super) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     config.consensus.check()?;
-    if !config.formats().is_sorted_by(|earlier, later| earlier.version < later.version) {
+    if !config.formats.all().is_sorted_by(|earlier, later| earlier.version() < later.version()) {
         return Err(JoinError::Migration);
     }
     let max_voters = config.max_voters;

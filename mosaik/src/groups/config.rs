@@ -124,11 +124,14 @@ pub struct Config {
     /// step that validates tickets gets 3 s more. A handshake that times out is refused with
     /// `Timeout` and retried. Default 2 s.
     pub handshake_timeout: Duration,
+    /// The moment at which the groups and collections that do not say otherwise switch to newer
+    /// types. Default: automatically.
+    pub upgrade: super::Upgrade,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Self { handshake_timeout: Duration::from_secs(2) }
+        Self { handshake_timeout: Duration::from_secs(2), upgrade: super::Upgrade::default() }
     }
 }
 
@@ -150,6 +153,12 @@ impl ConfigBuilder {
     /// Sets [`Config::handshake_timeout`]. Default 2 s.
     pub fn with_handshake_timeout(mut self, timeout: Duration) -> Self {
         self.0.handshake_timeout = timeout;
+        self
+    }
+
+    /// Sets [`Config::upgrade`].
+    pub fn with_upgrade(mut self, upgrade: super::Upgrade) -> Self {
+        self.0.upgrade = upgrade;
         self
     }
 

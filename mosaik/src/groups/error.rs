@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{calls::Pending, index::Index, machine::StateMachine};
+use super::{calls::Pending, format::NotYet, index::Index, machine::StateMachine};
 use crate::{functions::ErrorText, schema::EncodeError};
 
 /// An error from executing a command. Each variant says whether the command was, or can still be,
@@ -77,6 +77,10 @@ pub enum CommandError<M: StateMachine> {
     #[error("a command could not be encoded: {1}")]
     #[debug("Encoding({_1:?})")]
     Encoding(Vec<M::Command>, EncodeError),
+    /// A command needs types to which the group has not switched yet. Nothing was sent.
+    #[error("{1}")]
+    #[debug("NotYet({_1})")]
+    NotYet(Vec<M::Command>, NotYet),
     /// The state machine could not decode the command: it changed nothing on any member. The
     /// members run different versions of it.
     #[error("the command at {index} was not understood")]

@@ -232,8 +232,15 @@ pub enum GroupEvent {
         /// The index of the command (the first of a batch).
         index: Index,
     },
+    /// The group has [switched](crate::guide::upgrading) to this member's types.
+    #[non_exhaustive]
+    Upgraded {
+        /// The version in which the group works now.
+        version: u32,
+    },
     /// Another member's state differs from this member's after the same commands: the state machine
-    /// is not deterministic, or its code differs.
+    /// is not deterministic, or its code differs. It names this member itself if `apply` has used a new
+    /// part of the state before the switch.
     Diverged {
         /// The member.
         #[debug("{}", peer.fmt_short())]

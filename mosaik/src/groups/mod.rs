@@ -19,6 +19,7 @@ mod config;
 pub(crate) mod content;
 mod error;
 mod event;
+pub(crate) mod format;
 mod formation;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -65,6 +66,7 @@ pub use self::{
     },
     error::{CommandError, Error, OperateError, QueryError},
     event::{GroupEvent, LeaveReason, MembershipReason},
+    format::{HoldReason, NotYet, Upgrade, UpgradeHold, UpgradeStatus},
     group::{FencingToken, Group},
     health::{FailureCause, GroupFailure},
     index::{Cursor, Index, IndexRange, Term},
@@ -89,7 +91,7 @@ pub(crate) use self::{
     registry::{MachineFactory, NewMemberParts},
     report::{GroupChange, GroupProfile},
     state::{CallsReader, MachineResponse},
-    storage::{DirectoryLock, DiskStore},
+    storage::{DirectoryLock, DiskStore, MachineFormat},
 };
 use crate::{
     discovery::Discovery,

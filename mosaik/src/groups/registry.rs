@@ -247,8 +247,10 @@ impl Registry {
     }
 
     fn check_storage(&self, config: &GroupConfig) -> Result<(), StorageError> {
-        let format = |member: &StoredMember| member.last_index().map(|_| member.machine);
-        let stored = self.store.as_ref().and_then(|store| store.read(&config.id, format)?);
+        let has_log = |store: &&DiskStore| {
+            store.read(&config.id, StoredMember::last_index).flatten().is_some()
+        };
+        let stored = self.store.as_ref().filter(has_log);
         // An observer never votes, so it may keep its copy in memory.
         let needs_store = config.preference != LeadershipPreference::Observer;
         match (config.storage, stored) {
@@ -256,9 +258,7 @@ impl Registry {
             (Storage::Disk, _) if needs_store && self.store.is_none() => {
                 Err(StorageError::NoDataDir)
             }
-            (Storage::Disk, Some(stored)) => {
-                config.check_format(stored, || self.store.as_ref()?.types_of(&config.id, stored))
-            }
+            (Storage::Disk, Some(store)) => config.stored_format(store).map(drop),
             (Storage::Memory, Some(_)) => {
                 tracing::warn!(
                     "{} is opened in memory, without the state that the data directory holds \
@@ -305,7 +305,7 @@ impl Registry {
         let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
         let replica_factory = move || {
             Replica::new(make_machine(), config.id, network_id)
-                .with_versions(config.machine_version, config.earlier.clone())
+                .with_formats(config.formats.clone())
                 .with_replay(replay_limit, config.zone)
         };
         let worker = worker::run(WorkerParts {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 pub use super::{
     config::{Consistency, OnRivals, Quorum, Storage},
     error::{CommandError, QueryError},
+    format::Upgrade,
     group::Group,
     key::GroupKey,
     machine::{ApplyContext, Migration, StateMachine, decode_state, digest_state, encode_state},
@@ -42,6 +43,11 @@ pub trait GroupStateStruct: Sized {
     fn __migration() -> Option<Migration<Self>> {
         None
     }
+
+    /// The `compatible_with` of the attribute.
+    const __COMPATIBLE_WITH: Option<u32> = None;
+    /// The `on_upgrade` of the attribute.
+    const __ON_UPGRADE: Option<fn(&mut Self)> = None;
 
     /// For [`StateMachine::rebuild`].
     fn __rebuild(_: &Self) -> Option<Box<dyn std::any::Any>> {

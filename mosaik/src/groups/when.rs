@@ -64,6 +64,12 @@ impl When {
         self.find(|seen| seen.online.then_some(()))
     }
 
+    /// Resolves when this member is online, and the group has [switched](crate::guide::upgrading) to
+    /// its types; at once if that is already so.
+    pub fn upgraded(&self) -> Wait<(), GroupFailure> {
+        self.find(|seen| seen.is_upgraded.then_some(()))
+    }
+
     /// Resolves when the group accepts no commands from this member; at once if that is already so.
     pub fn offline(&self) -> Wait<(), GroupFailure> {
         self.find(|seen| (!seen.online).then_some(()))

@@ -37,6 +37,10 @@ pub enum Fault {
     AcksBeforeSync,
     /// A damaged last batch is dropped like a torn one.
     DropsDamagedBatch,
+    /// A leader switches to a newer format although not all members have it.
+    SwitchesEarly,
+    /// A write loses the fields that the agreed format lacks, instead of being refused.
+    DropsNewFields,
 }
 
 impl Fault {
@@ -46,6 +50,9 @@ impl Fault {
 
     /// The faults that show only when a simulated disk loses power.
     pub const OF_DISKS: [Self; 3] = [Self::SkipsFsync, Self::SkipsDirSync, Self::AcksBeforeSync];
+
+    /// The faults that show only while types change.
+    pub const OF_UPGRADES: [Self; 2] = [Self::SwitchesEarly, Self::DropsNewFields];
 
     /// Its name on command lines.
     #[must_use]
@@ -62,6 +69,8 @@ impl Fault {
             Self::SkipsDirSync => "skips-dir-sync",
             Self::AcksBeforeSync => "acks-before-sync",
             Self::DropsDamagedBatch => "drops-damaged-batch",
+            Self::SwitchesEarly => "switches-early",
+            Self::DropsNewFields => "drops-new-fields",
         }
     }
 
@@ -92,7 +101,8 @@ impl FromStr for Fault {
     type Err = UnknownFault;
 
     fn from_str(name: &str) -> Result<Self, UnknownFault> {
-        let found = Self::ALL.into_iter().chain(Self::OF_DISKS).find(|fault| fault.name() == name);
+        let mut all = Self::ALL.into_iter().chain(Self::OF_DISKS).chain(Self::OF_UPGRADES);
+        let found = all.find(|fault| fault.name() == name);
         found.ok_or_else(|| UnknownFault(name.to_owned()))
     }
 }

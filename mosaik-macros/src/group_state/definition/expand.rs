@@ -37,6 +37,8 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let version = model.settings.version.as_ref().map_or_else(|| quote!(0), |n| quote!(#n));
     let (rebuild, state) = (model.settings.rebuild.iter(), local("state"));
     let (zone, migrate) = (model.settings.zone.iter(), model.settings.migrate.iter());
+    let (lowest, on_upgrade) =
+        (model.settings.compatible_with.iter(), model.settings.on_upgrade.iter());
     quote! {
         #[automatically_derived]
         #[allow(deprecated)]
@@ -45,6 +47,12 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
             #[allow(clippy::cast_lossless, clippy::cast_sign_loss)]
             const ID: #private::UniqueId = #id;
             const VERSION: #private::u32 = #version;
+            #(const __COMPATIBLE_WITH: #private::core::option::Option<#private::u32> = {
+                #private::core::assert!(#lowest < #version, "`compatible_with` must be below `version`");
+                #private::core::option::Option::Some(#lowest)
+            };)*
+            #(const __ON_UPGRADE: #private::core::option::Option<fn(&mut Self)> =
+                #private::core::option::Option::Some(#on_upgrade);)*
 
             #(fn __declared_zone() -> #private::core::option::Option<#private::ZoneRef> {
                 #private::core::option::Option::Some(#private::core::convert::Into::into(#zone))
@@ -153,6 +161,7 @@ fn settings(model: &Model) -> TokenStream {
         Quorum::Unknown => None,
     };
     let (storage, ready) = (settings.storage.iter(), settings.ready.iter());
+    let upgrade = settings.upgrade.iter();
     let expected_founders = settings.expected_founders.iter();
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
@@ -164,6 +173,7 @@ fn settings(model: &Model) -> TokenStream {
         #(.with_consensus_config(#consensus))*
         #(.snapshot_every(#snapshot_every))*
         #(.require_ticket(#require_ticket))*
+        #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
         #(.with_readiness(#ready))*
     }
 }

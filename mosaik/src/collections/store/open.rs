@@ -21,7 +21,8 @@ use crate::{
     collections::{config::CollectionConfig, when::When},
     groups::{
         FailureCause, GroupConfig, GroupKey, GroupProfile, Groups, LeadershipPreference,
-        MachineFactory, NewMemberParts, Title,
+        MachineFactory, MachineFormat, NewMemberParts, Title,
+        format::{DeclaredFormats, Format},
     },
     id::{Digest, UniqueId},
     network::Network,
@@ -106,10 +107,15 @@ impl StoreSpec<'_> {
             validators,
             zone: zone.map(|zone| zone.label()),
             preference,
-            machine_version: self.version,
             schema: self.schema(),
-            state_schema: None,
-            earlier: Vec::new(),
+            formats: Arc::new(DeclaredFormats {
+                own: Arc::new(Format::new(
+                    MachineFormat::new(self.version, self.schema(), None),
+                    [],
+                )),
+                ..DeclaredFormats::unknown()
+            }),
+            upgrade: groups.config().upgrade,
             holds_readiness: config.holds_readiness,
             title: self.title(config),
             profile: GroupProfile {

@@ -1,6 +1,6 @@
 //! The format of a backup, as `docs/formats.md` describes it.
 
-use std::io::ErrorKind;
+use std::{io::ErrorKind, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -8,6 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::BackupError;
 use crate::{
     groups::{
+        format::{Format, MAX_FORMAT_BYTES},
         index::{Index, Term},
         raft::SNAPSHOT_LIMIT,
         state::LogPayload,
@@ -18,25 +19,29 @@ use crate::{
 
 const MAGIC: &[u8; 8] = b"mosaikBK";
 /// The latest format version.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 const HEADER_BYTES: usize = 64;
 /// The size of the largest backup, in bytes.
-pub(crate) const MAX_BACKUP_BYTES: u64 = HEADER_BYTES as u64 + SNAPSHOT_LIMIT + 32;
+pub(crate) const MAX_BACKUP_BYTES: u64 = HEADER_BYTES as u64 + MAX_LENGTH + 32;
+/// The most bytes between the header and the checksum: a kind, a format with its length, and a state.
+const MAX_LENGTH: u64 = 1 + 4 + MAX_FORMAT_BYTES as u64 + SNAPSHOT_LIMIT;
 /// The bytes that are hashed between two yields to the runtime.
 const HASHED_AT_ONCE: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct BackupFile {
     pub(super) machine: MachineFormat,
+    /// Version 3 has it before the body, with the kind of the content.
+    pub(super) format: Option<Arc<Format>>,
     pub(super) content: BackupContent,
     pub(super) body: Bytes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BackupContent {
-    /// Version 1: the machine's own encoding of its state, after the command of this index.
+    /// As in version 1: the machine's own encoding of its state, after the command of this index.
     State(Index),
-    /// Version 2: a snapshot and the entries after it, from a program without the machine's code.
+    /// As in version 2: a snapshot and the entries after it, from a program without the machine's code.
     Log,
 }
 
@@ -45,16 +50,21 @@ type LogEntries = Vec<(Term, LogPayload)>;
 impl BackupFile {
     /// Returns the header, the body and the checksum.
     pub(super) async fn encode(&self) -> [Bytes; 3] {
-        let (version, index) = match self.content {
+        let (kind, index) = match self.content {
             BackupContent::State(index) => (1, index),
             BackupContent::Log => (2, Index::zero()),
         };
+        let format = self.format.as_ref().filter(|it| !it.parts.is_empty()).map(|it| it.encode());
+        let prefix = format.map_or_else(Vec::new, |format| {
+            [&[kind][..], &(format.len() as u32).to_le_bytes(), &format].concat()
+        });
         let mut header = MAGIC.to_vec();
-        header.put_u32_le(version);
+        header.put_u32_le(if prefix.is_empty() { kind.into() } else { VERSION });
         header.put_u32_le(self.machine.version);
         header.put_slice(self.machine.schema.as_bytes());
         header.put_u64_le(index.0);
-        header.put_u64_le(self.body.len() as u64);
+        header.put_u64_le((prefix.len() + self.body.len()) as u64);
+        header.put_slice(&prefix);
         let checksum = checksum(&header, &self.body).await;
         [header.into(), self.body.clone(), checksum.to_vec().into()]
     }
@@ -96,7 +106,7 @@ impl BackupFile {
         }
         fields.copy_to_slice(&mut schema);
         let (index, length) = (Index(fields.get_u64_le()), fields.get_u64_le());
-        if length > SNAPSHOT_LIMIT {
+        if length > MAX_LENGTH {
             return Err(BackupError::Damaged("it claims more than 4 GiB"));
         }
         let mut state = Vec::new();
@@ -105,9 +115,22 @@ impl BackupFile {
             return Err(BackupError::Damaged("its checksum is wrong"));
         }
         let machine = MachineFormat { version, schema: UniqueId::from_bytes(schema) };
-        let content = if found == 1 { BackupContent::State(index) } else { BackupContent::Log };
-        Ok(Self { machine, content, body: state.into() })
+        let (mut body, mut kind, mut format) = (Bytes::from(state), found, None);
+        if found == VERSION {
+            let prefix = take_format(&mut body).filter(|(_, format)| format.machine == machine);
+            let prefix = prefix.ok_or(BackupError::Damaged("its types are malformed"))?;
+            (kind, format) = (prefix.0.into(), Some(prefix.1));
+        }
+        let content = if kind == 1 { BackupContent::State(index) } else { BackupContent::Log };
+        Ok(Self { machine, format, content, body })
     }
+}
+
+fn take_format(body: &mut Bytes) -> Option<(u8, Arc<Format>)> {
+    let (kind, length) = (body.try_get_u8().ok()?, body.try_get_u32_le().ok()? as usize);
+    let format = Format::decode(body.get(..length)?).filter(|_| matches!(kind, 1 | 2))?;
+    body.advance(length);
+    Some((kind, format))
 }
 
 async fn read_array<const N: usize>(
@@ -153,6 +176,7 @@ mod tests {
     async fn any_changed_or_missing_byte_is_refused() {
         let machine = MachineFormat { version: 3, schema: "schema".into() };
         let file = BackupFile {
+            format: None,
             machine,
             content: BackupContent::State(Index(9)),
             body: "the state".into(),

@@ -18,7 +18,7 @@ pub(crate) use self::file::MAX_BACKUP_BYTES;
 use self::file::{BackupContent, BackupFile};
 use super::{
     Consistency, Group, Index, MemberState, StateMachine,
-    machine::migrate,
+    format::{Format, FormatBinding},
     raft::{RaftNode, SNAPSHOT_LIMIT, transmission_limit},
     replay::apply_log,
     state::{self, Replica, StartState},
@@ -54,8 +54,8 @@ impl<M: StateMachine> Group<M> {
 
     /// Replaces the state of a new group with a [backup](Self::backup), on all members.
     ///
-    /// Call it on any member, once the group is online and before its first command. A backup of an
-    /// earlier `version` is migrated first. Indices continue above that of the backup. If the future
+    /// Call it on any member, once the group is online and before its first command. A backup with
+    /// earlier types is converted or migrated first. Indices continue above that of the backup. If the future
     /// is dropped, the backup takes effect as a whole or not at all.
     ///
     /// # Errors
@@ -94,10 +94,44 @@ impl MemberState {
         let (index, version, state) = state::machine_state(&snapshot)
             .map_err(|error| BackupError::State(error.to_string()))?;
         // Without a quorum, the state may still wait for its migration.
-        let machine = self.config().formats().find(|format| format.version == version);
-        let machine = machine.expect("a replica runs only known versions");
-        let (content, body) = (BackupContent::State(index), limited(state)?);
-        Ok((index, BackupFile { machine, content, body }.encode().await))
+        let base = self.formats().log().map(|log| log.base);
+        let format = self.format_of(&snapshot, version, base).ok_or(BackupError::Offline)?;
+        let (machine, content, body) =
+            (format.machine, BackupContent::State(index), limited(state)?);
+        Ok((index, BackupFile { machine, format: Some(format), content, body }.encode().await))
+    }
+
+    /// Returns the format of a snapshot of this version, in a log that begins in `base`.
+    fn format_of(
+        &self,
+        snapshot: &[u8],
+        version: u32,
+        base: Option<Arc<Format>>,
+    ) -> Option<Arc<Format>> {
+        let mut unlogged = base.into_iter().chain(self.config().formats.all().cloned());
+        state::logged_format(snapshot).or_else(|| unlogged.find(|it| it.version() == version))
+    }
+
+    /// Returns the index of a backup's last command, and its state in the format `to`. It runs the
+    /// user's code, and may block.
+    fn convert(
+        &self,
+        BackupFile { content, body, .. }: BackupFile,
+        mut format: Arc<Format>,
+        to: &FormatBinding,
+    ) -> Result<(Index, Bytes), BackupError> {
+        let (index, state) = match content {
+            BackupContent::State(index) => (index, body),
+            BackupContent::Log => {
+                let replica = self.replica_factory.get().ok_or(BackupError::GroupTerminated)?();
+                let (index, state);
+                (index, format, state) = state_after(replica.with_base(format), body)?;
+                (index, state)
+            }
+        };
+        let declared = &self.config().formats;
+        let from = declared.bind(&format).expect("the format has been checked or applied");
+        Ok((index, limited(declared.convert_state(state, &from, to).map_err(BackupError::State)?)?))
     }
 
     /// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
@@ -106,32 +140,27 @@ impl MemberState {
         reader: impl AsyncRead + Unpin,
         progress: impl Fn(usize, usize),
     ) -> Result<(), BackupError> {
-        let BackupFile { machine, content, body } = BackupFile::read(reader).await?;
-        self.config().check_format(machine, || None)?;
-        let (earlier, version) = (self.config().earlier.clone(), self.config().machine_version);
-        if self.config().zone.is_some() {
-            return Err(BackupError::InTrustZone);
-        }
-        let new_replica = self.replica_factory.get().ok_or(BackupError::GroupTerminated)?.clone();
+        let file = BackupFile::read(reader).await?;
+        let format = self.config().check_format(file.machine, file.format.clone(), || None)?;
+        let node = self.tasks().until_cancelled(self.node_with(Consistency::Strong)).await;
+        let node = node.ok_or(BackupError::GroupTerminated)??;
+        let (log, member) = (self.formats().log().ok_or(BackupError::Offline)?, self.clone());
         let prepared = self.tasks().blocking("groups.restore", move || {
-            let (index, stored, state) = match content {
-                BackupContent::State(index) => (index, machine.version, body),
-                BackupContent::Log => state_after(new_replica(), body)?,
-            };
-            let state = migrate(&earlier, state, stored, version).map_err(BackupError::State);
-            limited(state?).map(|state| StartState::of_backup(state, version, index))
+            let (index, state) = member.convert(file, format, &log.binding)?;
+            let version = log.binding.agreed.version();
+            Ok::<_, BackupError>(StartState::of_backup(state, version, index, log.generation))
         });
         let backup = prepared.await.ok_or(BackupError::GroupTerminated)??;
-        let restored = self.tasks().until_cancelled(self.replicate(&backup, progress)).await;
+        let restored = self.tasks().until_cancelled(self.replicate(&node, &backup, progress)).await;
         restored.ok_or(BackupError::GroupTerminated)?
     }
 
     async fn replicate(
         self: &Arc<Self>,
+        node: &RaftNode,
         backup: &StartState,
         progress: impl Fn(usize, usize),
     ) -> Result<(), BackupError> {
-        let node = self.node_with(Consistency::Strong).await?;
         if !self.origin().is_new() {
             return Err(BackupError::NotNew);
         }
@@ -139,7 +168,7 @@ impl MemberState {
             let (mut last, mut sent) = (Index::zero(), 0);
             for part in backup.parts() {
                 sent += part.len();
-                last = log_backup_part(self, &node, part).await?;
+                last = log_backup_part(self, node, part).await?;
                 progress(sent.min(backup.size()), backup.size());
             }
             self.applied_watch()
@@ -185,15 +214,16 @@ impl MemberState {
     }
 }
 
-/// Applies the log of a backup. Returns the index of its last command, and the machine's version and
+/// Applies the log of a backup. Returns the index of its last command, and the state's format and
 /// bytes.
-fn state_after(replica: Replica, log: Bytes) -> Result<(Index, u32, Bytes), BackupError> {
+fn state_after(replica: Replica, log: Bytes) -> Result<(Index, Arc<Format>, Bytes), BackupError> {
     let malformed = BackupError::Damaged("its log is malformed");
     let (snapshot, entries) = BackupFile::decode_log(log).ok_or(malformed)?;
     let failed =
         |error: &dyn Display| BackupError::State(format!("its log cannot be applied: {error}"));
     let applied = apply_log(replica, snapshot.as_deref(), &entries).map_err(|it| failed(&it))?;
-    state::machine_state(&applied.encode().map_err(|it| failed(&it))?).map_err(|it| failed(&it))
+    let state = applied.machine().encode().map_err(|it| failed(&it))?;
+    Ok((applied.applied().index(), applied.format().clone(), state))
 }
 
 fn limited(state: Bytes) -> Result<Bytes, BackupError> {

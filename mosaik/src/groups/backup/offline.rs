@@ -121,6 +121,9 @@ impl StoredGroup {
         member.last_index().ok_or(BackupError::Damaged("the beginning of its log is lost"))?;
         let body =
             limited(BackupFile::encode_log(snapshot.as_deref(), &raft::stored_items(member)))?;
-        Ok(BackupFile { machine: member.machine, content: BackupContent::Log, body }.encode().await)
+        let format = crate::groups::storage::read_format(&self.folder, member.id, member.machine);
+        Ok(BackupFile { machine: member.machine, format, content: BackupContent::Log, body }
+            .encode()
+            .await)
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::timeout,
@@ -23,9 +23,12 @@ use super::{
     traffic::Traffic,
 };
 use crate::{
-    groups::member::MemberId,
+    groups::{
+        format::{Format, FormatClaim, MAX_FORMAT_BYTES, MemberFormats},
+        member::MemberId,
+    },
     id::{PeerId, UniqueId},
-    schema::{self, declaration::TypeReport},
+    schema,
     transport::{
         CloseReason, Link, LogSlot, MessageReader, MessageWriter, OpenError, RecvStream,
         SendStream, StreamKind, log_version_refusal,
@@ -38,6 +41,8 @@ const TICKET_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most messages queued for the stream of a bond. Beyond it notices are dropped, and a new
 /// status or identity ends the bond.
 const QUEUE: usize = 256;
+/// The most characters that are shown of a verdict on a format; the rest is cut.
+const VERDICT_CHARS: usize = 1000;
 
 /// Both directions of a bond's stream during the handshake.
 struct BondHandshake {
@@ -72,10 +77,16 @@ impl LocalBondHello {
     fn new(group: &Arc<BondGroup>, link: &Link) -> Self {
         let me = group.me();
         let (number, log_slot) = (group.number(link.peer()), link.reserve_log());
+        let mut agreement = group.agreement.clone();
+        if group.formats.as_ref().is_some_and(|formats| formats.has_evolved()) {
+            // Makes a release without formats refuse the bond, even if it has this node's types.
+            agreement.schema = agreement.schema.derive("evolved");
+        }
         let hello = Hello {
+            formats: group.formats.as_ref().map(|formats| formats.claim()),
             session: me.session,
             observer: me.observer,
-            agreement: group.agreement.clone(),
+            agreement,
             number: number.get(),
             log_slot: log_slot.id(),
             status: me.status.to_vec(),
@@ -270,13 +281,7 @@ impl BondHandshake {
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<(), CloseReason> {
-        if let Some(mut mismatch) = ours.agreement.differs_from(&theirs.agreement) {
-            if mismatch.field == Mismatch::SCHEMA {
-                let types = (group.types)();
-                if let Ok(theirs) = Box::pin(self.exchange_types(side, &types)).await {
-                    mismatch.explain(&types, &theirs);
-                }
-            }
+        if let Some(mismatch) = Box::pin(self.find_mismatch(group, side, ours, theirs)).await? {
             group.differs(self.link.peer(), mismatch, Some(theirs.status.clone().into())).await;
             return Err(CloseReason::GroupMismatch);
         }
@@ -292,18 +297,87 @@ impl BondHandshake {
         Ok(())
     }
 
-    /// Sends this side's types and returns the peer's. The opener sends only if the accepter has.
-    async fn exchange_types(
+    async fn find_mismatch(
+        &mut self,
+        group: &BondGroup,
+        side: HandshakeSide,
+        ours: &Hello,
+        theirs: &Hello,
+    ) -> Result<Option<Mismatch>, CloseReason> {
+        let mut mismatch = ours.agreement.differs_from(&theirs.agreement);
+        let is_unexplained = mismatch.as_ref().is_some_and(|it| it.field == Mismatch::SCHEMA);
+        if let (Some(formats), Some(ours), Some(theirs)) =
+            (&group.formats, ours.formats, theirs.formats)
+            && mismatch.as_ref().is_none_or(Mismatch::is_of_format)
+        {
+            let Err(detail) = self.compare_formats(formats, side, ours, theirs).await? else {
+                return Ok(None);
+            };
+            let (field, ours, theirs) =
+                (Mismatch::SCHEMA, ours.own.to_string(), theirs.own.to_string());
+            mismatch.get_or_insert(Mismatch { field, ours, theirs, detail: None }).detail = detail;
+        }
+        let Some(mut mismatch) = mismatch else { return Ok(None) };
+        if is_unexplained && mismatch.detail.is_none() {
+            let types = (group.types)();
+            if let Ok(theirs) = self.exchange(side, &types).await {
+                mismatch.explain(&types, &theirs);
+            }
+        }
+        if mismatch.is_of_format() && ours.formats.is_some() && theirs.formats.is_none() {
+            let advice = "that node runs an earlier release of mosaik, which cannot follow a change of \
+                types: upgrade mosaik first, with unchanged types";
+            mismatch.detail =
+                Some(mismatch.detail.map_or(advice.into(), |it| format!("{it}; {advice}")));
+        }
+        Ok(Some(mismatch))
+    }
+
+    /// Exchanges the formats and the verdicts on them. The inner error may name the difference.
+    async fn compare_formats(
+        &mut self,
+        formats: &MemberFormats,
+        side: HandshakeSide,
+        ours: FormatClaim,
+        theirs: FormatClaim,
+    ) -> Result<Result<(), Option<String>>, CloseReason> {
+        if ours.ids().chain(theirs.ids()).all(|id| id == ours.own) {
+            return Ok(Ok(()));
+        }
+        let mut offer = [None, None, None];
+        offer.iter_mut().zip(formats.offer()).for_each(|(slot, it)| *slot = Some(it.encode()));
+        self.reader.set_limit(offer.len() * MAX_FORMAT_BYTES + MESSAGE_LIMIT);
+        let offer = self.exchange(side, &offer).await?;
+        self.reader.set_limit(MESSAGE_LIMIT);
+        let offer = offer.iter().flatten().map(|bytes| Format::decode(bytes));
+        formats.learn(offer.collect::<Option<_>>().ok_or(CloseReason::ProtocolViolation)?);
+        let refusal = formats.check(&theirs).err();
+        let describe = |ours, theirs| refusal.as_ref().map(|it| it.describe(ours, theirs));
+        let there = self.exchange(side, &describe("there", "here")).await?;
+        let here = describe("here", "there");
+        // A node without a log must hold the other's. Otherwise one side is enough.
+        let detail = match (ours.log, theirs.log) {
+            (None, Some(_)) => here,
+            (Some(_), None) => there,
+            _ => here.zip(there).map(|(here, there)| here.or(there)),
+        };
+        let shown =
+            |it: String| it.replace(char::is_control, " ").chars().take(VERDICT_CHARS).collect();
+        Ok(detail.map_or(Ok(()), |detail| Err(detail.map(shown))))
+    }
+
+    /// Sends this side's message and returns the peer's. The opener sends only if the accepter has.
+    async fn exchange<T: Serialize + DeserializeOwned>(
         &mut self,
         side: HandshakeSide,
-        ours: &[TypeReport],
-    ) -> Result<Vec<TypeReport>, CloseReason> {
+        ours: &T,
+    ) -> Result<T, CloseReason> {
         if side == HandshakeSide::Accepter {
-            self.send(&ours).await?;
+            self.send(ours).await?;
         }
         let theirs = read(&self.next(self.step).await?)?;
         if side == HandshakeSide::Opener {
-            self.send(&ours).await?;
+            self.send(ours).await?;
         }
         Ok(theirs)
     }

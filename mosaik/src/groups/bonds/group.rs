@@ -24,6 +24,7 @@ use super::{
 use crate::{
     groups::{
         config::{MAX_MEMBERS, MAX_OBSERVERS},
+        format::MemberFormats,
         member::MemberId,
         storage::Testimony,
     },
@@ -60,6 +61,7 @@ pub(crate) struct GroupSpec {
     pub(crate) secret: UniqueId,
     pub(crate) agreement: Agreement,
     pub(crate) types: TypeList,
+    pub(crate) formats: Option<Arc<MemberFormats>>,
     /// Forms the `MemberId` together with the node's id.
     pub(crate) session: u64,
     pub(crate) observer: bool,
@@ -103,6 +105,7 @@ pub(super) struct BondGroup {
     pub(super) secret: UniqueId,
     pub(super) agreement: Agreement,
     pub(super) types: TypeList,
+    pub(super) formats: Option<Arc<MemberFormats>>,
     pub(super) check_tickets: BondTicketCheck,
     pub(super) handler: RequestHandler,
     pub(super) witness: Option<Box<dyn DiskWitness>>,
@@ -136,6 +139,7 @@ impl BondGroup {
             secret: spec.secret,
             agreement: spec.agreement,
             types: spec.types,
+            formats: spec.formats,
             check_tickets: spec.check_tickets,
             handler: spec.handler,
             witness: spec.witness,

@@ -5,8 +5,9 @@
 //! 3. The opener sends its identity and configuration.
 //! 4. The accepter confirms the bond.
 //!
-//! If their schemas differ, the accepter sends its types instead, and the opener responds with its own,
-//! so that both can name the difference. A peer that sends none ends the stream.
+//! If their claims name more than one format, they exchange those before step 4, and then their verdicts
+//! on them. If that does not explain why their schemas differ, they exchange their types to name the
+//! difference. The accepter sends first; a release that sends no types ends the stream.
 //!
 //! A peer that has not proved the key learns nothing but the group's id. A proof is bound to the
 //! connection, so it cannot be replayed on another.
@@ -17,7 +18,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::protocol::{PROTOCOL, VERSION};
 use crate::{
-    groups::storage::Testimony,
+    groups::{format::FormatClaim, storage::Testimony},
     id::{GroupId, PeerId, UniqueId},
     schema::declaration::TypeReport,
     transport::{Binding, CloseReason, Link, decode_message, decode_opening},
@@ -64,9 +65,15 @@ impl Mismatch {
         (self.field, &self.theirs) == (other.field, &other.theirs)
     }
 
+    /// Returns true for a difference in the version or the types, which formats may resolve.
+    pub(super) fn is_of_format(&self) -> bool {
+        [Self::VERSION, Self::SCHEMA].contains(&self.field)
+    }
+
     /// Names the first difference between the types of both sides.
     pub(super) fn explain(&mut self, ours: &[TypeReport], theirs: &[TypeReport]) {
-        self.detail = TypeReport::first_difference(ours, theirs, "there").map(shown);
+        let difference = TypeReport::first_difference(ours, theirs, "there").map(shown);
+        self.detail = difference.map(|it| format!("{it}; run the same version of its types"));
     }
 
     fn of(field: &'static str, ours: impl Display, theirs: impl Display) -> Option<Self> {
@@ -84,7 +91,10 @@ impl Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { field, ours, theirs, detail } = self;
         match (*field, detail) {
-            (_, Some(detail)) => write!(f, "its types differ: {detail}")?,
+            (Self::VERSION, Some(advice)) => {
+                return write!(f, "its {field} is {ours} here and {theirs} there: {advice}");
+            }
+            (_, Some(detail)) => return write!(f, "its types differ: {detail}"),
             (Self::SCHEMA, None) => write!(
                 f,
                 "its types differ, and it does not say how (`mosaik describe` shows them)"
@@ -202,6 +212,9 @@ pub(super) struct Hello {
     pub(super) status: Vec<u8>,
     /// The sender's knowledge of the receiver's disk.
     pub(super) testimony: Option<Testimony>,
+    /// `None` from a release without formats.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) formats: Option<FormatClaim>,
 }
 
 /// The response to a claim.

@@ -6,6 +6,7 @@ use crate::id::UniqueId;
 pub(super) fn hello() -> Hello {
     Hello {
         testimony: Some(Default::default()),
+        formats: None,
         session: u64::MAX,
         observer: true,
         agreement: agreement(),

@@ -4,10 +4,12 @@ use bytes::Bytes;
 
 use crate::groups::{
     config::MAX_COMMAND_BYTES,
+    format::Translation,
     index::Index,
     machine::Reply,
     state::{EncodedRun, RunBuilder, SessionId, call_bytes, trace_bytes},
 };
+use crate::schema::evolution::{ConvertError, Fidelity};
 
 /// The commands of one call, each encoded: applied together, or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +29,41 @@ impl EncodedCall {
         }
     }
 
+    pub(crate) fn commands(&self) -> &[Bytes] {
+        match self {
+            Self::One(command) => std::slice::from_ref(command),
+            Self::Many(commands) => commands,
+            Self::Traced(traced) => traced.0.commands(),
+        }
+    }
+
+    /// Converts the call to the agreed format. The error names what that lacks.
+    pub(super) fn translate(&self, down: &Translation) -> Result<Self, Box<str>> {
+        let fidelity = Fidelity::Lossless;
+        #[cfg(any(test, feature = "faults"))]
+        let fidelity = {
+            use crate::test_hooks::faults::{Fault, is_present};
+            if is_present(Fault::DropsNewFields) { Fidelity::Lossy } else { fidelity }
+        };
+        let call =
+            Self::Many(down.commands(self.commands(), fidelity).map_err(|error| match error {
+                ConvertError::Exceeds(limit) => limit.to_string(),
+                ConvertError::Malformed(error) => {
+                    format!("a value that is not converted ({error})")
+                }
+            })?);
+        match self {
+            _ if call.bytes() > MAX_COMMAND_BYTES => Err("a shorter encoding".into()),
+            Self::Traced(traced) => Ok(call.with_trace(traced.1.clone())),
+            _ => Ok(call),
+        }
+    }
+
+    /// Returns a call that takes as many indices, and that every machine rejects.
+    pub(super) fn undecodable(&self) -> Self {
+        Self::Many(vec![Bytes::new(); self.commands().len()])
+    }
+
     pub(super) fn add_to(&self, run: &mut RunBuilder) {
         match self {
             Self::One(command) => run.push(command),
@@ -40,11 +77,7 @@ impl EncodedCall {
 
     /// Returns the number of commands, each of which takes one index.
     pub(crate) fn count(&self) -> u64 {
-        match self {
-            Self::One(_) => 1,
-            Self::Many(commands) => commands.len() as u64,
-            Self::Traced(traced) => traced.0.count(),
-        }
+        self.commands().len() as u64
     }
 
     /// Returns the size of the call on the wire and in the log, including length prefixes and its
@@ -95,6 +128,8 @@ pub(crate) enum CallOutcome {
     Appended { index: Index },
     /// Committed, and skipped because the machine panicked.
     Panicked { index: Index, message: Box<str> },
+    /// Not sent, because it needs this part of a format that is not agreed yet.
+    NotYet(Box<str>),
     /// Timed out before it was sent, and will not be applied.
     Offline,
     /// Timed out after it was sent, and may still be applied.

@@ -206,7 +206,13 @@ impl Queue {
     }
 
     pub(crate) fn take(&self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
-        self.calls.lock().take(max_calls, max_bytes)
+        let mut calls = self.calls.lock();
+        let (batch, refused) = (calls.take(max_calls, max_bytes), calls.take_refused());
+        drop(calls);
+        if !refused.is_empty() {
+            self.update(|_, notifications| *notifications = refused);
+        }
+        batch
     }
 
     pub(crate) fn rewind(&self) {

@@ -2,10 +2,12 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::call::{Batch, CallOutcome, EncodedCall, Kind};
 use crate::groups::{
+    format::Translation,
     index::Index,
     state::{RunBuilder, SessionId},
 };
@@ -57,6 +59,10 @@ pub(crate) struct CallTable<W> {
     deadlines: VecDeque<(Instant, u64)>,
     /// The outcomes of timed-out calls, kept for [`CallTable::resume`].
     kept_outcomes: HashMap<u64, CallOutcome>,
+    /// The generation of the agreed format, and the way to it from this node's own.
+    format: (u8, Option<Translation>),
+    /// The calls that [`CallTable::take`] has refused.
+    refused: CallNotifications<W>,
 }
 
 impl<W> Default for CallTable<W> {
@@ -71,6 +77,8 @@ impl<W> Default for CallTable<W> {
             bytes: 0,
             deadlines: VecDeque::new(),
             kept_outcomes: HashMap::new(),
+            format: (0, None),
+            refused: Vec::new(),
         }
     }
 }
@@ -202,18 +210,38 @@ impl<W> CallTable<W> {
         self.session.is_some() && (self.given < self.sent.len() || !self.unsent.is_empty())
     }
 
+    /// Sets the format in which calls are sent, and sends the outstanding ones again.
+    pub(crate) fn set_format(&mut self, generation: u8, down: Option<Translation>) {
+        self.format = (generation, down);
+        self.rewind();
+    }
+
+    /// Returns the commands of an outstanding call, in this node's own format.
+    pub(crate) fn commands(&self, number: u64) -> Option<&[Bytes]> {
+        Some(self.sent[self.position(number)?].call.commands())
+    }
+
+    /// Returns the outcomes of the calls that [`CallTable::take`] has refused.
+    pub(crate) fn take_refused(&mut self) -> CallNotifications<W> {
+        std::mem::take(&mut self.refused)
+    }
+
     /// Returns the next batch for the leader: up to `max_calls` calls that fit into `max_bytes`.
     /// The first call is included whatever its size.
     pub(crate) fn take(&mut self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
         let first = self.lowest + self.given as u64;
         let session = self.session?;
-        let mut run = RunBuilder::new(session, first, self.lowest);
+        let mut run = RunBuilder::new(session, first, self.lowest).in_generation(self.format.0);
         let (mut calls, mut bytes) = (0, 0);
         while calls < max_calls {
             if self.given == self.sent.len() && !self.promote() {
                 break;
             }
             let call = &self.sent[self.given].call;
+            // A call that has its number fails only in an incarnation with an older format.
+            let translate = |down| call.translate(down).unwrap_or_else(|_| call.undecodable());
+            let translated = self.format.1.as_ref().map(translate);
+            let call = translated.as_ref().unwrap_or(call);
             bytes += call.bytes();
             if bytes > max_bytes && calls > 0 {
                 break;
@@ -225,11 +253,21 @@ impl<W> CallTable<W> {
         (calls > 0).then(|| Batch { session, first, calls, run: run.finish() })
     }
 
-    /// Gives the next unsent call a sequence number. Returns false if there is none.
+    /// Gives the next unsent call that fits the agreed format a sequence number. Returns false if
+    /// there is none.
     fn promote(&mut self) -> bool {
-        let Some(held) = self.unsent.pop_front() else { return false };
-        self.sent.push_back(OutstandingCall { was_sent: true, ..held });
-        true
+        while let Some(held) = self.unsent.pop_front() {
+            let Some(needs) = self.format.1.as_ref().and_then(|it| held.call.translate(it).err())
+            else {
+                self.sent.push_back(OutstandingCall { was_sent: true, ..held });
+                return true;
+            };
+            self.bytes -= held.call.bytes();
+            let outcome =
+                if held.was_sent { CallOutcome::Lost } else { CallOutcome::NotYet(needs) };
+            held.complete(outcome, &mut self.refused, &mut self.kept_outcomes);
+        }
+        false
     }
 
     /// Marks all outstanding calls for resending to the current leader.
@@ -284,7 +322,10 @@ impl<W> CallTable<W> {
             | CallOutcome::Appended { index }
             | CallOutcome::Panicked { index, .. }
             | CallOutcome::Lagging { index } => *index,
-            CallOutcome::Offline | CallOutcome::Timeout | CallOutcome::Lost => Index::zero(),
+            CallOutcome::NotYet(_)
+            | CallOutcome::Offline
+            | CallOutcome::Timeout
+            | CallOutcome::Lost => Index::zero(),
         };
         self.lowest += position as u64;
         self.given = self.given.saturating_sub(position);

@@ -6,11 +6,12 @@ use super::{ConsensusConfig, OnRivals, Quorum, Storage};
 use crate::{
     discovery::{PeerEntry, SignedPeerEntry},
     groups::{
+        format::{DeclaredFormats, Format, FormatRefusal, Upgrade},
         key::GroupKey,
-        machine::{EarlierVersion, LeadershipPreference},
+        machine::LeadershipPreference,
         outage::Title,
         report::GroupProfile,
-        storage::{MachineFormat, StorageError},
+        storage::{DiskStore, MachineFormat, StorageError},
     },
     id::{GroupId, UniqueId},
     schema::{
@@ -43,12 +44,10 @@ pub struct GroupConfig {
     pub(crate) snapshot_every: u64,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) preference: LeadershipPreference,
-    pub(crate) machine_version: u32,
+    /// The fingerprint of the commands and responses, which a release without formats compares.
     pub(crate) schema: UniqueId,
-    /// The fingerprint of the state's type, if `schema` does not cover it.
-    pub(crate) state_schema: Option<UniqueId>,
-    /// The versions that the machine migrates from, oldest first.
-    pub(crate) earlier: Vec<EarlierVersion>,
+    pub(crate) formats: Arc<DeclaredFormats>,
+    pub(crate) upgrade: Upgrade,
     /// False if the group is no part of the node's readiness.
     pub(crate) holds_readiness: bool,
     pub(crate) title: Title,
@@ -59,17 +58,12 @@ pub struct GroupConfig {
 
 impl GroupConfig {
     pub(crate) fn format(&self) -> MachineFormat {
-        MachineFormat::new(self.machine_version, self.schema, self.state_schema)
+        self.formats.own.machine
     }
 
     /// Returns true if the commands of a rival are replayed.
     pub(crate) fn replays(&self) -> bool {
         self.quorum == Quorum::Elastic && self.on_rivals == OnRivals::Replay
-    }
-
-    /// Returns the formats of all known versions, oldest first.
-    pub(crate) fn formats(&self) -> impl Iterator<Item = MachineFormat> {
-        self.earlier.iter().map(|earlier| earlier.format).chain([self.format()])
     }
 
     pub(crate) fn is_collection(&self) -> bool {
@@ -83,32 +77,43 @@ impl GroupConfig {
         Declarations::within(SCHEMA_BYTES).declare((self.id, None), None, types).types
     }
 
-    /// Checks that the state machine can continue from a state of this format. `types` returns that
-    /// state's types, if they are known.
+    /// Returns the format of a stored state, if the state machine can continue from it. `format` is the
+    /// one that was stored with it, if any; without it, `types` may name a difference.
     pub(crate) fn check_format(
         &self,
         stored: MachineFormat,
+        format: Option<Arc<Format>>,
         types: impl FnOnce() -> Option<Vec<TypeReport>>,
-    ) -> Result<(), StorageError> {
-        let is_collection = self.is_collection();
-        match self.formats().find(|known| known.version == stored.version) {
-            Some(known) if known == stored => Ok(()),
-            Some(known) => {
-                let types = types().filter(|_| known.version == self.machine_version);
-                let difference = types
-                    .and_then(|it| TypeReport::first_difference(&self.types(), &it, "on disk"));
-                Err(StorageError::MachineSchema {
-                    version: stored.version,
+    ) -> Result<Arc<Format>, StorageError> {
+        let (is_collection, current) = (self.is_collection(), self.format().version);
+        let format = format.or_else(|| self.formats.find(stored).cloned());
+        let format = format.unwrap_or_else(|| Arc::new(Format::new(stored, [])));
+        let difference = match self.formats.bind(&format) {
+            Ok(_) => return Ok(format),
+            Err(FormatRefusal::Version { .. }) => {
+                return Err(StorageError::MachineVersion {
+                    stored: stored.version,
+                    current,
                     is_collection,
-                    difference,
-                })
+                });
             }
-            None => Err(StorageError::MachineVersion {
-                stored: stored.version,
-                current: self.machine_version,
-                is_collection,
+            Err(refusal) => refusal.describe("here", "on disk").or_else(|| {
+                let types = types().filter(|_| stored.version == current)?;
+                TypeReport::first_difference(&self.types(), &types, "on disk")
             }),
-        }
+        };
+        Err(StorageError::MachineSchema { version: stored.version, is_collection, difference })
+    }
+
+    /// Returns the format in which the member's log on this disk begins, if it has one. It blocks.
+    pub(crate) fn stored_format(
+        &self,
+        store: &DiskStore,
+    ) -> Result<Option<Arc<Format>>, StorageError> {
+        let stored = store.read(&self.id, |it| it.last_index().map(|_| (it.id, it.machine)));
+        let Some((member, machine)) = stored.flatten() else { return Ok(None) };
+        let format = store.format_of(member, machine);
+        self.check_format(machine, format, || store.types_of(&self.id, machine)).map(Some)
     }
 
     /// Returns the group id, which derives from the key and the state machine's signature.

@@ -60,6 +60,8 @@ pub(crate) struct Formation {
     pub(super) recovers_until: Option<Instant>,
     pub(super) has_ticket: bool,
     pub(super) veto: Veto,
+    /// True for each rival that has switched its format more often, and false for each that has less often.
+    pub(super) newer_rivals: std::collections::BTreeMap<IncarnationId, bool>,
     /// See [`Self::set_history`].
     pub(super) history: Option<Box<HistorySummary>>,
     pub(super) now: Instant,
@@ -99,6 +101,7 @@ impl Formation {
             recovers_until: None,
             has_ticket: true,
             veto: Veto::default(),
+            newer_rivals: Default::default(),
             history: None,
             now,
             wake: None,
@@ -155,6 +158,13 @@ impl Formation {
     /// Sets the effect of the peers that refuse this node, from the next input on.
     pub(crate) fn set_veto(&mut self, veto: Veto) {
         self.veto = veto;
+    }
+
+    pub(crate) fn set_newer_rivals(
+        &mut self,
+        rivals: std::collections::BTreeMap<IncarnationId, bool>,
+    ) {
+        self.newer_rivals = rivals;
     }
 
     /// Turns an observer into a node that may found and vote.

@@ -151,9 +151,11 @@ impl Formation {
         }
         let winner = score(state, view);
         let Some(ours) = self.contest_history() else { return };
-        let has_lost = match self.config.replays {
-            true => challenger.outlasts(theirs, &winner, &ours),
-            false => challenger.beats(&winner),
+        let has_lost = match self.newer_rivals.get(&challenger.incarnation) {
+            // The calls of a newer format cannot be replayed in an older one.
+            Some(is_newer) => *is_newer,
+            None if self.config.replays => challenger.outlasts(theirs, &winner, &ours),
+            None => challenger.beats(&winner),
         };
         if has_lost {
             self.propose_once(state, FormationProposal::Yield { winner: challenger.incarnation });

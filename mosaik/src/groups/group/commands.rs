@@ -214,6 +214,9 @@ impl<M: StateMachine> TypedMember<M> {
                 CommandError::Panicked { index, message: message.into() }
             }
             CallOutcome::Rejected { index } => CommandError::Rejected { index },
+            CallOutcome::NotYet(needs) => {
+                CommandError::NotYet(commands(), self.core().formats().not_yet(needs))
+            }
             CallOutcome::Lost => CommandError::Lost,
             // `Applied` and `Appended` get here only for the other kind of call; the response is
             // unknown.

@@ -21,6 +21,7 @@ use crate::{
         content::CollectionContent,
         error::OperateError,
         event::GroupEvent,
+        format::MemberFormats,
         health::{FailureCause, GroupFailure, MemberHealth},
         index::{Cursor, Term},
         log_end::LogEndTracker,
@@ -55,6 +56,10 @@ pub(crate) struct LeaderStatus {
     pub(crate) founded_ms: u64,
     /// True if this member is part of a group that accepts commands, and knows its leader.
     pub(crate) online: bool,
+    /// Like `online`, but also while the member runs an earlier version until a migration.
+    pub(crate) is_serving: bool,
+    /// True if it is online, and the agreed format is its own.
+    pub(crate) is_upgraded: bool,
 }
 
 /// An operator's request to the worker.
@@ -67,6 +72,7 @@ pub(crate) enum Operation {
     Enlist,
     Leave,
     Recover,
+    Upgrade,
 }
 
 /// An operation and the channel for its result.
@@ -89,6 +95,7 @@ pub(crate) struct MemberStateParts {
 #[debug("MemberState({:?}, {:?})", config.group_id(), *leader_status.borrow())]
 pub(crate) struct MemberState {
     config: GroupConfig,
+    formats: Arc<MemberFormats>,
     local: PeerId,
     discovery: Discovery,
     /// Sorted by peer id.
@@ -132,6 +139,7 @@ impl MemberState {
         let (operations, requests) = mpsc::channel(OPERATIONS);
         let observer = config.preference == LeadershipPreference::Observer;
         let core = Self {
+            formats: Arc::new(MemberFormats::new(config.formats.clone(), config.upgrade)),
             config,
             local,
             discovery,
@@ -164,6 +172,10 @@ impl MemberState {
 
     pub(crate) fn config(&self) -> &GroupConfig {
         &self.config
+    }
+
+    pub(crate) fn formats(&self) -> &Arc<MemberFormats> {
+        &self.formats
     }
 
     pub(crate) fn local(&self) -> PeerId {

@@ -6,6 +6,7 @@ use super::{Group, Operation};
 use crate::{
     groups::{
         error::OperateError,
+        format::UpgradeStatus,
         index::{Index, Term},
         machine::StateMachine,
     },
@@ -69,6 +70,24 @@ impl<M: StateMachine> Group<M> {
     /// the group has ended on this node.
     pub async fn evict(&self, peer: PeerId) -> Result<(), OperateError> {
         self.core().operate(Operation::Evict(peer)).await
+    }
+
+    /// Lets a group that [upgrades by hand](crate::groups::Upgrade::ByHand) switch to this program's
+    /// types, and returns when it has; at once if it has already. Call it on any member.
+    ///
+    /// # Errors
+    /// [`OperateError::Unsuitable`] names a member that has other types or is not connected.
+    /// [`OperateError::Timeout`] if the group has not switched within `forward_timeout`; the request
+    /// ends then. [`OperateError::GroupTerminated`] if the group has ended on this node.
+    pub async fn upgrade(&self) -> Result<(), OperateError> {
+        self.core().operate(Operation::Upgrade).await
+    }
+
+    /// Returns the version in which the group works, and the members that hold its switch back. It is
+    /// `None` while this node is in no group.
+    #[must_use]
+    pub fn upgrade_status(&self) -> Option<UpgradeStatus> {
+        self.core().formats().status()
     }
 
     /// Makes a group that has lost its quorum go on with the reachable members, from the longest log

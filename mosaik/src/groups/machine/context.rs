@@ -40,6 +40,8 @@ pub struct ApplyContext {
     group: GroupId,
     network: NetworkId,
     first: Option<Arc<FirstExecution>>,
+    version: u32,
+    is_upgraded: bool,
 }
 
 /// The first execution of a call that is being replayed.
@@ -68,6 +70,8 @@ impl ApplyContext {
             group,
             network,
             first: None,
+            version: 0,
+            is_upgraded: true,
         }
     }
 
@@ -78,6 +82,11 @@ impl ApplyContext {
         self.index = before.index().next();
         self.log = Cursor(term, before.index() + commands);
         self.time = date(time_us);
+    }
+
+    /// Sets the agreed version, and whether the agreed format is the machine's own.
+    pub(crate) fn set_format(&mut self, version: u32, is_upgraded: bool) {
+        (self.version, self.is_upgraded) = (version, is_upgraded);
     }
 
     /// Sets the caller of the following commands.
@@ -159,6 +168,20 @@ impl ApplyContext {
         sealed::within(zone, || schema::decode(response)).ok()
     }
 
+    /// The version in which the group works. Until the group [switches](crate::guide::upgrading), it is
+    /// an earlier one that the machine is `compatible_with`, and commands must have that version's effects.
+    pub const fn version(&self) -> u32 {
+        self.version
+    }
+
+    /// Returns true once the group has [switched](crate::guide::upgrading) to this program's types. Until
+    /// then, new fields of the state must keep their defaults.
+    ///
+    /// It is false again during the next change of types. So remove the condition in that release.
+    pub const fn upgraded(&self) -> bool {
+        self.is_upgraded
+    }
+
     /// The group.
     pub const fn group_id(&self) -> &GroupId {
         &self.group
@@ -216,6 +239,14 @@ impl ApplyContext {
             zone: None,
         };
         self.set_first_execution(Some(first));
+        self
+    }
+
+    /// The context of a command in a group that works in this version, and has or has not switched
+    /// to the program's types. The default is version 0, after the switch.
+    #[must_use]
+    pub fn with_version(mut self, version: u32, upgraded: bool) -> Self {
+        self.set_format(version, upgraded);
         self
     }
 

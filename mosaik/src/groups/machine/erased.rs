@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use super::ApplyContext;
 use crate::{
     groups::{
+        format::FormatBinding,
         index::Index,
         state::{CallsReader, MachineResponse},
     },
@@ -69,6 +70,20 @@ pub(crate) trait ErasedMachine: Send + Sync {
     /// Returns true if two responses with different encodings are equal.
     fn is_same_response(&self, _: &[u8], _: &[u8]) -> bool {
         false
+    }
+
+    /// Notifies the machine of the agreed format. It keeps working in its own.
+    fn set_format(&mut self, _binding: &Arc<FormatBinding>) {}
+
+    /// Returns true if `apply` is the user's code, which may put more into the state than the agreed
+    /// format holds.
+    fn can_exceed_format(&self) -> bool {
+        false
+    }
+
+    /// Runs the user's `on_upgrade`. The error is the message of a panic.
+    fn on_upgrade(&mut self) -> Result<(), String> {
+        Ok(())
     }
 
     /// Returns the initial state, or `None` if it is always the same on all members.

@@ -327,6 +327,21 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         guarded(|| sealed::locally(is_same)).unwrap_or(false)
     }
 
+    fn can_exceed_format(&self) -> bool {
+        true
+    }
+
+    fn on_upgrade(&mut self) -> Result<(), String> {
+        let Some(on_upgrade) = M::__on_upgrade() else { return Ok(()) };
+        let (state, index) = (self.published.view().state.clone(), self.published.index());
+        let upgraded = guarded(|| {
+            let mut state = M::clone(&state);
+            on_upgrade(&mut state);
+            state
+        });
+        upgraded.map(|state| self.replace(Arc::new(state), index))
+    }
+
     fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
         Some(Arc::new(FrozenState(self.start.clone(), self.zone)))
     }

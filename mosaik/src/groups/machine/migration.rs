@@ -5,15 +5,21 @@ use std::{any::TypeId, marker::PhantomData, sync::Arc};
 use bytes::Bytes;
 
 use super::{ErasedMachine, MachineHost, StateMachine, host::guarded};
-use crate::groups::storage::MachineFormat;
+use crate::{
+    groups::{
+        format::{Format, FormatPart},
+        storage::MachineFormat,
+    },
+    schema::checked_schema_of,
+};
 
 /// Converts the state of the previous version of a state machine; see [`StateMachine::migration`].
 ///
-/// It needs the previous machine and not only its state, because a stored log may hold commands that
-/// only the previous code can apply. The group converts its state at one index of the log, on all
-/// members, before it accepts a new command.
+/// It needs the previous machine and not only its state, because a member applies the log with the
+/// previous code until a majority of the voters has the new one. The group then converts its state at
+/// one index of the log, on all members.
 #[derive(derive_more::Debug)]
-#[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|it| it.format.version)))]
+#[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|it| it.format.version())))]
 pub struct Migration<M> {
     /// Oldest first.
     pub(crate) earlier: Vec<EarlierVersion>,
@@ -28,9 +34,8 @@ impl<M: StateMachine> Migration<M> {
         // A machine that migrates from its own type would recurse without end.
         let chain = (TypeId::of::<Previous>() != TypeId::of::<M>()).then(Previous::migration);
         let mut earlier = chain.flatten().map(|chain| chain.earlier).unwrap_or_default();
-        let state_schema = Previous::__state_schema().map(|schema| schema.fingerprint());
         earlier.push(EarlierVersion {
-            format: MachineFormat::new(previous.version(), previous.schema(), state_schema),
+            format: Arc::new(format_of(&previous)),
             host: Arc::new(move || Box::new(MachineHost::new(previous.clone()))),
             convert: Arc::new(move |state| {
                 let state = Previous::restore(state).map_err(|error| error.to_string())?;
@@ -41,15 +46,30 @@ impl<M: StateMachine> Migration<M> {
     }
 }
 
+/// Returns the format that a state machine declares.
+pub(crate) fn format_of<M: StateMachine>(machine: &M) -> Format {
+    let state = M::__state_schema();
+    let fingerprint = state.as_ref().map(|schema| schema.fingerprint());
+    let part = state.and_then(|state| {
+        let schemas =
+            [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>(), state];
+        FormatPart::new("", "group", &schemas)
+    });
+    let format =
+        Format::new(MachineFormat::new(machine.version(), machine.schema(), fingerprint), [part]);
+    let compatible_with = M::__compatible_with().unwrap_or(format.version());
+    Format { compatible_with, has_hook: M::__on_upgrade().is_some(), ..format }
+}
+
 type ConvertState = dyn Fn(&[u8]) -> Result<Bytes, String> + Send + Sync;
 
 /// An earlier version of a state machine, with its type erased.
 #[derive(Clone)]
 pub(crate) struct EarlierVersion {
-    pub(crate) format: MachineFormat,
+    pub(crate) format: Arc<Format>,
     pub(crate) host: Arc<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>,
     /// Converts an encoded state to the next version.
-    convert: Arc<ConvertState>,
+    pub(crate) convert: Arc<ConvertState>,
 }
 
 /// Converts an encoded state between two known versions. It runs the user's code, and may block.
@@ -59,9 +79,9 @@ pub(crate) fn migrate(
     from: u32,
     to: u32,
 ) -> Result<Bytes, String> {
-    for step in earlier.iter().filter(|step| (from..to).contains(&step.format.version)) {
+    for step in earlier.iter().filter(|step| (from..to).contains(&step.format.version())) {
         state = guarded(|| (step.convert)(&state)).flatten().map_err(|reason| {
-            format!("the migration from version {} failed: {reason}", step.format.version)
+            format!("the migration from version {} failed: {reason}", step.format.version())
         })?;
     }
     Ok(state)

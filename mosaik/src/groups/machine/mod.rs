@@ -24,7 +24,7 @@ pub use encoding::{decode_state, digest_state, encode_state};
 pub(crate) use erased::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink};
 pub(crate) use host::{MachineHost, PublishedState};
 pub use migration::Migration;
-pub(crate) use migration::{EarlierVersion, migrate};
+pub(crate) use migration::{EarlierVersion, format_of, migrate};
 pub use noop::NoOp;
 pub use preference::LeadershipPreference;
 pub(crate) use reply::{Reply, split_responses};
@@ -107,19 +107,20 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     fn signature(&self) -> UniqueId;
 
     /// The version of the machine's behaviour. Members of different versions refuse each other,
-    /// since the same command could have different effects on them.
+    /// since the same command could have different effects on them, unless the later one has a
+    /// [`migration`](StateMachine::migration) or is [compatible](crate::guide::upgrading).
     fn version(&self) -> u32 {
         0
     }
 
-    /// Returns the migration for states of a lower [`version`](StateMachine::version), on disk or in a
-    /// backup. Default: none, and such a state is refused.
+    /// Returns the migration from a lower [`version`](StateMachine::version), for a running group, a
+    /// disk or a backup. Default: none, and such a state is refused.
     fn migration() -> Option<Migration<Self>> {
         None
     }
 
-    /// Returns a fingerprint of the wire format of commands and responses. Members with different
-    /// fingerprints refuse each other.
+    /// Returns a fingerprint of the wire format of commands and responses. Members of a hand-written
+    /// machine refuse each other if theirs differ.
     ///
     /// Default: derived from the types' `Deserialize` implementations.
     fn schema(&self) -> UniqueId {
@@ -213,6 +214,18 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     /// Returns the trust zone that `#[group_state]` names, which holds however the group is joined.
     #[doc(hidden)]
     fn __zone() -> Option<crate::tickets::ZoneRef> {
+        None
+    }
+
+    /// Returns the `compatible_with` of `#[group_state]`.
+    #[doc(hidden)]
+    fn __compatible_with() -> Option<u32> {
+        None
+    }
+
+    /// Returns the `on_upgrade` of `#[group_state]`.
+    #[doc(hidden)]
+    fn __on_upgrade() -> Option<fn(&mut Self)> {
         None
     }
 

@@ -197,7 +197,13 @@ impl Machine {
         let replicated = self.replicated.as_ref()?;
         let meta =
             SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() };
-        Some(Draft { meta, index: replicated.index(), state: Mutex::new(replicated.freeze()) })
+        let is_replaced = self.since.is_replaced;
+        Some(Draft {
+            meta,
+            index: replicated.index(),
+            is_replaced,
+            state: Mutex::new(replicated.freeze()),
+        })
     }
 
     /// Runs `replace` on the state, on a blocking thread.

@@ -176,6 +176,7 @@ impl MaintenanceTask {
     }
 
     async fn take_snapshot(&self, draft: Draft) -> Option<PurgePlan> {
+        let is_replaced = draft.is_replaced;
         let encoded = self.tasks.blocking("raft-snapshot", || draft.encode()).await;
         let snapshot = match encoded {
             Some(Ok(snapshot)) => snapshot,
@@ -196,7 +197,7 @@ impl MaintenanceTask {
         }
         let last = snapshot.meta.last_log_id?;
         match self.log.save_snapshot(&snapshot).await {
-            Ok(()) => self.announce(snapshot, last).await,
+            Ok(()) => self.announce(snapshot, last, is_replaced).await,
             Err(_) if self.tasks.token().is_cancelled() => None,
             Err(error) => {
                 tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
@@ -206,13 +207,18 @@ impl MaintenanceTask {
     }
 
     /// Passes a snapshot to openraft, and returns the purge that it allows.
-    async fn announce(&self, snapshot: RaftSnapshot, last: EntryId) -> Option<PurgePlan> {
+    async fn announce(
+        &self,
+        snapshot: RaftSnapshot,
+        last: EntryId,
+        is_replaced: bool,
+    ) -> Option<PurgePlan> {
         let length = snapshot.snapshot.bytes.len();
         self.current.offer(snapshot);
         self.raft.trigger().snapshot().await.ok()?;
         let mut known = self.raft.watch_snapshot_progress();
         timeout(SNAPSHOT_KNOWN, known.wait_until_ge(&Some(last))).await.ok()?.ok()?;
-        self.log.plan_purge(last.index, length, &self.limits)
+        self.log.plan_purge(last.index, length, &self.limits, is_replaced)
     }
 
     /// Purges as much of the plan as no member needs. Returns the time to try again for the rest.

@@ -242,6 +242,11 @@ impl RaftNode {
         self.0.view.borrow()
     }
 
+    /// Returns the latest snapshot, which is on disk if the log is.
+    pub(crate) fn snapshot_bytes(&self) -> Option<Bytes> {
+        Some(self.latest_snapshot().get()?.snapshot.bytes)
+    }
+
     pub(crate) fn tasks(&self) -> &Tasks {
         &self.0.tasks
     }

@@ -49,6 +49,8 @@ impl LatestSnapshot {
 pub(super) struct Draft {
     pub(super) meta: SnapshotMeta,
     pub(super) index: Index,
+    /// True if the state was replaced or converted since the previous snapshot.
+    pub(super) is_replaced: bool,
     /// The lock only makes the draft `Sync`, which openraft requires.
     pub(super) state: Mutex<Box<dyn SnapshotSource>>,
 }

@@ -31,8 +31,8 @@ pub(crate) struct HandoverTerms {
     pub(crate) is_observer: bool,
     /// The number of commands at the end of the log that are not known to be committed.
     pub(crate) uncommitted: u64,
-    /// The version of the machine that `to` runs.
-    pub(crate) version: u32,
+    /// False if a migration lies between the formats of both, so that `to` cannot apply the calls.
+    pub(crate) shares_commands: bool,
 }
 
 /// The plan for a retained state.
@@ -88,7 +88,7 @@ struct HandoverPlanner<'a> {
 
 impl HandoverPlanner<'_> {
     fn is_replayable(&self) -> bool {
-        self.terms.replays && self.state.version() == self.terms.version
+        self.terms.replays && self.terms.shares_commands
     }
 
     fn builder(&self, floor: Index) -> BatchBuilder {

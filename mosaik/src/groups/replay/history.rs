@@ -16,7 +16,10 @@ use super::{
     summary::{ForgottenCalls, HistorySummary, SessionMark},
 };
 use crate::{
-    groups::{index::Index, machine::unknown_caller, member::IncarnationId, state::SessionId},
+    groups::{
+        format::Translation, index::Index, machine::unknown_caller, member::IncarnationId,
+        state::SessionId,
+    },
     id::PeerId,
     schema::{self, EncodeError},
 };
@@ -170,6 +173,13 @@ impl CallHistory {
             if let Some((_, mark)) = self.marks.get_mut(&session) {
                 mark.recorded_from = mark.recorded_from.max(sequence.saturating_add(1));
             }
+        }
+    }
+
+    /// Converts the journal to another format. A call that would lose something is left out.
+    pub(crate) fn translate_journal(&mut self, translation: &Translation) {
+        for call in std::mem::take(&mut self.journal).calls() {
+            let _ = translation.record(&call, |call| self.journal.push(call));
         }
     }
 

@@ -171,7 +171,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         start.flat_map(|start| start.items(8).collect::<Vec<_>>()).collect();
     let batches = handover(&HistorySummary::default());
     let replays: Vec<_> =
-        batches.iter().filter_map(|batch| LogPayload::replay(9, batch, 1_u64.into())).collect();
+        batches.iter().filter_map(|batch| LogPayload::replay(9, batch, 1_u64.into(), 0)).collect();
     let mut summaries = Decoder::new("groups/history", |bytes| {
         schema::decode(bytes).map(|theirs| handover(&theirs)).is_ok()
     });
@@ -225,7 +225,7 @@ fn handover(theirs: &HistorySummary) -> Vec<ReplayBatch> {
         has_lost: true,
         is_observer: false,
         uncommitted: 0,
-        version: 0,
+        shares_commands: true,
     };
     let replica = applied();
     theirs.loss_against(&replica.summary());

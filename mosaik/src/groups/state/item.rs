@@ -1,6 +1,6 @@
 //! The payload of a log entry.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::{
     control::Control,
     run::{EncodedRun, Runs},
-    start::{MAX_INDICES, StartPart},
+    start::{MAX_INDICES, StartPart, join_generation, split_generation},
 };
 use crate::{
-    groups::{index::Index, replay::ReplayBatch},
+    groups::{format::Format, index::Index, replay::ReplayBatch},
     schema,
 };
 
@@ -20,8 +20,9 @@ const CONTROL: u8 = 1;
 /// A part of the start state. Versions that do not know this kind skip it.
 const START: u8 = 2;
 const BACKUP: u8 = 3;
-/// The number of skipped indices (8 bytes, little-endian), and a batch.
+/// The number of skipped indices (7 bytes, little-endian), the generation, and a batch.
 const REPLAY: u8 = 4;
+const SWITCH: u8 = 5;
 /// The size of the header: the kind, the number of commands and the time.
 const HEAD_BYTES: usize = 1 + 4 + 8;
 
@@ -29,8 +30,8 @@ const HEAD_BYTES: usize = 1 + 4 + 8;
 ///
 /// Encoded as: the kind (1 byte), the number of commands (4 bytes, little-endian; 0 for all kinds
 /// but calls), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
-/// body. The body is a sequence of callers' runs, a [`Control`], a part of a whole state, or a
-/// [`ReplayBatch`].
+/// body. The body is a sequence of callers' runs, a [`Control`], a part of a whole state, a
+/// [`ReplayBatch`], or the [`Format`] to switch to.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[debug("{self}")]
 pub(crate) struct LogPayload(pub(crate) Bytes);
@@ -42,7 +43,9 @@ pub(crate) enum DecodedPayload<'a> {
     Control(Control),
     Start(StartPart<'a>),
     Backup(StartPart<'a>),
-    Replay(ReplayBatch),
+    /// A batch, and the generation of its format.
+    Replay(ReplayBatch, u8),
+    Switch(Arc<Format>),
 }
 
 impl LogPayload {
@@ -78,12 +81,21 @@ impl LogPayload {
         StartPart::parse(part).map(|_| Self::part(BACKUP, 0, part))
     }
 
-    /// Encodes a batch for a log that has reached `index`; `None` if the batch is malformed.
-    pub(crate) fn replay(time_us: u64, batch: &ReplayBatch, index: Index) -> Option<Self> {
+    pub(crate) fn switch(time_us: u64, to: &Format) -> Self {
+        Self::part(SWITCH, time_us, &to.encode())
+    }
+
+    /// Encodes a batch of a generation for a log that has reached `index`; `None` if it is malformed.
+    pub(crate) fn replay(
+        time_us: u64,
+        batch: &ReplayBatch,
+        index: Index,
+        generation: u8,
+    ) -> Option<Self> {
         let mut out = BytesMut::new();
         head(&mut out, REPLAY, batch.count_commands()?, time_us);
         let skipped = batch.floor.0.saturating_sub(index.0);
-        out.put_u64_le(skipped);
+        out.put_u64_le(join_generation(skipped, generation));
         out.extend_from_slice(&batch.encode());
         (skipped <= MAX_INDICES).then(|| Self(out.freeze()))
     }
@@ -91,7 +103,8 @@ impl LogPayload {
     /// Returns the number of indices that the entry skips before its first command.
     pub(crate) fn skipped(&self) -> u64 {
         let body = self.0.get(HEAD_BYTES..).filter(|_| self.is_replay());
-        body.and_then(<[u8]>::first_chunk).map_or(0, |it| u64::from_le_bytes(*it).min(MAX_INDICES))
+        let word = body.and_then(<[u8]>::first_chunk).map_or(0, |it| u64::from_le_bytes(*it));
+        split_generation(word).0.min(MAX_INDICES)
     }
 
     pub(crate) fn is_replay(&self) -> bool {
@@ -151,8 +164,9 @@ impl LogPayload {
             REPLAY => {
                 let batch: ReplayBatch = schema::decode(body.get(8..)?).ok()?;
                 (batch.count_commands()? == self.commands())
-                    .then_some(DecodedPayload::Replay(batch))
+                    .then_some(DecodedPayload::Replay(batch, body[7]))
             }
+            SWITCH if self.commands() == 0 => Format::decode(body).map(DecodedPayload::Switch),
             BACKUP if self.commands() == 0 => StartPart::parse(body).map(DecodedPayload::Backup),
             START if self.commands() == 0 => StartPart::parse(body).map(DecodedPayload::Start),
             _ => None,

@@ -11,6 +11,7 @@ mod session;
 mod session_id;
 mod snapshot;
 mod start;
+mod switches;
 mod traces;
 mod versions;
 
@@ -27,8 +28,9 @@ pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
 pub(crate) use replica::{Replica, ReplicaFactory};
 pub(crate) use run::{
     CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes, encode_call,
+    encode_commands,
 };
 pub(crate) use session_id::SessionId;
-pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, machine_state};
+pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, logged_format, machine_state};
 pub(crate) use start::StartState;
 pub(crate) use traces::{TracesReader, trace_bytes};

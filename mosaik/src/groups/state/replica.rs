@@ -19,8 +19,9 @@ use super::{
 };
 use crate::{
     groups::{
+        format::{DeclaredFormats, Format, FormatBinding},
         index::{Cursor, Index, Term},
-        machine::{ApplyContext, EarlierVersion, ErasedMachine, FrozenMachine},
+        machine::{ApplyContext, ErasedMachine, FrozenMachine},
         member::IncarnationId,
     },
     id::{GroupId, NetworkId, PeerId},
@@ -57,6 +58,8 @@ pub(crate) struct Replica {
     replay_limit: usize,
     zone: Option<&'static ZoneLabel>,
     has_new_report: bool,
+    /// The part of the state that a switch has found outside the previous format.
+    excess: Option<String>,
     /// The ids for the spans of traced calls; `None` if they get no spans.
     span_ids: Option<SpanIds>,
 }
@@ -77,7 +80,7 @@ pub(crate) type ReplicaFactory = Arc<dyn Fn() -> Replica + Send + Sync>;
 impl Replica {
     pub(crate) fn new(machine: Box<dyn ErasedMachine>, group: GroupId, network: NetworkId) -> Self {
         Self {
-            machine: VersionedMachine::new(machine),
+            machine: VersionedMachine::new(machine, Arc::new(DeclaredFormats::unknown())),
             status: ReplicaStatus::default(),
             ctx: ApplyContext::new(group, network),
             panics: BTreeMap::new(),
@@ -90,14 +93,39 @@ impl Replica {
             replay_limit: 0,
             zone: None,
             has_new_report: false,
+            excess: None,
             span_ids: None,
         }
     }
 
-    /// Sets the version of the machine, and those that it migrates from.
-    pub(crate) fn with_versions(mut self, current: u32, earlier: Vec<EarlierVersion>) -> Self {
-        self.machine.set_versions(current, earlier);
+    /// Sets the format of the machine, and those that it migrates from.
+    pub(crate) fn with_formats(mut self, declared: Arc<DeclaredFormats>) -> Self {
+        self.machine = VersionedMachine::new(self.machine.into_machine(), declared);
         self
+    }
+
+    /// Sets the format in which the log begins. The default is the machine's own.
+    pub(crate) fn with_base(mut self, base: Arc<Format>) -> Self {
+        self.machine.set_base(base);
+        self
+    }
+
+    /// Returns the agreed format and its generation.
+    pub(crate) fn binding(&self) -> (&Arc<FormatBinding>, u8) {
+        (self.machine.binding(), self.status.switches.generation)
+    }
+
+    /// Returns the format of the response at this index, unless several switches have followed.
+    pub(crate) fn format_at(&self, index: Index) -> Option<&Arc<Format>> {
+        match self.status.switches.generation {
+            0 => Some(&self.machine.binding().agreed),
+            _ => self.status.switches.at(index),
+        }
+    }
+
+    /// Returns what the last switch has found outside the previous format, once.
+    pub(crate) fn take_excess(&mut self) -> Option<String> {
+        self.excess.take()
     }
 
     /// Makes the replica keep a journal of its calls.
@@ -145,7 +173,12 @@ impl Replica {
         item: &LogPayload,
         out: &mut Vec<ApplyOutcome>,
     ) -> Step {
-        let commands = item.commands();
+        if let Some(refusal) = self.machine.refusal() {
+            self.replacement = Some(StateReplacement::Refused(refusal.clone()));
+            return Step::Begin;
+        }
+        let (commands, binding) = (item.commands(), self.machine.binding());
+        self.ctx.set_format(binding.agreed.version(), binding.up.is_none());
         let before = self.status.applied;
         self.status.time_us = self.status.time_us.max(item.time_us());
         self.ctx.begin(
@@ -167,7 +200,12 @@ impl Replica {
             Some(DecodedPayload::Control(control)) => self.control(control, out),
             Some(DecodedPayload::Start(part)) => self.take_start(part),
             Some(DecodedPayload::Backup(part)) => self.take_backup(part),
-            Some(DecodedPayload::Replay(batch)) => {
+            Some(DecodedPayload::Switch(to)) => self.take_switch(to),
+            // Its sender plans again.
+            Some(DecodedPayload::Replay(_, generation)) if generation != self.binding().1 => {
+                Step::Done
+            }
+            Some(DecodedPayload::Replay(batch, _)) => {
                 match trace::hide_current(|| self.apply_replay(&batch)) {
                     Ok(()) => Step::Done,
                     Err(panicked) => return Step::Rebuild(panicked),
@@ -234,9 +272,16 @@ impl Replica {
             Control::Dissolve => self.status.dissolved |= !self.status.open,
             Control::Yield { winner } => self.status.yielded_to = Some(winner),
             Control::Resume => self.status.yielded_to = None,
+            // The others' digests are of types that this member does not have.
+            Control::Checkpoint if self.machine.binding().up.is_some() => {}
             Control::Checkpoint => {
                 self.publish();
                 self.checkpoint = Some(self.freeze());
+            }
+            Control::MixedCheckpoint => {
+                self.publish();
+                let machine = self.machine.freeze_for_comparison().into();
+                self.checkpoint = Some(FrozenReplica { machine, ..self.freeze() });
             }
             Control::Migrate { version } => return self.take_migration(version),
         }
@@ -257,7 +302,9 @@ impl Replica {
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), RestoreError> {
         let (status, machine) = snapshot::split(bytes)?;
-        self.machine.load(status.version, machine, status.applied.index())?;
+        let logged = status.switches.agreed().cloned();
+        let format = logged.map_or_else(|| self.machine.format_of(status.version), Ok)?;
+        self.machine.load(&format, machine, status.applied.index())?;
         self.begin_with(status);
         if let Some(session) = self.listening {
             self.recall(session, out);
@@ -297,8 +344,9 @@ impl Replica {
 
     /// Returns a cheap copy of the last published state.
     pub(crate) fn freeze(&self) -> FrozenReplica {
-        let status = ReplicaStatus { version: self.machine.version(), ..self.status.clone() };
-        FrozenReplica { status, machine: self.machine.freeze() }
+        let format = self.machine.binding().agreed.clone();
+        let status = ReplicaStatus { version: format.version(), ..self.status.clone() };
+        FrozenReplica { status, machine: self.machine.freeze().into(), format }
     }
 
     /// The state at the last checkpoint, if it has not been taken yet.

@@ -12,6 +12,8 @@ use crate::{groups::config::MAX_COMMANDS, schema::varint};
 const HEAD_BYTES: usize = 8 + 8 + 8 + 4;
 /// The bit in a run's number of calls which says that trace contexts follow the calls.
 const HAS_TRACES: u32 = 1 << 31;
+/// The seven bits from this one up, in a run's number of calls, hold the generation of its format.
+const GENERATION_SHIFT: u32 = 24;
 
 /// Encodes calls of one session that have consecutive sequence numbers.
 ///
@@ -25,6 +27,7 @@ pub(crate) struct RunBuilder {
     calls: u32,
     commands: u32,
     traces: TracesBuilder,
+    generation: u8,
 }
 
 impl RunBuilder {
@@ -36,7 +39,12 @@ impl RunBuilder {
         out.put_u64_le(first);
         out.put_u64_le(lowest_outstanding);
         out.put_u32_le(0);
-        Self { out, calls: 0, commands: 0, traces: TracesBuilder::default() }
+        Self { out, calls: 0, commands: 0, traces: TracesBuilder::default(), generation: 0 }
+    }
+
+    /// Sets the generation of the format in which the commands are encoded.
+    pub(crate) fn in_generation(self, generation: u8) -> Self {
+        Self { generation, ..self }
     }
 
     /// Adds a call of one command.
@@ -74,8 +82,8 @@ impl RunBuilder {
     }
 
     pub(crate) fn finish(mut self) -> EncodedRun {
-        let mut calls = self.calls;
-        if let Some(traces) = self.traces.finish(calls) {
+        let mut calls = self.calls | u32::from(self.generation) << GENERATION_SHIFT;
+        if let Some(traces) = self.traces.finish(self.calls) {
             self.out.extend_from_slice(&traces);
             calls |= HAS_TRACES;
         }
@@ -128,6 +136,7 @@ pub(crate) struct Run<'a> {
     pub(crate) session: SessionId,
     pub(crate) first: u64,
     pub(crate) lowest_outstanding: u64,
+    pub(crate) generation: u8,
     pub(crate) calls: CallsReader<'a>,
     pub(crate) traces: TracesReader<'a>,
 }
@@ -185,15 +194,16 @@ impl<'a> Runs<'a> {
         let (lowest, rest) = rest.split_first_chunk()?;
         let (calls, rest) = rest.split_first_chunk()?;
         let calls = u32::from_le_bytes(*calls);
-        let left = calls & !HAS_TRACES;
+        let left = calls & ((1 << GENERATION_SHIFT) - 1);
         let run = Run {
             session: SessionId(u64::from_le_bytes(*session)),
             first: u64::from_le_bytes(*first),
             lowest_outstanding: u64::from_le_bytes(*lowest),
+            generation: ((calls & !HAS_TRACES) >> GENERATION_SHIFT) as u8,
             calls: CallsReader { rest, left },
             traces: TracesReader::default(),
         };
-        Some((run, if calls == left { 0 } else { left }))
+        Some((run, if calls & HAS_TRACES == 0 { 0 } else { left }))
     }
 }
 
@@ -211,9 +221,17 @@ impl<'a> Iterator for Runs<'a> {
 
 /// Encodes a call of one command.
 pub(crate) fn encode_call(command: &[u8]) -> Vec<u8> {
-    let mut call = vec![1];
-    varint::put(&mut call, command.len() as u64);
-    call.extend_from_slice(command);
+    encode_commands(&[command])
+}
+
+/// Encodes a call of any number of commands.
+pub(crate) fn encode_commands(commands: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut call = Vec::new();
+    varint::put(&mut call, commands.len() as u64);
+    for command in commands.iter().map(AsRef::as_ref) {
+        varint::put(&mut call, command.len() as u64);
+        call.extend_from_slice(command);
+    }
     call
 }
 

@@ -1,10 +1,10 @@
 //! The snapshot format of a replica.
 //!
-//! Encoded as: the format version (1 byte), the header, the call history, and the machine's own
-//! encoding. The header and the history each follow their length (8 bytes, little-endian). The Raft
+//! Encoded as: the layout's version (1 byte), after a switch the latest formats, the header, the call
+//! history, and the machine's own encoding. All but that follow their length (8 bytes, little-endian). The Raft
 //! layer checks the bytes for corruption.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -14,9 +14,13 @@ use super::{
         CachedResponse, ClientSessionState, MAX_ENDED, MAX_RESPONSES, MAX_SESSIONS, Sessions,
     },
     session_id::SessionId,
+    switches::FormatSwitches,
+    versions::TranslatedState,
 };
 use crate::{
     groups::{
+        StorageError,
+        format::{Format, FormatRefusal, Translation},
         index::{Cursor, Index},
         machine::FrozenMachine,
         member::IncarnationId,
@@ -27,6 +31,8 @@ use crate::{
 };
 
 const VERSION: u8 = 4;
+/// The version after a switch of formats, which it has before the header.
+const WITH_FORMATS: u8 = 5;
 /// The version in disk format 1, which has no call history.
 const WITHOUT_HISTORY: u8 = 3;
 
@@ -44,6 +50,22 @@ pub(crate) enum RestoreError {
     PanicsAgain(Index),
     #[error("{0}")]
     Migration(String),
+    /// The program does not hold a format of this version.
+    #[error("{}", unheld(*.0, .1))]
+    Format(u32, FormatRefusal),
+}
+
+fn unheld(version: u32, refusal: &FormatRefusal) -> String {
+    match *refusal {
+        FormatRefusal::Version { ours, theirs } if ours > theirs => {
+            StorageError::MachineVersion { stored: theirs, current: ours, is_collection: false }
+                .to_string()
+        }
+        _ => format!(
+            "the group has switched to other types, in version {version}: {}",
+            refusal.describe("here", "in the group").as_deref().unwrap_or("run those here too")
+        ),
+    }
 }
 
 /// The changes to the machine's state since the group opened.
@@ -78,6 +100,7 @@ pub(super) struct ReplicaStatus {
     pub(super) history: CallHistory,
     /// In a snapshot: the version of the machine's state.
     pub(super) version: u32,
+    pub(super) switches: FormatSwitches,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -159,6 +182,7 @@ impl ReplicaStatus {
             origin: head.origin,
             version: head.version,
             history: CallHistory::default(),
+            switches: FormatSwitches::default(),
             sessions,
         })
     }
@@ -170,7 +194,8 @@ impl ReplicaStatus {
 #[debug("FrozenReplica({:?})", self.applied())]
 pub(crate) struct FrozenReplica {
     pub(super) status: ReplicaStatus,
-    pub(super) machine: Box<dyn FrozenMachine>,
+    pub(super) machine: Arc<dyn FrozenMachine>,
+    pub(super) format: Arc<Format>,
 }
 
 impl FrozenReplica {
@@ -187,9 +212,17 @@ impl FrozenReplica {
         &*self.machine
     }
 
-    /// Returns the version of the machine's state.
-    pub(crate) fn version(&self) -> u32 {
-        self.status.version
+    pub(crate) fn format(&self) -> &Arc<Format> {
+        &self.format
+    }
+
+    /// Returns a copy for a handover, whose journal and restated commands are translated. Calls that
+    /// would lose something are left out.
+    pub(crate) fn translated(&self, translation: &Translation) -> Self {
+        let mut status = self.status.clone();
+        status.history.translate_journal(translation);
+        let machine = Arc::new(TranslatedState::new(self.machine.clone(), translation));
+        Self { status, machine, format: self.format.clone() }
     }
 
     /// Returns the latest time that a leader gave.
@@ -217,7 +250,14 @@ impl FrozenReplica {
     fn encode_with(&self, status: &ReplicaStatus) -> Result<Bytes, EncodeError> {
         let head = status.encode()?;
         let mut out = BytesMut::with_capacity(1 + 8 + head.len());
-        out.put_u8(VERSION);
+        if status.switches.generation == 0 {
+            out.put_u8(VERSION);
+        } else {
+            let formats = status.switches.encode();
+            out.put_u8(WITH_FORMATS);
+            out.put_u64_le(formats.len() as u64);
+            out.extend_from_slice(&formats);
+        }
         out.put_u64_le(head.len() as u64);
         out.extend_from_slice(&head);
         out.put_u64_le(0);
@@ -253,15 +293,33 @@ pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes), Res
     })
 }
 
+/// Returns the format of a snapshot that follows a switch.
+pub(crate) fn logged_format(snapshot: &[u8]) -> Option<Arc<Format>> {
+    split_switches(snapshot).ok()?.1.agreed().cloned()
+}
+
+/// Returns a snapshot's layout, its switches, and the bytes after them.
+fn split_switches(bytes: &[u8]) -> Result<(u8, FormatSwitches, &[u8]), RestoreError> {
+    match bytes.split_first().ok_or(RestoreError::Malformed)? {
+        (&version @ (VERSION | WITHOUT_HISTORY), rest) => {
+            Ok((version, FormatSwitches::default(), rest))
+        }
+        (&WITH_FORMATS, rest) => section(rest)
+            .and_then(|(formats, rest)| {
+                Some((WITH_FORMATS, FormatSwitches::decode(formats)?, rest))
+            })
+            .ok_or(RestoreError::Malformed),
+        (version, _) => Err(RestoreError::Version(*version)),
+    }
+}
+
 /// Splits a snapshot into the decoded status and the machine's bytes.
 pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
-    let (version, rest) = bytes.split_first().ok_or(RestoreError::Malformed)?;
-    if ![VERSION, WITHOUT_HISTORY].contains(version) {
-        return Err(RestoreError::Version(*version));
-    }
+    let (version, switches, rest) = split_switches(bytes)?;
     let (head, rest) = section(rest).ok_or(RestoreError::Malformed)?;
     let mut status = ReplicaStatus::decode(head).ok_or(RestoreError::Malformed)?;
-    if *version == WITHOUT_HISTORY {
+    status.switches = switches;
+    if version == WITHOUT_HISTORY {
         status.history = CallHistory::unknown(status.applied.index(), status.time_us);
         for (id, session) in status.sessions.open.iter().filter(|(_, it)| it.next() > 1) {
             status.history.include_gap((*id, session.peer), 1..session.next(), status.time_us);

@@ -15,10 +15,19 @@ const PART_BYTES: usize = 1024 * 1024;
 /// member with a different start state then keeps its own, which is logged.
 const MAX_PARTS: u32 = 4096;
 /// The size of a part's header: the digest, the part's number, the number of parts, the machine's
-/// version, and the number of indices that the entry consumes.
+/// version, the number of indices that the entry consumes (7 bytes), and the generation.
 const HEAD_BYTES: usize = 32 + 4 + 4 + 4 + 8;
 /// A part that claims more indices is malformed, so that it cannot exhaust them.
 pub(super) const MAX_INDICES: u64 = 1 << 48;
+
+/// Puts the generation of a format into the highest byte of a number of indices.
+pub(super) fn join_generation(indices: u64, generation: u8) -> u64 {
+    indices | u64::from(generation) << 56
+}
+
+pub(super) fn split_generation(word: u64) -> (u64, u8) {
+    (word & u64::MAX >> 8, (word >> 56) as u8)
+}
 
 /// The encoded state that a group starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +38,7 @@ pub(crate) struct StartState {
     pub(crate) version: u32,
     /// The number of indices that the last part consumes, so that none in a backup is used again.
     indices: u64,
+    generation: u8,
 }
 
 impl StartState {
@@ -36,12 +46,12 @@ impl StartState {
     pub(crate) fn of(machine: &dyn FrozenMachine) -> Result<Self, EncodeError> {
         let bytes = machine.encode()?;
         let digest = machine.digest().unwrap_or_else(|_| Digest::hash(&bytes));
-        Ok(Self { digest, bytes, version: 0, indices: 0 })
+        Ok(Self { digest, bytes, version: 0, indices: 0, generation: 0 })
     }
 
     /// Hashes the state of a backup whose last command is `index`. Call it on a blocking thread.
-    pub(crate) fn of_backup(bytes: Bytes, version: u32, index: Index) -> Self {
-        Self { digest: Digest::hash(&bytes), bytes, version, indices: index.next().0 }
+    pub(crate) fn of_backup(bytes: Bytes, version: u32, index: Index, generation: u8) -> Self {
+        Self { digest: Digest::hash(&bytes), bytes, version, indices: index.next().0, generation }
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -71,7 +81,8 @@ impl StartState {
             body.put_u32_le(number);
             body.put_u32_le(parts);
             body.put_u32_le(self.version);
-            body.put_u64_le(if number + 1 == parts { self.indices } else { 0 });
+            let indices = if number + 1 == parts { self.indices } else { 0 };
+            body.put_u64_le(join_generation(indices, self.generation));
             body.put_slice(part);
             body.freeze()
         })
@@ -86,6 +97,7 @@ pub(crate) struct StartPart<'a> {
     parts: u32,
     version: u32,
     pub(super) indices: u64,
+    pub(super) generation: u8,
     bytes: &'a [u8],
 }
 
@@ -95,12 +107,13 @@ impl<'a> StartPart<'a> {
         let (digest, mut bytes) = body.split_first_chunk::<32>()?;
         let (number, parts) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
         let (version, indices) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u64_le().ok()?);
+        let (indices, generation) = split_generation(indices);
         let is_possible = number < parts
             && parts <= MAX_PARTS
             && bytes.len() <= PART_BYTES
             && indices <= MAX_INDICES;
         let digest = Digest::from_bytes(*digest);
-        is_possible.then_some(Self { digest, number, parts, version, indices, bytes })
+        is_possible.then_some(Self { digest, number, parts, version, indices, generation, bytes })
     }
 }
 
@@ -134,6 +147,7 @@ impl StartStateAssembler {
             bytes,
             version: part.version,
             indices: part.indices,
+            generation: part.generation,
         })
     }
 

@@ -67,7 +67,7 @@ fn payloads_decode_to_their_content() {
                 assert_eq!(LogPayload::control(item.time_us(), &control), item);
                 assert_eq!(item.commands(), 0);
             }
-            DecodedPayload::Replay(batch) => {
+            DecodedPayload::Replay(batch, _) => {
                 assert_eq!(batch.count_commands(), Some(item.commands()))
             }
             DecodedPayload::Commands(runs) => {
@@ -78,6 +78,7 @@ fn payloads_decode_to_their_content() {
                 assert_eq!((item.commands(), item.time_us()), (4, 3));
             }
             DecodedPayload::Start(part) | DecodedPayload::Backup(part) => panic!("{part:?}"),
+            DecodedPayload::Switch(format) => panic!("{format}"),
         }
     }
     let nothing = LogPayload::of_runs(1, &[run(1, &[])]);

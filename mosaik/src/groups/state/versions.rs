@@ -1,34 +1,62 @@
-//! Runs the version of the state machine that the log is at.
+//! Runs the declaration of the state machine that holds the agreed format, and translates for it.
 
-use std::ops::{Deref, DerefMut};
+use std::{
+    ops::{Deref, DerefMut},
+    sync::Arc,
+};
 
-use super::RestoreError;
-use crate::groups::{
-    StorageError,
-    index::Index,
-    machine::{EarlierVersion, ErasedMachine, migrate},
+use bytes::{Bytes, BytesMut};
+
+use super::{CallsReader, MachineResponse, RestoreError, encode_commands};
+use crate::{
+    groups::{
+        format::{DeclaredFormats, Format, FormatBinding, FormatRefusal, Translation},
+        index::Index,
+        machine::{
+            ApplyContext, ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, migrate,
+        },
+    },
+    id::{Digest, PeerId},
+    schema::{
+        DecodeError, EncodeError,
+        evolution::{ConvertError, Fidelity},
+    },
 };
 
 /// Dereferences to this program's machine or, until the log migrates its state, to an earlier one,
-/// which readers never see.
+/// which readers never see. Its own methods take and return the agreed format.
 pub(super) struct VersionedMachine {
-    current: (u32, Box<dyn ErasedMachine>),
-    outdated: Option<(u32, Box<dyn ErasedMachine>)>,
-    earlier: Vec<EarlierVersion>,
+    current: Box<dyn ErasedMachine>,
+    outdated: Option<Box<dyn ErasedMachine>>,
+    declared: Arc<DeclaredFormats>,
+    /// The format of the log until its first switch.
+    base: Arc<Format>,
+    binding: Arc<FormatBinding>,
+    /// Set until a snapshot replaces a beginning of the log that this program does not hold.
+    refusal: Option<RestoreError>,
 }
 
 impl VersionedMachine {
-    pub(super) fn new(machine: Box<dyn ErasedMachine>) -> Self {
-        Self { current: (0, machine), outdated: None, earlier: Vec::new() }
+    pub(super) fn new(current: Box<dyn ErasedMachine>, declared: Arc<DeclaredFormats>) -> Self {
+        let base = declared.own.clone();
+        let binding = FormatBinding { agreed: base.clone(), earlier: None, up: None, down: None };
+        Self { current, outdated: None, declared, base, binding: Arc::new(binding), refusal: None }
     }
 
-    pub(super) fn set_versions(&mut self, current: u32, earlier: Vec<EarlierVersion>) {
-        (self.current.0, self.earlier) = (current, earlier);
+    pub(super) fn into_machine(self) -> Box<dyn ErasedMachine> {
+        self.current
     }
 
-    /// Returns the version of the state.
-    pub(super) fn version(&self) -> u32 {
-        self.outdated.as_ref().unwrap_or(&self.current).0
+    pub(super) fn declared(&self) -> &Arc<DeclaredFormats> {
+        &self.declared
+    }
+
+    pub(super) fn binding(&self) -> &Arc<FormatBinding> {
+        &self.binding
+    }
+
+    pub(super) fn refusal(&self) -> Option<&RestoreError> {
+        self.refusal.as_ref()
     }
 
     pub(super) fn is_outdated(&self) -> bool {
@@ -37,45 +65,280 @@ impl VersionedMachine {
 
     /// See [`ErasedMachine::reveal`].
     pub(super) fn reveal(&mut self) {
-        self.current.1.reveal();
+        self.current.reveal();
     }
 
-    /// Returns to the initial state of this program's machine.
+    /// Takes the format in which an empty log begins.
+    pub(super) fn set_base(&mut self, base: Arc<Format>) {
+        match self.bind(&base) {
+            Ok(binding) => {
+                self.outdated = binding.earlier.map(|at| (self.declared.earlier[at].host)());
+                self.set_binding(binding);
+            }
+            Err(refusal) => self.refusal = Some(refusal),
+        }
+        self.base = base;
+    }
+
+    /// Returns to the initial state.
     pub(super) fn restart(&mut self) {
-        self.outdated = None;
+        self.set_base(self.base.clone());
         self.reset();
     }
 
-    /// Replaces the state with an encoded one of any known version. An error changes nothing.
+    /// Returns the format of a version that no switch has logged.
+    pub(super) fn format_of(&self, version: u32) -> Result<Arc<Format>, RestoreError> {
+        let mut known = [&self.base].into_iter().chain(self.declared.all());
+        let unknown = FormatRefusal::Version { ours: self.declared.own.version(), theirs: version };
+        let found = known.find(|format| format.version() == version).cloned();
+        found.ok_or(RestoreError::Format(version, unknown))
+    }
+
+    fn bind(&self, format: &Arc<Format>) -> Result<FormatBinding, RestoreError> {
+        self.declared.bind(format).map_err(|it| RestoreError::Format(format.version(), it))
+    }
+
+    fn set_binding(&mut self, binding: FormatBinding) {
+        let binding = Arc::new(binding);
+        self.set_format(&binding);
+        (self.binding, self.refusal) = (binding, None);
+    }
+
+    /// Replaces the state with one in any format that this program holds. An error changes nothing.
     pub(super) fn load(
         &mut self,
-        version: u32,
+        format: &Arc<Format>,
         state: &[u8],
         index: Index,
     ) -> Result<(), RestoreError> {
-        let (current, machine) = &mut self.current;
-        if version == *current {
-            machine.restore(state, index)?;
-            self.outdated = None;
-            return Ok(());
-        }
-        let unknown = StorageError::MachineVersion {
-            stored: version,
-            current: *current,
-            is_collection: false,
-        };
-        let earlier = self.earlier.iter().find(|earlier| earlier.format.version == version);
-        let mut machine = (earlier.ok_or(RestoreError::Migration(unknown.to_string()))?.host)();
-        machine.restore(state, index)?;
-        self.outdated = Some((version, machine));
+        let binding = self.bind(format)?;
+        let own = binding.up.as_ref().map(|up| up.whole_state(state, Fidelity::Lossless));
+        let own = own.transpose().map_err(DecodeError::from)?;
+        self.load_own(binding, own.as_deref().unwrap_or(state), index)
+    }
+
+    /// Like [`Self::load`], for a state in the format of the declaration that holds it.
+    fn load_own(
+        &mut self,
+        binding: FormatBinding,
+        state: &[u8],
+        index: Index,
+    ) -> Result<(), RestoreError> {
+        let mut outdated = binding.earlier.map(|at| (self.declared.earlier[at].host)());
+        outdated.as_mut().unwrap_or(&mut self.current).restore(state, index)?;
+        self.outdated = outdated;
+        self.set_binding(binding);
         Ok(())
     }
 
-    /// Converts the state, whose last command is `index`, to a later version.
-    pub(super) fn migrate(&mut self, to: u32, index: Index) -> Result<(), RestoreError> {
-        let state = self.freeze().encode().map_err(|error| error.to_string());
-        let state = state.and_then(|state| migrate(&self.earlier, state, self.version(), to));
-        self.load(to, &state.map_err(RestoreError::Migration)?, index)
+    /// Converts the state, whose last command is `index`, to a later format. Returns the part of the
+    /// state that was outside the previous format, if there was one.
+    pub(super) fn switch(
+        &mut self,
+        to: &Arc<Format>,
+        index: Index,
+    ) -> Result<Option<String>, RestoreError> {
+        let (from, next) = (self.binding.clone(), self.bind(to)?);
+        if to.has_hook && next.up.is_some() {
+            let advice = format!("the log holds a switch to {to}: run that version once");
+            return Err(RestoreError::Migration(advice));
+        }
+        if !self.can_exceed_format() && **to == *self.declared.own && !self.is_outdated() {
+            self.set_binding(next);
+            return Ok(None);
+        }
+        let failed = |error: &dyn std::fmt::Display| RestoreError::Migration(error.to_string());
+        let own = (**self).freeze().encode().map_err(|error| failed(&error))?;
+        let (mut state, excess) = self.confine(own, to).map_err(|error| failed(&error))?;
+        let versions = [&*from, &next].map(|it| self.declared.holder(it).version());
+        state = migrate(&self.declared.earlier, state, versions[0], versions[1])
+            .map_err(RestoreError::Migration)?;
+        self.load_own(next, &state, index)?;
+        if to.has_hook {
+            self.on_upgrade().map_err(|it| failed(&format!("`on_upgrade` has panicked: {it}")))?;
+        }
+        Ok(excess)
+    }
+
+    /// Passes a state through the agreed format, so that what that lacks is at its default on all members.
+    fn confine(&self, own: Bytes, to: &Format) -> Result<(Bytes, Option<String>), ConvertError> {
+        let FormatBinding { agreed, up: Some(up), down: Some(down), .. } = &*self.binding else {
+            return Ok((own, None));
+        };
+        let (state, excess) = match down.whole_state(&own, Fidelity::Lossless) {
+            Err(ConvertError::Exceeds(limit)) => {
+                (down.whole_state(&own, Fidelity::Lossy).ok(), Some(limit.to_string()))
+            }
+            state => (Some(state?), None),
+        };
+        // A variant or a number that the format lacks has no default.
+        let Some(mut state) = state else { return Ok((own, excess)) };
+        // The defaults of the logged format count, and not those of a later declaration.
+        let holder = self.declared.holder(&self.binding);
+        let through = (self.declared.translate)(to, agreed).ok();
+        let through = through.filter(|_| DeclaredFormats::shares_commands(to, holder));
+        let steps = match through.zip((self.declared.translate)(holder, to).ok()) {
+            Some((first, second)) if second.first_limit().is_none() => vec![first, second],
+            _ => vec![up.clone()],
+        };
+        for step in steps {
+            state = step.whole_state(&state, Fidelity::Lossless)?;
+        }
+        Ok((state, excess))
+    }
+
+    /// See [`ErasedMachine::apply`].
+    #[inline]
+    pub(super) fn apply(
+        &mut self,
+        calls: CallsReader<'_>,
+        ctx: &mut ApplyContext,
+        on_response: ResponseSink<'_>,
+    ) -> Result<(), MachinePanic> {
+        let machine = self.outdated.as_mut().unwrap_or(&mut self.current);
+        match (&self.binding.up, &self.binding.down) {
+            (Some(up), Some(down)) => {
+                apply_translated(&mut **machine, (up, down), calls, ctx, on_response)
+            }
+            _ => machine.apply(calls, ctx, on_response),
+        }
+    }
+
+    pub(super) fn freeze(&self) -> Box<dyn FrozenMachine> {
+        match &self.binding.down {
+            Some(down) => Box::new(TranslatedState::new((**self).freeze().into(), down)),
+            None => (**self).freeze(),
+        }
+    }
+
+    /// Like [`Self::freeze`], with a digest that members with different types can compare.
+    pub(super) fn freeze_for_comparison(&self) -> Box<dyn FrozenMachine> {
+        Box::new(ComparedState((**self).freeze(), self.binding.clone(), self.can_exceed_format()))
+    }
+
+    pub(super) fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
+        let start = (**self).start()?;
+        Some(match &self.binding.down {
+            Some(down) => Arc::new(TranslatedState::new(start, down)),
+            None => start,
+        })
+    }
+
+    /// Converts a command and its responses to the machine's own format, for a report.
+    pub(super) fn to_own<const N: usize>(
+        &self,
+        command: &[u8],
+        responses: [&[u8]; N],
+    ) -> (Bytes, [Bytes; N]) {
+        let Some(up) = &self.binding.up else {
+            return (Bytes::copy_from_slice(command), responses.map(Bytes::copy_from_slice));
+        };
+        let command = up.commands([command], Fidelity::Lossy).unwrap_or_default().concat();
+        let response = |response| {
+            let mut out = BytesMut::new();
+            up.response(&command, response, &mut out).map_or(Bytes::new(), |()| out.freeze())
+        };
+        let responses = responses.map(response);
+        (command.into(), responses)
+    }
+}
+
+#[cold]
+fn apply_translated(
+    machine: &mut dyn ErasedMachine,
+    (up, down): (&Translation, &Translation),
+    calls: CallsReader<'_>,
+    ctx: &mut ApplyContext,
+    on_response: ResponseSink<'_>,
+) -> Result<(), MachinePanic> {
+    for call in calls {
+        let own = up.commands(call, Fidelity::Lossless).map(|it| encode_commands(&it));
+        let Some(own) = own.as_deref().ok().and_then(CallsReader::one) else {
+            on_response(ctx.index(), MachineResponse::Undecodable, &[]);
+            ctx.skip(call.count_left());
+            continue;
+        };
+        let commands: Vec<_> = call.collect();
+        machine.apply(own, ctx, &mut |index, response, note| {
+            let response = match response {
+                MachineResponse::Applied(reply) => down
+                    .reply(&commands, reply.as_bytes())
+                    .map_or(MachineResponse::Unencodable, MachineResponse::Applied),
+                other => other,
+            };
+            let mut agreed_note = BytesMut::new();
+            if !note.is_empty() && down.note(commands[0], note, &mut agreed_note).is_err() {
+                agreed_note.clear();
+            }
+            on_response(index, response, &agreed_note);
+        })?;
+    }
+    Ok(())
+}
+
+/// A state that is encoded in another format than its own.
+pub(super) struct TranslatedState {
+    state: Arc<dyn FrozenMachine>,
+    translation: Translation,
+}
+
+impl TranslatedState {
+    pub(super) fn new(state: Arc<dyn FrozenMachine>, translation: &Translation) -> Self {
+        Self { state, translation: translation.clone() }
+    }
+}
+
+impl FrozenMachine for TranslatedState {
+    fn encode(&self) -> Result<Bytes, EncodeError> {
+        self.translation.whole_state(&self.state.encode()?, Fidelity::Lossy).map_err(unreadable)
+    }
+
+    fn digest(&self) -> Result<Digest, EncodeError> {
+        self.encode().map(|state| Digest::hash(&state))
+    }
+
+    fn rebuild(&self) -> Option<Vec<Bytes>> {
+        self.translation.commands(self.state.rebuild()?, Fidelity::Lossless).ok()
+    }
+
+    fn reclaim(&self, owner: PeerId) -> Vec<Bytes> {
+        self.translation.commands(self.state.reclaim(owner), Fidelity::Lossless).unwrap_or_default()
+    }
+}
+
+/// A state whose digest is that of its sorted encoding in the agreed format. The flag is true if the
+/// state is one serde value, whose maps may be in any order.
+struct ComparedState(Box<dyn FrozenMachine>, Arc<FormatBinding>, bool);
+
+impl FrozenMachine for ComparedState {
+    fn encode(&self) -> Result<Bytes, EncodeError> {
+        let own = self.0.encode()?;
+        let Some(down) = &self.1.down else { return Ok(own) };
+        down.whole_state(&own, Fidelity::Lossless).map_err(unreadable)
+    }
+
+    fn digest(&self) -> Result<Digest, EncodeError> {
+        let state = self.encode()?;
+        let layout = self.1.agreed.parts.first().and_then(|part| part.layouts.last());
+        match layout.filter(|_| self.2) {
+            Some(layout) => {
+                Ok(Digest::hash(&layout.sorted(&state).map_err(|_| EncodeError::Refused)?))
+            }
+            // The snapshots of a hand-written machine need not be equal.
+            None if self.2 => self.0.digest(),
+            None => Ok(Digest::hash(&state)),
+        }
+    }
+
+    fn rebuild(&self) -> Option<Vec<Bytes>> {
+        None
+    }
+}
+
+fn unreadable(error: ConvertError) -> EncodeError {
+    match error {
+        ConvertError::Exceeds(limit) => EncodeError::Unreadable(limit.to_string()),
+        ConvertError::Malformed(_) => EncodeError::Refused,
     }
 }
 
@@ -83,12 +346,12 @@ impl Deref for VersionedMachine {
     type Target = dyn ErasedMachine;
 
     fn deref(&self) -> &Self::Target {
-        &*self.outdated.as_ref().unwrap_or(&self.current).1
+        &**self.outdated.as_ref().unwrap_or(&self.current)
     }
 }
 
 impl DerefMut for VersionedMachine {
     fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut *self.outdated.as_mut().unwrap_or(&mut self.current).1
+        &mut **self.outdated.as_mut().unwrap_or(&mut self.current)
     }
 }

@@ -77,18 +77,18 @@ pub enum StorageError {
         stored: u32,
         /// The version of the state machine.
         current: u32,
-        /// True for a collection or a replicated struct, which have no migrations.
+        /// True for a collection or a replicated struct.
         is_collection: bool,
     },
-    /// The types of the state or of its commands have changed, and `version` has not.
+    /// The types of the state or of its commands have changed in a way that needs a migration.
     #[error("{}", other_types(*version, *is_collection, difference.as_deref()))]
     #[non_exhaustive]
     MachineSchema {
         /// The version of the stored state.
         version: u32,
-        /// True for a collection or a replicated struct, which have no migrations.
+        /// True for a collection or a replicated struct.
         is_collection: bool,
-        /// The first field or command that differs. Backups and earlier releases do not store that.
+        /// The first field or command that differs. Earlier releases do not store that.
         difference: Option<String>,
     },
     /// The state machine refused its stored state or its log, for the given reason.
@@ -114,13 +114,11 @@ impl StorageError {
     }
 }
 
-const COPY: &str = "open the new form under another name, and copy the contents to it";
-
-fn upgrade(is_newer: bool, is_collection: bool) -> String {
+fn upgrade(is_newer: bool, is_collection: bool) -> &'static str {
     match (is_newer, is_collection) {
-        (false, _) => String::new(),
-        (true, false) => ", or migrate the state (`migrate = path` in #[group_state])".to_owned(),
-        (true, true) => format!(", {COPY}"),
+        (false, _) => "",
+        (true, false) => ", or migrate the state (`migrate = path` in #[group_state])",
+        (true, true) => ", or migrate the contents (`migrate`)",
     }
 }
 
@@ -129,7 +127,7 @@ fn other_types(version: u32, is_collection: bool, difference: Option<&str>) -> S
     if is_collection {
         return format!(
             "the stored contents have other fields or types than in this program{difference}: \
-            declare them as they were. To change them, {COPY}"
+            declare them as they were, and make the change in a higher `version` with `migrate`"
         );
     }
     format!(

@@ -8,6 +8,7 @@ mod commit;
 mod damage;
 mod error;
 mod folder;
+mod formats;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
 mod history;
@@ -36,6 +37,7 @@ pub(crate) use self::{
 #[cfg(feature = "cli")]
 pub(crate) use self::{
     folder::{FOLDER, StoreFolder},
+    formats::read_format,
     salvage::{SalvagedMember, SalvagedStore},
 };
 #[cfg(any(test, feature = "faults"))]

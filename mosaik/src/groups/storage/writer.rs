@@ -53,6 +53,7 @@ impl DiskWriter {
         let leftovers = [
             wal.leftovers()?,
             names::leftovers(&folder, &members)?,
+            super::formats::leftovers(&folder, &members)?,
             snapshots::leftovers(&folder, &members)?,
             refusal::leftovers(&folder, &members)?,
         ]

@@ -9,6 +9,7 @@ use crate::{
     groups::{
         calls::{CallNotifications, CallOutcome, CallTable, Waiter},
         event::GroupEvent,
+        format::{FormatBinding, LogFormats},
         group::MemberState,
         index::{Cursor, Index, Term},
         machine::MachinePanic,
@@ -16,8 +17,8 @@ use crate::{
         raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
         replay::Lineage,
         state::{
-            self, ApplyOutcome, ApplyOutcomeKind, LogPayload, MachineResponse, Replica, SessionId,
-            Step,
+            self, ApplyOutcome, ApplyOutcomeKind, LogPayload, MachineResponse, Replica,
+            RestoreError, SessionId, Step,
         },
         worker::messages::CheckpointId,
     },
@@ -57,6 +58,8 @@ pub(super) struct ReplicaApplier {
     session: SessionId,
     channels: ReplicaApplierChannels,
     out: Vec<ApplyOutcome>,
+    /// The agreed format that was published last.
+    binding: Option<Arc<FormatBinding>>,
 }
 
 /// The channels on which the applier reports to the worker.
@@ -81,7 +84,17 @@ impl ReplicaApplier {
         let session = core.session();
         replica.report_to(session);
         replica.trace_as(*core.tasks().ids());
-        Self { replica, me, is_revealed: false, core, random, session, channels, out: Vec::new() }
+        Self {
+            replica,
+            me,
+            is_revealed: false,
+            core,
+            random,
+            session,
+            channels,
+            out: Vec::new(),
+            binding: None,
+        }
     }
 
     pub(super) fn replica(&self) -> &Replica {
@@ -104,6 +117,7 @@ impl ReplicaApplier {
     fn publish_state(&mut self) {
         self.replica.publish();
         if self.is_revealed {
+            self.publish_format();
             self.core.set_origin(self.replica.origin());
             let applied = self.replica.applied();
             self.core.applied_watch().send_if_modified(|known| known.set(applied));
@@ -125,6 +139,56 @@ impl ReplicaApplier {
             lineage: self.replica.history().lineage(),
         };
         self.channels.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
+    }
+
+    /// Passes a new agreed format to the node's calls and its worker.
+    fn publish_format(&mut self) {
+        let (binding, generation) = self.replica.binding();
+        if self.binding.as_ref().is_some_and(|known| Arc::ptr_eq(known, binding)) {
+            return;
+        }
+        let (formats, agreed) = (self.core.formats(), &binding.agreed);
+        let before = self.binding.replace(binding.clone());
+        // Without a switch, the log tells nothing of its format.
+        let base = formats.log().filter(|_| generation > 0).map_or(agreed.clone(), |log| log.base);
+        formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
+        self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));
+        if before.is_some_and(|it| it.agreed.id() != agreed.id()) && formats.is_upgraded() {
+            let (config, index) = (self.core.config(), self.replica.index());
+            tracing::info!(group = %config.id.fmt_short(), %index, "{} has switched to {agreed}", config.title.name);
+            self.core.emit(GroupEvent::Upgraded { version: agreed.version() });
+        }
+    }
+
+    /// Returns the error that stops the Raft node. One of a format also ends the member.
+    fn fail(&self, error: &RestoreError, text: String) -> StateError {
+        if let RestoreError::Format(..) = error {
+            self.core.formats().set_refusal(error.to_string());
+        }
+        StateError(text)
+    }
+
+    /// Converts the response to one of this node's calls to the node's own format.
+    fn translate_outcome(&self, calls: &CallTable<Waiter>, outcome: &mut ApplyOutcome) {
+        let (ApplyOutcomeKind::Executed(response) | ApplyOutcomeKind::Repeated(response)) =
+            &mut outcome.kind
+        else {
+            return;
+        };
+        let MachineResponse::Applied(reply) = response else { return };
+        let (declared, (binding, _)) = (&self.core.config().formats, self.replica.binding());
+        let up = match self.replica.format_at(outcome.index) {
+            Some(format) if Arc::ptr_eq(format, &binding.agreed) => Some(binding.up.clone()),
+            format => format.and_then(|format| declared.translation(&declared.own, format).ok()),
+        };
+        let translated = match up {
+            Some(None) => return,
+            Some(Some(up)) => {
+                calls.commands(outcome.sequence).and_then(|it| up.reply(it, reply.as_bytes()).ok())
+            }
+            None => None,
+        };
+        *response = translated.map_or(MachineResponse::Unencodable, MachineResponse::Applied);
     }
 
     /// Publishes the open client sessions. Among log entries, only controls and replays change them.
@@ -150,18 +214,21 @@ impl ReplicaApplier {
             self.core.queue().open(session);
         }
         let last = self.replica.index();
-        let outcomes = self.out.drain(..).filter(|outcome| outcome.session == session);
+        let mut out = std::mem::take(&mut self.out);
+        let outcomes = out.drain(..).filter(|outcome| outcome.session == session);
         let lost = self.core.queue().update(|calls, notifications| {
             let mut lost = None;
-            for outcome in outcomes {
+            for mut outcome in outcomes {
                 if outcome.kind == ApplyOutcomeKind::UnknownSession {
                     lost = Some(lost.unwrap_or(0) + calls.lose(notifications));
                 } else if lost.is_none() {
+                    self.translate_outcome(calls, &mut outcome);
                     resolve_call(calls, outcome, last, notifications);
                 }
             }
             lost
         });
+        self.out = out;
         if let Some(fed) = lost {
             self.begin_session(fed);
         }
@@ -243,8 +310,12 @@ impl ReplicatedState for ReplicaApplier {
         self.core.counts().snapshot_begun();
         let knew_start = self.replica.start_digest().is_some();
         let restored = self.replica.restore(bytes, &mut self.out);
-        restored.map_err(|error| StateError(error.to_string()))?;
+        restored.map_err(|error| self.fail(&error, error.to_string()))?;
+        let (binding, generation) = self.replica.binding();
+        // Digests of other types cannot be compared.
         if !knew_start
+            && generation == 0
+            && binding.up.is_none()
             && let Some((began, own)) = self.replica.start_digest().zip(self.replica.own_start())
             && state::StartState::of(&*own).is_ok_and(|own| own.digest() != began)
         {
@@ -273,10 +344,12 @@ impl ReplicatedState for ReplicaApplier {
     }
 
     fn begin(&mut self) -> Result<(), StateError> {
-        let is_another = self
-            .replica
-            .begin()
-            .map_err(|error| StateError(format!("a state in the log is refused: {error}")))?;
+        let is_another = self.replica.begin().map_err(|error| {
+            self.fail(&error, format!("a state in the log is refused: {error}"))
+        })?;
+        if let Some(excess) = self.replica.take_excess() {
+            super::checkpoints::report_excess(&self.core, self.replica.index(), &excess);
+        }
         if is_another {
             let group = self.core.config().group_id();
             tracing::info!(group = %group.fmt_short(), "the group's initial state replaces this member's own");

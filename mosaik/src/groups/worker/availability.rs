@@ -63,15 +63,19 @@ impl Availability<'_> {
             && !view.is_stalled
             && active.is_current()
             && self.missing_voters(&view).is_none();
-        let online = in_touch && leader.is_some() && allowed && !active.is_behind(self.peers);
+        let is_serving = in_touch && leader.is_some() && allowed && !active.is_behind(self.peers);
+        let online = is_serving && !flags.outdated;
+        let is_upgraded = online && self.cx.core.formats().is_upgraded();
         let founded_ms = active.id().founded_ms();
-        LeaderStatus { leader, term: view.term, founded_ms, online }
+        LeaderStatus { leader, term: view.term, founded_ms, online, is_serving, is_upgraded }
     }
 
     /// Publishes the reason why this member cannot serve. Returns true if that reason can end
     /// without an event, and so must be checked again.
     pub(super) fn publish_health(&self, outage: Option<String>) -> bool {
-        let (health, is_online) = (self.cx.core.health(), self.cx.is_online());
+        // A member that waits for a migration must be ready, or no further node would be upgraded.
+        let (health, is_online) =
+            (self.cx.core.health(), self.cx.core.leader_status().borrow().is_serving);
         let name = self.cx.name();
         let (is_awaited, is_new) = (health.is_awaited(), health.age() < STARTUP_LIMIT);
         health.set(match self.active {
@@ -198,9 +202,5 @@ impl Availability<'_> {
 }
 
 fn takes_commands(flags: &IncarnationFlags) -> bool {
-    flags.open
-        && flags.is_revealed
-        && !flags.outdated
-        && !flags.dissolved
-        && flags.yielded_to.is_none()
+    flags.open && flags.is_revealed && !flags.dissolved && flags.yielded_to.is_none()
 }

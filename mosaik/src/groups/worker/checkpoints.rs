@@ -1,6 +1,9 @@
 //! Checkpoints: members compare digests of their states to detect divergence.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use tokio::{sync::mpsc, time::Instant};
 
@@ -12,9 +15,9 @@ use super::{
     messages::{CheckpointId, WorkerNotice, encode},
 };
 use crate::{
-    groups::{event::GroupEvent, index::Index, member::IncarnationId, state::Control},
+    groups::{MemberState, event::GroupEvent, index::Index, member::IncarnationId, state::Control},
     id::{Digest, PeerId},
-    system::tasks::Tasks,
+    schema::EncodeError,
 };
 
 /// The shortest time between two checkpoints.
@@ -33,6 +36,10 @@ pub(super) struct Checkpoints {
     refused: Index,
     /// True if a command was undecodable or panicked at a member, and no checkpoint has followed.
     is_requested: bool,
+    /// True while members have different types.
+    is_mixed: bool,
+    /// True if a checkpoint is then due after any command, since `apply` may exceed the agreed format.
+    is_eager: bool,
 }
 
 /// The state of a member that decides whether a checkpoint is due.
@@ -63,11 +70,16 @@ impl Checkpoints {
         self.is_requested = true;
     }
 
+    pub(super) fn set_mixed(&mut self, cx: &WorkerContext, is_mixed: bool) {
+        (self.is_mixed, self.is_eager) = (is_mixed, is_mixed && !cx.config().is_collection());
+    }
+
     /// Returns true if a leader has a checkpoint to log, or another member one to request.
     pub(super) fn is_pending(&self, view: CheckpointView) -> bool {
         match self.last {
             _ if !view.leads => view.refused > self.refused,
             None => !view.applied.is_zero(),
+            Some((_, before)) if self.is_eager && view.applied > before => true,
             Some((_, before)) => self.is_requested || view.applied >= before + view.interval,
         }
     }
@@ -138,7 +150,7 @@ impl Checkpoints {
             bond.is_some_and(|bond| bond.send(encode(&notice)).is_ok())
         };
         self.poll(CheckpointView::new(cx, active), Instant::now(), notify_leader)
-            .then_some(Control::Checkpoint)
+            .then_some(if self.is_mixed { Control::MixedCheckpoint } else { Control::Checkpoint })
     }
 
     /// Sends this member's digest to its peers, and compares it with theirs.
@@ -171,15 +183,26 @@ impl Checkpoints {
     }
 }
 
+/// Reports that the state has more than the agreed format holds. `excess` names that part.
+pub(super) fn report_excess(core: &MemberState, index: Index, excess: &str) {
+    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    tracing::error!(%group, %index, "{name} has used {excess} before the switch, and differs from members \
+        without it; change that only where `ctx.upgraded()` is true");
+    core.emit(GroupEvent::Diverged { peer: core.local(), index });
+}
+
 /// Computes the digest of each checkpoint on a blocking thread, until the Raft node ends.
 pub(super) async fn digest(
     incarnation: IncarnationId,
     mut checkpoints: mpsc::Receiver<Checkpoint>,
-    tasks: Tasks,
+    core: Arc<MemberState>,
     reports: mpsc::Sender<WorkerTaskReport>,
 ) {
     while let Some((mark, frozen)) = checkpoints.recv().await {
-        let digest = tasks.blocking("groups.digest", move || frozen.digest()).await;
+        let digest = core.tasks().blocking("groups.digest", move || frozen.digest()).await;
+        if let Some(Err(EncodeError::Unreadable(excess))) = &digest {
+            report_excess(&core, mark.index, excess);
+        }
         if let Some(Ok(digest)) = digest
             && reports.send(WorkerTaskReport::Digest { incarnation, mark, digest }).await.is_err()
         {

@@ -13,6 +13,7 @@ use crate::{
     groups::{
         bonds::GroupBonds,
         config::GroupConfig,
+        format::Format,
         group::MemberState,
         member::MemberId,
         raft::RaftNode,
@@ -47,6 +48,11 @@ impl WorkerContext {
     /// Returns the group's kind and name, for log lines.
     pub(super) fn name(&self) -> &str {
         &self.config().title.name
+    }
+
+    /// Returns the format in which the member's log begins.
+    pub(super) fn base_format(&self) -> Arc<Format> {
+        self.core.formats().log().map_or_else(|| self.config().formats.own.clone(), |log| log.base)
     }
 
     pub(super) fn is_online(&self) -> bool {

@@ -1,6 +1,9 @@
 //! Drives the formation and executes its effects: the member enters and leaves incarnations.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use tokio::time::Instant;
 
@@ -10,9 +13,9 @@ use super::{
     departure::MemberDeparture,
     handover::{contest_summary, initial_snapshot, report_merge, spawn_handover},
     incarnation::ActiveIncarnation,
-    messages::{WorkerNotice, encode},
+    messages::{WorkerNotice, encode, encode_status},
     node::{LogStart, NodeStart},
-    spec,
+    spec, upgrades,
 };
 use crate::groups::{
     event::GroupEvent,
@@ -31,6 +34,7 @@ impl Worker {
         let veto =
             self.peers.refusals().veto(self.peers.candidates(), self.formation.incarnation());
         self.formation.set_veto(veto);
+        self.formation.set_newer_rivals(upgrades::rivals_by_generation(&self.cx, &self.peers));
         if let Some(active) = self.raft.active().filter(|_| !matches!(input, Input::Raft(_))) {
             self.step(Input::Raft(active.formation_view())).await;
         }
@@ -58,17 +62,21 @@ impl Worker {
                     None
                 }
                 Effect::Broadcast(status) => {
-                    self.cx.bonds.publish_status(encode(&status));
+                    self.cx.bonds.publish_status(encode_status(&self.cx.core, *status));
                     None
                 }
                 Effect::Start { incarnation, timing, is_founder } => {
-                    let start = if is_founder { LogStart::Founded } else { LogStart::Joined };
-                    self.start(incarnation, timing, start).await
+                    self.enter(incarnation, timing, is_founder).await
                 }
                 Effect::Reform { incarnation, timing } => self.reform(incarnation, timing).await,
-                Effect::HandOver { leader, incarnation, has_lost } => {
-                    spawn_handover(&self.cx, &self.handover, leader, incarnation, has_lost)
-                }
+                Effect::HandOver { leader, incarnation, has_lost } => spawn_handover(
+                    &self.cx,
+                    &self.handover,
+                    &self.peers,
+                    leader,
+                    incarnation,
+                    has_lost,
+                ),
                 Effect::Release => {
                     self.handover.release();
                     self.persistence.drop_reserve(&self.cx).await;
@@ -108,11 +116,33 @@ impl Worker {
         }
     }
 
+    /// Founds or joins an incarnation, if this program holds its format.
+    async fn enter(
+        &mut self,
+        incarnation: IncarnationId,
+        timing: Timing,
+        founds: bool,
+    ) -> Option<Input> {
+        let (start, format) = match founds {
+            true => (LogStart::Founded, upgrades::found_log(&self.cx, &self.peers)),
+            false => (LogStart::Joined, upgrades::join_log(&self.cx, &self.peers, incarnation)),
+        };
+        match format {
+            Ok(true) => self.start(incarnation, timing, start).await,
+            Ok(false) => Some(self.discard(DiscardReason::NoLeader).await),
+            Err(refusal) => {
+                self.exit = Some(WorkerExit::Refused(refusal.to_string()));
+                None
+            }
+        }
+    }
+
     async fn reform(&mut self, incarnation: IncarnationId, timing: Timing) -> Option<Input> {
         let Some(initial) = initial_snapshot(&self.cx, &self.handover, self.formation.me()).await
         else {
             return Some(self.discard(DiscardReason::Failed).await);
         };
+        self.upgrades.on_reformed(&self.cx);
         self.sessions.continue_in(incarnation);
         self.start(incarnation, timing, LogStart::Reformed(Some(Box::new(initial)))).await
     }
@@ -224,12 +254,17 @@ impl Worker {
         tracing::debug!(group = %self.cx.group(), ?reason, "leaving an incarnation");
         let has_entered = self.raft.active().is_some_and(ActiveIncarnation::has_entered);
         let node = self.cx.core.node().filter(|_| retain != LogRetention::Nothing);
+        self.raft.active().into_iter().for_each(|active| self.upgrades.on_left(active));
         self.stop_node().await;
         if let Some(node) = node {
             let log = node.retain(retain == LogRetention::All);
-            self.handover.retain(log, self.cx.replica_factory.clone());
+            let (new_replica, base) = (self.cx.replica_factory.clone(), self.cx.base_format());
+            self.handover.retain(log, Arc::new(move || new_replica().with_base(base.clone())));
         }
         let is_retained = self.handover.is_retaining();
+        if !is_retained {
+            self.cx.core.formats().set_log(None);
+        }
         let is_removed = reason != DiscardReason::RolledBack && !is_retained;
         self.persistence.close_log(&self.cx, is_removed, is_retained).await;
         if let Some(reason) = self.handover.on_left(reason, has_entered, self.cx.config().replays())
@@ -244,7 +279,7 @@ impl Worker {
         status.member = member;
         status.stage = Stage::Idle;
         (status.incarnation, status.leading) = (None, false);
-        self.cx.bonds.renew(session, observer, encode(&status));
+        self.cx.bonds.renew(session, observer, encode_status(&self.cx.core, status));
         Input::Renewed(member)
     }
 

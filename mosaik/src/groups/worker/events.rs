@@ -7,7 +7,7 @@ use super::{
     dead_peers::{self, PROBE_INTERVAL},
     handover::{HandoverEffect, HandoverResult, report_merge},
     incarnation::ActiveIncarnation,
-    messages::{DeadPeerStartTimes, WorkerNotice, decode, encode},
+    messages::{DeadPeerStartTimes, MemberStatus, WorkerNotice, decode, encode},
     spec,
 };
 use crate::{
@@ -32,10 +32,9 @@ impl Worker {
                 self.on_unbonded(&bond).await;
             }
             BondEvent::Status { from, status } => {
-                if let (Some(peer), Some(status)) =
-                    (self.cx.core.peer_of(&from), decode::<FormationStatus>(&status))
+                if let Some(peer) = self.cx.core.peer_of(&from)
+                    && let Some(status) = self.record_status(peer, &status)
                 {
-                    self.peers.on_status(peer, status.clone());
                     self.drive(Input::Status { from: peer, status }).await;
                 }
             }
@@ -72,10 +71,25 @@ impl Worker {
         }
         self.dead_peers.send_to(&bond);
         self.persistence.send_mark(&bond);
-        if let Some(status) = decode::<FormationStatus>(bond.status()) {
-            self.peers.on_status(peer, status.clone());
+        if let Some(status) = self.record_status(peer, bond.status()) {
             self.drive(Input::Bonded { peer, status }).await;
         }
+    }
+
+    /// Returns a peer's status, unless it is malformed or names a format that only another handshake
+    /// can bring.
+    fn record_status(&mut self, peer: PeerId, status: &[u8]) -> Option<FormationStatus> {
+        let MemberStatus { formation, formats } = decode(status)?;
+        let mut ids = formats.iter().flat_map(|claim| claim.ids());
+        if self.peers.claim(&peer) != formats
+            && ids.any(|id| self.cx.core.formats().get(id).is_none())
+        {
+            self.cx.bonds.get(&peer)?.close(CloseReason::Cancelled);
+            return None;
+        }
+        self.peers.on_claim(peer, formats);
+        self.peers.on_status(peer, formation.clone());
+        Some(formation)
     }
 
     async fn on_unbonded(&mut self, bond: &BondHandle) {

@@ -58,8 +58,9 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         lineage: Default::default(),
         founding_quorum: FoundingQuorum::Members(11),
     };
-    let statuses =
-        Decoder::new("groups/status", |bytes| decode::<FormationStatus>(bytes).is_some())
-            .sample(encode(&status));
+    let statuses = Decoder::new("groups/status", |bytes| {
+        decode::<super::messages::MemberStatus>(bytes).is_some()
+    })
+    .sample(encode(&status));
     vec![notices, requests, statuses]
 }

@@ -18,6 +18,7 @@ use crate::{
     groups::{
         GroupEvent, LeaveReason,
         bonds::BondHandle,
+        format::{DeclaredFormats, Format},
         formation::{DiscardReason, HandoverOutcome, Input},
         group::MemberState,
         index::Cursor,
@@ -173,10 +174,17 @@ impl HandoverAttempt {
 pub(super) fn spawn_handover(
     cx: &WorkerContext,
     handover: &HandoverState,
+    peers: &KnownPeers,
     leader: PeerId,
     to: IncarnationId,
     has_lost: bool,
 ) -> Option<Input> {
+    let (format, generation) = match peers.claim(&leader).and_then(|claim| claim.log) {
+        Some(log) => (cx.core.formats().get(log.agreed), log.generation),
+        None => (None, 0),
+    };
+    // A release without formats bonds only with members that have its types.
+    let format = (format.unwrap_or_else(|| cx.config().formats.own.clone()), generation);
     let (retained, leader) = match handover.begin(cx.bonds.get(&leader)) {
         Ok(begun) => begun,
         Err(outcome) => return Some(Input::HandedOver(to, outcome)),
@@ -191,11 +199,13 @@ pub(super) fn spawn_handover(
         has_lost,
         is_observer: cx.core.is_observer(),
         uncommitted: 0,
-        version: config.machine_version,
+        shares_commands: true,
     };
     cx.core.tasks().spawn("groups.handover", async move {
-        let outcome =
-            retained.hand_over(&core, &leader, &mut terms).await.unwrap_or(HandoverOutcome::Failed);
+        let outcome = retained
+            .hand_over(&core, &leader, format, &mut terms)
+            .await
+            .unwrap_or(HandoverOutcome::Failed);
         let result = HandoverResult { to, outcome, keeps_session: terms.session.is_some() };
         // Fails only if the worker has ended.
         let _ = reports.send(WorkerTaskReport::HandedOver(result)).await;
@@ -249,6 +259,7 @@ impl RetainedState {
         &self,
         core: &MemberState,
         leader: &BondHandle,
+        (format, generation): (Arc<Format>, u8),
         terms: &mut HandoverTerms,
     ) -> Option<HandoverOutcome> {
         let to = terms.to;
@@ -263,8 +274,15 @@ impl RetainedState {
         let continues = terms.replays || theirs.next(core.session()) >= core.queue().lowest();
         terms.session = (continues && core.queue().is_under_way()).then(|| core.session());
         terms.uncommitted = state.applied().index().0.saturating_sub(self.log.committed.0);
+        let translation = core.config().formats.translation(&format, state.format());
+        terms.shares_commands =
+            translation.is_ok() && DeclaredFormats::shares_commands(&format, state.format());
         let (kept, terms) = (theirs.index.0, *terms);
         let plan = move || {
+            let state = translation
+                .ok()
+                .flatten()
+                .map_or(state.clone(), |it| Arc::new(state.translated(&it)));
             let plan = Handover::plan(&state, &theirs, terms);
             HandoverAttempt::new(plan, &theirs, terms.has_lost && !terms.replays)
         };
@@ -275,7 +293,11 @@ impl RetainedState {
         loop {
             match attempt.step(is_logged) {
                 HandoverStep::Send(batch) => {
-                    is_logged = decode(&request(MemberRequest::Replay(batch)).await?)?;
+                    let replay = match generation {
+                        0 => MemberRequest::Replay(batch),
+                        _ => MemberRequest::ReplayIn(batch, generation),
+                    };
+                    is_logged = decode(&request(replay).await?)?;
                 }
                 HandoverStep::Retry => return None,
                 HandoverStep::Accepted { dropped } => {

@@ -210,16 +210,6 @@ impl ActiveIncarnation {
         cx.propose(&self.node, &control).await;
     }
 
-    /// At the leader: logs the migration of an outdated state.
-    pub(super) async fn migrate(&self, cx: &WorkerContext) {
-        let flags = self.flags();
-        let is_idle = self.node.applied().entry == self.node.log_end();
-        if flags.open && flags.outdated && is_idle && self.is_established_leader(&self.view()) {
-            let version = cx.config().format().version;
-            cx.propose(&self.node, &Control::Migrate { version }).await;
-        }
-    }
-
     pub(super) fn formation_view(&self) -> FormationView {
         let in_touch = self.node.is_in_touch();
         let (view, flags) = (self.view(), self.flags());

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     groups::{
-        formation,
+        MemberState,
+        format::FormatClaim,
+        formation::{self, FormationStatus},
         index::{Index, Term},
         member::{IncarnationId, MemberId},
         replay::ReplayBatch,
@@ -23,6 +25,19 @@ use crate::{
 /// The start time of each dead peer's process, in microseconds since 1970. A peer with a later
 /// start time has restarted.
 pub(super) type DeadPeerStartTimes = BTreeMap<PeerId, u64>;
+
+/// The status that a member publishes over its bonds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct MemberStatus {
+    pub(super) formation: FormationStatus,
+    /// `None` from a release without formats.
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(super) formats: Option<FormatClaim>,
+}
+
+pub(super) fn encode_status(core: &MemberState, formation: FormationStatus) -> Bytes {
+    encode(&MemberStatus { formation, formats: Some(core.formats().claim()) })
+}
 
 /// A one-way message to another member's worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +86,8 @@ pub(super) enum MemberRequest {
     History,
     /// Commits a batch. The response is false if the state included it already.
     Replay(ReplayBatch),
+    /// Like `Replay`, for a group that has switched to the format of this generation.
+    ReplayIn(ReplayBatch, u8),
 }
 
 /// Returns the time for a log entry, in microseconds since 1970.

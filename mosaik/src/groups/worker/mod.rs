@@ -51,6 +51,7 @@ mod spec;
 mod supervisor;
 mod tickets;
 mod ticks;
+mod upgrades;
 
 use std::time::Duration;
 
@@ -80,6 +81,7 @@ use self::{
     sessions::ClientSessions,
     tickets::TicketTracker,
     ticks::{FOLLOWING, OPENING, REST, REVOCATION, TICK, TickSchedule},
+    upgrades::{UpgradeStep, Upgrades},
 };
 pub(crate) use self::{
     proposer::log_backup_part,
@@ -118,6 +120,7 @@ struct Worker {
     tickets: TicketTracker,
     checkpoints: Checkpoints,
     outages: OutageReporter,
+    upgrades: Upgrades,
     departure: Option<MemberDeparture>,
     ticks: TickSchedule,
     /// Ends the loop after the current input.
@@ -129,6 +132,8 @@ enum WorkerExit {
     Left,
     /// The member must start again from its disk.
     Failed(StorageError),
+    /// The program does not hold the format of the log, for this reason.
+    Refused(String),
 }
 
 /// A report from one of the member's tasks to its worker.
@@ -184,6 +189,7 @@ impl Worker {
             tickets: TicketTracker::default(),
             checkpoints: Checkpoints::default(),
             outages: OutageReporter::default(),
+            upgrades: Upgrades::default(),
             departure: None,
             ticks: TickSchedule::new(grid),
             exit: None,
@@ -232,6 +238,10 @@ impl Worker {
                 }
                 continue;
             }
+            if self.upgrades.take_change(&self.cx, &self.peers) {
+                let status = messages::encode_status(&self.cx.core, self.formation.status());
+                self.cx.bonds.publish_status(status);
+            }
             let outage = self.report_outage();
             if self.availability().publish_health(outage) {
                 self.ticks.within(TICK);
@@ -250,10 +260,15 @@ impl Worker {
     }
 
     fn next_wakeup(&self) -> Option<Instant> {
-        [self.ticks.next(), self.formation.next_wakeup(), self.outages.due()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.ticks.next(),
+            self.formation.next_wakeup(),
+            self.outages.due(),
+            self.upgrades.due().filter(|_| self.departure.is_none()),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     async fn tick(&mut self) {
@@ -346,6 +361,10 @@ impl Worker {
         }
         self.publish_status();
         if let Some(failure) = failure {
+            if let Some(reason) = self.cx.core.formats().refusal() {
+                self.exit = Some(WorkerExit::Refused(reason));
+                return;
+            }
             if let Some(log) = self.persistence.log() {
                 let error = log.snapshot_error().unwrap_or(StorageError::Machine(failure));
                 self.exit = Some(WorkerExit::Failed(error));
@@ -357,9 +376,17 @@ impl Worker {
         }
         let Some(active) = self.raft.active() else { return };
         let is_online = self.cx.is_online();
-        active.migrate(&self.cx).await;
-        if is_online {
-            self.persistence.on_online(&self.cx).await;
+        self.checkpoints.set_mixed(&self.cx, upgrades::is_mixed(&self.cx, &self.peers));
+        match Box::pin(self.upgrades.step(&self.cx, active, &self.peers)).await {
+            UpgradeStep::Wait(None) => {}
+            UpgradeStep::Wait(Some(until)) => self.ticks.within(until - Instant::now()),
+            UpgradeStep::Transfer(ready) => {
+                self.transfer_for_upgrade(active.node().clone(), &ready);
+                self.ticks.within(REST);
+            }
+        }
+        if is_online && !self.persistence.on_online(&self.cx, active.node()).await {
+            self.ticks.within(REST);
         }
         let view = active.formation_view();
         self.report_changes();

@@ -103,7 +103,7 @@ impl LocalRaft {
             sessions: self.sessions.clone(),
             checkpoints: checkpoint_sender,
         };
-        let replica = (cx.replica_factory)();
+        let replica = (cx.replica_factory)().with_base(cx.base_format());
         let initial_state = LocalInitialState::new(replica.own_start());
         let mut applier =
             ReplicaApplier::new(replica, me, cx.core.clone(), cx.random.clone(), channels);
@@ -130,7 +130,7 @@ impl LocalRaft {
         cx.bonds.serve(Some(Arc::new(node.clone())));
         let tasks = cx.core.tasks();
         let digests =
-            checkpoints::digest(incarnation, checkpoints, tasks.clone(), cx.reports.clone());
+            checkpoints::digest(incarnation, checkpoints, cx.core.clone(), cx.reports.clone());
         tasks.spawn("groups.checkpoints", digests);
         let is_founder = matches!(log_start, LogStart::Founded);
         self.active = Some(ActiveIncarnation::new(

@@ -43,7 +43,7 @@ impl LocalInitialState {
         let group = *cx.config().group_id();
         let (clock, tasks) = (cx.clock.clone(), cx.core.tasks().clone());
         let opening =
-            GroupOpener { group, version: cx.config().machine_version, node, clock, tasks };
+            GroupOpener { group, version: cx.base_format().version(), node, clock, tasks };
         cx.core.tasks().spawn("groups.opening", async move {
             if opening.log_initial_state(start).await.is_some() {
                 let open = LogPayload::control(now_us(&opening.clock), &Control::Open);

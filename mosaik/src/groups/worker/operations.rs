@@ -12,7 +12,7 @@ use super::{
     Worker, WorkerExit, WorkerTaskReport,
     context::WorkerContext,
     departure::{DepartingRole, DepartureView, MemberDeparture},
-    messages::{MemberRequest, encode},
+    messages::{MemberRequest, encode, encode_status},
     spec,
     ticks::OPENING,
 };
@@ -20,20 +20,24 @@ use crate::{
     groups::{
         autopilot::VotingPreference,
         error::Error,
+        format::HoldReason,
         formation::{Input, RECOVERY, Stage},
         group::{LeaderStatus, Operation, OperationRequest},
         majority::majority,
         member::MemberId,
         raft::{ChangeError, RaftNode, Role},
     },
+    id::PeerId,
     schema::declaration::{Declarations, SchemaChoice},
 };
 
 impl Worker {
     pub(super) async fn operate(&mut self, (operation, done): OperationRequest) {
         let local = self.cx.core.local();
-        let needs_leader =
-            !matches!(operation, Operation::Leave | Operation::Recover | Operation::Enlist);
+        let needs_leader = !matches!(
+            operation,
+            Operation::Leave | Operation::Recover | Operation::Enlist | Operation::Upgrade
+        );
         let leading = self.raft.active().filter(|it| needs_leader && it.leads());
         // Here and below, the caller may have stopped waiting.
         match (operation, leading.map(|active| active.node().clone())) {
@@ -45,6 +49,7 @@ impl Worker {
                 self.begin_departure(true).set_caller(done);
             }
             (Operation::Recover, _) => self.recover(done).await,
+            (Operation::Upgrade, _) => self.upgrade(done),
             (Operation::Enlist, _) => {
                 self.enlist().await;
                 let _ = done.send(Ok(()));
@@ -60,6 +65,31 @@ impl Worker {
             (Operation::Evict(peer), Some(node)) => self.evict(&node, peer, done).await,
             (_, None) => drop(done.send(Err(Error::NotLeader))),
         }
+    }
+
+    fn upgrade(&mut self, done: oneshot::Sender<Result<(), Error>>) {
+        let core = self.cx.core.clone();
+        if let Some(hold) = core.formats().holds().iter().find(|it| !it.reason.yields_to_operator())
+        {
+            let reason = match hold.reason {
+                HoldReason::Unreachable => "it votes, and is not connected",
+                _ => "it runs other types",
+            };
+            return drop(done.send(Err(Error::Unsuitable(hold.peer, reason))));
+        }
+        self.upgrades.request(&self.cx);
+        self.cx.core.tasks().spawn("groups.upgrade", async move {
+            let mut seen = core.leader_status().subscribe();
+            let upgraded = timeout(core.limit(), seen.wait_for(|seen| seen.is_upgraded)).await;
+            let _ = done.send(upgraded.map(drop).map_err(|_| Error::Timeout));
+        });
+    }
+
+    /// Passes the leadership to one of the members that can log a migration.
+    pub(super) fn transfer_for_upgrade(&self, node: RaftNode, ready: &[PeerId]) {
+        let is_ready = |voter: &MemberId| ready.iter().any(|peer| voter.is_of(peer));
+        // A failure is followed by another attempt.
+        self.transfer_leadership(node, is_ready, Error::Timeout, oneshot::channel().0);
     }
 
     async fn recover(&mut self, done: oneshot::Sender<Result<(), Error>>) {
@@ -112,7 +142,7 @@ impl Worker {
     async fn enlist(&mut self) {
         self.formation.enlist();
         let session = self.formation.me().session();
-        self.cx.bonds.renew(session, false, encode(&self.formation.status()));
+        self.cx.bonds.renew(session, false, encode_status(&self.cx.core, self.formation.status()));
         for peer in self.peers.candidates() {
             // Other observers have refused a bond so far.
             self.cx.bonds.nudge(peer);

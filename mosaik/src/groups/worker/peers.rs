@@ -9,6 +9,7 @@ use crate::{
     groups::{
         autopilot::VotingPreference,
         bonds::Mismatch,
+        format::FormatClaim,
         formation::{FormationStatus, NO_CAPACITY},
         member::{IncarnationId, MemberId},
     },
@@ -22,6 +23,8 @@ pub(super) struct KnownPeers {
     candidates: BTreeSet<PeerId>,
     /// The last status of each bonded peer.
     statuses: BTreeMap<PeerId, FormationStatus>,
+    /// The last claim of each bonded peer that makes one.
+    claims: BTreeMap<PeerId, FormatClaim>,
     refusals: PeerRefusals,
     /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
     no_capacity: Option<(PeerId, Instant)>,
@@ -34,6 +37,19 @@ impl KnownPeers {
 
     pub(super) fn statuses(&self) -> &BTreeMap<PeerId, FormationStatus> {
         &self.statuses
+    }
+
+    pub(super) fn claim(&self, peer: &PeerId) -> Option<FormatClaim> {
+        self.claims.get(peer).copied()
+    }
+
+    pub(super) fn claims(&self) -> impl Iterator<Item = (&PeerId, FormatClaim)> {
+        self.claims.iter().map(|(peer, claim)| (peer, *claim))
+    }
+
+    pub(super) fn on_claim(&mut self, peer: PeerId, claim: Option<FormatClaim>) {
+        self.claims.remove(&peer);
+        self.claims.extend(claim.map(|claim| (peer, claim)));
     }
 
     pub(super) fn refusals(&self) -> &PeerRefusals {
@@ -59,6 +75,7 @@ impl KnownPeers {
 
     pub(super) fn on_unbonded(&mut self, peer: &PeerId) {
         self.statuses.remove(peer);
+        self.claims.remove(peer);
     }
 
     /// Records a refusal, and returns true if it is new. `is_founder` is true if this member has

@@ -15,7 +15,8 @@ use crate::groups::{
     bonds::BondHandle,
     formation::{Formation, Input},
     member::{IncarnationId, MemberId},
-    raft::{Timing, stored_voters},
+    raft::{RaftNode, Timing, stored_voters},
+    state::logged_format,
     storage::{
         DiskMark, DiskStore, MemberDisk, StorageError, StoredChange, StoredLog, StoredMember,
     },
@@ -112,6 +113,13 @@ impl Persistence {
             it.last_index().map(|_| (it.id, it.incarnation, it.timing))
         });
         let Some((member, incarnation, timing)) = stored.flatten() else { return };
+        // It was checked when the group was joined, unless the log has been set aside.
+        let base = config.stored_format(store).ok().flatten();
+        if let Some((binding, base)) =
+            base.and_then(|it| Some((config.formats.bind(&it).ok()?, it)))
+        {
+            core.formats().begin_log(base, binding, 0);
+        }
         formation.resume(member, incarnation, decode_timing(timing, spec::timing(config)));
         if store.is_refused(member).await {
             rollback::log_refusal(core);
@@ -126,9 +134,15 @@ impl Persistence {
         &mut self,
         cx: &WorkerContext,
     ) -> Result<Option<(StoredLog, Timing)>, StorageError> {
+        let Some(store) = self.store.clone() else { return Ok(None) };
+        let base = cx.config().stored_format(&store)?;
         let Some(stored) = self.execute(cx, [DiskEffect::Open(None)]).await? else {
             return Ok(None);
         };
+        if let Some(base) = base {
+            // Earlier releases have not stored it.
+            store.store_format(stored.member.id, base, stored.member.machine).await?;
+        }
         let timing = decode_timing(stored.member.timing, spec::timing(cx.config()));
         Ok(Some((stored, timing)))
     }
@@ -144,12 +158,17 @@ impl Persistence {
         is_retained: bool,
     ) -> Result<Option<StoredLog>, StorageError> {
         let (Some(store), config) = (&self.store, cx.config()) else { return Ok(None) };
-        let mut member = StoredMember::new(me, incarnation, config.format());
+        let base = cx.base_format();
+        let mut member = StoredMember::new(me, incarnation, base.machine);
         member.timing = encode_timing(timing, spec::timing(config));
         if let Some(initial) = start.take_snapshot() {
             initial.store(store, &mut member).await?;
+            store.store_format(me, base.clone(), base.machine).await?;
         }
-        self.execute(cx, plan_creation(member, start, is_retained)).await
+        let store = store.clone();
+        let log = self.execute(cx, plan_creation(member, start, is_retained)).await?;
+        // The first write creates the folder. An empty log needs no format yet.
+        store.store_format(me, base.clone(), base.machine).await.map(|()| log)
     }
 
     /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.
@@ -195,20 +214,29 @@ impl Persistence {
         }
     }
 
-    /// Records that the member has the group's state, in the format of this program's state machine.
-    pub(super) async fn on_online(&mut self, cx: &WorkerContext) {
+    /// Records that the member has the group's state, and its format once no stored entry is of an
+    /// earlier one. Returns false until then.
+    pub(super) async fn on_online(&mut self, cx: &WorkerContext, node: &RaftNode) -> bool {
         if let Some(store) = self.store.as_ref().filter(|_| self.damage.take().is_some()) {
             tracing::info!(group = %cx.group(), "{} has rejoined, with the state of its other members", cx.name());
             cx.core.set_storage_error(None);
             store.forget_loss(cx.config().group_id()).await;
         }
-        let format = cx.config().format();
-        if let Some(log) = &self.log
-            && log.read(|member| member.machine) != Some(format)
-        {
-            // Fails only if the member stops.
-            let _ = log.write(StoredChange::Machine(format)).await;
+        let (Some(store), Some(log)) = (&self.store, &self.log) else { return true };
+        let (Some(formats), Some(named)) = (cx.core.formats().log(), log.read(|it| it.machine))
+        else {
+            return true;
+        };
+        let agreed = formats.binding.agreed.clone();
+        if named == agreed.machine {
+            return true;
         }
+        let of_snapshot = node.snapshot_bytes().and_then(|snapshot| logged_format(&snapshot));
+        let is_covered =
+            formats.generation == 0 || of_snapshot.is_some_and(|it| it.id() == agreed.id());
+        is_covered
+            && store.store_format(node.me(), agreed.clone(), named).await.is_ok()
+            && log.write(StoredChange::Machine(agreed.machine)).await.is_ok()
     }
 
     /// Keeps a member that was rolled back from resuming.

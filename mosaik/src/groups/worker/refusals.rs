@@ -113,7 +113,11 @@ impl PeerRefusals {
     pub(super) fn are_migrated(&self, candidates: &BTreeSet<PeerId>, config: &GroupConfig) -> bool {
         let is_earlier = |Mismatch { field, theirs, .. }: &Mismatch| {
             *field == Mismatch::VERSION
-                && config.earlier.iter().any(|it| it.format.version.to_string() == *theirs)
+                && config
+                    .formats
+                    .earlier
+                    .iter()
+                    .any(|it| it.format.version().to_string() == *theirs)
         };
         let mut refusals = self.of_writers(candidates).peekable();
         config.storage == Storage::Disk

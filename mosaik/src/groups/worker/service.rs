@@ -81,14 +81,17 @@ impl MemberService {
                 return Some(encode(&Box::pin(summary).await?));
             }
             MemberRequest::Replay(batch) => {
-                return Some(encode(&Box::pin(self.replay(&node, from, batch)).await?));
+                return Some(encode(&Box::pin(self.replay(&node, from, batch, 0)).await?));
+            }
+            MemberRequest::ReplayIn(batch, generation) => {
+                return Some(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?));
             }
             MemberRequest::Restore(part) => (None, LogPayload::backup(&part)?),
         };
         // An unknown session is refused when the entry is applied.
         let owner = session.and_then(|session| self.sessions.borrow().get(&session).copied());
         let is_foreign = owner.is_some_and(|owner| !from.is_of(&owner));
-        if is_foreign || !self.core.leader_status().borrow().online {
+        if is_foreign || !self.core.leader_status().borrow().is_serving {
             return None;
         }
         let permits = u32::try_from(1 + payload.0.len() / PERMIT_BYTES).ok()?;
@@ -111,12 +114,19 @@ impl MemberService {
     }
 
     /// Returns once the state includes the batch: true if it had to be logged.
-    async fn replay(&self, node: &RaftNode, from: MemberId, batch: ReplayBatch) -> Option<bool> {
+    async fn replay(
+        &self,
+        node: &RaftNode,
+        from: MemberId,
+        batch: ReplayBatch,
+        generation: u8,
+    ) -> Option<bool> {
         let permit = self.replaying.clone().acquire_owned().await.ok()?;
-        if !self.is_admissible(from, &batch) || !self.core.leader_status().borrow().online {
+        if !self.is_admissible(from, &batch) || !self.core.leader_status().borrow().is_serving {
             return None;
         }
-        let payload = LogPayload::replay(now_us(&self.clock), &batch, node.last().index())?;
+        let payload =
+            LogPayload::replay(now_us(&self.clock), &batch, node.last().index(), generation)?;
         let is_included = |batch: ReplayBatch| {
             node.inspect(move |applier: &ReplicaApplier| applier.replica().includes(&batch))
         };

@@ -108,6 +108,7 @@ pub(super) fn bonds(
             let core = core.clone();
             move || core.config().types()
         }),
+        formats: Some(core.formats().clone()),
         session,
         observer: core.is_observer(),
         status,
@@ -125,7 +126,7 @@ pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
             Quorum::Elastic => format!("elastic, {:?}", config.on_rivals()),
         },
         validators: config.auth().iter().map(|it| it.signature().to_string()).collect(),
-        machine_version: config.machine_version,
+        machine_version: config.format().version,
         schema: config.schema,
         storage: config.storage().to_string(),
     }

@@ -25,7 +25,7 @@ use crate::{
         health::{FailureCause, Unready},
         member::MemberId,
         meter::Meter,
-        storage::{DiskStore, StorageError},
+        storage::DiskStore,
     },
     system::{clock::Clock, random::Random, tasks::panic_text},
     telemetry::Meters,
@@ -76,8 +76,15 @@ pub(crate) async fn run(parts: WorkerParts) {
     let cause = match ended.run_until_cancelled(served).await {
         None | Some(Ok(Ok(()))) => FailureCause::Stopped,
         Some(Ok(Err(error))) => {
-            tracing::error!(%group, %error, "the stored member cannot be resumed, and {name} ends on this node");
-            FailureCause::Storage(error)
+            match error {
+                FailureCause::Storage(_) => {
+                    tracing::error!(%group, %error, "the stored member cannot be resumed, and {name} ends on this node")
+                }
+                _ => {
+                    tracing::error!(%group, %error, "this program cannot follow the group, and {name} ends on this node")
+                }
+            }
+            error
         }
         Some(Err(panic)) => {
             tracing::error!(%group, panic = panic_text(&*panic), "the worker has panicked, and {name} ends on this node");
@@ -90,8 +97,8 @@ pub(crate) async fn run(parts: WorkerParts) {
     core.end(cause);
 }
 
-/// The error is that of a stored member that cannot be resumed.
-async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
+/// The error is that of a member that cannot be resumed, or cannot follow its log.
+async fn serve(mut parts: WorkerParts) -> Result<(), FailureCause> {
     let core = parts.core.clone();
     if let Some(earlier) = parts.succession.earlier.take() {
         earlier.cancelled().await;
@@ -138,7 +145,11 @@ async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
                 let reason = format!("{} cannot store its log: {error}", core.config().title.name);
                 core.health().set(Some(Unready::Waiting(reason)));
             }
-            Err(error) => return Err(error),
+            Ok(WorkerExit::Refused(reason)) => {
+                Box::pin(worker.suspend()).await;
+                return Err(FailureCause::Declaration(reason));
+            }
+            Err(error) => return Err(FailureCause::Storage(error)),
         }
         Box::pin(worker.suspend()).await;
         sessions = worker.sessions.take_for_restart();
@@ -181,7 +192,7 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
     let WorkerParts { core, discovery, clock, store, .. } = parts;
     let persistence = Persistence::new(store.clone(), core.config().group_id());
     let formation = new_formation(parts, &persistence).await;
-    let status = messages::encode(&formation.status());
+    let status = messages::encode_status(core, formation.status());
     let (reports, received_reports) = mpsc::channel(MAX_REPORTS);
     let raft = LocalRaft::default();
     let (bonds, events) = loop {

@@ -17,6 +17,12 @@ pub(crate) struct Incompatibility {
 }
 
 impl Incompatibility {
+    /// Returns the difference of two things that are of different kinds.
+    pub(crate) fn of_kinds(path: &str, reader: &str, writer: &str) -> Self {
+        let (reader, writer) = (reader.into(), writer.into());
+        Self { path: path.into(), reader, writer, advice: "keep its kind" }
+    }
+
     /// Describes it as the reader sees it. `location` says where the writer is.
     pub(crate) fn for_reader(&self, location: &str) -> String {
         let Self { path, reader, writer, advice } = self;

@@ -97,6 +97,14 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
                 <Self as #private::groups::GroupStateStruct>::__migration()
             }
 
+            fn __compatible_with() -> #private::core::option::Option<#private::u32> {
+                <Self as #private::groups::GroupStateStruct>::__COMPATIBLE_WITH
+            }
+
+            fn __on_upgrade() -> #private::core::option::Option<fn(&mut Self)> {
+                <Self as #private::groups::GroupStateStruct>::__ON_UPGRADE
+            }
+
             fn __state_schema() -> #private::core::option::Option<
                 #private::std::sync::Arc<#private::Schema>,
             > {

@@ -124,6 +124,7 @@ fn spec_of(name: &str, session: u64) -> GroupSpec {
     GroupSpec {
         types: Box::new(Vec::new),
         witness: None,
+        formats: None,
         id: GroupId::from(name),
         secret: UniqueId::from("key"),
         agreement: agreement(),

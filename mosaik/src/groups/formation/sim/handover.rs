@@ -91,7 +91,7 @@ impl World {
                 has_lost: handover.has_lost,
                 is_observer: sender.observer,
                 uncommitted: sender.uncommitted,
-                version: 0,
+                shares_commands: true,
             };
             let Handover::Send { batches, discarded } =
                 Handover::plan(state, &leader.replica.summary(), terms)
@@ -108,8 +108,9 @@ impl World {
             batches.pop_front();
             handover.waited = 0;
         } else if handover.waited == 1 {
-            leader
-                .propose(Kind::Item(LogPayload::replay(time_us, batch, leader.logged()).unwrap()));
+            leader.propose(Kind::Item(
+                LogPayload::replay(time_us, batch, leader.logged(), 0).unwrap(),
+            ));
             self.strike_soon(&[host, handover.leader]);
         }
         None

@@ -39,19 +39,22 @@ impl RaftLog {
 
     /// Plans the purge after a snapshot of `length` bytes that ends at index `last`. The lag limits
     /// count back from the previous plan's target, since a member may get a snapshot just before
-    /// the next one is made.
+    /// the next one is made. If the state `is_replaced`, no entry is kept for new members, which may
+    /// not hold the format of those.
     pub(in crate::groups::raft) fn plan_purge(
         &self,
         last: u64,
         length: usize,
         limits: &RaftLimits,
+        is_replaced: bool,
     ) -> Option<PurgePlan> {
         let upto = self.surplus(last, limits.keep_bytes).max(last.checked_sub(limits.keep_entries));
-        let target = upto? + 1;
+        let target = if is_replaced { last } else { upto? } + 1;
         let mut inner = self.inner.lock();
         let previous = std::mem::replace(&mut inner.purge_target, target);
         let [for_silent, for_responsive] =
             [0, length].map(|extra| inner.first_within(previous, extra, limits));
+        let for_silent = if is_replaced { target } else { for_silent };
         Some(PurgePlan { target, for_silent, for_responsive })
     }
 

@@ -163,7 +163,7 @@ impl Half {
             has_lost: true,
             is_observer: false,
             uncommitted: 0,
-            version: 0,
+            shares_commands: true,
         };
         change(&mut terms);
         Handover::plan(&loser.state(), &self.replica.summary(), terms)
@@ -175,7 +175,7 @@ impl Half {
     }
 
     fn commit(&mut self, batch: &ReplayBatch) {
-        self.log(LogPayload::replay(self.now_us(), batch, self.replica.index()).unwrap());
+        self.log(LogPayload::replay(self.now_us(), batch, self.replica.index(), 0).unwrap());
         assert!(self.replica.includes(batch));
     }
 

@@ -37,8 +37,10 @@ impl Replica {
     /// calls.
     fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) -> Result<(), MachinePanic> {
         let is_reported = self.reports_to(run.session);
-        let Self { status: ReplicaStatus { sessions, history, time_us, .. }, ctx, .. } = self;
-        let Run { session: id, first, lowest_outstanding, mut calls, mut traces } = run;
+        let Self {
+            status: ReplicaStatus { sessions, history, time_us, switches, .. }, ctx, ..
+        } = self;
+        let Run { session: id, first, lowest_outstanding, generation, mut calls, mut traces } = run;
         let Some(session) = sessions.open.get_mut(&id) else {
             if is_reported {
                 out.push(ApplyOutcome::new(
@@ -70,6 +72,15 @@ impl Replica {
                 out.push(ApplyOutcome::new(id, sequence, index, kind));
             }
             ctx.skip(call.count_left());
+        }
+        // The caller encodes the calls of another generation again.
+        if generation != switches.generation {
+            if is_reported {
+                let gap = ApplyOutcomeKind::Gap { expected: due };
+                out.push(ApplyOutcome::new(id, first, Index::zero(), gap));
+            }
+            ctx.skip(calls.count_commands());
+            return Ok(());
         }
 
         let (count, commands) = calls.fold((0, 0), |(count, commands), call| {

@@ -57,7 +57,10 @@ impl Replica {
         for (term, item) in items {
             // A checkpoint would publish an old state.
             if item.is_control()
-                && matches!(item.content(), Some(DecodedPayload::Control(Control::Checkpoint)))
+                && matches!(
+                    item.content(),
+                    Some(DecodedPayload::Control(Control::Checkpoint | Control::MixedCheckpoint))
+                )
             {
                 self.status.time_us = self.status.time_us.max(item.time_us());
                 continue;

@@ -1,8 +1,11 @@
-//! The log entries that replace the machine's whole state: the start state, a backup, a migration.
+//! The log entries that replace the machine's whole state: the start state, a backup, a switch.
+
+use std::sync::Arc;
 
 use super::Replica;
 use crate::{
     groups::{
+        format::{DeclaredFormats, Format},
         index::Index,
         machine::unknown_caller,
         state::{
@@ -17,7 +20,13 @@ use crate::{
 pub(super) enum StateReplacement {
     Start(StartState),
     Backup(StartState),
-    Migration { to: u32 },
+    Switch(Arc<Format>),
+    /// A switch to the declared format of this version, which begins no generation.
+    Migration {
+        to: u32,
+    },
+    /// The log begins in a format that this program does not hold.
+    Refused(RestoreError),
 }
 
 impl Replica {
@@ -38,6 +47,7 @@ impl Replica {
         if !status.open
             || status.yielded_to.is_some()
             || !status.origin.is_new()
+            || part.generation != status.switches.generation
             || self.assembly.has(&part)
         {
             return Step::Done;
@@ -47,12 +57,33 @@ impl Replica {
     }
 
     pub(super) fn take_migration(&mut self, to: u32) -> Step {
-        if to <= self.machine.version() {
-            return Step::Done;
-        }
-        self.assembly = Default::default();
-        self.replacement = Some(StateReplacement::Migration { to });
+        let is_due = to > self.machine.binding().agreed.version();
+        if is_due { self.convert(StateReplacement::Migration { to }) } else { Step::Done }
+    }
+
+    pub(super) fn take_switch(&mut self, to: Arc<Format>) -> Step {
+        let is_due = to.id() != self.machine.binding().agreed.id();
+        if is_due { self.convert(StateReplacement::Switch(to)) } else { Step::Done }
+    }
+
+    fn convert(&mut self, replacement: StateReplacement) -> Step {
+        self.publish();
+        (self.assembly, self.replacement) = (Default::default(), Some(replacement));
         Step::Replace
+    }
+
+    /// Converts the state and the journal. Returns the previous format.
+    fn switch(&mut self, to: &Arc<Format>) -> Result<Arc<Format>, RestoreError> {
+        let from = self.machine.binding().agreed.clone();
+        self.excess = self.machine.switch(to, self.status.applied.index())?;
+        match self.machine.declared().translation(to, &from) {
+            Ok(Some(translation)) if DeclaredFormats::shares_commands(to, &from) => {
+                self.status.history.translate_journal(&translation);
+            }
+            // The new machine cannot apply the commands of the previous one.
+            _ => self.status.history.shrink_journal(0),
+        }
+        Ok(from)
     }
 
     /// Replaces the state after [`Step::Begin`] or [`Step::Replace`]. Returns true for a start state
@@ -63,14 +94,18 @@ impl Replica {
         let index = self.index();
         match self.replacement.take() {
             Some(StateReplacement::Start(start)) => return self.adopt_start(&start),
-            Some(StateReplacement::Migration { to }) => {
-                self.machine.migrate(to, index)?;
-                // The new machine cannot apply the commands of the previous one.
-                self.status.history.shrink_journal(0);
+            Some(StateReplacement::Switch(to)) => {
+                let from = self.switch(&to)?;
+                self.status.switches.push(&from, to, index);
             }
+            Some(StateReplacement::Migration { to }) => {
+                self.switch(&self.machine.format_of(to)?)?;
+            }
+            Some(StateReplacement::Refused(error)) => return Err(error),
             // A backup that the machine refuses must not stop the group.
             Some(StateReplacement::Backup(backup)) => {
-                match self.machine.restore(&backup.bytes, index) {
+                let agreed = self.machine.binding().agreed.clone();
+                match self.machine.load(&agreed, &backup.bytes, index) {
                     Ok(()) => {
                         self.status.origin.restored = Some(backup.digest());
                         // It counts as a call, or this state would seem to have nothing to lose.
@@ -87,17 +122,22 @@ impl Replica {
 
     fn adopt_start(&mut self, start: &StartState) -> Result<bool, RestoreError> {
         let Some(own) = self.machine.start() else { return Ok(false) };
-        let is_same_version = start.version == self.machine.version();
+        let binding = self.machine.binding();
+        let is_comparable = binding.up.is_none() && binding.earlier.is_none();
+        let is_same_version = is_comparable && start.version == binding.agreed.version();
         let is_own = is_same_version && own.encode().is_ok_and(|own| own == start.bytes);
         if is_own {
             // Keeps the fields of the start value that are not encoded.
             self.machine.reset();
         } else {
-            self.machine.load(start.version, &start.bytes, Index::zero())?;
+            let format = self.machine.format_of(start.version)?;
+            self.machine.load(&format, &start.bytes, Index::zero())?;
         }
         self.status.began = Some(start.digest());
         // Compares digests, since each member encodes a hash map in a different order.
-        Ok(!is_own && StartState::of(&*own).is_ok_and(|own| own.digest() != start.digest()))
+        Ok(is_comparable
+            && !is_own
+            && StartState::of(&*own).is_ok_and(|own| own.digest() != start.digest()))
     }
 
     /// Returns the digest of the start state, if the log held one.

@@ -135,7 +135,11 @@ impl Replica {
             self.ctx.skip(count);
         } else {
             self.ctx.set_caller(caller);
-            self.ctx.set_first_execution(self.first_execution(call, count));
+            let first = match &self.machine.binding().up {
+                Some(up) => up.record(call, |own| self.first_execution(own, count)).ok().flatten(),
+                None => self.first_execution(call, count),
+            };
+            self.ctx.set_first_execution(first);
             self.machine.apply(commands, &mut self.ctx, &mut |_, applied, _| response = applied)?;
         }
         if let Some(session) = self.status.sessions.open.get_mut(&call.session) {
@@ -195,17 +199,22 @@ impl Replica {
         for (at, command) in commands.enumerate() {
             let [before, after] =
                 [&before, &after].map(|it| it.get(at).copied().unwrap_or_default());
-            if !was_refused && (before == after || self.machine.is_same_response(before, after)) {
+            if !was_refused && before == after {
+                same += 1;
+                continue;
+            }
+            let (command, [before, after]) = self.machine.to_own(command, [before, after]);
+            if !was_refused && self.machine.is_same_response(&before, &after) {
                 same += 1;
                 continue;
             }
             report.push_changed(ChangedCommand {
                 caller,
                 index: call.index + at as u64,
-                method: self.machine.method_name(command),
-                command: Bytes::copy_from_slice(command),
-                before: self.reportable(before),
-                after: self.reportable(after),
+                method: self.machine.method_name(&command),
+                command,
+                before: self.reportable(&before),
+                after: self.reportable(&after),
                 zone: None,
             });
         }

@@ -8,7 +8,7 @@ use super::batch::checksum;
 use crate::{groups::storage::StorageError, id::PeerId};
 
 /// The version of the disk format: of all files, and of the entries and snapshots in them.
-pub(super) const VERSION: u32 = 4;
+pub(super) const VERSION: u32 = 5;
 const MAGIC: &[u8; 8] = b"mosaikWL";
 /// The head, which is rewritten after each batch, and the copy that is read if the head is damaged.
 pub(in crate::groups::storage) const HEAD_FILES: [&str; 2] = ["head", "head.copy"];

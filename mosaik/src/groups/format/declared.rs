@@ -1,0 +1,182 @@
+//! The formats that a program declares for a group, and the verdict on any other.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Format, RoleIncompatibility, Translate, Translation, translate_machine};
+use crate::{
+    groups::{
+        machine::{EarlierVersion, migrate},
+        storage::MachineFormat,
+    },
+    id::UniqueId,
+    schema::evolution::{Fidelity, ReadLimit},
+};
+
+/// The format of a program's machine, and those of the machines that it migrates from.
+#[derive(derive_more::Debug)]
+#[debug("DeclaredFormats({own})")]
+pub(crate) struct DeclaredFormats {
+    pub(crate) own: Arc<Format>,
+    /// Oldest first.
+    pub(crate) earlier: Vec<EarlierVersion>,
+    pub(crate) translate: Translate,
+}
+
+/// A format that a program holds, and the way between it and the declaration that holds it.
+#[derive(Debug)]
+pub(crate) struct FormatBinding {
+    pub(crate) agreed: Arc<Format>,
+    /// The index of the earlier version that holds it; `None` for the program's own machine.
+    pub(crate) earlier: Option<usize>,
+    /// From the agreed format to the declared one; `None` if they are equal.
+    pub(crate) up: Option<Translation>,
+    pub(crate) down: Option<Translation>,
+}
+
+/// The reason why a program does not hold a format.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FormatRefusal {
+    Version {
+        ours: u32,
+        theirs: u32,
+    },
+    /// The types differ, and those of one side are not known.
+    Opaque,
+    Unreadable(RoleIncompatibility),
+    /// The program could not write what the other side reads.
+    Unwritable(RoleIncompatibility),
+    Lacks(String, ReadLimit),
+    NeedsVersion(ReadLimit),
+}
+
+impl FormatRefusal {
+    /// Names the difference and what would work; `None` if it is not known. The refusing program is
+    /// `ours`, such as `here`, and the format is `theirs`, such as `on disk`.
+    pub(crate) fn describe(&self, ours: &str, theirs: &str) -> Option<String> {
+        let migrate = "or raise `version` and add `migrate`";
+        Some(match self {
+            Self::Opaque => return None,
+            Self::Version { ours: own, theirs: other } if own < other => {
+                format!("run version {other} {ours} too")
+            }
+            Self::Version { theirs: other, .. } => {
+                format!("the program {ours} needs `compatible_with = {other}` or `migrate`")
+            }
+            Self::Unreadable(RoleIncompatibility(role, it)) => {
+                let (path, advice) = (&it.path, it.advice);
+                let sides = format!("{} {ours} and {} {theirs}", it.reader, it.writer);
+                format!("in the {role}, {path} is {sides}; {advice}, {migrate}")
+            }
+            Self::Unwritable(RoleIncompatibility(role, it)) => {
+                let (path, advice) = (&it.path, it.advice);
+                let sides = format!("{} {ours} and {} {theirs}", it.writer, it.reader);
+                format!("in the {role}, {path} is {sides}; {advice}, {migrate}")
+            }
+            Self::Lacks(role, limit) => format!(
+                "in the {role}, {limit} is in use {theirs} and missing {ours}; run types that have \
+                 it, {migrate}"
+            ),
+            Self::NeedsVersion(limit) => format!(
+                "in the state, {limit} is new {ours}; raise `version`, set `compatible_with` to the \
+                 previous one, and use it only where `ctx.version()` is the new one"
+            ),
+        })
+    }
+}
+
+impl DeclaredFormats {
+    /// Declares version 0 of a machine whose types are not known.
+    pub(crate) fn unknown() -> Self {
+        let own = Arc::new(Format::new(MachineFormat::new(0, UniqueId::zero(), None), []));
+        Self { own, earlier: Vec::new(), translate: translate_machine }
+    }
+
+    /// Returns all formats, oldest first.
+    pub(crate) fn all(&self) -> impl DoubleEndedIterator<Item = &Arc<Format>> {
+        self.earlier.iter().map(|earlier| &earlier.format).chain([&self.own])
+    }
+
+    pub(crate) fn find(&self, machine: MachineFormat) -> Option<&Arc<Format>> {
+        self.all().find(|format| format.machine == machine)
+    }
+
+    /// Returns the declaration that holds the agreed format of a binding.
+    pub(crate) fn holder(&self, binding: &FormatBinding) -> &Arc<Format> {
+        binding.earlier.map_or(&self.own, |at| &self.earlier[at].format)
+    }
+
+    /// Finds the newest declaration that holds all of a format, which may be untrusted.
+    pub(crate) fn bind(&self, agreed: &Arc<Format>) -> Result<FormatBinding, FormatRefusal> {
+        let (ours, theirs) = (self.own.version(), agreed.version());
+        let mut refusal = None;
+        for (at, declared) in Vec::from_iter(self.all()).into_iter().enumerate().rev() {
+            if (declared.compatible_with..=declared.version()).contains(&theirs) {
+                match self.translations(declared, agreed) {
+                    Ok(both) => {
+                        let ((up, down), agreed) = (both.unzip(), agreed.clone());
+                        let earlier = (at < self.earlier.len()).then_some(at);
+                        return Ok(FormatBinding { agreed, earlier, up, down });
+                    }
+                    Err(reason) => refusal = refusal.or(Some(reason)),
+                }
+            }
+        }
+        Err(refusal.unwrap_or(FormatRefusal::Version { ours, theirs }))
+    }
+
+    fn translations(
+        &self,
+        declared: &Format,
+        agreed: &Format,
+    ) -> Result<Option<(Translation, Translation)>, FormatRefusal> {
+        let Some(up) = self.translation(declared, agreed)? else { return Ok(None) };
+        if let Some((role, limit)) = up.first_limit() {
+            return Err(FormatRefusal::Lacks(role.into(), limit.clone()));
+        }
+        let down = (self.translate)(agreed, declared).map_err(FormatRefusal::Unwritable)?;
+        match down.unversioned_limit().filter(|_| declared.version() == agreed.version()) {
+            Some(limit) => Err(FormatRefusal::NeedsVersion(limit.clone())),
+            None => Ok(Some((up, down))),
+        }
+    }
+
+    /// Returns the translation from `writer` to `reader`; `None` if they are equal.
+    pub(crate) fn translation(
+        &self,
+        reader: &Format,
+        writer: &Format,
+    ) -> Result<Option<Translation>, FormatRefusal> {
+        if reader.id() == writer.id() {
+            return Ok(None);
+        }
+        if reader.parts.is_empty() || writer.parts.is_empty() {
+            return Err(FormatRefusal::Opaque);
+        }
+        (self.translate)(reader, writer).map(Some).map_err(FormatRefusal::Unreadable)
+    }
+
+    /// Returns true if the commands of one format mean the same in the other.
+    pub(crate) fn shares_commands(one: &Format, other: &Format) -> bool {
+        one.compatible_with <= other.version() && other.compatible_with <= one.version()
+    }
+
+    /// Converts a whole state to another format, without loss. It runs the user's migrations, and
+    /// may block.
+    pub(crate) fn convert_state(
+        &self,
+        mut state: Bytes,
+        from: &FormatBinding,
+        to: &FormatBinding,
+    ) -> Result<Bytes, String> {
+        let translate = |translation: &Option<Translation>, state: Bytes| match translation {
+            Some(it) => it.whole_state(&state, Fidelity::Lossless).map_err(|it| it.to_string()),
+            None => Ok(state),
+        };
+        state = translate(&from.up, state)?;
+        state =
+            migrate(&self.earlier, state, self.holder(from).version(), self.holder(to).version())?;
+        translate(&to.down, state)
+    }
+}

@@ -1,0 +1,17 @@
+//! Lets members with different versions of a group's types apply one log.
+//!
+#![doc = include_str!("protocol.md")]
+
+mod declared;
+mod description;
+mod member;
+mod switch;
+mod translate;
+
+pub(crate) use declared::{DeclaredFormats, FormatBinding, FormatRefusal};
+pub(crate) use description::{Format, FormatId, FormatPart, MAX_FORMAT_BYTES};
+pub(crate) use member::{FormatClaim, LogFormats, MemberFormats};
+pub use member::{NotYet, UpgradeStatus};
+pub use switch::{HoldReason, Upgrade, UpgradeHold};
+pub(crate) use switch::{SwitchDecision, SwitchView};
+pub(crate) use translate::{RoleIncompatibility, Translate, Translation, translate_machine};

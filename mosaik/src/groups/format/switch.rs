@@ -1,0 +1,147 @@
+//! Decides when a group switches to the format of its members.
+
+use std::{collections::BTreeSet, fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+
+use super::{FormatClaim, FormatId};
+use crate::{groups::majority::majority, id::PeerId};
+
+/// The moment at which a group [switches](crate::guide::upgrading) to newer, compatible types.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Upgrade {
+    /// As soon as all members have them.
+    #[default]
+    Automatic,
+    /// Also only on [`Group::upgrade`](crate::groups::Group::upgrade) or `mosaik groups upgrade`.
+    /// Until then the previous program may come back. One member with this setting holds the group.
+    ByHand,
+}
+
+impl FromStr for Upgrade {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "automatic" => Ok(Self::Automatic),
+            "by-hand" => Ok(Self::ByHand),
+            _ => Err("expected `automatic` or `by-hand`"),
+        }
+    }
+}
+
+/// A member that holds a group's switch back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UpgradeHold {
+    /// The member.
+    pub peer: PeerId,
+    /// The reason.
+    pub reason: HoldReason,
+}
+
+/// The reason for an [`UpgradeHold`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum HoldReason {
+    /// It runs other types.
+    OtherTypes,
+    /// It votes, and is not connected.
+    Unreachable,
+    /// It is set to [`Upgrade::ByHand`].
+    ByHand,
+    /// Its group has reformed, and has fewer voters than before.
+    LostMembers,
+}
+
+impl HoldReason {
+    /// Returns true if an operator can overrule it.
+    pub(crate) fn yields_to_operator(self) -> bool {
+        matches!(self, Self::ByHand | Self::LostMembers)
+    }
+
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::OtherTypes => "runs other types",
+            Self::Unreachable => "is not connected",
+            Self::ByHand => "upgrades by hand",
+            Self::LostMembers => "waits for the members that were lost",
+        }
+    }
+}
+
+impl fmt::Display for UpgradeHold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.peer.fmt_short(), self.reason.text())
+    }
+}
+
+/// The members of a group as one of them sees them.
+#[derive(Debug)]
+pub(crate) struct SwitchView {
+    pub(crate) me: PeerId,
+    pub(crate) agreed: FormatId,
+    pub(crate) voters: BTreeSet<PeerId>,
+    /// The voters whose nodes have restarted since, and so do not vote yet.
+    pub(crate) restarted: BTreeSet<PeerId>,
+    /// This member and the bonded ones, observers aside. An earlier release makes no claim.
+    pub(crate) writers: Vec<(PeerId, Option<FormatClaim>)>,
+    /// True if an operator has asked any member or observer for the switch.
+    pub(crate) is_requested: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum SwitchDecision {
+    /// All writers have the agreed format.
+    Stay,
+    Wait(Vec<UpgradeHold>),
+    /// One of these members is to log the switch to its own format.
+    Switch(Vec<PeerId>),
+}
+
+impl SwitchView {
+    pub(crate) fn decide(&self) -> SwitchDecision {
+        let claims = || self.writers.iter().filter_map(|(peer, claim)| Some((*peer, (*claim)?)));
+        let newer = || claims().filter(|(_, claim)| claim.own != self.agreed);
+        let Some((_, target)) = newer().max_by_key(|(peer, _)| *peer == self.me) else {
+            return SwitchDecision::Stay;
+        };
+        // An earlier release bonds only with members that have its types.
+        let own = claims().find(|(peer, _)| *peer == self.me).map(|(_, claim)| claim.own);
+        let has_target = |claim: Option<FormatClaim>| match claim {
+            Some(claim) => claim.own == target.own,
+            None => target.migrates && own == Some(target.own),
+        };
+        let ready = self.writers.iter().filter(|(_, claim)| has_target(*claim));
+        let ready: Vec<_> = ready.map(|(peer, _)| *peer).collect();
+        let mut holds = Vec::new();
+        let writers: BTreeSet<_> = self.writers.iter().map(|(peer, _)| *peer).collect();
+        for peer in writers.union(&self.voters).copied().filter(|peer| !ready.contains(peer)) {
+            let is_bonded = writers.contains(&peer);
+            let reason = if is_bonded { HoldReason::OtherTypes } else { HoldReason::Unreachable };
+            holds.push(UpgradeHold { peer, reason });
+        }
+        let votes = ready
+            .iter()
+            .filter(|peer| self.voters.contains(*peer) && !self.restarted.contains(*peer))
+            .count();
+        if target.migrates && votes >= majority(self.voters.len()) {
+            return SwitchDecision::Switch(ready);
+        }
+        if !target.migrates && !self.is_requested {
+            let by_hand = claims().filter(|(_, claim)| claim.upgrade == Upgrade::ByHand);
+            holds.extend(by_hand.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::ByHand }));
+            let awaits = |it: &FormatClaim| usize::from(it.awaited_voters) > self.voters.len();
+            let reformed = claims().find(|(_, claim)| awaits(claim));
+            holds.extend(
+                reformed.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::LostMembers }),
+            );
+        }
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SwitchesEarly) {
+            holds.clear();
+        }
+        if holds.is_empty() { SwitchDecision::Switch(ready) } else { SwitchDecision::Wait(holds) }
+    }
+}

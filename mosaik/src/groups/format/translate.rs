@@ -1,0 +1,192 @@
+//! Converts commands, responses and states from one format to another.
+
+use std::{any::Any, ops::Deref, sync::Arc};
+
+use bytes::{Bytes, BytesMut};
+
+use super::Format;
+use crate::{
+    groups::{
+        machine::{Reply, split_responses},
+        replay::{RecordedCall, RecordedResponse},
+        state::{CallsReader, encode_commands},
+    },
+    schema::{
+        DecodeError,
+        evolution::{
+            Conversion, ConvertError, Fidelity, Incompatibility, ReadLimit, ReadLimitKind,
+        },
+        varint,
+    },
+};
+
+type Converted = Result<(), ConvertError>;
+
+/// Converts the encodings of one kind of machine from a writer's format to a reader's. Each method
+/// appends to `out`, and its input may be untrusted.
+pub(crate) trait Translator: Any + Send + Sync {
+    fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted;
+
+    /// Converts the response to `command`, which is in the reader's format. It may drop fields.
+    fn response(&self, command: &[u8], response: &[u8], out: &mut BytesMut) -> Converted;
+
+    /// Like [`Self::response`], for the note that a replay of the command gets.
+    fn note(&self, _command: &[u8], note: &[u8], out: &mut BytesMut) -> Converted {
+        out.extend_from_slice(note);
+        Ok(())
+    }
+
+    fn state(&self, state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted;
+
+    /// Returns a part of the writer's format that the reader cannot hold, with its role.
+    fn first_limit(&self) -> Option<(&str, &ReadLimit)>;
+
+    /// Returns a part of the writer's state that `apply` could use without a new version although the
+    /// reader cannot hold it, and not merely ignore it.
+    fn unversioned_limit(&self) -> Option<&ReadLimit> {
+        None
+    }
+}
+
+/// Plans the translation from the second format to the first. Both have parts, and may be untrusted.
+pub(crate) type Translate = fn(&Format, &Format) -> Result<Translation, RoleIncompatibility>;
+
+/// A difference in the type that has this role, such as `state`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RoleIncompatibility(pub(crate) String, pub(crate) Box<Incompatibility>);
+
+/// A shared [`Translator`], extended to whole calls.
+#[derive(Clone, derive_more::Debug)]
+#[debug("Translation")]
+pub(crate) struct Translation(pub(crate) Arc<dyn Translator>);
+
+impl Deref for Translation {
+    type Target = dyn Translator;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.0
+    }
+}
+
+fn converted(convert: impl FnOnce(&mut BytesMut) -> Converted) -> Result<Bytes, ConvertError> {
+    let mut out = BytesMut::new();
+    convert(&mut out).map(|()| out.freeze())
+}
+
+impl Translation {
+    pub(crate) fn commands(
+        &self,
+        commands: impl IntoIterator<Item = impl AsRef<[u8]>>,
+        fidelity: Fidelity,
+    ) -> Result<Vec<Bytes>, ConvertError> {
+        let convert = |command: &[u8]| converted(|out| self.command(command, fidelity, out));
+        commands.into_iter().map(|command| convert(command.as_ref())).collect()
+    }
+
+    /// Converts the reply to a call whose commands are in the reader's format.
+    pub(crate) fn reply(
+        &self,
+        commands: &[impl AsRef<[u8]>],
+        reply: &[u8],
+    ) -> Result<Reply, ConvertError> {
+        let mut out = BytesMut::new();
+        for (command, response) in commands.iter().zip(split_responses(reply, commands.len())?) {
+            let response = converted(|out| self.response(command.as_ref(), response, out))?;
+            if commands.len() > 1 {
+                varint::put(&mut out, response.len() as u64);
+            }
+            out.extend_from_slice(&response);
+        }
+        Ok(Reply::new(&out))
+    }
+
+    pub(crate) fn whole_state(
+        &self,
+        state: &[u8],
+        fidelity: Fidelity,
+    ) -> Result<Bytes, ConvertError> {
+        converted(|out| self.state(state, fidelity, out))
+    }
+
+    /// Passes the conversion of a recorded call to `take`. Its commands must lose nothing.
+    pub(crate) fn record<R>(
+        &self,
+        call: &RecordedCall<'_>,
+        take: impl FnOnce(&RecordedCall<'_>) -> R,
+    ) -> Result<R, ConvertError> {
+        let commands = CallsReader::one(call.commands).and_then(|mut calls| calls.next());
+        let commands =
+            self.commands(commands.ok_or(DecodeError::UnexpectedEnd)?, Fidelity::Lossless)?;
+        let note = match call.note {
+            [] => Bytes::new(),
+            note => converted(|out| self.note(&commands[0], note, out))?,
+        };
+        let reply = |response| match response {
+            Some(RecordedResponse::Applied(reply)) => self.reply(&commands, reply).ok(),
+            _ => None,
+        };
+        let (first, revised) = (reply(Some(call.first)), reply(call.revised));
+        Ok(take(&RecordedCall {
+            commands: &encode_commands(&commands),
+            note: &note,
+            first: with_reply(call.first, &first),
+            revised: call.revised.map(|response| with_reply(response, &revised)),
+            ..*call
+        }))
+    }
+}
+
+fn with_reply<'a>(
+    response: RecordedResponse<'a>,
+    reply: &'a Option<Reply>,
+) -> RecordedResponse<'a> {
+    match (response, reply) {
+        (_, Some(reply)) => RecordedResponse::Applied(reply.as_bytes()),
+        (RecordedResponse::Applied(_), None) => RecordedResponse::Unencodable,
+        (other, None) => other,
+    }
+}
+
+/// The roles of the layouts of a state machine.
+const ROLES: [&str; 3] = ["command", "response", "state"];
+
+/// Translates a `#[group_state]`, whose commands, responses and state are serde types.
+struct MachineTranslator([Conversion; 3]);
+
+/// The [`Translate`] of state machines.
+pub(crate) fn translate_machine(
+    reader: &Format,
+    writer: &Format,
+) -> Result<Translation, RoleIncompatibility> {
+    let conversion = |at: usize| {
+        let [reader, writer] = [reader, writer].map(|it| it.parts.first()?.layouts.get(at));
+        let verdict = reader.zip(writer).map_or_else(
+            || Err(Incompatibility::of_kinds("the type", "known", "unknown")),
+            |(reader, writer)| reader.can_read(writer),
+        );
+        verdict.map_err(|it| RoleIncompatibility(ROLES[at].into(), Box::new(it)))
+    };
+    Ok(Translation(Arc::new(MachineTranslator([conversion(0)?, conversion(1)?, conversion(2)?]))))
+}
+
+impl Translator for MachineTranslator {
+    fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+        self.0[0].convert(command, fidelity, out)
+    }
+
+    fn response(&self, _: &[u8], response: &[u8], out: &mut BytesMut) -> Converted {
+        self.0[1].convert(response, Fidelity::Lossy, out)
+    }
+
+    fn state(&self, state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+        self.0[2].convert(state, fidelity, out)
+    }
+
+    fn first_limit(&self) -> Option<(&str, &ReadLimit)> {
+        ROLES.into_iter().zip(&self.0).find_map(|(role, it)| Some((role, it.limits().first()?)))
+    }
+
+    fn unversioned_limit(&self) -> Option<&ReadLimit> {
+        self.0[2].limits().iter().find(|limit| limit.kind != ReadLimitKind::Field)
+    }
+}

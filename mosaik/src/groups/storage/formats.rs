@@ -1,0 +1,79 @@
+//! Stores the format in which a member's log begins, so that a program with newer types can read it.
+
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+
+use super::{
+    DiskStore, MachineFormat, StorageError,
+    change::StoredMembers,
+    folder::{StoreFolder, number_of},
+};
+use crate::{
+    groups::{format::Format, member::MemberId},
+    id::Digest,
+    schema,
+};
+
+const FORMAT: &str = "format";
+
+/// Returns the number in the name of a member's file. It does not depend on the group's id, which
+/// changes while a log is set aside.
+fn number(member: MemberId) -> u64 {
+    number_of(&Digest::hash(&schema::encode(&member).unwrap_or_default()))
+}
+
+/// Returns a member's latest formats; none if the file is missing or damaged.
+fn read_all(folder: &StoreFolder, member: MemberId) -> Vec<Format> {
+    let file = folder.disk.read(&folder.file(number(member), FORMAT)).unwrap_or_default();
+    let sound = file.split_last_chunk::<32>().filter(|(body, hash)| blake3::hash(body) == **hash);
+    sound.and_then(|(body, _)| schema::decode(body).ok()).unwrap_or_default()
+}
+
+/// Returns the format that a stored member names. It blocks.
+pub(crate) fn read_format(
+    folder: &StoreFolder,
+    member: MemberId,
+    machine: MachineFormat,
+) -> Option<Arc<Format>> {
+    read_all(folder, member).into_iter().find(|it| it.machine == machine).map(Arc::new)
+}
+
+/// Returns the files that no stored member needs.
+pub(super) fn leftovers(
+    folder: &StoreFolder,
+    members: &StoredMembers,
+) -> Result<Vec<PathBuf>, StorageError> {
+    let used: BTreeSet<_> = members.0.values().map(|slot| number(slot.member.id)).collect();
+    folder.unused(FORMAT, &|number| used.contains(&number))
+}
+
+impl DiskStore {
+    /// See [`read_format`].
+    pub(crate) fn format_of(
+        &self,
+        member: MemberId,
+        machine: MachineFormat,
+    ) -> Option<Arc<Format>> {
+        read_format(&self.folder, member, machine)
+    }
+
+    /// Stores a format before the member names it. The one that it names so far stays.
+    pub(crate) async fn store_format(
+        &self,
+        member: MemberId,
+        format: Arc<Format>,
+        named: MachineFormat,
+    ) -> Result<(), StorageError> {
+        let write = move |folder: StoreFolder| async move {
+            let mut formats = read_all(&folder, member);
+            if format.parts.is_empty() || formats.iter().any(|it| it.machine == format.machine) {
+                return Ok(());
+            }
+            formats.retain(|it| it.machine == named);
+            formats.push(Arc::unwrap_or_clone(format));
+            let body = schema::encode(&formats).unwrap_or_default();
+            let file = [&body[..], blake3::hash(&body).as_bytes()].concat();
+            folder.replace(&folder.file(number(member), FORMAT), &file).await
+        };
+        self.write_file(0, write).await
+    }
+}

@@ -1,0 +1,237 @@
+//! Follows the formats of the members: chooses the format of a new log, and logs the switch.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+use super::{
+    context::WorkerContext, incarnation::ActiveIncarnation, messages::now_us, peers::KnownPeers,
+};
+use crate::{
+    groups::{
+        format::{Format, FormatBinding, FormatClaim, SwitchDecision, SwitchView, UpgradeHold},
+        member::IncarnationId,
+        state::{Control, LogPayload, RestoreError},
+    },
+    id::PeerId,
+    transport::CloseReason,
+};
+
+/// The pause before a leader repeats a step towards the switch that has had no effect.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The step that a leader takes towards a switch.
+pub(super) enum UpgradeStep {
+    /// Nothing, until the next event or this time.
+    Wait(Option<Instant>),
+    /// Passes the leadership to one of these members, which have the new format.
+    Transfer(Vec<PeerId>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Upgrades {
+    /// The claim in the status that was published last.
+    published: Option<FormatClaim>,
+    retry_at: Option<Instant>,
+    /// The end of an operator's request for the switch.
+    requested_until: Option<Instant>,
+    /// The number of voters of the incarnation that this member has left last.
+    voters_before: u8,
+}
+
+impl Upgrades {
+    /// Returns true if the member's claim has changed since the last call.
+    pub(super) fn take_change(&mut self, cx: &WorkerContext, peers: &KnownPeers) -> bool {
+        if self.requested_until.take_if(|until| *until <= Instant::now()).is_some() {
+            cx.core.formats().set_requested(false);
+        }
+        let claim = cx.core.formats().claim();
+        if self.published.replace(claim) == Some(claim) {
+            return false;
+        }
+        if cx.core.formats().has_evolved() {
+            // The next handshake refuses them, and says why.
+            let earlier = peers.statuses().keys().filter(|peer| peers.claim(peer).is_none());
+            earlier
+                .filter_map(|it| cx.bonds.get(it))
+                .for_each(|it| it.close(CloseReason::Cancelled));
+        }
+        true
+    }
+
+    /// Announces an operator's request for the switch, for as long as a call would wait.
+    pub(super) fn request(&mut self, cx: &WorkerContext) {
+        self.requested_until = Some(Instant::now() + cx.core.limit());
+        cx.core.formats().set_requested(true);
+    }
+
+    /// Returns the time at which the request ends.
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.requested_until
+    }
+
+    pub(super) fn on_left(&mut self, active: &ActiveIncarnation) {
+        self.voters_before = u8::try_from(active.view().members.voters.len()).unwrap_or(u8::MAX);
+    }
+
+    pub(super) fn on_reformed(&self, cx: &WorkerContext) {
+        let awaited = cx.core.formats().claim().awaited_voters;
+        cx.core.formats().set_awaited_voters(awaited.max(self.voters_before));
+    }
+
+    /// Publishes who holds the switch back. A leader logs the switch once nobody does.
+    pub(super) async fn step(
+        &mut self,
+        cx: &WorkerContext,
+        active: &ActiveIncarnation,
+        peers: &KnownPeers,
+    ) -> UpgradeStep {
+        let (formats, flags, now) = (cx.core.formats(), active.flags(), Instant::now());
+        let Some(view) = switch_view(cx, active, peers) else { return UpgradeStep::Wait(None) };
+        let ready = match view.decide() {
+            SwitchDecision::Stay => return hold(cx, active, Vec::new()),
+            SwitchDecision::Wait(holds) => return hold(cx, active, holds),
+            SwitchDecision::Switch(ready) => ready,
+        };
+        formats.set_holds(Vec::new());
+        let is_able = flags.open && flags.yielded_to.is_none() && !active.view().changing;
+        if !is_able || !active.is_established_leader(&active.view()) {
+            return UpgradeStep::Wait(None);
+        }
+        if self.retry_at.is_some_and(|at| now < at) {
+            return UpgradeStep::Wait(self.retry_at);
+        }
+        self.retry_at = Some(now + RETRY);
+        let own = &formats.declared.own;
+        if !ready.contains(&view.me) {
+            return UpgradeStep::Transfer(ready);
+        }
+        if view.writers.iter().any(|(_, claim)| claim.is_none()) {
+            cx.propose(active.node(), &Control::Migrate { version: own.version() }).await;
+        } else {
+            drop(Box::pin(active.node().propose(LogPayload::switch(now_us(&cx.clock), own))).await);
+        }
+        UpgradeStep::Wait(self.retry_at)
+    }
+}
+
+fn hold(cx: &WorkerContext, active: &ActiveIncarnation, holds: Vec<UpgradeHold>) -> UpgradeStep {
+    let text = Vec::from_iter(holds.iter().map(ToString::to_string)).join(", ");
+    if cx.core.formats().set_holds(holds) && active.leads() && !text.is_empty() {
+        tracing::info!(group = %cx.group(), "{} waits to switch to newer types: {text}", cx.name());
+    }
+    UpgradeStep::Wait(None)
+}
+
+/// Returns `None` if all members have the agreed format, or it is not known yet.
+fn switch_view(
+    cx: &WorkerContext,
+    active: &ActiveIncarnation,
+    peers: &KnownPeers,
+) -> Option<SwitchView> {
+    let (formats, me) = (cx.core.formats(), cx.core.local());
+    let claim = formats.claim();
+    if claim.awaited_voters > 0
+        && usize::from(claim.awaited_voters) <= active.view().members.voters.len()
+    {
+        formats.set_awaited_voters(0);
+    }
+    if !is_mixed(cx, peers) {
+        formats.set_holds(Vec::new());
+        return None;
+    }
+    let voters = active.view().members.configs.iter().flatten().copied().collect::<Vec<_>>();
+    let others = peers.statuses().iter().filter(|(_, status)| !status.observer);
+    let own = (!cx.core.is_observer()).then_some((me, Some(claim)));
+    let members = peers
+        .statuses()
+        .iter()
+        .map(|(peer, it)| (*peer, it.member))
+        .chain([(me, active.node().me())]);
+    Some(SwitchView {
+        restarted: members.filter(|(_, it)| !voters.contains(it)).map(|(peer, _)| peer).collect(),
+        me,
+        agreed: claim.log.filter(|_| active.flags().is_revealed)?.agreed,
+        voters: voters.iter().filter_map(|voter| cx.core.peer_of(voter)).collect(),
+        writers: others.map(|(peer, _)| (*peer, peers.claim(peer))).chain(own).collect(),
+        is_requested: (peers.claims().map(|(_, it)| it).chain([claim]))
+            .any(|it| it.is_requested && Some(it.own) != claim.log.map(|log| log.agreed)),
+    })
+}
+
+/// Returns true if this member or a bonded one has another format than the agreed one.
+pub(super) fn is_mixed(cx: &WorkerContext, peers: &KnownPeers) -> bool {
+    let ours = cx.core.formats().claim();
+    let mut claims = peers.claims().map(|(_, claim)| claim).chain([ours]);
+    ours.log.is_some_and(|log| claims.any(|claim| claim.own != log.agreed))
+}
+
+/// Returns true for each rival of a higher generation, and false for each of a lower one.
+pub(super) fn rivals_by_generation(
+    cx: &WorkerContext,
+    peers: &KnownPeers,
+) -> BTreeMap<IncarnationId, bool> {
+    let Some(ours) = cx.core.formats().claim().log else { return BTreeMap::new() };
+    let rank = |(peer, claim): (&PeerId, FormatClaim)| {
+        let theirs =
+            claim.log.filter(|it| it.agreed != ours.agreed && it.generation != ours.generation)?;
+        let incarnation = peers.statuses().get(peer).filter(|it| it.leading)?.incarnation?;
+        Some((incarnation, theirs.generation > ours.generation))
+    };
+    peers.claims().filter_map(rank).collect()
+}
+
+/// Chooses the base format of a new incarnation: the oldest of the bonded writers that this program
+/// holds, so that all of them can join.
+pub(super) fn found_log(cx: &WorkerContext, peers: &KnownPeers) -> Result<bool, RestoreError> {
+    let formats = cx.core.formats();
+    let mut base = formats.declared.own.clone();
+    let writers = peers
+        .claims()
+        .filter(|(peer, _)| peers.statuses().get(*peer).is_some_and(|it| !it.observer));
+    for format in writers.filter_map(|(_, claim)| formats.get(claim.own)) {
+        let is_older = format.version() < base.version()
+            || (formats.declared.translation(&base, &format))
+                .is_ok_and(|it| it.is_some_and(|it| it.first_limit().is_none()));
+        if is_older && formats.declared.bind(&format).is_ok() {
+            base = format;
+        }
+    }
+    formats.set_awaited_voters(0);
+    formats.begin_log(base.clone(), bind(cx, &base)?, 0);
+    Ok(true)
+}
+
+fn bind(cx: &WorkerContext, format: &Arc<Format>) -> Result<FormatBinding, RestoreError> {
+    cx.config().formats.bind(format).map_err(|it| RestoreError::Format(format.version(), it))
+}
+
+/// Takes the formats of an incarnation from its leader's claim. Returns false if none is known.
+pub(super) fn join_log(
+    cx: &WorkerContext,
+    peers: &KnownPeers,
+    incarnation: IncarnationId,
+) -> Result<bool, RestoreError> {
+    let formats = cx.core.formats();
+    let members = peers.statuses().iter().filter(|(_, it)| it.incarnation == Some(incarnation));
+    let Some((leader, _)) = members.max_by_key(|(_, status)| (status.leading, status.open)) else {
+        return Ok(false);
+    };
+    let own = || Some((Arc::clone(&formats.declared.own), Arc::clone(&formats.declared.own), 0));
+    let claimed = |claim: FormatClaim| {
+        let log = claim.log?;
+        Some((formats.get(log.base)?, formats.get(log.agreed)?, log.generation))
+    };
+    // An earlier release bonds only with members that have its types.
+    let Some((base, agreed, generation)) = peers.claim(leader).map_or_else(own, claimed) else {
+        return Ok(false);
+    };
+    formats.set_awaited_voters(peers.claim(leader).map_or(0, |claim| claim.awaited_voters));
+    let binding = bind(cx, &agreed)?;
+    if agreed.id() != formats.declared.own.id() {
+        let (name, own) = (cx.name(), &formats.declared.own);
+        tracing::info!(group = %cx.group(), "{name} works in {agreed} until it switches to this node's {own}");
+    }
+    formats.begin_log(base, binding, generation);
+    Ok(true)
+}
