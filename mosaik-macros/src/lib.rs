@@ -172,7 +172,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// The bare names `Map`, `Vec`, `Set`, `Cell`, `Once` and `PriorityQueue` are mosaik's collections,
 /// whatever is imported; a field of any other type that is serde's and `Clone` is a cell, and
 /// `std::vec::Vec<T>` such a type. The string names the struct; without one it is
-/// `"<package>::<Type>"`. All members must have the same fields, in the same order.
+/// `"<package>::<Type>"`. Fields may be added and reordered; see the guide's page on upgrading.
 ///
 /// | Option | Meaning |
 /// |---|---|
@@ -186,7 +186,9 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `member_timeout = Duration::from_secs(30)` | the silence after which a node's entries of `insert_while_member` are removed; 10 s if not given |
-/// | `version = 2` | members of different versions refuse each other; 0 if not given |
+/// | `version = 2` | raised for a change that is not compatible; 0 if not given |
+/// | `migrate = from_v1` | a function from the previous declaration's plain value to this one |
+/// | `upgrade = "by-hand"` | the switch to compatible newer types waits for an operator; default: the node's `--upgrade` |
 /// | `ready = false` | the node's readiness does not depend on this struct |
 /// | `crate = ::path` | where a renamed mosaik is found |
 ///

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod attested;
+mod collection_migrations;
 mod collections;
 mod command;
 mod deploying;

@@ -93,7 +93,16 @@ fn id(declaration: &Declaration) -> TokenStream {
 fn config(declaration: &Declaration) -> TokenStream {
     let private = declaration.krate.private();
     let (require_ticket, zone) = (&declaration.require_ticket, declaration.zone.iter());
-    let ready = declaration.ready.iter();
+    let (ready, upgrade) = (declaration.ready.iter(), declaration.upgrade.iter());
+    let Declaration { version, migrations, collection, .. } = declaration;
+    let next = migrations.iter().skip(1).map(|(previous, _)| previous).chain([collection]);
+    let steps = migrations.iter().zip(next).zip((1..=migrations.len() as u32).rev());
+    let migrations = steps.filter_map(|(((previous, convert), next), back)| {
+        let version = version.as_ref()?;
+        let from = quote!(#private::core::primitive::u32::saturating_sub(#version, #back));
+        Some(quote!(.with_migration::<#previous, #next>(#from, #convert)))
+    });
+    let version = version.iter();
     let name = match &declaration.id {
         CollectionId::Named(_, text) => Some(text),
         CollectionId::Expr(_) | CollectionId::Unknown => None,
@@ -104,6 +113,9 @@ fn config(declaration: &Declaration) -> TokenStream {
             #(.require_ticket(#require_ticket))*
             #(.zone(#zone))*
             #(.with_readiness(#ready))*
+            #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
+            #(.with_version(#version))*
+            #(#migrations)*
             #(.with_name(#name))*
     }
 }

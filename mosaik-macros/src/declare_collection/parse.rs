@@ -1,4 +1,4 @@
-//! Reads `$crate, ATTR* VIS? SIDE? NAME GENERICS? = TYPE, ID (, require_ticket: EXPR)*`.
+//! Reads `$crate, ATTR* VIS? SIDE? NAME GENERICS? = TYPE, ID (, OPTION: VALUE)*`.
 
 use proc_macro2::TokenStream;
 use syn::{
@@ -6,9 +6,10 @@ use syn::{
     parse::{ParseStream, Parser},
 };
 
-use crate::{crate_path::CratePath, errors::Errors, intent::Id, values};
+use crate::{crate_path::CratePath, errors::Errors, group_state::options, intent::Id, values};
 
 const REQUIRE_TICKET: &str = "require_ticket: StaffOnly";
+const MIGRATE: &str = "migrate: Map<u32, u64> => from_v0";
 
 pub(super) struct Declaration {
     pub(super) krate: CratePath,
@@ -23,6 +24,11 @@ pub(super) struct Declaration {
     pub(super) require_ticket: Vec<Expr>,
     pub(super) zone: Option<Expr>,
     pub(super) ready: Option<bool>,
+    /// The name of the runtime's variant.
+    pub(super) upgrade: Option<TokenStream>,
+    pub(super) version: Option<Expr>,
+    /// The type of each earlier version and its conversion to the next, oldest first.
+    pub(super) migrations: Vec<(Type, Expr)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,6 +90,9 @@ fn head(input: ParseStream) -> Result<Declaration> {
         require_ticket: Vec::new(),
         zone: None,
         ready: None,
+        upgrade: None,
+        version: None,
+        migrations: Vec::new(),
     })
 }
 
@@ -113,6 +122,17 @@ fn tail(input: ParseStream, declaration: &mut Declaration, errors: &mut Errors) 
         }
         let key = input.parse::<Ident>()?;
         input.parse::<Token![:]>()?;
+        if key == "migrate" {
+            declaration.migrations.push(migration(input).map_err(|error| {
+                syn::Error::new(
+                    error.span(),
+                    format!(
+                        "`migrate` names the previous type and a function of its state: `{MIGRATE}`"
+                    ),
+                )
+            })?);
+            continue;
+        }
         let value = input.parse::<Expr>()?;
         if key == "require_ticket" {
             let validator = values::validator(&value, "require_ticket", REQUIRE_TICKET, errors);
@@ -121,12 +141,25 @@ fn tail(input: ParseStream, declaration: &mut Declaration, errors: &mut Errors) 
             declaration.zone = values::zone(&value, "zone: \"billing\"", errors).cloned();
         } else if key == "ready" {
             declaration.ready = values::boolean(&value, "ready", errors);
+        } else if key == "upgrade" {
+            declaration.upgrade = options::upgrade(&value, errors);
+        } else if key == "version" {
+            declaration.version = options::version(&value, errors);
         } else {
-            errors
-                .at(&key, format!("unknown option `{key}`; expected: require_ticket, zone, ready"));
+            let known = "require_ticket, zone, ready, upgrade, version, migrate";
+            errors.at(&key, format!("unknown option `{key}`; expected: {known}"));
         }
     }
+    if let (None, Some((_, convert))) = (&declaration.version, declaration.migrations.last()) {
+        errors.at(convert, "`migrate` needs a version above the previous one: add `version: 1`");
+    }
     Ok(())
+}
+
+fn migration(input: ParseStream) -> Result<(Type, Expr)> {
+    let previous = input.parse()?;
+    input.parse::<Token![=>]>()?;
+    Ok((previous, input.parse()?))
 }
 
 fn id(expr: &Expr, errors: &mut Errors) -> CollectionId {

@@ -23,7 +23,7 @@ pub(crate) const CONSENSUS: &str = "consensus = ConsensusConfig::fast()";
 pub(crate) const VERSION: &str = "version = 2";
 pub(crate) const READY: &str = "ready = false";
 const REBUILD: &str = "rebuild = restate";
-const MIGRATE: &str = "migrate = from_v1";
+pub(crate) const MIGRATE: &str = "migrate = from_v1";
 const COMPATIBLE_WITH: &str = "compatible_with = 1";
 const ON_UPGRADE: &str = "on_upgrade = fill_new_fields";
 pub(crate) const UPGRADE: &str = "upgrade = \"by-hand\"";
@@ -291,7 +291,7 @@ pub(crate) fn storage(expr: &Expr, errors: &mut Errors) -> Option<Storage> {
     None
 }
 
-fn migrate(options: &Options, errors: &mut Errors) -> Option<Expr> {
+pub(crate) fn migrate(options: &Options, errors: &mut Errors) -> Option<Expr> {
     let expr = options.expr("migrate")?;
     if literal(expr).is_some() {
         errors.at(

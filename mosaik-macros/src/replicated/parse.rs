@@ -32,6 +32,8 @@ const SPEC: Spec = Spec {
         Key::expr("consensus", CONSENSUS),
         Key::expr("member_timeout", MEMBER_TIMEOUT),
         Key::expr("version", VERSION),
+        Key::expr("migrate", options::MIGRATE),
+        Key::expr("upgrade", options::UPGRADE),
         Key::expr("ready", options::READY),
         Key::CRATE,
     ],
@@ -56,6 +58,9 @@ pub(super) struct Settings {
     pub(super) consensus: Option<Expr>,
     pub(super) member_timeout: Option<Expr>,
     pub(super) version: Option<Expr>,
+    pub(super) migrate: Option<Expr>,
+    /// The name of the runtime's variant.
+    pub(super) upgrade: Option<TokenStream>,
     pub(super) ready: Option<bool>,
 }
 
@@ -85,6 +90,8 @@ pub(super) fn parse(
         consensus: options.expr("consensus").and_then(|expr| options::consensus(expr, errors)),
         member_timeout: options.expr("member_timeout").cloned(),
         version: options.expr("version").and_then(|expr| options::version(expr, errors)),
+        migrate: options::migrate(&options, errors),
+        upgrade: options.expr("upgrade").and_then(|expr| options::upgrade(expr, errors)),
         ready: options.expr("ready").and_then(|expr| values::boolean(expr, "ready", errors)),
         max_voters,
     };

@@ -62,10 +62,17 @@ macro_rules! __declare_collection {
 /// Declares a collection under a name: what it is, and how it is opened.
 ///
 /// ```text
-/// collection!(ATTR* VIS? (reader | writer)? NAME GENERICS? = TYPE, ID (, require_ticket: EXPR | , zone: EXPR | , ready: BOOL)* ,?)
+/// collection!(ATTR* VIS? (reader | writer)? NAME GENERICS? = TYPE, ID (, OPTION: VALUE)* ,?)
 /// ```
 ///
-/// With `ready: false` the node's [readiness](crate::network::Readiness) does not depend on it.
+/// | Option | Meaning |
+/// |---|---|
+/// | `require_ticket: validator` | what the tickets of all members must pass; repeatable |
+/// | `zone: "billing"` | the trust zone that it is in |
+/// | `ready: false` | the node's [readiness](crate::network::Readiness) does not depend on it |
+/// | `upgrade: "by-hand"` | the [switch](crate::guide::upgrading) to compatible newer types waits for an operator |
+/// | `version: 1` | raised by one for each migration; 0 if not given |
+/// | `migrate: Map<u32, u64> => from_v0` | the previous type, and a function from its state to the next; repeatable, oldest first |
 ///
 /// `NAME` becomes a type without values that is a
 /// [`CollectionReader`](crate::collections::CollectionReader) and a
@@ -74,8 +81,7 @@ macro_rules! __declare_collection {
 /// everybody, and the other side's functions are for this crate alone.
 ///
 /// `ID` is a string literal (hashed at compile time; 64 hexadecimal digits are the id itself) or an
-/// expression that is a [`StoreId`](crate::collections::StoreId). All members must pass each
-/// `require_ticket`.
+/// expression that is a [`StoreId`](crate::collections::StoreId).
 ///
 /// ```
 /// use mosaik::{

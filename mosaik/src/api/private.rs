@@ -16,8 +16,9 @@ pub use crate::runtime::main;
 pub mod collections {
     pub use crate::collections::{
         Abort, Cell, Collection, CollectionConfig, CollectionEvents, CollectionFromDef,
-        CollectionReader, CollectionWriter, Error, Map, Once, Part, PriorityQueue, Replicated, Set,
-        Snapshot, StateOf, Transaction, TxCore, TxError, Vec, Version, When, field, online,
+        CollectionReader, CollectionWriter, Error, Map, MigratedFields, Once, Part, PriorityQueue,
+        Replicated, ReplicatedStruct, Set, Snapshot, StateOf, StructDeclaration, Transaction,
+        TxCore, TxError, Vec, Version, When, field, online,
     };
 }
 

@@ -1,13 +1,14 @@
 //! The fields of a replicated struct, and the support code for its macro.
 
-use std::sync::Arc;
+use std::{any::TypeId, sync::Arc};
 
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     CollectionConfig, CollectionEvents, Command, Version, When, Writing,
     store::{
-        CollectionKind, FieldKind, FieldSpec, Part, Port, Store, StoreSpec, Transaction, TxCore,
+        CollectionKind, FieldKind, FieldSpec, MigratedFields, Part, Port, Store, StoreMigration,
+        StoreSpec, Transaction, TxCore,
     },
 };
 use crate::{
@@ -61,6 +62,57 @@ pub const fn field<C: Collection>(name: &'static str) -> Field {
     Field(FieldSpec { name, kind: FieldKind::of::<C::Kind>() })
 }
 
+/// The plain value of a replicated struct, which its macro implements this for.
+pub trait ReplicatedStruct: Sized + 'static {
+    /// Returns the version, the fields and the migrations.
+    fn declaration() -> StructDeclaration;
+
+    /// Takes the value out of a snapshot.
+    fn of(snapshot: &Snapshot) -> Self;
+
+    /// Returns the states of the fields.
+    fn fields(&self) -> MigratedFields;
+}
+
+/// The version and the fields of a replicated struct, and those that it migrates from.
+#[allow(missing_debug_implementations, reason = "it consists of functions")]
+#[must_use]
+pub struct StructDeclaration {
+    version: u32,
+    fields: Vec<FieldSpec>,
+    migrations: Vec<StoreMigration>,
+}
+
+impl StructDeclaration {
+    /// Declares a struct without migrations.
+    pub fn new(version: u32, fields: &[Field]) -> Self {
+        Self { version, fields: fields.iter().map(|it| it.0).collect(), migrations: Vec::new() }
+    }
+
+    /// Adds the migration from the previous declaration, and those of that one.
+    pub fn migrate<Old: ReplicatedStruct, New: ReplicatedStruct>(
+        mut self,
+        convert: fn(Old) -> New,
+    ) -> Self {
+        // A struct that migrates from its own type would recurse without end. Its version is refused.
+        let Self { version, fields, migrations } = match TypeId::of::<Old>() == TypeId::of::<New>()
+        {
+            true => Self { fields: self.fields.clone(), migrations: Vec::new(), ..self },
+            false => Old::declaration(),
+        };
+        let result = self.fields.iter().map(|field| field.kind).collect();
+        let convert = Arc::new(move |root| convert(Old::of(&Snapshot(root))).fields());
+        self.migrations = migrations;
+        self.migrations.push(StoreMigration { version, fields, result, convert });
+        self
+    }
+
+    fn spec(&self, id: UniqueId) -> StoreSpec<'_> {
+        let Self { version, fields, migrations } = self;
+        StoreSpec { kind: "replicated", id, version: *version, fields, migrations }
+    }
+}
+
 /// A replicated struct that is open.
 #[derive(Clone, Debug)]
 pub struct Replicated(Arc<Store>);
@@ -71,14 +123,11 @@ impl Replicated {
     pub fn open(
         network: &Network,
         id: UniqueId,
-        version: u32,
-        fields: &[Field],
+        declaration: &StructDeclaration,
         config: &CollectionConfig,
         observer: bool,
     ) -> Self {
-        let fields: Vec<FieldSpec> = fields.iter().map(|field| field.0).collect();
-        let spec = StoreSpec { kind: "replicated", id, version, fields: &fields };
-        Self(Store::open(network, &spec, config, observer))
+        Self(Store::open(network, &declaration.spec(id), config, observer))
     }
 
     /// The writing handle of a field.

@@ -2,9 +2,14 @@
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
+use super::{
+    collection::{Collection, StateOf},
+    store::StoreMigration,
+};
 use crate::{
     groups::{
         ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, OnRivals, Quorum, Storage,
+        Upgrade,
     },
     tickets::{self, TicketValidator, ZoneRef},
 };
@@ -40,6 +45,10 @@ pub struct CollectionConfig {
     pub(crate) name: Option<Arc<str>>,
     pub(crate) zone: Option<ZoneRef>,
     pub(crate) holds_readiness: bool,
+    pub(crate) upgrade: Option<Upgrade>,
+    pub(crate) version: u32,
+    /// Oldest first.
+    pub(crate) migrations: Vec<StoreMigration>,
 }
 
 impl Default for CollectionConfig {
@@ -57,6 +66,9 @@ impl Default for CollectionConfig {
             name: None,
             zone: None,
             holds_readiness: true,
+            upgrade: None,
+            version: 0,
+            migrations: Vec::new(),
         }
     }
 }
@@ -143,6 +155,42 @@ impl CollectionConfig {
     /// Default: true.
     pub const fn with_readiness(mut self, counts: bool) -> Self {
         self.holds_readiness = counts;
+        self
+    }
+
+    /// Sets the moment at which the collection switches to newer types. Default: that of the
+    /// [node](crate::groups::Config::upgrade).
+    pub const fn with_upgrade(mut self, upgrade: Upgrade) -> Self {
+        self.upgrade = Some(upgrade);
+        self
+    }
+
+    /// Sets the version of the element types, which only a [migration](Self::with_migration) needs to
+    /// raise. Default: 0.
+    pub const fn with_version(mut self, version: u32) -> Self {
+        self.version = version;
+        self
+    }
+
+    /// Adds a [migration](crate::guide::upgrading) from version `from`, in which the collection was an
+    /// `Old`. Add several oldest first; the `New` of the last is the type that is opened. `convert`
+    /// must be deterministic.
+    ///
+    /// ```
+    /// use mosaik::collections::{CollectionConfig, Map};
+    ///
+    /// let config = CollectionConfig::default()
+    ///     .with_version(1)
+    ///     .with_migration::<Map<u32, u64>, Map<String, u64>>(0, |old| {
+    ///         old.map(|id, score| (format!("player-{id}"), *score))
+    ///     });
+    /// ```
+    pub fn with_migration<Old: Collection, New: Collection>(
+        mut self,
+        from: u32,
+        convert: fn(StateOf<Old>) -> StateOf<New>,
+    ) -> Self {
+        self.migrations.push(StoreMigration::of_one::<Old::Kind, New::Kind>(from, convert));
         self
     }
 

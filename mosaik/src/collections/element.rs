@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use super::{slot::StoredEncoding, value::Value, wire::Malformed};
 use crate::schema;
@@ -40,6 +40,11 @@ impl<T: Value> Element<T> {
         Ok(Arc::new(Self { value, encoded: encoded.into() }))
     }
 
+    /// Creates an element for a migration; see [`encode_migrated`].
+    pub(super) fn migrated(value: T) -> Arc<Self> {
+        Arc::new(Self { encoded: encode_migrated(&value)[..].into(), value })
+    }
+
     /// Decodes an element from a command. See [`take`].
     pub(super) fn take(encoded: &[u8]) -> Result<Arc<Self>, Malformed> {
         let value = take(encoded)?;
@@ -55,6 +60,11 @@ pub(super) fn take<T: Value>(encoded: &[u8]) -> Result<T, Malformed> {
     let value: T = schema::decode(encoded).map_err(|_| Malformed)?;
     drop(value.clone());
     Ok(value)
+}
+
+/// Encodes a value that a migration has made. A panic there is reported as the migration's failure.
+pub(super) fn encode_migrated<T: Value>(value: &T) -> Bytes {
+    schema::encode(value).unwrap_or_else(|error| panic!("a new value cannot be encoded: {error}"))
 }
 
 /// Appends an element in postcard's `Option` encoding.

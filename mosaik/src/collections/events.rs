@@ -99,6 +99,8 @@ pub enum CollectionEvent {
         /// The number of writes.
         writes: u64,
     },
+    /// The collection has [switched](crate::guide::upgrading) to this node's types.
+    Upgraded,
     /// This node cannot use its disk. See [`GroupEvent::StorageFailed`].
     StorageFailed(StorageError),
 }
@@ -118,6 +120,7 @@ impl CollectionEvent {
                 Self::Replayed { same, changed, dropped }
             }
             GroupEvent::Merged { dropped: writes @ 1.., .. } => Self::WritesLost { writes },
+            GroupEvent::Upgraded { .. } => Self::Upgraded,
             GroupEvent::NoVoters => Self::NoWriters,
             GroupEvent::NotAdmitted { by } => Self::NotAdmitted { by },
             GroupEvent::TooFewFounders { founders, needed } => {

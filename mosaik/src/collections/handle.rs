@@ -225,6 +225,7 @@ pub(super) fn open<K: CollectionKind>(
     observer: bool,
 ) -> Port<K> {
     let fields = [FieldSpec { name: "", kind: FieldKind::of::<K>() }];
-    let spec = StoreSpec { kind: &K::name(), id, version: 0, fields: &fields };
+    let (version, migrations) = (config.version, &config.migrations[..]);
+    let spec = StoreSpec { kind: &K::name(), id, version, fields: &fields, migrations };
     Port::new(Store::open(network, &spec, &config, observer), 0)
 }

@@ -60,9 +60,12 @@ mod writing;
 
 #[doc(hidden)]
 pub use self::{
-    collection::{Collection, Field, Replicated, Snapshot, StateOf, field},
+    collection::{
+        Collection, Field, Replicated, ReplicatedStruct, Snapshot, StateOf, StructDeclaration,
+        field,
+    },
     handle::{Handle, online},
-    store::Part,
+    store::{MigratedFields, Part},
 };
 
 #[expect(deprecated)]

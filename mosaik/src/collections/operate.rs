@@ -25,6 +25,15 @@ macro_rules! operations {
                 self.port.store().core().operate(crate::groups::Operation::Recover).await
             }
 
+            /// Lets a collection that [upgrades by hand](crate::groups::Upgrade::ByHand) switch to this
+            /// program's types.
+            ///
+            /// # Errors
+            /// See [`Group::upgrade`](crate::groups::Group::upgrade).
+            pub async fn upgrade(&self) -> Result<(), crate::groups::OperateError> {
+                self.port.store().core().operate(crate::groups::Operation::Upgrade).await
+            }
+
             /// Removes another node from the collection. Only the leading writer can, so call it on
             /// each.
             ///
@@ -75,6 +84,13 @@ macro_rules! operations {
             #[must_use]
             pub fn failure(&self) -> Option<crate::groups::GroupFailure> {
                 self.port.store().core().failure()
+            }
+
+            /// Returns the version in which the collection works, and the writers that hold its switch
+            /// back. It is `None` until this node has joined.
+            #[must_use]
+            pub fn upgrade_status(&self) -> Option<crate::groups::UpgradeStatus> {
+                self.port.store().core().formats().status()
             }
 
             /// Returns the reason why this node cannot keep the collection on disk, if there is one.

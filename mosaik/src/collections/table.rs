@@ -229,6 +229,27 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         self.entries.iter().map(|entry| &*entry.slot)
     }
 
+    /// Converts each entry, which keeps its expiry.
+    pub(super) fn map<L: Key, W: Value>(
+        &self,
+        mut convert: impl FnMut(&K, &V) -> (L, W),
+    ) -> EntryTable<L, W> {
+        let mut table = EntryTable::default();
+        for entry in self.iter() {
+            table.set_migrated(convert(&entry.key, &entry.value), entry.expiry());
+        }
+        assert!(
+            table.len() == self.len(),
+            "two keys have become one: merge them with `iter` and `collect`"
+        );
+        table
+    }
+
+    pub(super) fn set_migrated(&mut self, entry: (K, V), expiry: Option<EntryExpiry>) {
+        let (key, value) = (element::encode_migrated(&entry.0), element::encode_migrated(&entry.1));
+        self.set(Arc::new(keep(entry, (&key, &value), expiry).expect("a key is under 4 GiB")));
+    }
+
     /// Returns true if every key of this table is also in `other`.
     pub(super) fn is_subset<W: Value>(&self, other: &EntryTable<K, W>) -> bool {
         self.len() <= other.len()

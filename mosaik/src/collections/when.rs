@@ -34,6 +34,12 @@ impl When {
         self.group.online()
     }
 
+    /// Resolves when the collection is online, and has [switched](crate::guide::upgrading) to this
+    /// node's types; at once if that is already the case.
+    pub fn upgraded(&self) -> Wait<(), GroupFailure> {
+        self.group.upgraded()
+    }
+
     /// Resolves when the collection is not online; at once if it is already offline.
     pub fn offline(&self) -> Wait<(), GroupFailure> {
         self.group.offline()

@@ -86,7 +86,7 @@ pub(crate) use self::{
         ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, RowFilter,
     },
     group::{CallAbort, InvalidCall, MemberState, Operation},
-    machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink},
+    machine::{EarlierVersion, ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink},
     outage::Title,
     registry::{MachineFactory, NewMemberParts},
     report::{GroupChange, GroupProfile},

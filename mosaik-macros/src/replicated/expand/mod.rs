@@ -64,6 +64,11 @@ fn open(model: &Model) -> TokenStream {
         let Field { name, ty, .. } = field;
         quote!(#name: #snapshot.state::<#ty>(#number))
     });
+    let pushes = model.fields.iter().map(|Field { name, ty, .. }| {
+        let state = quote!(#private::core::clone::Clone::clone(&self.#name));
+        quote!(.push::<<#ty as #private::collections::Collection>::Kind>(#state))
+    });
+    let migrate = model.settings.migrate.iter();
     quote! {
         #[automatically_derived]
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
@@ -91,15 +96,28 @@ fn open(model: &Model) -> TokenStream {
                 #private::collections::Replicated::open(
                     #network,
                     #id,
-                    #version,
-                    &[#(#specs),*],
+                    &<Self as #private::collections::ReplicatedStruct>::declaration(),
                     &#config,
                     #observer,
                 )
             }
+        }
 
-            fn __mosaik_of(#snapshot: &#private::collections::Snapshot) -> Self {
+        #[automatically_derived]
+        #[allow(deprecated, clippy::all, clippy::pedantic)]
+        impl #private::collections::ReplicatedStruct for #name {
+            fn declaration() -> #private::collections::StructDeclaration {
+                #private::collections::StructDeclaration::new(#version, &[#(#specs),*])
+                    #(.migrate::<_, Self>(#migrate))*
+            }
+
+            fn of(#snapshot: &#private::collections::Snapshot) -> Self {
                 Self { #(#states,)* }
+            }
+
+            fn fields(&self) -> #private::collections::MigratedFields {
+                <#private::collections::MigratedFields as #private::core::default::Default>::default()
+                    #(#pushes)*
             }
         }
     }
@@ -122,7 +140,7 @@ fn config(model: &Model) -> TokenStream {
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
     let (zone, storage) = (settings.zone.iter(), settings.storage.iter());
-    let ready = settings.ready.iter();
+    let (ready, upgrade) = (settings.ready.iter(), settings.upgrade.iter());
     let (member_timeout, name) =
         (settings.member_timeout.iter(), model.intent.text_tokens(&model.krate));
     quote! {
@@ -137,6 +155,7 @@ fn config(model: &Model) -> TokenStream {
             #(.zone(#zone))*
             #(.with_member_timeout(#member_timeout))*
             #(.with_readiness(#ready))*
+            #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
             .with_name(#name)
     }
 }
@@ -156,6 +175,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
         }
     });
     let [look, f] = ["look", "f"].map(local);
+    let of = quote!(<#name as #private::collections::ReplicatedStruct>::of);
     // They came later than fields of these names.
     let is_free = |name: &str| model.fields.iter().all(|field| field.name.unraw() != name);
     let events = is_free("events").then(|| {
@@ -181,7 +201,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
                     + #private::core::marker::Send
                     + 'static,
             {
-                self.__mosaik.watch(move |snapshot| #look(&#name::__mosaik_of(snapshot)))
+                self.__mosaik.watch(move |snapshot| #look(&#of(snapshot)))
             }
         }
     });
@@ -193,7 +213,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
 
             /// Reads all fields at one version. Two successive accessors may see different versions.
             #vis fn read<R>(&self, #look: impl #private::core::ops::FnOnce(&#name) -> R) -> R {
-                #look(&#name::__mosaik_of(&self.__mosaik.snapshot()))
+                #look(&#of(&self.__mosaik.snapshot()))
             }
 
             /// Returns the conditions that can be awaited, such as being online.

@@ -171,6 +171,15 @@ impl<T: Value> CellState<T> {
         !self.is_some()
     }
 
+    /// Converts the value, for a [migration](crate::guide::upgrading).
+    ///
+    /// # Panics
+    /// If the new value cannot be encoded. That fails the migration.
+    #[must_use]
+    pub fn map<U: Value>(&self, convert: impl FnOnce(&T) -> U) -> CellState<U> {
+        CellState(self.0.as_ref().map(|element| Element::migrated(convert(&element.value))))
+    }
+
     /// Returns the stored encoding of the value.
     fn encoded(&self) -> Option<&[u8]> {
         self.0.as_deref().map(Element::encoded)
@@ -267,6 +276,13 @@ impl<T> PartialEq for CellState<T> {
 }
 
 impl<T> Eq for CellState<T> {}
+
+/// For a migration.
+impl<T: Value> From<T> for CellState<T> {
+    fn from(value: T) -> Self {
+        Self(Some(Element::migrated(value)))
+    }
+}
 
 impl<T> Default for CellState<T> {
     fn default() -> Self {

@@ -211,6 +211,24 @@ impl<K: Key, V: Value> MapState<K, V> {
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> + '_ {
         self.0.iter().map(|entry| (&entry.key, &entry.value))
     }
+
+    /// Converts each entry, for a [migration](crate::guide::upgrading). Entries keep their expiry.
+    ///
+    /// # Panics
+    /// If two keys become one, or a new entry cannot be encoded. That fails the migration.
+    #[must_use]
+    pub fn map<L: Key, W: Value>(&self, convert: impl FnMut(&K, &V) -> (L, W)) -> MapState<L, W> {
+        MapState(self.0.map(convert))
+    }
+}
+
+/// For a migration. The last value of a key counts, and no entry expires.
+impl<K: Key, V: Value> FromIterator<(K, V)> for MapState<K, V> {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
+        let mut table = EntryTable::default();
+        entries.into_iter().for_each(|entry| table.set_migrated(entry, None));
+        Self(table)
+    }
 }
 
 impl<K, V> Clone for MapState<K, V> {

@@ -157,6 +157,15 @@ impl<T: Value> OnceState<T> {
     pub fn is_none(&self) -> bool {
         !self.is_some()
     }
+
+    /// Converts the value, for a [migration](crate::guide::upgrading).
+    ///
+    /// # Panics
+    /// If the new value cannot be encoded. That fails the migration.
+    #[must_use]
+    pub fn map<U: Value>(&self, convert: impl FnOnce(&T) -> U) -> OnceState<U> {
+        OnceState(self.0.map(convert))
+    }
 }
 
 impl<T> Clone for OnceState<T> {

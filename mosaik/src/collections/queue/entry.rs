@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 
 use crate::{
     collections::{
-        element,
+        element::{self, encode_migrated},
         slot::{self, Keyed, StoredEncoding},
         value::{Key, OrderedKey, Value},
         wire::{CommandReader, Malformed, put_bytes},
@@ -84,6 +84,13 @@ where
 }
 
 impl<P: OrderedKey, K: Key, V: Value> QueueEntry<P, K, V> {
+    /// Creates an entry for a migration. Its sequence number is not yet assigned.
+    pub(super) fn migrated((priority, key, value): (P, K, V)) -> Self {
+        let parts = [encode_migrated(&priority), encode_migrated(&key), encode_migrated(&value)];
+        let (hash, encoded) = (slot::hash(&parts[1]), encoded(parts.each_ref().map(|it| &it[..])));
+        Self { priority, key, value, seq: 0, hash, encoded }
+    }
+
     /// Decodes an entry from a command, then clones and compares it once as a check; see
     /// [`accept_priority`]. Its sequence number is not yet assigned.
     pub(super) fn accept(input: &mut CommandReader<'_>) -> Result<Self, Malformed> {

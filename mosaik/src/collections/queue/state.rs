@@ -4,7 +4,12 @@ use std::{any::TypeId, borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
-use super::{command::QueueCommand, entries::Entries, entry::QueueEvent, step::op};
+use super::{
+    command::QueueCommand,
+    entries::Entries,
+    entry::{QueueEntry, QueueEvent},
+    step::op,
+};
 use crate::{
     collections::{
         changes::ChangeSource,
@@ -288,6 +293,23 @@ impl<P: OrderedKey, K: Key, V: Value> QueueState<P, K, V> {
             }
             equals.pop().map(|entry| (&entry.priority, &entry.key, &entry.value))
         })
+    }
+
+    /// Converts each entry, for a [migration](crate::guide::upgrading). Equal priorities keep their order.
+    ///
+    /// # Panics
+    /// If two keys become one, or a new entry cannot be encoded. That fails the migration.
+    #[must_use]
+    pub fn map<Q: OrderedKey, L: Key, W: Value>(
+        &self,
+        mut convert: impl FnMut(&P, &K, &V) -> (Q, L, W),
+    ) -> QueueState<Q, L, W> {
+        let mut entries = Entries::default();
+        for (priority, key, value) in self.iter() {
+            entries.put(QueueEntry::migrated(convert(priority, key, value)), &mut |_| {});
+        }
+        assert!(entries.len() == self.len(), "two keys of a queue have become one");
+        QueueState(entries)
     }
 }
 

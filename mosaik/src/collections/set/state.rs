@@ -184,6 +184,24 @@ impl<T: Key> SetState<T> {
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + '_ {
         self.0.iter().map(|entry| &entry.key)
     }
+
+    /// Converts each value, for a [migration](crate::guide::upgrading). Values keep their expiry.
+    ///
+    /// # Panics
+    /// If two values become one, or a new one cannot be encoded. That fails the migration.
+    #[must_use]
+    pub fn map<U: Key>(&self, mut convert: impl FnMut(&T) -> U) -> SetState<U> {
+        SetState(self.0.map(|value, ()| (convert(value), ())))
+    }
+}
+
+/// For a migration. No value expires.
+impl<T: Key> FromIterator<T> for SetState<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(values: I) -> Self {
+        let mut table = EntryTable::default();
+        values.into_iter().for_each(|value| table.set_migrated((value, ()), None));
+        Self(table)
+    }
 }
 
 impl<T> Clone for SetState<T> {

@@ -54,10 +54,7 @@ pub(super) struct Member {
 
 impl Member {
     pub(super) fn new(kinds: &[FieldKind]) -> Self {
-        let (states, buffers): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::create).unzip();
-        let types: Vec<_> = kinds.iter().map(|kind| (kind.kind)()).collect();
-        let published = PublishedStore::new(states.into(), buffers.into(), types.into());
-        let published = Arc::new(published);
+        let published = Arc::new(FieldKind::publish(kinds));
         let machine = StoreMachine::new(kinds, published.clone(), Tasks::new());
         Self { machine, published }
     }

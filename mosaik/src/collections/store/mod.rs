@@ -6,7 +6,7 @@
 //! A file imports only from those that come before it here:
 //! - the interface of a kind: `expiry`, `jobs`, `rows`, `kind`;
 //! - the state: `refusal`, `change_buffer`, `field`, `root`, `spec`;
-//! - the state machine: `replay`, `transaction`, `machine`;
+//! - the state machine: `replay`, `transaction`, `machine`, `migration`;
 //! - the users of the published state: `content`, `meter`, `expiry_task`;
 //! - the handles' side: `member`, `open`, `conflict`, `pending`, `port`, `execute`, `tx`,
 //!   `transacting`.
@@ -26,6 +26,7 @@ mod kind;
 mod machine;
 mod member;
 mod meter;
+mod migration;
 mod open;
 mod pending;
 mod port;
@@ -43,6 +44,7 @@ pub(crate) use self::{
     expiry::{EntryExpiry, ExpiryIndex, put_owner, take_owner},
     kind::{CommandOrigin, ElementSearch, EntrySink},
     member::Store,
+    migration::StoreMigration,
     open::StoreSpec,
     pending::{EncodedWrite, PendingCall, StoreCallError, submit, submit_until_applied},
     port::Listener,
@@ -56,6 +58,7 @@ pub use self::{
     expiry::{ExpiryTrigger, Owner},
     jobs::WorkCounts,
     kind::{CollectionKind, CommandContext},
+    migration::MigratedFields,
     port::Port,
     rows::RowChange,
     transacting::Transaction,

@@ -15,17 +15,18 @@ use super::{
     machine::StoreMachine,
     member::Store,
     meter::StoreMeter,
-    root::PublishedStore,
+    migration::StoreMigration,
     spec::{FieldKind, FieldSpec},
 };
 use crate::{
     collections::{config::CollectionConfig, when::When},
     groups::{
         FailureCause, GroupConfig, GroupKey, GroupProfile, Groups, LeadershipPreference,
-        MachineFactory, NewMemberParts, Title,
+        MachineFactory, NewMemberParts, Title, format::DeclaredFormats,
     },
     id::UniqueId,
     network::Network,
+    schema::sealed::ZoneLabel,
     system::tasks::Tasks,
 };
 
@@ -38,6 +39,8 @@ pub(crate) struct StoreSpec<'a> {
     pub(crate) id: UniqueId,
     pub(crate) version: u32,
     pub(crate) fields: &'a [FieldSpec],
+    /// Oldest first.
+    pub(crate) migrations: &'a [StoreMigration],
 }
 
 impl StoreSpec<'_> {
@@ -45,9 +48,16 @@ impl StoreSpec<'_> {
         GroupKey::new(self.id.derive(KEY_CONTEXT))
     }
 
-    /// Checks that the element types decode to what was encoded. A fault is an error for a writer.
-    /// An observer only logs a warning, since the writers may use another type without the fault.
+    pub(crate) fn formats(&self, zone: Option<&'static ZoneLabel>) -> DeclaredFormats {
+        let earlier = self.migrations.iter().map(|step| step.erase(zone)).collect();
+        DeclaredFormats { earlier, ..declared_formats(self.version, self.fields) }
+    }
+
+    /// Checks the migrations, and that the element types decode to what was encoded. A fault is an
+    /// error for a writer. An observer only logs a warning, since the writers may use another type
+    /// without the fault.
     fn check(&self, observer: bool) -> Result<(), String> {
+        StoreMigration::check(self.migrations, self.version, self.fields)?;
         let mut schemas = self.fields.iter().flat_map(|field| (field.kind.schemas)());
         match schemas.find_map(|schema| schema.fault().map(ToOwned::to_owned)) {
             Some(fault) if observer => {
@@ -78,6 +88,7 @@ impl StoreSpec<'_> {
             key = key.in_zone(&zone.digest());
             validators.extend(zone.validators());
         }
+        let zone = zone.map(|zone| zone.label());
         let preference = match observer {
             true => LeadershipPreference::Observer,
             false => LeadershipPreference::Normal,
@@ -93,11 +104,11 @@ impl StoreSpec<'_> {
             expected_founders: config.expected_founders,
             snapshot_every: config.snapshot_every,
             validators,
-            zone: zone.map(|zone| zone.label()),
+            zone,
             preference,
             schema: fingerprint(self.fields),
-            formats: Arc::new(declared_formats(self.version, self.fields)),
-            upgrade: groups.config().upgrade,
+            formats: Arc::new(self.formats(zone)),
+            upgrade: config.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: config.holds_readiness,
             title: self.title(config),
             profile: GroupProfile {
@@ -166,9 +177,7 @@ impl Store {
     ) -> (Self, MachineFactory) {
         let NewMemberParts { core, leave } = parts;
         let kinds: Vec<FieldKind> = spec.fields.iter().map(|field| field.kind).collect();
-        let (states, buffers): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::create).unzip();
-        let published =
-            Arc::new(PublishedStore::new(states.into(), buffers.into(), spec.kinds().into()));
+        let published = Arc::new(FieldKind::publish(&kinds));
         let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
         let visible = published.clone();
         let zone = core.config().zone;

@@ -10,6 +10,7 @@ use super::{
     change_buffer::{ChangeBuffer, ChangeLookup},
     field::{DoubleBufferedField, FieldState, TypedFieldState, WorkingField},
     kind::CollectionKind,
+    root::PublishedStore,
     rows::{Columns, RowChange, RowInput},
 };
 use crate::{
@@ -67,9 +68,11 @@ impl FieldKind {
         }
     }
 
-    /// Creates the initial state and the change buffer.
-    pub(super) fn create(&self) -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>) {
-        (self.create)()
+    /// Creates the initial states and the change buffers of a store with these fields.
+    pub(super) fn publish(kinds: &[Self]) -> PublishedStore {
+        let (states, buffers): (Vec<_>, Vec<_>) = kinds.iter().map(|it| (it.create)()).unzip();
+        let types = kinds.iter().map(|it| (it.kind)()).collect();
+        PublishedStore::new(states.into(), buffers.into(), types)
     }
 
     pub(super) fn work(&self, buffer: Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField> {

@@ -273,8 +273,25 @@ impl<T: Value> VecState<T> {
         self.elements.iter().map(|element| &element.value)
     }
 
+    /// Converts each element, for a [migration](crate::guide::upgrading).
+    ///
+    /// # Panics
+    /// If a new element cannot be encoded. That fails the migration.
+    #[must_use]
+    pub fn map<U: Value>(&self, convert: impl FnMut(&T) -> U) -> VecState<U> {
+        self.iter().map(convert).collect()
+    }
+
     pub(super) fn at(&self, index: u64) -> Option<&Arc<Element<T>>> {
         self.elements.get(usize::try_from(index).ok()?)
+    }
+}
+
+/// For a migration.
+impl<T: Value> FromIterator<T> for VecState<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(values: I) -> Self {
+        let elements: Vector<_> = values.into_iter().map(Element::migrated).collect();
+        Self { bytes: elements.iter().map(|element| element.framed_len()).sum(), elements }
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     collections::{
+        element::Element,
         store::{
             CollectionKind, Columns, CommandContext, ElementSearch, EntrySink, ExpiryIndex,
             ExpiryTrigger, NO_ENTRY, RowChange, RowInput, RowSink, WorkCounts, cell, row_command,
@@ -215,6 +216,25 @@ impl<T> WorkState<T> {
     pub fn dead_letters(&self) -> impl Iterator<Item = (u64, &T)> + '_ {
         let dead = self.jobs.iter().filter(|(_, entry)| entry.phase == JobPhase::Dead);
         dead.map(|(id, entry)| (*id, &entry.value.value))
+    }
+
+    /// Converts each job, for a [migration](crate::guide::upgrading). Jobs keep their ids,
+    /// attempts and workers.
+    ///
+    /// # Panics
+    /// If a new job cannot be encoded. That fails the migration.
+    #[must_use]
+    pub fn map<U: Value>(&self, mut convert: impl FnMut(&T) -> U) -> WorkState<U> {
+        let mut state = WorkState { next: self.next, ..WorkState::default() };
+        for (id, job) in &self.jobs {
+            let JobEntry { first_id, priority, max_attempts, attempts, phase, .. } = *job;
+            let value = Element::migrated(convert(&job.value.value));
+            state.set(
+                *id,
+                Some(JobEntry { first_id, value, priority, max_attempts, attempts, phase }),
+            );
+        }
+        state
     }
 
     /// Returns the id and the assignment number of each job that node `by` holds.

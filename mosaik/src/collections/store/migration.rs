@@ -1,0 +1,116 @@
+//! Migrations from the earlier versions of a store's fields.
+
+use std::sync::Arc;
+
+use super::{
+    field::{FieldState, TypedFieldState},
+    format::declared_formats,
+    kind::CollectionKind,
+    machine::StoreMachine,
+    root::{PublishedStore, Root},
+    spec::{FieldKind, FieldSpec},
+};
+use crate::{
+    groups::{EarlierVersion, ErasedMachine, FrozenMachine, Index},
+    schema::sealed::{self, ZoneLabel},
+    system::tasks::Tasks,
+};
+
+/// The states of a store's fields, as a migration returns them.
+#[derive(Default)]
+#[allow(missing_debug_implementations, reason = "it is encoded at once")]
+pub struct MigratedFields(Vec<Arc<dyn FieldState>>);
+
+impl MigratedFields {
+    /// Adds the next field.
+    #[must_use]
+    pub fn push<K: CollectionKind>(mut self, state: K::State) -> Self {
+        self.0.push(Arc::new(TypedFieldState::<K>(state)));
+        self
+    }
+}
+
+type ConvertFields = dyn Fn(Arc<Root>) -> MigratedFields + Send + Sync;
+
+/// An earlier version of a store, and the conversion of its state to the next.
+#[derive(Clone)]
+pub(crate) struct StoreMigration {
+    pub(crate) version: u32,
+    pub(crate) fields: Vec<FieldSpec>,
+    /// The kinds of the fields that `convert` returns.
+    pub(crate) result: Vec<FieldKind>,
+    pub(crate) convert: Arc<ConvertFields>,
+}
+
+impl StoreMigration {
+    /// Creates the migration of a stand-alone collection.
+    pub(crate) fn of_one<Old: CollectionKind, New: CollectionKind>(
+        version: u32,
+        convert: fn(Old::State) -> New::State,
+    ) -> Self {
+        Self {
+            version,
+            fields: vec![FieldSpec { name: "", kind: FieldKind::of::<Old>() }],
+            result: vec![FieldKind::of::<New>()],
+            convert: Arc::new(move |root| {
+                MigratedFields::default().push::<New>(convert(root.state::<Old>(0).clone()))
+            }),
+        }
+    }
+
+    /// Checks that each migration leads to the next, and the last to this version and these fields.
+    pub(super) fn check(chain: &[Self], version: u32, fields: &[FieldSpec]) -> Result<(), String> {
+        let next = chain.iter().skip(1).map(|it| (it.version, &it.fields[..]));
+        for (step, (version, fields)) in chain.iter().zip(next.chain([(version, fields)])) {
+            let from = step.version;
+            if from >= version {
+                return Err(format!(
+                    "the migration from version {from} must lead to a higher one: raise `version`"
+                ));
+            }
+            if !step
+                .result
+                .iter()
+                .map(|it| (it.kind)())
+                .eq(fields.iter().map(|it| (it.kind.kind)()))
+            {
+                return Err(format!(
+                    "the migration from version {from} must return the types of version {version}"
+                ));
+            }
+            // The kind of a stand-alone collection is part of its group's id.
+            if let ([old @ FieldSpec { name: "", .. }], [new]) = (&step.fields[..], fields)
+                && let [old, new] = [old, new].map(|it| (it.kind.name)())
+                && old != new
+            {
+                return Err(format!(
+                    "a {old} cannot migrate to a {new}: open the {new} beside it, and copy the entries"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn erase(&self, zone: Option<&'static ZoneLabel>) -> EarlierVersion {
+        let format = declared_formats(self.version, &self.fields).own;
+        let (host, step) = (self.clone(), self.clone());
+        let convert = move |state: &[u8]| {
+            let (mut machine, published) = step.machine(zone);
+            machine.restore(state, Index::zero()).map_err(|error| error.to_string())?;
+            let fields = sealed::within(zone, || (step.convert)(published.root())).0.into();
+            let root = Arc::new(Root { version: Index::zero(), fields });
+            root.encode().map_err(|error| error.to_string())
+        };
+        let host = move || Box::new(host.machine(zone).0.hide()) as Box<dyn ErasedMachine>;
+        EarlierVersion { format, host: Arc::new(host), convert: Arc::new(convert) }
+    }
+
+    /// Creates a machine of this version, with a published state that no handle reads.
+    fn machine(&self, zone: Option<&'static ZoneLabel>) -> (StoreMachine, Arc<PublishedStore>) {
+        let kinds = Vec::from_iter(self.fields.iter().map(|field| field.kind));
+        let published = Arc::new(FieldKind::publish(&kinds));
+        let names = self.fields.iter().map(|field| field.name).collect();
+        let machine = StoreMachine::new(&kinds, published.clone(), Tasks::new());
+        (machine.in_zone(zone).with_names(names), published)
+    }
+}
