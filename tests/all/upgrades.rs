@@ -45,6 +45,7 @@ till!(doubling [version = 1, compatible_with = 0] {} () |till, ctx| {
     till.total *= 1 + u64::from(ctx.version());
 });
 till!(migrated [version = 1, migrate = |old: super::old::Till| Till { total: old.total * 100, unit: 'c' }] { pub unit: char } () |till, _ctx| {});
+till!(broken [version = 1, migrate = |_: super::old::Till| panic!("no unit")] { pub unit: char } () |till, _ctx| {});
 
 fn key() -> GroupKey {
     GroupKey::from_secret("upgrades")
@@ -178,4 +179,15 @@ async fn group_in_memory_migrates_once_a_majority_is_new(mut nodes: [Network; 3]
     assert_eq!(within(first.add(1)).await.unwrap(), 201);
     assert!(tills[2].failure().is_some_and(|it| it.to_string().contains("version 1")));
     assert_eq!(within(replace!(nodes[2], migrated).add(1)).await.unwrap(), 202);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn failed_migration_keeps_a_state_in_memory(mut nodes: [Network; 3]) {
+    let tills = found(&nodes).await;
+    let broken = [replace!(nodes[0], broken), replace!(nodes[1], broken)];
+    assert_eq!(within(tills[2].add(1)).await.unwrap(), 2);
+    let mut holds = broken.iter().flat_map(|till| till.upgrade_status().unwrap().holds);
+    assert!(holds.any(|hold| hold.reason == HoldReason::MigrationFails));
+    let corrected = [replace!(nodes[0], migrated), replace!(nodes[1], migrated)];
+    assert_eq!(within(corrected[0].add(1)).await.unwrap(), 201);
 }

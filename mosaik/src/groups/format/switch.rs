@@ -53,6 +53,8 @@ pub enum HoldReason {
     ByHand,
     /// Its group has reformed, and has fewer voters than before.
     LostMembers,
+    /// It leads a group in memory, and its migration has failed on a copy of the state.
+    MigrationFails,
 }
 
 impl HoldReason {
@@ -67,6 +69,7 @@ impl HoldReason {
             Self::Unreachable => "is not connected",
             Self::ByHand => "upgrades by hand",
             Self::LostMembers => "waits for the members that were lost",
+            Self::MigrationFails => "has a migration that fails",
         }
     }
 }

@@ -73,6 +73,7 @@ impl Worker {
         {
             let reason = match hold.reason {
                 HoldReason::Unreachable => "it votes, and is not connected",
+                HoldReason::MigrationFails => "its migration fails; its log says why",
                 _ => "it runs other types",
             };
             return drop(done.send(Err(Error::Unsuitable(hold.peer, reason))));

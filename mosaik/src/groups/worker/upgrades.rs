@@ -2,16 +2,24 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::{
+    sync::oneshot::{self, error::TryRecvError},
+    time::Instant,
+};
 
 use super::{
     context::WorkerContext, incarnation::ActiveIncarnation, messages::now_us, peers::KnownPeers,
+    ticks::OPENING,
 };
 use crate::{
     groups::{
-        format::{Format, FormatBinding, FormatClaim, SwitchDecision, SwitchView, UpgradeHold},
+        MemberState, Storage,
+        format::{
+            Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView, UpgradeHold,
+        },
         member::IncarnationId,
-        state::{Control, LogPayload, RestoreError},
+        raft::RaftNode,
+        state::{self, Control, LogPayload, RestoreError},
     },
     id::PeerId,
     transport::CloseReason,
@@ -19,6 +27,8 @@ use crate::{
 
 /// The pause before a leader repeats a step towards the switch that has had no effect.
 const RETRY: Duration = Duration::from_secs(1);
+/// The pause before a leader tries a migration again that has failed.
+const RETRY_MIGRATION: Duration = Duration::from_secs(30);
 
 /// The step that a leader takes towards a switch.
 pub(super) enum UpgradeStep {
@@ -37,6 +47,9 @@ pub(super) struct Upgrades {
     requested_until: Option<Instant>,
     /// The number of voters of the incarnation that this member has left last.
     voters_before: u8,
+    /// Receives whether the migration that is being tried works.
+    trial: Option<oneshot::Receiver<bool>>,
+    has_failed_trial: bool,
 }
 
 impl Upgrades {
@@ -93,7 +106,8 @@ impl Upgrades {
             SwitchDecision::Wait(holds) => return hold(cx, active, holds),
             SwitchDecision::Switch(ready) => ready,
         };
-        formats.set_holds(Vec::new());
+        let failed = UpgradeHold { peer: view.me, reason: HoldReason::MigrationFails };
+        formats.set_holds(Vec::from_iter(self.has_failed_trial.then_some(failed)));
         let is_able = flags.open && flags.yielded_to.is_none() && !active.view().changing;
         if !is_able || !active.is_established_leader(&active.view()) {
             return UpgradeStep::Wait(None);
@@ -106,6 +120,14 @@ impl Upgrades {
         if !ready.contains(&view.me) {
             return UpgradeStep::Transfer(ready);
         }
+        // A failure at the switch ends all members, and a state in memory with them.
+        if flags.outdated
+            && cx.config().storage == Storage::Memory
+            && let Some(pause) = self.poll_trial(cx, active)
+        {
+            self.retry_at = Some(now + pause);
+            return UpgradeStep::Wait(self.retry_at);
+        }
         if view.writers.iter().any(|(_, claim)| claim.is_none()) {
             cx.propose(active.node(), &Control::Migrate { version: own.version() }).await;
         } else {
@@ -113,6 +135,42 @@ impl Upgrades {
         }
         UpgradeStep::Wait(self.retry_at)
     }
+
+    /// Tries the migration on a copy of the state. Returns the time to wait, or `None` if it works.
+    fn poll_trial(&mut self, cx: &WorkerContext, active: &ActiveIncarnation) -> Option<Duration> {
+        let trial = self.trial.get_or_insert_with(|| {
+            let (core, node, (done, trial)) = (cx.core.clone(), active.node().clone(), oneshot::channel());
+            cx.core.tasks().spawn("groups.migration", async move {
+                let Some(result) = try_migration(&core, &node).await else { return };
+                if let Err(error) = &result {
+                    let (group, name) = (core.config().id.fmt_short(), &core.config().title.name);
+                    tracing::error!(%group, %error, "{name} cannot be migrated, and stays at its previous \
+                        version; correct `migrate`, or roll back");
+                }
+                let _ = done.send(result.is_ok());
+            });
+            trial
+        });
+        let result = trial.try_recv();
+        if result != Err(TryRecvError::Empty) {
+            (self.trial, self.has_failed_trial) = (None, result == Ok(false));
+        }
+        result.map_or(Some(OPENING), |works| (!works).then_some(RETRY_MIGRATION))
+    }
+}
+
+/// Returns `None` if the member's log has ended meanwhile.
+async fn try_migration(core: &MemberState, node: &RaftNode) -> Option<Result<(), String>> {
+    let (log, declared) = (core.formats().log()?, core.config().formats.clone());
+    let snapshot = node.encode_state().await?;
+    let convert = move || {
+        let snapshot = snapshot.map_err(|error| error.to_string())?;
+        let (_, _, state) = state::machine_state(&snapshot).map_err(|error| error.to_string())?;
+        let own =
+            FormatBinding { agreed: declared.own.clone(), earlier: None, up: None, down: None };
+        declared.convert_state(state, &log.binding, &own).map(drop)
+    };
+    core.tasks().blocking("groups.migration", convert).await
 }
 
 fn hold(cx: &WorkerContext, active: &ActiveIncarnation, holds: Vec<UpgradeHold>) -> UpgradeStep {
