@@ -1,6 +1,6 @@
 //! Files that an earlier version wrote must open in every later one. They are in `tests/stored/`, a
 //! folder for each format version, and are never changed. The backups in `4` have version 2: they
-//! are from `mosaik storage check --backup`.
+//! are from `mosaik storage check --backup`. Those in `5` have version 3.
 
 use std::{
     fs,
@@ -42,6 +42,55 @@ impl StoredNotes {
     }
 }
 
+/// Declares a version of a struct whose values have these further fields.
+macro_rules! shelf {
+    ($module:ident $options:tt {$($fields:tt)*}) => {
+        mod $module {
+            #[mosaik::data]
+            #[derive(Clone, Default)]
+            pub struct Book {
+                $($fields)*
+                pub pages: u32,
+            }
+
+            #[mosaik::replicated $options]
+            pub struct Shelf {
+                pub books: Map<u8, Book>,
+            }
+        }
+    };
+}
+
+shelf!(first ("tests.shelf", storage = "disk") {});
+shelf!(titled ("tests.shelf", storage = "disk") { pub title: Option<String>, });
+shelf!(dated ("tests.shelf", storage = "disk") { pub year: Option<u16>, pub title: Option<String>, });
+
+/// Leaves a snapshot after a switch, and a call of the next generation. Returns a backup.
+async fn switch_types(disks: &DiskNodes, node: Network) -> (Network, Vec<u8>) {
+    let shelf = first::Shelf::writer(&node);
+    within(secs(10), "the shelf", shelf.when().online()).await;
+    shelf.books().insert(1, first::Book { pages: 10 }).await.unwrap();
+    node.shutdown().await;
+    let (node, ..) = open(disks).await;
+    let shelf = titled::Shelf::writer(&node);
+    within(secs(10), "the switch", shelf.when().upgraded()).await;
+    shelf.books().insert(2, titled::Book { title: Some("two".into()), pages: 20 }).await.unwrap();
+    let mut backup = Vec::new();
+    shelf.books().backup(&mut backup).await.unwrap();
+    (node, backup)
+}
+
+/// Opens the shelf with newer types than those that wrote it.
+async fn assert_shelf_is_whole(node: &Network, backup: Option<Vec<u8>>) {
+    let shelf = dated::Shelf::writer(node);
+    within(secs(10), "the switch", shelf.when().upgraded()).await;
+    if let Some(backup) = backup {
+        shelf.books().restore(&backup[..]).await.unwrap();
+    }
+    let book = |key| shelf.books().get(&key).map(|it| (it.pages, it.title, it.year));
+    assert_eq!([book(1), book(2)], [Some((10, None, None)), Some((20, Some("two".into()), None))]);
+}
+
 fn stored() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("stored")
 }
@@ -59,7 +108,9 @@ async fn open(disks: &DiskNodes) -> (Network, EveryKindWriter, StoredNotesHandle
 #[ignore = "writes tests/stored/new; run it once for a new format version"]
 fn write_the_current_format() {
     on_disks(0, async |disks| {
-        let (node, kinds, notes) = open(disks).await;
+        let (node, of_shelf) = switch_types(disks, open(disks).await.0).await;
+        let (kinds, notes) = (EveryKind::writer(&node), StoredNotes::join(&node, key()));
+        sleep(secs(10)).await;
         kinds.once().write(9).await.unwrap();
         // The first rounds end up in a snapshot, the last in the log.
         for number in 1..=3 {
@@ -80,6 +131,7 @@ fn write_the_current_format() {
         copy(&disks.store(0), &stored().join("new/groups"));
         fs::write(stored().join("new/kinds.backup"), of_kinds).unwrap();
         fs::write(stored().join("new/notes.backup"), of_notes).unwrap();
+        fs::write(stored().join("new/shelf.backup"), of_shelf).unwrap();
     });
 }
 
@@ -150,6 +202,8 @@ fn assert_whole(kinds: &EveryKindWriter, notes: &StoredNotesHandle) {
 fn directories_and_backups_of_every_format_open_whole() {
     assert!(stored().join("1").exists());
     for version in files(&stored()) {
+        let of_shelf = fs::read(version.join("shelf.backup")).ok();
+        assert!(of_shelf.is_some() || !version.ends_with("5"));
         on_disks(0, async |disks| {
             copy(&version.join("groups"), &disks.store(0));
             let (node, kinds, notes) = open(disks).await;
@@ -165,13 +219,19 @@ fn directories_and_backups_of_every_format_open_whole() {
                     job.done().await.unwrap();
                 }
             }
+            if of_shelf.is_some() {
+                assert_shelf_is_whole(&node, None).await;
+            }
             // The log now continues in the current format.
             node.shutdown().await;
             let (_node, kinds, notes) = open(disks).await;
             assert_whole(&kinds, &notes);
         });
         on_disks(0, async |disks| {
-            let (_node, kinds, notes) = open(disks).await;
+            let (node, kinds, notes) = open(disks).await;
+            if of_shelf.is_some() {
+                assert_shelf_is_whole(&node, of_shelf.clone()).await;
+            }
             kinds
                 .map()
                 .restore(&fs::read(version.join("kinds.backup")).unwrap()[..])

@@ -188,7 +188,7 @@ mod tests {
             let mut changed = bytes.clone();
             changed[at] ^= 2;
             match BackupFile::read(&changed[..]).await {
-                Err(BackupError::FormatVersion { supported: 2, .. }) => {
+                Err(BackupError::FormatVersion { supported: VERSION, .. }) => {
                     assert!((8..12).contains(&at))
                 }
                 other => assert!(matches!(other, Err(BackupError::Damaged(_))), "byte {at}"),

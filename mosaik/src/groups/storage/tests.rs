@@ -238,11 +238,11 @@ fn a_later_format_is_refused_with_both_versions() {
     let path = folder.path().join("head");
     let mut head = fs::read(&path).unwrap();
     head.truncate(head.len() - CHECKSUM_BYTES);
-    head[8] = 5;
+    head[8] = 6;
     head.extend(checksum(0, &head));
     fs::write(&path, head).unwrap();
     let refusal = block_on_real(DiskWriter::open(real(folder.path()), owner())).unwrap_err();
-    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 5, supported: 4 });
+    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 6, supported: 5 });
 }
 
 #[test]
