@@ -22,6 +22,7 @@ mod streams;
 mod testing;
 mod tickets;
 mod tracing;
+mod upgrading;
 mod zones;
 
 use std::{
