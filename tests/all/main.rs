@@ -6,6 +6,7 @@
 
 mod attested;
 mod collection_migrations;
+mod collection_upgrades;
 mod collections;
 mod command;
 mod deploying;

@@ -1,11 +1,16 @@
 //! Stored values: decoded once and kept with their original encoding.
 
-use std::sync::Arc;
+use std::{any::TypeId, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{slot::StoredEncoding, value::Value, wire::Malformed};
+use super::{slot::StoredEncoding, store::decode_stored, value::Value, wire::Malformed};
 use crate::schema;
+
+/// Stands for a type that this program does not have. Any bytes decode to it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Opaque;
 
 /// A decoded value and its original encoding.
 #[derive(derive_more::Debug)]
@@ -36,7 +41,7 @@ impl<T> Element<T> {
 impl<T: Value> Element<T> {
     /// Decodes an element from a snapshot.
     pub(super) fn decode(encoded: &[u8]) -> Result<Arc<Self>, Malformed> {
-        let value = schema::decode(encoded).map_err(|_| Malformed)?;
+        let value = decode_value(encoded)?;
         Ok(Arc::new(Self { value, encoded: encoded.into() }))
     }
 
@@ -45,21 +50,45 @@ impl<T: Value> Element<T> {
         Arc::new(Self { encoded: encode_migrated(&value)[..].into(), value })
     }
 
-    /// Decodes an element from a command. See [`take`].
+    /// Decodes an element from a command. See [`cloned_once`].
     pub(super) fn take(encoded: &[u8]) -> Result<Arc<Self>, Malformed> {
-        let value = take(encoded)?;
+        let value = take_value(encoded)?;
         Ok(Arc::new(Self { value, encoded: encoded.into() }))
     }
 }
 
-/// Decodes a value from a command and clones it once as a check.
+/// Returns the bytes from which a `T` is decoded.
+fn readable<T: 'static>(encoded: &[u8]) -> &[u8] {
+    if TypeId::of::<T>() == TypeId::of::<Opaque>() { &[] } else { encoded }
+}
+
+/// Decodes a key, an element of a set, or a priority.
+pub(super) fn decode_key<T: DeserializeOwned + 'static>(encoded: &[u8]) -> Result<T, Malformed> {
+    schema::decode(readable::<T>(encoded)).map_err(|_| Malformed)
+}
+
+/// Decodes a value, which may be stored in another version of its type.
+pub(super) fn decode_value<T: DeserializeOwned + 'static>(encoded: &[u8]) -> Result<T, Malformed> {
+    decode_stored(readable::<T>(encoded)).map_err(|_| Malformed)
+}
+
+/// Clones what a command holds once, as a check.
 ///
 /// Every read clones, so a stored value whose `Clone` panics would make all later reads panic.
 /// Cloning here fails only this command, on every member, before anything has changed.
-pub(super) fn take<T: Value>(encoded: &[u8]) -> Result<T, Malformed> {
-    let value: T = schema::decode(encoded).map_err(|_| Malformed)?;
+fn cloned_once<T: Clone>(value: T) -> T {
     drop(value.clone());
-    Ok(value)
+    value
+}
+
+/// Decodes a key from a command. See [`cloned_once`].
+pub(super) fn take_key<T: Value>(encoded: &[u8]) -> Result<T, Malformed> {
+    decode_key(encoded).map(cloned_once)
+}
+
+/// Decodes a value from a command. See [`cloned_once`].
+pub(super) fn take_value<T: Value>(encoded: &[u8]) -> Result<T, Malformed> {
+    decode_value(encoded).map(cloned_once)
 }
 
 /// Encodes a value that a migration has made. A panic there is reported as the migration's failure.

@@ -30,6 +30,7 @@ mod command;
 mod config;
 mod define;
 mod element;
+mod encodings;
 mod error;
 mod events;
 mod extend;

@@ -10,6 +10,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use bytes::{BufMut, BytesMut};
 use imbl::{OrdSet, ordset::ConsumingIter, shared_ptr::DefaultSharedPtr};
 
+pub(super) use self::encoding::take_expiry;
 use super::{
     element,
     scratch::with_encoded,
@@ -466,7 +467,7 @@ fn entry<K: Key, V: Value>(
     value: &[u8],
     expiry: Option<EntryExpiry>,
 ) -> Result<TableEntry<K, V>, Malformed> {
-    let decoded = (element::take(key)?, element::take(value)?);
+    let decoded = (element::take_key(key)?, element::take_value(value)?);
     keep(decoded, (key, value), expiry)
 }
 

@@ -83,9 +83,15 @@ impl<'a> CommandReader<'a> {
         Ok(number)
     }
 
+    /// Reads a varint that is a position or a length in memory.
+    #[inline]
+    pub(crate) fn index(&mut self) -> Result<usize, Malformed> {
+        usize::try_from(self.number()?).map_err(|_| Malformed)
+    }
+
     #[inline]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
-        let len = usize::try_from(self.number()?).map_err(|_| Malformed)?;
+        let len = self.index()?;
         let (bytes, rest) = self.0.split_at_checked(len).ok_or(Malformed)?;
         self.0 = rest;
         Ok(bytes)

@@ -345,6 +345,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
                 own: Arc::new(format_of(&machine)),
                 earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
                 translate: translate_machine,
+                role: Default::default(),
             }),
             upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: options.holds_readiness,

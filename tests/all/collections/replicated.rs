@@ -273,12 +273,12 @@ async fn transaction_sees_its_own_writes(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn different_fields_make_a_different_struct(nodes: [Network; 2]) {
+async fn incompatible_fields_make_a_different_struct(nodes: [Network; 2]) {
     mod other {
         #[mosaik::replicated("tests.bank")]
         pub struct Bank {
             pub moved: Map<u64, u64>,
-            pub accounts: Map<String, u64>,
+            pub accounts: Map<u64, u64>,
         }
     }
     let bank = Bank::writer(&nodes[0]);
@@ -287,7 +287,7 @@ async fn different_fields_make_a_different_struct(nodes: [Network; 2]) {
     assert!(other.moved().insert(1, 1).await.is_err(), "it is open here in another form");
     let elsewhere = other::Bank::reader(&nodes[1]);
     let waited = tokio::time::timeout(secs(20), elsewhere.when().online()).await;
-    assert!(waited.is_err(), "members with other fields part");
+    assert!(waited.is_err(), "members with other keys part");
 }
 
 /// A number that fails to decode when it is odd.

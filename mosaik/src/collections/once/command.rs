@@ -9,13 +9,13 @@ use crate::{
 };
 
 /// Opcodes: the first byte of a command.
-pub(super) mod op {
-    pub(in crate::collections::once) const WRITE: u8 = 0;
+pub(in crate::collections) mod op {
+    pub(in crate::collections) const WRITE: u8 = 0;
     /// This and the following opcodes are read-only.
-    pub(in crate::collections::once) const GET: u8 = 1;
-    pub(in crate::collections::once) const IS_SOME: u8 = 2;
+    pub(in crate::collections) const GET: u8 = 1;
+    pub(in crate::collections) const IS_SOME: u8 = 2;
     /// Opcode flag that makes a write return the previous value, not just whether it was first.
-    pub(in crate::collections::once) use crate::collections::command::RETURN_PREVIOUS;
+    pub(in crate::collections) use crate::collections::command::RETURN_PREVIOUS;
 }
 
 /// A write of a [`Once`](super::Once) as a value. Each variant acts like the method of the same

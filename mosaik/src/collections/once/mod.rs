@@ -9,6 +9,7 @@ mod tests;
 mod tx;
 mod write;
 
+pub(super) use self::command::op;
 pub use self::{
     command::OnceCommand,
     state::{OnceChange, OnceKind, OnceState},

@@ -4,14 +4,11 @@ use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
-use crate::{
-    collections::{
-        element::{self, encode_migrated},
-        slot::{self, Keyed, StoredEncoding},
-        value::{Key, OrderedKey, Value},
-        wire::{CommandReader, Malformed, put_bytes},
-    },
-    schema,
+use crate::collections::{
+    element::{self, encode_migrated},
+    slot::{self, Keyed, StoredEncoding},
+    value::{Key, OrderedKey, Value},
+    wire::{CommandReader, Malformed, put_bytes},
 };
 
 use serde::de::DeserializeOwned;
@@ -63,9 +60,9 @@ impl<P, K, V> QueueEntry<P, K, V> {
 
 impl<P, K, V> QueueEntry<P, K, V>
 where
-    P: DeserializeOwned,
-    K: DeserializeOwned,
-    V: DeserializeOwned,
+    P: DeserializeOwned + 'static,
+    K: DeserializeOwned + 'static,
+    V: DeserializeOwned + 'static,
 {
     /// Decodes an entry from a snapshot or a response. Its sequence number is not yet assigned.
     pub(super) fn take(input: &mut CommandReader<'_>) -> Result<Self, Malformed> {
@@ -73,9 +70,9 @@ where
         let (priority, key, value) = (input.bytes()?, input.bytes()?, input.bytes()?);
         let encoded = before.get(..before.len() - input.0.len()).unwrap_or_default();
         Ok(Self {
-            priority: decode(priority)?,
-            key: decode(key)?,
-            value: decode(value)?,
+            priority: element::decode_key(priority)?,
+            key: element::decode_key(key)?,
+            value: element::decode_value(value)?,
             seq: 0,
             hash: slot::hash(key),
             encoded: encoded.into(),
@@ -104,13 +101,9 @@ impl<P: OrderedKey, K: Key, V: Value> QueueEntry<P, K, V> {
 /// Decodes a priority from a command and compares it with itself as a check. Storing a priority
 /// whose comparison panics (such as a NaN) would make every later command panic.
 pub(super) fn accept_priority<P: OrderedKey>(bytes: &[u8]) -> Result<P, Malformed> {
-    let priority: P = element::take(bytes)?;
+    let priority: P = element::take_key(bytes)?;
     let _ = priority.cmp(&priority);
     Ok(priority)
-}
-
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
-    schema::decode(bytes).map_err(|_| Malformed)
 }
 
 fn encoded(parts: [&[u8]; 3]) -> StoredEncoding {

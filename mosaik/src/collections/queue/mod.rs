@@ -17,6 +17,7 @@ mod write;
 
 use std::ops::RangeBounds;
 
+pub(super) use self::step::op;
 pub use self::{
     command::QueueCommand,
     iter::{QueueIter, QueueRange},

@@ -5,9 +5,11 @@ use std::ops::{Bound, RangeBounds};
 use bytes::{BufMut, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::entry::decode;
 use crate::{
-    collections::wire::{CommandReader, Malformed, put_value},
+    collections::{
+        element::decode_key,
+        wire::{CommandReader, Malformed, put_value},
+    },
     schema::EncodeError,
 };
 
@@ -52,11 +54,13 @@ fn put_bound<P: Serialize>(out: &mut BytesMut, bound: Bound<&P>) -> Result<(), E
     priority.map_or(Ok(()), |priority| put_value(out, priority))
 }
 
-fn take_bound<P: DeserializeOwned>(input: &mut CommandReader<'_>) -> Result<Bound<P>, Malformed> {
+fn take_bound<P: DeserializeOwned + 'static>(
+    input: &mut CommandReader<'_>,
+) -> Result<Bound<P>, Malformed> {
     Ok(match input.byte()? {
         0 => Bound::Unbounded,
-        1 => Bound::Included(decode(input.bytes()?)?),
-        2 => Bound::Excluded(decode(input.bytes()?)?),
+        1 => Bound::Included(decode_key(input.bytes()?)?),
+        2 => Bound::Excluded(decode_key(input.bytes()?)?),
         _ => return Err(Malformed),
     })
 }
@@ -70,7 +74,7 @@ pub(super) fn put_range<P: Serialize>(
     put_bound(out, range.end_bound())
 }
 
-pub(super) fn take_range<P: DeserializeOwned>(
+pub(super) fn take_range<P: DeserializeOwned + 'static>(
     input: &mut CommandReader<'_>,
 ) -> Result<(Bound<P>, Bound<P>), Malformed> {
     Ok((take_bound(input)?, take_bound(input)?))

@@ -18,29 +18,29 @@ use crate::collections::{
 };
 
 /// Opcodes: the first byte of a command.
-pub(super) mod op {
-    pub(in super::super) const INSERT: u8 = 0;
-    pub(in super::super) const EXTEND: u8 = 1;
-    pub(in super::super) const REMOVE: u8 = 2;
-    pub(in super::super) const REMOVE_KEYS: u8 = 3;
-    pub(in super::super) const CLEAR: u8 = 4;
-    pub(in super::super) const COMPARE_EXCHANGE: u8 = 5;
-    pub(in super::super) const UPDATE_PRIORITY: u8 = 6;
-    pub(in super::super) const UPDATE_VALUE: u8 = 7;
-    pub(in super::super) const REMOVE_RANGE: u8 = 8;
-    pub(in super::super) const POP_MIN: u8 = 9;
-    pub(in super::super) const POP_MAX: u8 = 10;
+pub(in crate::collections) mod op {
+    pub(in crate::collections) const INSERT: u8 = 0;
+    pub(in crate::collections) const EXTEND: u8 = 1;
+    pub(in crate::collections) const REMOVE: u8 = 2;
+    pub(in crate::collections) const REMOVE_KEYS: u8 = 3;
+    pub(in crate::collections) const CLEAR: u8 = 4;
+    pub(in crate::collections) const COMPARE_EXCHANGE: u8 = 5;
+    pub(in crate::collections) const UPDATE_PRIORITY: u8 = 6;
+    pub(in crate::collections) const UPDATE_VALUE: u8 = 7;
+    pub(in crate::collections) const REMOVE_RANGE: u8 = 8;
+    pub(in crate::collections) const POP_MIN: u8 = 9;
+    pub(in crate::collections) const POP_MAX: u8 = 10;
     /// This and the following opcodes are read-only.
-    pub(in super::super) const GET: u8 = 11;
-    pub(in super::super) const GET_PRIORITY: u8 = 12;
-    pub(in super::super) const CONTAINS: u8 = 13;
-    pub(in super::super) const LEN: u8 = 14;
-    pub(in super::super) const ALL: u8 = 15;
-    pub(in super::super) const RANGE: u8 = 16;
-    pub(in super::super) const MIN: u8 = 17;
-    pub(in super::super) const MAX: u8 = 18;
+    pub(in crate::collections) const GET: u8 = 11;
+    pub(in crate::collections) const GET_PRIORITY: u8 = 12;
+    pub(in crate::collections) const CONTAINS: u8 = 13;
+    pub(in crate::collections) const LEN: u8 = 14;
+    pub(in crate::collections) const ALL: u8 = 15;
+    pub(in crate::collections) const RANGE: u8 = 16;
+    pub(in crate::collections) const MIN: u8 = 17;
+    pub(in crate::collections) const MAX: u8 = 18;
     /// Opcode flag that requests the previous value in the response.
-    pub(in super::super) use crate::collections::command::RETURN_PREVIOUS;
+    pub(in crate::collections) use crate::collections::command::RETURN_PREVIOUS;
 }
 
 /// Reads a byte string that must end the input.
@@ -188,7 +188,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
         let (key, bytes) = (input.bytes()?, last(&mut input)?);
-        let value = element::take(bytes)?;
+        let value = element::take_value(bytes)?;
         if let Some(entry) = self.find(key) {
             let entry = entry.with_value(value, bytes);
             self.insert_positioned(entry, events);
@@ -206,7 +206,8 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     ) -> Result<(), Malformed> {
         let (key, expected, new) = (input.bytes()?, input.bytes()?, input.option()?);
         input.finish()?;
-        let new = new.map(|bytes| element::take(bytes).map(|value| (value, bytes))).transpose()?;
+        let new =
+            new.map(|bytes| element::take_value(bytes).map(|value| (value, bytes))).transpose()?;
         let found = self.find(key).filter(|entry| entry.value_bytes() == expected);
         response.extend_from_slice(&[u8::from(found.is_some())]);
         match (found, new) {

@@ -5,7 +5,11 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use tokio::sync::watch;
 
-use super::{root::PublishedStore, rows::RowInput, spec::FieldSpec};
+use super::{
+    root::{PublishedStore, Root},
+    rows::RowInput,
+    spec::FieldSpec,
+};
 use crate::{
     collections::wire::{put_bytes, put_number},
     groups::{
@@ -13,7 +17,7 @@ use crate::{
         content::{RowCommand, RowWrite},
     },
     id::GroupId,
-    schema::declaration::Declarations,
+    schema::{declaration::Declarations, evolution::Fidelity},
 };
 
 /// The size from which an entry that does not fit is passed over, in bytes.
@@ -23,6 +27,11 @@ const LARGE_ENTRY: usize = 1024 * 1024;
 pub(super) struct StoreRows {
     pub(super) fields: Vec<FieldSpec>,
     pub(super) published: Arc<PublishedStore>,
+}
+
+/// Converts a stored value of a field to the reader's type; `None` if it is of that type already.
+fn shown_value(root: &Root, field: u32, stored: &[u8]) -> Option<BytesMut> {
+    root.partial.as_ref()?.up.source(field as usize)?.value(stored, Fidelity::Lossy).ok()
 }
 
 impl CollectionContent for StoreRows {
@@ -49,13 +58,16 @@ impl CollectionContent for StoreRows {
                 if !row.first().is_some_and(|key| filter.selects_key(key)) {
                     return true;
                 }
+                let value = row.last().and_then(|value| shown_value(&root, field, value));
+                let kept = &row[..row.len() - usize::from(value.is_some())];
+                let row = kept.iter().copied().chain(value.as_deref());
                 // Each cell's length takes at most four bytes.
-                let size = row.iter().map(|cell| cell.len() + 4).sum();
+                let size = row.clone().map(|cell| cell.len() + 4).sum();
                 let left = bytes.checked_sub(size).filter(|_| count < filter.limit);
                 // A large entry does not hide the small ones after it.
                 let Some(left) = left else { return count < filter.limit && size > LARGE_ENTRY };
                 (bytes, count) = (left, count + 1);
-                row.iter().for_each(|cell| put_bytes(&mut cells, cell));
+                row.for_each(|cell| put_bytes(&mut cells, cell));
                 filter.key.is_none()
             });
             EncodedField { field, len: state.entry_count() as u64, cells: cells.freeze() }
@@ -81,11 +93,24 @@ impl CollectionContent for StoreRows {
         let cursors =
             fields.map(|(at, (it, buffer))| (it.kind.changes)(buffer.clone(), at, version));
         let mut cursors: Vec<ChangeCursor> = cursors.collect();
+        let columns: Vec<_> = self.fields.iter().map(|it| (it.kind.columns)().len()).collect();
+        let published = self.published.clone();
         Box::new(move |until| {
             let changes: Vec<_> =
                 cursors.iter_mut().map(|next| next(until)).collect::<Option<_>>()?;
             let mut changes = changes.concat();
             changes.sort_by_key(|change| change.version);
+            let root = published.root();
+            let Some(view) = &root.partial else { return Some(changes) };
+            for change in &mut changes {
+                (change.version > view.since.0).then_some(())?;
+                if let Some((column, cell)) = change.cells.last_mut()
+                    && usize::from(*column) + 1 == columns[change.field as usize]
+                    && let Some(value) = shown_value(&root, change.field, cell)
+                {
+                    *cell = value.freeze();
+                }
+            }
             Some(changes)
         })
     }

@@ -6,13 +6,12 @@ use bytes::BytesMut;
 
 use super::{
     kind::CollectionKind,
-    machine::TRANSACTION,
     member::Store,
     port::{self, Port},
     transaction::{self, DONE, RecordedStep},
 };
 use crate::{
-    collections::{command::Command, version::Version, wire::put_number, writing::Writing},
+    collections::{command::Command, version::Version, writing::Writing},
     groups::Kind,
     schema::{EncodeError, Sent, check_sent},
 };
@@ -56,12 +55,8 @@ impl Store {
         commands: Vec<C>,
         steps: Result<Vec<RecordedStep>, EncodeError>,
     ) -> Writing<Version, Vec<C>> {
-        let encoded = commands.iter().try_for_each(check_sent).and(steps).map(|steps| {
-            let mut out = BytesMut::new();
-            put_number(&mut out, self.fields + TRANSACTION);
-            transaction::encode(&mut out, true, &steps);
-            out.freeze()
-        });
+        let encoded = commands.iter().try_for_each(check_sent).and(steps);
+        let encoded = encoded.map(|steps| transaction::encode(self.fields, true, false, &steps));
         // An empty list creates no log entry and yields the current version.
         if commands.is_empty() {
             return Writing::ready(Ok(Version(self.published.load().version())));
@@ -88,11 +83,14 @@ impl<K: CollectionKind> Port<K> {
         response: &[u8],
     ) -> Writing<Version, T> {
         let (store, field) = (self.store(), self.field());
-        let step = RecordedStep { field, command, seen: Some(transaction::digest(response)) };
-        let mut out = BytesMut::new();
-        put_number(&mut out, store.fields + TRANSACTION);
-        transaction::encode(&mut out, true, &[step]);
-        store.call(value, Ok(out.freeze()), Kind::Response, |_, version, reply, value| {
+        let down = store.agreed_translator();
+        let seen = match &down {
+            Some(down) => down.digest(field, &command, response, self.read(K::len) == 0),
+            None => transaction::digest(response),
+        };
+        let step = RecordedStep { field, command, seen: Some(seen) };
+        let command = transaction::encode(store.fields, true, down.is_some(), &[step]);
+        store.call(value, Ok(command), Kind::Response, |_, version, reply, value| {
             if reply.as_bytes() == [DONE] {
                 Ok(version)
             } else {

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     expiry::{Owner, put_owner},
-    machine::{EXPIRE, GONE},
     root::PublishedStore,
+    wire::{EXPIRE, GONE},
 };
 use crate::{
     collections::wire::put_number,

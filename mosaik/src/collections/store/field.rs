@@ -12,16 +12,14 @@ use bytes::BytesMut;
 use super::{
     change_buffer::ChangeBuffer,
     expiry::{ExpiryIndex, ExpiryTrigger},
+    field_formats::FieldFormats,
     jobs::WorkCounts,
     kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch, EntrySink},
     refusal::WriteRefusal,
     rows::RowSink,
 };
 use crate::{
-    collections::{
-        command::RETURN_PREVIOUS,
-        wire::{CommandReader, Malformed},
-    },
+    collections::wire::{CommandReader, Malformed},
     groups::Index,
     id::PeerId,
     schema::DecodeError,
@@ -89,7 +87,7 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
     }
 
     fn trial(&self) -> Box<dyn WorkingField> {
-        DoubleBufferedField::<K>::new(Arc::default()).with(self.0.clone())
+        DoubleBufferedField::<K>::new(None).with(self.0.clone())
     }
 }
 
@@ -137,8 +135,6 @@ pub(super) trait WorkingField: Send + Sync {
 
     fn is_bulk_removal(&self, command: CommandReader<'_>) -> bool;
 
-    fn method_name(&self, command: CommandReader<'_>) -> &'static str;
-
     /// Returns the number of entries.
     fn len(&mut self) -> usize;
 
@@ -162,8 +158,10 @@ pub(super) trait WorkingField: Send + Sync {
     /// Returns a new field with the decoded state. Emits no changes.
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError>;
 
-    /// Returns a new field with an empty state.
-    fn blank(&self) -> Box<dyn WorkingField>;
+    /// Returns `None` while the values are stored, read and compared in one format.
+    fn formats(&self) -> Option<&FieldFormats>;
+
+    fn set_formats(&mut self, formats: Option<Arc<FieldFormats>>);
 
     /// Signals to listeners that the whole state was replaced at `version`.
     fn reset(&mut self, version: Index);
@@ -185,11 +183,13 @@ pub(super) struct DoubleBufferedField<K: CollectionKind> {
     /// The rollback point of an open transaction: the state and the number of changes.
     before: Option<(K::State, usize)>,
     search: Option<Box<ElementSearch>>,
-    buffer: Arc<ChangeBuffer<K::Event>>,
+    /// `None` for a field that has no listeners.
+    buffer: Option<Arc<ChangeBuffer<K::Event>>>,
+    formats: Option<Arc<FieldFormats>>,
 }
 
 impl<K: CollectionKind> DoubleBufferedField<K> {
-    pub(super) fn new(buffer: Arc<ChangeBuffer<K::Event>>) -> Self {
+    pub(super) fn new(buffer: Option<Arc<ChangeBuffer<K::Event>>>) -> Self {
         let state = Some(K::State::default());
         Self {
             state,
@@ -199,12 +199,13 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
             changes: Vec::new(),
             before: None,
             buffer,
+            formats: None,
         }
     }
 
     fn with(&self, state: K::State) -> Box<dyn WorkingField> {
         let buffer = self.buffer.clone();
-        Box::new(Self { state: Some(state), ..Self::new(buffer) })
+        Box::new(Self { state: Some(state), formats: self.formats.clone(), ..Self::new(buffer) })
     }
 
     /// Returns the previously published state, brought up to date, unless a reader still holds it.
@@ -247,6 +248,7 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
         response: &mut BytesMut,
         change: &mut StateChange<'_, K>,
     ) -> Result<(), WriteRefusal> {
+        let _formats = self.formats.clone().map(FieldFormats::enter);
         let (state, changes) = self.work();
         let before = K::is_fragile().then(|| state.clone());
         let (event_count, response_len) = (changes.len(), response.len());
@@ -325,14 +327,6 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         command.0.first().is_some_and(|op| K::BULK_REMOVALS.contains(op))
     }
 
-    fn method_name(&self, command: CommandReader<'_>) -> &'static str {
-        command
-            .0
-            .first()
-            .and_then(|op| K::METHODS.get(usize::from(op & !RETURN_PREVIOUS)))
-            .unwrap_or(&"read")
-    }
-
     fn len(&mut self) -> usize {
         K::len(self.work().0)
     }
@@ -375,22 +369,28 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
 
     fn emit_changes(&mut self) {
         self.changes.retain(|(_, _, event)| K::is_emitted(event));
-        if !self.changes.is_empty() {
-            self.buffer.push(&mut self.changes);
+        match &self.buffer {
+            Some(buffer) if !self.changes.is_empty() => buffer.push(&mut self.changes),
+            _ => self.changes.clear(),
         }
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError> {
+        let _formats = self.formats.clone().map(FieldFormats::enter);
         Ok(self.with(K::decode(bytes)?))
     }
 
-    fn blank(&self) -> Box<dyn WorkingField> {
-        self.with(K::State::default())
+    fn formats(&self) -> Option<&FieldFormats> {
+        self.formats.as_deref()
+    }
+
+    fn set_formats(&mut self, formats: Option<Arc<FieldFormats>>) {
+        self.formats = formats;
     }
 
     fn reset(&mut self, version: Index) {
         self.changes.clear();
-        self.buffer.reset(version);
+        self.buffer.iter().for_each(|buffer| buffer.reset(version));
     }
 }
 

@@ -1,23 +1,24 @@
 //! The format of a store, and the verdict on a pair of formats.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::BytesMut;
-
-use super::spec::FieldSpec;
+use super::{
+    encoding::{FieldTranslator, KindEncoding, VALUE},
+    spec::FieldSpec,
+    translator::{ReaderField, STRUCT, StoreTranslator, WriterField},
+};
 use crate::{
+    collections::encodings::encoding_of,
     groups::{
         MachineFormat,
-        format::{
-            DeclaredFormats, Format, FormatPart, RoleIncompatibility, Translation, Translator,
-        },
+        format::{DeclaredFormats, Format, FormatPart, RoleIncompatibility, Translation},
     },
     id::{Digest, UniqueId},
-    schema::{
-        DecodeError,
-        evolution::{ConvertError, Fidelity, Incompatibility, ReadLimit, ReadLimitKind},
-    },
+    schema::evolution::{Incompatibility, ReadLimit, ReadLimitKind},
 };
+
+/// The characters of a field's or a kind's name that a message shows.
+const SHOWN_CHARS: usize = 128;
 
 /// Returns a digest of the fields' order, names, kinds and element types.
 pub(super) fn fingerprint(fields: &[FieldSpec]) -> UniqueId {
@@ -35,70 +36,91 @@ pub(crate) fn declared_formats(version: u32, fields: &[FieldSpec]) -> DeclaredFo
     let part = |it: &FieldSpec| FormatPart::new(it.name, &(it.kind.name)(), &(it.kind.schemas)());
     let machine = MachineFormat::new(version, fingerprint(fields), None);
     let own = Arc::new(Format::new(machine, fields.iter().map(part)));
-    DeclaredFormats { own, earlier: Vec::new(), translate: translate_store }
-}
-
-/// Returns the roles of a kind's layouts. All but `value` are compared by their bytes.
-fn roles(kind: &str) -> &'static [&'static str] {
-    match kind.split('/').next() {
-        Some("map") => &["key", "value"],
-        Some("set") => &["element"],
-        Some("queue") => &["priority", "key", "value"],
-        _ => &["value"],
+    DeclaredFormats {
+        own,
+        earlier: Vec::new(),
+        translate: translate_store,
+        role: Default::default(),
     }
 }
 
-struct StoreTranslator(Option<(String, ReadLimit)>);
-
-/// The [`Translate`](crate::groups::format::Translate) of stores.
+/// The [`Translate`](crate::groups::format::Translate) of stores. It matches the fields by name.
 fn translate_store(reader: &Format, writer: &Format) -> Result<Translation, RoleIncompatibility> {
-    let mut first_limit = None;
-    for theirs in &writer.parts {
-        let path = format!("`{}`", theirs.name);
-        let Some(ours) = reader.parts.iter().find(|it| it.name == theirs.name) else {
-            first_limit
-                .get_or_insert(("struct".into(), ReadLimit { path, kind: ReadLimitKind::Field }));
-            continue;
-        };
-        if ours.kind != theirs.kind {
-            let kinds = Incompatibility::of_kinds(&path, &ours.kind, &theirs.kind);
-            return Err(RoleIncompatibility("struct".into(), Box::new(kinds)));
-        }
-        for (role, (own, other)) in
-            roles(&ours.kind).iter().zip(ours.layouts.iter().zip(&theirs.layouts))
-        {
-            let is_compared = *role != "value";
-            let role = match &*ours.name {
-                "" => (*role).to_owned(),
-                name => format!("{role} of the {} `{name}`", ours.kind),
-            };
-            let refuse = |it| RoleIncompatibility(role.clone(), Box::new(it));
-            let conversion = own.can_read(other).map_err(refuse)?;
-            if is_compared && !conversion.is_identity() {
-                let advice = "it is compared by its bytes, so keep its type";
-                let changed = Incompatibility::of_kinds("the type", "one", "another");
-                return Err(refuse(Incompatibility { advice, ..changed }));
+    let mut unmatched: BTreeMap<_, _> =
+        reader.parts.iter().enumerate().map(|(at, it)| (&it.name, at)).collect();
+    let new = reader.parts.iter().map(|it| encoding(it).map(ReaderField::New));
+    let mut store = StoreTranslator { writer: Vec::new(), reader: new.collect::<Result<_, _>>()? };
+    let mut unknown = None;
+    for (number, theirs) in writer.parts.iter().enumerate() {
+        store.writer.push(match unmatched.remove(&theirs.name) {
+            Some(own_number) => {
+                let field = Arc::new(translate_field(&reader.parts[own_number], theirs)?);
+                store.reader[own_number] = ReaderField::Shared(number, field.clone());
+                WriterField::Shared(own_number, field)
             }
-            first_limit = first_limit.or(conversion.limits().first().map(|it| (role, it.clone())));
-        }
+            None => {
+                unknown = Some(theirs);
+                let limit = ReadLimit { path: quoted(&theirs.name), kind: ReadLimitKind::Field };
+                WriterField::Unknown(encoding(theirs)?, limit)
+            }
+        });
     }
-    Ok(Translation(Arc::new(StoreTranslator(first_limit))))
+    if let Some((theirs, new)) = unknown.zip(unmatched.keys().next()) {
+        let advice = "keep the name of a field that was renamed, whose entries would be missing";
+        let renamed = Incompatibility::of_kinds("a field", &quoted(new), &quoted(&theirs.name));
+        return Err(RoleIncompatibility(
+            STRUCT.into(),
+            Box::new(Incompatibility { advice, ..renamed }),
+        ));
+    }
+    Ok(Translation(Arc::new(store)))
 }
 
-impl Translator for StoreTranslator {
-    fn command(&self, _: &[u8], _: Fidelity, _: &mut BytesMut) -> Result<(), ConvertError> {
-        Err(DecodeError::UnexpectedEnd.into())
+fn translate_field(
+    ours: &FormatPart,
+    theirs: &FormatPart,
+) -> Result<FieldTranslator, RoleIncompatibility> {
+    if ours.kind != theirs.kind {
+        return Err(other_kind(ours, &quoted(&theirs.kind)));
     }
+    let mut field = FieldTranslator {
+        encoding: encoding(theirs)?,
+        role: String::new(),
+        conversions: Vec::new(),
+    };
+    for (&role, (own, other)) in
+        field.encoding.roles.iter().zip(ours.layouts.iter().zip(&theirs.layouts))
+    {
+        field.role = match &*ours.name {
+            "" => role.to_owned(),
+            name => format!("{role} of the {} {}", shown(&ours.kind), quoted(name)),
+        };
+        let verdict = if role == VALUE { own.can_read(other) } else { own.can_read_key(other) };
+        field
+            .conversions
+            .push(verdict.map_err(|it| RoleIncompatibility(field.role.clone(), Box::new(it)))?);
+    }
+    Ok(field)
+}
 
-    fn response(&self, _: &[u8], _: &[u8], _: &mut BytesMut) -> Result<(), ConvertError> {
-        Err(DecodeError::UnexpectedEnd.into())
-    }
+fn encoding(part: &FormatPart) -> Result<&'static KindEncoding, RoleIncompatibility> {
+    let known = encoding_of(&part.kind).filter(|it| it.roles.len() == part.layouts.len());
+    known.ok_or_else(|| other_kind(part, "unknown"))
+}
 
-    fn state(&self, _: &[u8], _: Fidelity, _: &mut BytesMut) -> Result<(), ConvertError> {
-        Err(DecodeError::UnexpectedEnd.into())
-    }
+fn other_kind(ours: &FormatPart, theirs: &str) -> RoleIncompatibility {
+    let path = format!("the kind of {}", quoted(&ours.name));
+    RoleIncompatibility(
+        STRUCT.into(),
+        Box::new(Incompatibility::of_kinds(&path, &quoted(&ours.kind), theirs)),
+    )
+}
 
-    fn first_limit(&self) -> Option<(&str, &ReadLimit)> {
-        self.0.as_ref().map(|(role, limit)| (&**role, limit))
-    }
+/// Makes a name that may be untrusted fit for a message.
+fn shown(name: &str) -> String {
+    name.chars().filter(|it| !it.is_control()).take(SHOWN_CHARS).collect()
+}
+
+fn quoted(name: &str) -> String {
+    format!("`{}`", shown(name))
 }

@@ -1,15 +1,18 @@
 //! The decoders of a whole store: the calls that another member forwards, and snapshots.
 
+mod translation;
+
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
 use super::{
     expiry::{Owner, put_owner},
-    machine::{EXPIRE, GONE, StoreMachine, TRANSACTION},
+    machine::StoreMachine,
     root::{PublishedStore, Root},
     spec::FieldKind,
     transaction::{self, RecordedStep, digest},
+    wire::{EXPIRE, GONE},
 };
 use crate::{
     collections::{
@@ -48,7 +51,7 @@ const FIELDS: [FieldKind; 6] = [
 
 /// The only member of a group.
 pub(super) struct Member {
-    machine: StoreMachine,
+    pub(super) machine: StoreMachine,
     published: Arc<PublishedStore>,
 }
 
@@ -73,15 +76,17 @@ impl Member {
         self.machine.restore(state, applied).is_ok()
     }
 
-    /// Applies the calls of one log entry.
-    pub(super) fn apply(&mut self, run: &EncodedRun) -> Vec<(Index, MachineResponse)> {
+    /// Applies the calls of one log entry, and returns the index, response and note of each.
+    pub(super) fn apply(&mut self, run: &EncodedRun) -> Vec<(Index, MachineResponse, Vec<u8>)> {
         let mut ctx = ApplyContext::new(GroupId::zero(), NetworkId::zero());
         let before = self.root().version();
         ctx.begin(Cursor::new(Term(1), before), Term(1), run.commands(), origin().time_us);
         ctx.set_caller(origin().caller);
         let mut responses = Vec::new();
         if let Some(run) = run.view() {
-            let on_response = &mut |index, response, _: &[u8]| responses.push((index, response));
+            let on_response = &mut |index, response, note: &[u8]| {
+                responses.push((index, response, note.to_vec()))
+            };
             self.machine.apply(run.calls, &mut ctx, on_response).expect("nothing panics");
         }
         self.machine.publish(before + run.commands());
@@ -146,9 +151,7 @@ fn commands_of_all() -> Vec<BytesMut> {
             RecordedStep { field, command: words.bytes().into(), seen: seen.map(digest) }
         };
         let steps: Vec<RecordedStep> = commands().into_iter().map(step).collect();
-        let mut out = BytesMut::new();
-        transaction::encode(&mut out, keep, &steps);
-        of_all(TRANSACTION, &out)
+        transaction::encode(FIELDS.len() as u64, keep, false, &steps).into()
     };
     vec![
         transaction(true, None),
@@ -201,5 +204,5 @@ pub(in crate::collections) fn decoders() -> Vec<Decoder> {
         member.apply(&calls([command]));
         snapshots = snapshots.sample(member.snapshot());
     }
-    vec![forwarded, snapshots]
+    [forwarded, snapshots].into_iter().chain(translation::decoders()).collect()
 }

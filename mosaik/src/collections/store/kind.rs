@@ -23,6 +23,7 @@ use crate::{
 /// A kind of collection with its element types.
 ///
 /// The state depends only on the log: [`Self::step`] must do the same on every member.
+/// `collections/encodings.rs` lists each place where one of its encodings holds a value.
 pub trait CollectionKind: Sized + 'static {
     /// The contents: a plain value that is cheap to clone.
     type State: Clone + Default + Send + Sync + 'static;

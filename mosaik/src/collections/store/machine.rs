@@ -1,16 +1,13 @@
 //! The state machine behind all collections: fields, each with a state of its kind, changed by
 //! commands that name their field.
-//!
-//! A command is a field number followed by bytes that the field's kind interprets. The four
-//! numbers after the last field denote a [transaction](super::transaction), the two expiry commands, and
-//! the adoption of [restated](restate) entries.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
+use serde::de::Error as _;
 
 use super::{
     expiry::{ExpiryTrigger, take_owner},
@@ -20,13 +17,20 @@ use super::{
     replay::Execution,
     root::{PublishedStore, Root},
     spec::FieldKind,
+    stored_format::StoredFormat,
     transaction,
+    translator::StoreTranslator,
+    wire::{ADOPT, EXPIRE, GONE, TRANSACTION, take_field_state},
 };
 use crate::{
-    collections::wire::{CommandReader, Malformed, put_bytes, put_number},
+    collections::{
+        command::RETURN_PREVIOUS,
+        wire::{CommandReader, Malformed, put_bytes, put_number},
+    },
     groups::{
         ApplyContext, CallsReader, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
         MachinePanic, MachineResponse, Reply, ResponseSink,
+        format::{FormatBinding, FormatRefusal, Translation},
     },
     id::{Digest, PeerId},
     schema::{
@@ -36,17 +40,15 @@ use crate::{
     system::tasks::{Tasks, panic_text},
 };
 
-/// Store-wide commands, numbered from the end of the fields.
-pub(super) const TRANSACTION: u64 = 0;
-pub(super) const EXPIRE: u64 = 1;
-pub(super) const GONE: u64 = 2;
-pub(super) const ADOPT: u64 = 3;
-
 /// The size from which restated entries are split into several commands.
 const RESTATED_BYTES: usize = 64 * 1024;
 
 pub(super) struct StoreMachine {
+    kinds: Vec<FieldKind>,
     fields: WorkingFields,
+    format: StoredFormat,
+    /// Set when a reader meets a value that its types cannot hold. Nothing is published from then on.
+    refusal: Arc<OnceLock<FormatRefusal>>,
     published: Arc<PublishedStore>,
     /// Drops large old states in the background.
     tasks: Tasks,
@@ -69,14 +71,14 @@ pub(super) struct StoreMachine {
 impl StoreMachine {
     /// Creates a machine with an empty state that publishes to the existing readers.
     pub(super) fn new(kinds: &[FieldKind], published: Arc<PublishedStore>, tasks: Tasks) -> Self {
-        let buffers = published.buffers();
-        let fields = kinds.iter().zip(buffers).map(|(kind, buffer)| kind.work(buffer.clone()));
-        let (fields, response) = (fields.collect(), BytesMut::new());
         Self {
-            fields,
+            kinds: kinds.to_vec(),
+            fields: StoredFormat::Equal.empty_fields(kinds, published.buffers()),
+            format: StoredFormat::Equal,
+            refusal: Arc::default(),
             published,
             tasks,
-            response,
+            response: BytesMut::new(),
             note: BytesMut::new(),
             names: Vec::new(),
             hidden: None,
@@ -109,7 +111,8 @@ impl StoreMachine {
         at: &CommandOrigin,
         replay: Option<(&[u8], u64)>,
     ) -> Result<(), WriteRefusal> {
-        let Self { fields, response, note, .. } = self;
+        let Self { fields, format, response, note, .. } = self;
+        let fields = format.stored(fields);
         let execution = replay
             .map_or(Execution::First(note), |(note, entry)| Execution::Replay { note, entry });
         let mut input = CommandReader(command);
@@ -128,10 +131,7 @@ impl StoreMachine {
                     .for_each(|field| field.end(&ExpiryTrigger::Until(at.time_us), at));
                 Ok(())
             }
-            ADOPT => {
-                let number = usize::try_from(input.number()?).map_err(|_| Malformed)?;
-                fields.get_mut(number).ok_or(Malformed)?.adopt(input, at)
-            }
+            ADOPT => fields.get_mut(input.index()?).ok_or(Malformed)?.adopt(input, at),
             // It leaves no note, and so is not replayed: the owner may be in the other half.
             GONE => {
                 let gone = ExpiryTrigger::Of(take_owner(&mut input)?);
@@ -164,7 +164,7 @@ impl StoreMachine {
     }
 
     fn warn(&mut self, refusal: &WriteRefusal, ctx: &ApplyContext) {
-        if !std::mem::replace(&mut self.warned, true) {
+        if !std::mem::replace(&mut self.warned, true) && self.refusal.get().is_none() {
             let (group, index, caller) = (ctx.group_id(), ctx.index(), ctx.caller());
             tracing::warn!(group = %group.fmt_short(), %index, caller = %caller.fmt_short(), %refusal, "a write to a collection is refused");
         }
@@ -186,10 +186,27 @@ impl StoreMachine {
     }
 
     fn root(&mut self, version: Index) -> Arc<Root> {
-        Arc::new(Root {
-            version,
-            fields: self.fields.iter_mut().map(|field| field.state()).collect(),
-        })
+        Arc::new(self.format.root(&mut self.fields, version))
+    }
+
+    fn empty_fields(&self, format: &StoredFormat) -> WorkingFields {
+        let mut fields = format.empty_fields(&self.kinds, self.published.buffers());
+        format.assign(&mut fields, &[], &self.refusal);
+        fields
+    }
+
+    /// Replaces the fields with those of a snapshot. An error changes nothing.
+    fn decode(&mut self, format: StoredFormat, mut bytes: &[u8]) -> Result<(), DecodeError> {
+        let mut fields = self.empty_fields(&format);
+        let decode = || {
+            for field in format.stored(&mut fields) {
+                *field = field.decode(take_field_state(&mut bytes)?)?;
+            }
+            if bytes.is_empty() { Ok(()) } else { Err(DecodeError::custom("bytes are left")) }
+        };
+        guarded(|| sealed::within(self.zone, decode)).map_err(DecodeError::custom)??;
+        (self.fields, self.format) = (fields, format);
+        Ok(())
     }
 
     fn swap_root(&mut self, version: Index) {
@@ -252,6 +269,9 @@ impl ErasedMachine for StoreMachine {
     }
 
     fn publish(&mut self, version: Index) {
+        if self.refusal.get().is_some() {
+            return;
+        }
         (self.warned, self.is_torn) = (false, false);
         if self.is_replaced || self.hidden.is_some() {
             return self.begin(version);
@@ -266,17 +286,52 @@ impl ErasedMachine for StoreMachine {
     }
 
     fn freeze(&self) -> Box<dyn FrozenMachine> {
-        Box::new(self.hidden.clone().unwrap_or_else(|| self.published.root()))
+        let root = self.hidden.clone().unwrap_or_else(|| self.published.root());
+        Box::new(root.partial.as_ref().map_or(&root, |view| &view.stored).clone())
     }
 
     fn restore(&mut self, bytes: &[u8], version: Index) -> Result<(), DecodeError> {
-        let refused = |message: String| -> DecodeError { serde::de::Error::custom(message) };
-        self.fields = {
-            let decode = || sealed::within(self.zone, || decode(&self.fields, bytes));
-            guarded(decode).map_err(refused)??
-        };
+        self.decode(self.format.clone(), bytes)?;
         self.begin(version);
         Ok(())
+    }
+
+    fn load(
+        &mut self,
+        binding: &FormatBinding,
+        bytes: &[u8],
+        version: Index,
+        is_same: bool,
+    ) -> Result<(), DecodeError> {
+        let format = StoredFormat::new(binding, version);
+        // Buffered changes keep their encodings, which only a partial view tells apart.
+        let continues = is_same && (binding.is_partial || format.has_bytes_of(&self.format));
+        self.decode(format, bytes)?;
+        match continues && self.hidden.is_none() && !self.is_torn {
+            true => self.swap_root(version),
+            false => self.begin(version),
+        }
+        Ok(())
+    }
+
+    fn set_format(&mut self, binding: &Arc<FormatBinding>) {
+        let format = StoredFormat::new(binding, Index::zero());
+        if !format.has_bytes_of(&self.format) {
+            self.format = format;
+            self.reset();
+        } else if !binding.is_partial {
+            format.assign(&mut self.fields, &[], &self.refusal);
+            self.format = format;
+        }
+    }
+
+    fn set_earlier_formats(&mut self, earlier: &mut dyn Iterator<Item = Translation>) {
+        let earlier: Vec<_> = earlier.map(|it| StoreTranslator::of(&it)).collect();
+        self.format.assign(&mut self.fields, &earlier, &self.refusal);
+    }
+
+    fn refusal(&self) -> Option<FormatRefusal> {
+        self.refusal.get().cloned()
     }
 
     fn reveal(&mut self) {
@@ -290,15 +345,18 @@ impl ErasedMachine for StoreMachine {
     fn method_name(&self, command: &[u8]) -> String {
         let mut input = CommandReader(command);
         let number = input.number().map_or(usize::MAX, |number| number as usize);
-        let Some(field) = self.fields.get(number) else { return "transaction".into() };
+        let Some(kind) = self.kinds.get(number) else { return "transaction".into() };
+        let method =
+            input.0.first().and_then(|op| kind.methods.get(usize::from(op & !RETURN_PREVIOUS)));
+        let method = *method.unwrap_or(&"read");
         match self.names.get(number).filter(|name| !name.is_empty()) {
-            Some(name) => format!("{name}.{}", field.method_name(input)),
-            None => field.method_name(input).into(),
+            Some(name) => format!("{name}.{method}"),
+            None => method.into(),
         }
     }
 
     fn reset(&mut self) {
-        self.fields = self.fields.iter().map(|field| field.blank()).collect();
+        self.fields = self.empty_fields(&self.format);
         self.begin(Index::zero());
     }
 }
@@ -377,20 +435,6 @@ fn restate(root: &Root, owner: Option<PeerId>) -> Vec<Bytes> {
     commands
 }
 
-fn decode(fields: &WorkingFields, mut bytes: &[u8]) -> Result<WorkingFields, DecodeError> {
-    let mut decoded = WorkingFields::new();
-    for field in fields {
-        if bytes.len() < 8 {
-            return Err(DecodeError::UnexpectedEnd);
-        }
-        let size = usize::try_from(bytes.get_u64_le()).map_err(|_| DecodeError::UnexpectedEnd)?;
-        let (state, rest) = bytes.split_at_checked(size).ok_or(DecodeError::UnexpectedEnd)?;
-        decoded.push(field.decode(state)?);
-        bytes = rest;
-    }
-    if bytes.is_empty() { Ok(decoded) } else { Err(serde::de::Error::custom("bytes are left")) }
-}
-
 /// Runs user code (decoding, comparing) and returns the message if it panics.
 fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).map_err(|panic| panic_text(&*panic).to_owned())
@@ -416,7 +460,7 @@ mod tests {
                 apply_command::<Blobs>(&mut state, insert.bytes()).unwrap();
             }
             let field: Arc<dyn FieldState> = Arc::new(TypedFieldState::<Blobs>(state));
-            let root = Arc::new(Root { version: Index(1), fields: [field.clone(), field].into() });
+            let root = Arc::new(Root::new(Index(1), [field.clone(), field].into()));
             let encoded = root.encode().unwrap();
             assert_eq!(encoded.len() > 500_000, count == 500);
             assert_eq!(root.digest().unwrap(), Digest::hash(&encoded));

@@ -11,7 +11,7 @@ use std::{
 
 use tokio_util::sync::DropGuard;
 
-use super::root::PublishedStore;
+use super::{root::PublishedStore, translator::StoreTranslator};
 use crate::{
     collections::{events::CollectionEvents, when::When},
     groups::MemberState,
@@ -71,6 +71,11 @@ impl Store {
             *known = Some(Arc::downgrade(&shared) as _);
             shared
         })
+    }
+
+    /// Returns the way to the agreed format, unless that is this program's own.
+    pub(super) fn agreed_translator(&self) -> Option<Arc<StoreTranslator>> {
+        self.core.formats().log()?.binding.down.as_ref().map(StoreTranslator::of)
     }
 
     pub(crate) fn when(&self) -> &When {

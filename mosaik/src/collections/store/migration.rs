@@ -98,7 +98,7 @@ impl StoreMigration {
             let (mut machine, published) = step.machine(zone);
             machine.restore(state, Index::zero()).map_err(|error| error.to_string())?;
             let fields = sealed::within(zone, || (step.convert)(published.root())).0.into();
-            let root = Arc::new(Root { version: Index::zero(), fields });
+            let root = Arc::new(Root::new(Index::zero(), fields));
             root.encode().map_err(|error| error.to_string())
         };
         let host = move || Box::new(host.machine(zone).0.hide()) as Box<dyn ErasedMachine>;

@@ -6,18 +6,23 @@
 //! A file imports only from those that come before it here:
 //! - the interface of a kind: `expiry`, `jobs`, `rows`, `kind`;
 //! - the state: `refusal`, `change_buffer`, `field`, `root`, `spec`;
-//! - the state machine: `replay`, `transaction`, `machine`, `migration`;
+//! - the state machine: `wire`, `replay`, `transaction`, `stored_format`, `machine`, `migration`;
 //! - the users of the published state: `content`, `meter`, `expiry_task`;
 //! - the handles' side: `member`, `open`, `conflict`, `pending`, `port`, `execute`, `tx`,
 //!   `transacting`.
+//!
+//! `format`, `encoding`, `translator` and `field_formats` let members with different versions of the
+//! element types share a store; `groups/format/protocol.md` describes how.
 
 mod change_buffer;
 mod conflict;
 mod content;
+mod encoding;
 mod execute;
 mod expiry;
 mod expiry_task;
 mod field;
+mod field_formats;
 pub(crate) mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
@@ -35,13 +40,18 @@ mod replay;
 mod root;
 mod rows;
 mod spec;
+mod stored_format;
 mod transacting;
 mod transaction;
+mod translator;
 mod tx;
+mod wire;
 
 pub(crate) use self::{
     conflict::{ConflictBackoff, ConflictPause},
+    encoding::{KindEncoding, Segment, Segments, VALUE},
     expiry::{EntryExpiry, ExpiryIndex, put_owner, take_owner},
+    field_formats::{any_encoding, decode_stored},
     kind::{CommandOrigin, ElementSearch, EntrySink},
     member::Store,
     migration::StoreMigration,

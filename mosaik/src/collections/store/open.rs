@@ -107,7 +107,7 @@ impl StoreSpec<'_> {
             zone,
             preference,
             schema: fingerprint(self.fields),
-            formats: Arc::new(self.formats(zone)),
+            formats: Arc::new(self.formats(zone).for_reader(observer)),
             upgrade: config.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: config.holds_readiness,
             title: self.title(config),
@@ -149,14 +149,16 @@ impl Store {
             })?)
         });
         let refused = match joined {
-            Ok(store) if store.published.is_of(&spec.kinds()) => {
-                if !observer {
-                    store.core.enlist();
-                }
+            Ok(store) if !store.published.is_of(&spec.kinds()) => FailureCause::Declaration(
+                "this node has opened it before with other element types".to_owned(),
+            ),
+            Ok(store) if observer => return store,
+            Ok(store) if store.core.config().formats.become_writer() => {
+                store.core.enlist();
                 return store;
             }
             Ok(_) => FailureCause::Declaration(
-                "this node has opened it before with other element types".to_owned(),
+                "it has switched to newer types, so this program can only read it; run the newer types here to write".to_owned(),
             ),
             Err(refused) => refused,
         };

@@ -128,7 +128,7 @@ impl<K: CollectionKind> Port<K> {
     ) -> Writing<(Version, A), T> {
         let checked = check_sent(&value).and(command);
         self.store.call(value, checked, CallKind::Response, |store, version, reply, value| {
-            // This should not fail: members with different element schemas refuse each other.
+            // This should not fail: a response arrives in this node's own types.
             let response =
                 store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
             Ok((version, response))

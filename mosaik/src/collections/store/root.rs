@@ -10,6 +10,7 @@ use tokio::sync::{Notify, watch};
 
 use super::{
     change_buffer::ChangeBuffer, expiry::ExpiryIndex, field::FieldState, kind::CollectionKind,
+    translator::StoreTranslator,
 };
 use crate::groups::Index;
 
@@ -17,9 +18,25 @@ use crate::groups::Index;
 pub struct Root {
     pub(super) version: Index,
     pub(super) fields: Box<[Arc<dyn FieldState>]>,
+    /// Set on a reader whose types hold only a part of the agreed format.
+    pub(super) partial: Option<Box<PartialView>>,
+}
+
+/// The agreed format behind the fields that a reader sees. Their encodings are in that format.
+pub(super) struct PartialView {
+    /// All fields of the agreed format.
+    pub(super) stored: Arc<Root>,
+    /// The way to the reader's format.
+    pub(super) up: Arc<StoreTranslator>,
+    /// Changes up to this version may be in another format.
+    pub(super) since: Index,
 }
 
 impl Root {
+    pub(super) fn new(version: Index, fields: Box<[Arc<dyn FieldState>]>) -> Self {
+        Self { version, fields, partial: None }
+    }
+
     pub(crate) fn version(&self) -> Index {
         self.version
     }
@@ -58,7 +75,7 @@ impl PublishedStore {
         buffers: Box<[Arc<dyn Any + Send + Sync>]>,
         kinds: Box<[TypeId]>,
     ) -> Self {
-        let root = Root { version: Index::zero(), fields };
+        let root = Root::new(Index::zero(), fields);
         let version = watch::Sender::new(Index::zero());
         let expiries = Notify::new();
         Self { root: ArcSwap::from_pointee(root), version, buffers, kinds, expiries }

@@ -39,12 +39,13 @@ impl FieldSpec {
 pub(crate) struct FieldKind {
     pub(super) name: fn() -> Cow<'static, str>,
     pub(super) kind: fn() -> TypeId,
+    pub(super) methods: &'static [&'static str],
     pub(super) schemas: fn() -> Vec<Arc<Schema>>,
     pub(super) columns: fn() -> Columns,
     pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
     pub(super) command_of_row: fn(&mut RowInput<'_>) -> Result<RowCommand, String>,
     create: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
-    work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField>,
+    work: fn(Option<Arc<dyn Any + Send + Sync>>) -> Box<dyn WorkingField>,
 }
 
 impl FieldKind {
@@ -52,6 +53,7 @@ impl FieldKind {
         Self {
             name: K::name,
             kind: TypeId::of::<K>,
+            methods: K::METHODS,
             schemas: K::schemas,
             columns: K::columns,
             changes: changes_of::<K>,
@@ -61,9 +63,10 @@ impl FieldKind {
                 (Arc::new(TypedFieldState::<K>(K::State::default())), buffer)
             },
             work: |buffer| {
-                let buffer = buffer.downcast::<ChangeBuffer<K::Event>>();
-                let buffer = buffer.expect("it was made of the same kind");
-                Box::new(DoubleBufferedField::<K>::new(buffer))
+                let typed = |it: Arc<dyn Any + Send + Sync>| {
+                    it.downcast().expect("it was made of the same kind")
+                };
+                Box::new(DoubleBufferedField::<K>::new(buffer.map(typed)))
             },
         }
     }
@@ -75,7 +78,8 @@ impl FieldKind {
         PublishedStore::new(states.into(), buffers.into(), types)
     }
 
-    pub(super) fn work(&self, buffer: Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField> {
+    /// Creates an empty working field. Without a buffer its changes are dropped.
+    pub(super) fn work(&self, buffer: Option<Arc<dyn Any + Send + Sync>>) -> Box<dyn WorkingField> {
         (self.work)(buffer)
     }
 }

@@ -6,17 +6,14 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::BytesMut;
-
 use super::{
     conflict::{ConflictBackoff, ConflictPause},
-    machine::TRANSACTION,
     member::Store,
     pending::{PendingCall, StoreCallError, submit},
     transaction::{self, DONE},
     tx::{Abort, Trial, TxCore, TxError},
 };
-use crate::{collections::wire::put_number, groups::Reply};
+use crate::groups::Reply;
 
 /// A transaction of a replicated struct: a future of what its closure returns.
 ///
@@ -85,7 +82,7 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
     /// the group.
     fn attempt(&mut self) -> Option<Result<R, TxError>> {
         self.backoff.get_or_insert_with(ConflictBackoff::new);
-        let Trial { result, steps } = match self.store.trial(&self.run) {
+        let Trial { result, steps, is_translated } = match self.store.trial(&self.run) {
             Ok(trial) => trial,
             Err(error) => return Some(Err(error)),
         };
@@ -95,10 +92,8 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
         if is_certain {
             return Some(result.map_err(TxError::from));
         }
-        let mut command = BytesMut::new();
-        put_number(&mut command, self.store.fields + TRANSACTION);
-        transaction::encode(&mut command, result.is_ok(), &steps);
-        let response = submit(&self.store.core, Ok(command.freeze()));
+        let command = transaction::encode(self.store.fields, result.is_ok(), is_translated, &steps);
+        let response = submit(&self.store.core, Ok(command));
         self.phase = TxPhase::Sent(result, Box::pin(response));
         None
     }

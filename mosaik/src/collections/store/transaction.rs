@@ -8,18 +8,26 @@
 
 use std::collections::BTreeSet;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    field::{WorkingField, WorkingFields},
+    field::WorkingField,
     kind::CommandOrigin,
     refusal::WriteRefusal,
     replay::{Execution, names_an_element},
+    wire::TRANSACTION,
 };
-use crate::collections::wire::{CommandReader, Malformed, put_bytes, put_number};
+use crate::{
+    collections::wire::{CommandReader, Malformed, put_bytes, put_number},
+    schema::evolution::Fidelity,
+};
 
 /// The number of blake3 digest bytes by which responses are compared.
-const DIGEST: usize = 16;
+pub(super) const DIGEST: usize = 16;
+
+/// A flag in the first byte: the digests are of the agreed format, and the commands of the caller's own.
+/// The translation to the agreed format clears it. So it is logged only after the switch, and conflicts.
+pub(super) const IS_TRANSLATED: u8 = 0x80;
 
 pub(super) const CONFLICT: u8 = 0;
 pub(super) const DONE: u8 = 1;
@@ -38,27 +46,64 @@ pub(super) struct RecordedStep {
     pub(super) seen: Option<[u8; DIGEST]>,
 }
 
-/// Encodes a transaction. If `keep` is false, it only validates its reads.
-pub(super) fn encode(out: &mut BytesMut, keep: bool, steps: &[RecordedStep]) {
-    out.put_u8(u8::from(keep));
+/// Encodes a transaction of a store with this many fields. If `keep` is false, it only validates its reads.
+pub(super) fn encode(
+    fields: u64,
+    keep: bool,
+    is_translated: bool,
+    steps: &[RecordedStep],
+) -> Bytes {
+    let mut out = BytesMut::new();
+    put_number(&mut out, fields + TRANSACTION);
+    let has_reads = || steps.iter().any(|step| step.seen.is_some());
+    out.put_u8(u8::from(keep) | if is_translated && has_reads() { IS_TRANSLATED } else { 0 });
     for step in steps {
-        put_number(out, u64::from(step.field));
-        out.put_u8(u8::from(step.seen.is_some()));
-        if let Some(seen) = &step.seen {
-            out.extend_from_slice(seen);
-        }
-        put_bytes(out, &step.command);
+        put_step(&mut out, step.field as usize, step.seen.as_ref(), &step.command);
     }
+    out.freeze()
+}
+
+pub(super) fn put_step(
+    out: &mut BytesMut,
+    field: usize,
+    seen: Option<&[u8; DIGEST]>,
+    command: &[u8],
+) {
+    put_number(out, field as u64);
+    out.put_u8(u8::from(seen.is_some()));
+    if let Some(seen) = seen {
+        out.extend_from_slice(seen);
+    }
+    put_bytes(out, command);
+}
+
+/// Reads the field number, the digest and the command of a step.
+pub(super) fn take_step<'a>(
+    input: &mut CommandReader<'a>,
+) -> Result<(usize, Option<&'a [u8; DIGEST]>, &'a [u8]), Malformed> {
+    let number = input.index()?;
+    let seen = if input.flag()? {
+        let (seen, rest) = input.0.split_first_chunk().ok_or(Malformed)?;
+        input.0 = rest;
+        Some(seen)
+    } else {
+        None
+    };
+    Ok((number, seen, input.bytes()?))
 }
 
 /// Applies a transaction and responds with `DONE` or `CONFLICT`.
 pub(super) fn apply(
-    fields: &mut WorkingFields,
+    fields: &mut [Box<dyn WorkingField>],
     mut input: CommandReader<'_>,
     at: &CommandOrigin,
     response: &mut BytesMut,
     mut execution: Execution<'_>,
 ) -> Result<(), WriteRefusal> {
+    if input.0.first().is_some_and(|flags| flags & !1 == IS_TRANSLATED) {
+        response.put_u8(CONFLICT);
+        return Ok(());
+    }
     let keep = input.flag()?;
     let mut touched = BTreeSet::new();
     let done = run(fields, &mut touched, input, at, &mut execution);
@@ -81,7 +126,7 @@ fn has_changes(mut notes: CommandReader<'_>) -> bool {
 
 /// Runs the steps. Returns false at the first response that differs from the recorded one.
 fn run(
-    fields: &mut WorkingFields,
+    fields: &mut [Box<dyn WorkingField>],
     touched: &mut BTreeSet<usize>,
     mut input: CommandReader<'_>,
     at: &CommandOrigin,
@@ -89,22 +134,24 @@ fn run(
 ) -> Result<bool, WriteRefusal> {
     let mut step_response = BytesMut::new();
     while !input.is_empty() {
-        let number = usize::try_from(input.number()?).map_err(|_| Malformed)?;
-        let seen = if input.flag()? {
-            let (seen, rest) = input.0.split_first_chunk::<DIGEST>().ok_or(Malformed)?;
-            input.0 = rest;
-            Some(seen)
-        } else {
-            None
-        };
-        let command = CommandReader(input.bytes()?);
+        let (number, seen, command) = take_step(&mut input)?;
         let field = fields.get_mut(number).ok_or(Malformed)?;
         if touched.insert(number) {
             field.begin();
         }
         step_response.clear();
-        let is_as_before = run_step(&mut **field, command, at, &mut step_response, execution)?;
-        if !is_as_before || seen.is_some_and(|seen| *seen != digest(&step_response)) {
+        let is_as_before =
+            run_step(&mut **field, CommandReader(command), at, &mut step_response, execution)?;
+        let is_seen = |seen: &[u8; DIGEST]| match field.formats() {
+            None => *seen == digest(&step_response),
+            Some(formats) => formats.any_encoding(
+                &step_response,
+                matches!(execution, Execution::Replay { .. }),
+                |it, response| it.response(command, response, Fidelity::Lossless),
+                |response| *seen == digest(response),
+            ),
+        };
+        if !is_as_before || !seen.is_none_or(is_seen) {
             return Ok(false);
         }
     }

@@ -16,6 +16,7 @@ use super::{
     member::Store,
     root::Root,
     transaction::{self, RecordedStep},
+    translator::StoreTranslator,
 };
 use crate::{
     collections::{
@@ -129,6 +130,8 @@ pub struct TxCore {
     life: u64,
     /// The zone of all members.
     zone: Option<&'static ZoneLabel>,
+    /// The way to the agreed format, in which the members compare responses.
+    down: Option<Arc<StoreTranslator>>,
 }
 
 impl TxCore {
@@ -147,6 +150,7 @@ impl TxCore {
             at,
             life,
             zone,
+            down: None,
         }
     }
 
@@ -179,7 +183,10 @@ impl TxCore {
             self.failed.set(Some(TxError::Refused));
             return None;
         }
-        let seen = is_read.then(|| transaction::digest(&response));
+        let seen = is_read.then(|| match &self.down {
+            Some(down) => down.digest(field, &command, &response, copy.len() == 0),
+            None => transaction::digest(&response),
+        });
         self.steps.borrow_mut().push(RecordedStep { field, command, seen });
         Some(response)
     }
@@ -320,6 +327,8 @@ impl<'t> FieldTx<'t> {
 pub(super) struct Trial<R> {
     pub(super) result: Result<R, Abort>,
     pub(super) steps: Vec<RecordedStep>,
+    /// True if the digests are of an agreed format that is not this program's own.
+    pub(super) is_translated: bool,
 }
 
 impl Store {
@@ -335,10 +344,13 @@ impl Store {
             caller: self.core.local(),
         };
         let tx = TxCore::new(root, at, self.life, self.core.config().zone);
+        let tx = TxCore { down: self.agreed_translator(), ..tx };
         let result = run(&tx);
         match tx.failed.take() {
             Some(error) => Err(error),
-            None => Ok(Trial { result, steps: tx.steps.into_inner() }),
+            None => {
+                Ok(Trial { result, steps: tx.steps.into_inner(), is_translated: tx.down.is_some() })
+            }
         }
     }
 }

@@ -5,13 +5,14 @@ use bytes::BytesMut;
 use super::{EntryTable, TableEntry, TableEvent, keep};
 use crate::{
     collections::{
+        element::{decode_key, decode_value},
         slot::Keyed,
-        store::{CommandContext, EntryExpiry, EntrySink, Owner},
+        store::{CommandContext, EntryExpiry, EntrySink, take_owner},
         value::{Key, Value},
         wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
     },
     id::PeerId,
-    schema::{self, DecodeError},
+    schema::DecodeError,
 };
 
 impl<K: Key, V: Value> EntryTable<K, V> {
@@ -95,17 +96,17 @@ fn take_entry<K: Key, V: Value>(
     input: &mut CommandReader<'_>,
 ) -> Result<TableEntry<K, V>, Malformed> {
     let (key, value) = (input.bytes()?, input.bytes()?);
-    let expiry = match input.byte()? {
+    let expiry = take_expiry(input)?;
+    keep((decode_key(key)?, decode_value(value)?), (key, value), expiry)
+}
+
+pub(in crate::collections) fn take_expiry(
+    input: &mut CommandReader<'_>,
+) -> Result<Option<EntryExpiry>, Malformed> {
+    Ok(match input.byte()? {
         0 => None,
         1 => Some(EntryExpiry::Until(input.number()?)),
-        2 => {
-            let (peer, rest) = input.0.split_first_chunk::<32>().ok_or(Malformed)?;
-            input.0 = rest;
-            let peer = PeerId::from_bytes(peer).map_err(|_| Malformed)?;
-            Some(EntryExpiry::Of(Owner { peer, life: input.number()? }))
-        }
+        2 => Some(EntryExpiry::Of(take_owner(input)?)),
         _ => return Err(Malformed),
-    };
-    let decode = || Some((schema::decode(key).ok()?, schema::decode(value).ok()?));
-    keep(decode().ok_or(Malformed)?, (key, value), expiry)
+    })
 }

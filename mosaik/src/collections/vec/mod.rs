@@ -12,6 +12,7 @@ mod tests;
 mod tx;
 mod write;
 
+pub(super) use self::step::op;
 pub use self::{
     command::VecCommand,
     iter::VecIter,

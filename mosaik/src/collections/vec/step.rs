@@ -13,26 +13,26 @@ use crate::collections::{
 };
 
 /// Opcodes: the first byte of a command.
-pub(super) mod op {
-    pub(in crate::collections::vec) const PUSH_BACK: u8 = 0;
-    pub(in crate::collections::vec) const PUSH_FRONT: u8 = 1;
-    pub(in crate::collections::vec) const EXTEND: u8 = 2;
-    pub(in crate::collections::vec) const INSERT: u8 = 3;
-    pub(in crate::collections::vec) const REMOVE: u8 = 4;
-    pub(in crate::collections::vec) const SWAP: u8 = 5;
-    pub(in crate::collections::vec) const TRUNCATE: u8 = 6;
-    pub(in crate::collections::vec) const POP_BACK: u8 = 7;
-    pub(in crate::collections::vec) const POP_FRONT: u8 = 8;
-    pub(in crate::collections::vec) const CLEAR: u8 = 9;
+pub(in crate::collections) mod op {
+    pub(in crate::collections) const PUSH_BACK: u8 = 0;
+    pub(in crate::collections) const PUSH_FRONT: u8 = 1;
+    pub(in crate::collections) const EXTEND: u8 = 2;
+    pub(in crate::collections) const INSERT: u8 = 3;
+    pub(in crate::collections) const REMOVE: u8 = 4;
+    pub(in crate::collections) const SWAP: u8 = 5;
+    pub(in crate::collections) const TRUNCATE: u8 = 6;
+    pub(in crate::collections) const POP_BACK: u8 = 7;
+    pub(in crate::collections) const POP_FRONT: u8 = 8;
+    pub(in crate::collections) const CLEAR: u8 = 9;
     /// This and the following opcodes are read-only.
-    pub(in crate::collections::vec) const GET: u8 = 10;
-    pub(in crate::collections::vec) const BACK: u8 = 11;
-    pub(in crate::collections::vec) const CONTAINS: u8 = 12;
-    pub(in crate::collections::vec) const INDEX_OF: u8 = 13;
-    pub(in crate::collections::vec) const LEN: u8 = 14;
-    pub(in crate::collections::vec) const ALL: u8 = 15;
+    pub(in crate::collections) const GET: u8 = 10;
+    pub(in crate::collections) const BACK: u8 = 11;
+    pub(in crate::collections) const CONTAINS: u8 = 12;
+    pub(in crate::collections) const INDEX_OF: u8 = 13;
+    pub(in crate::collections) const LEN: u8 = 14;
+    pub(in crate::collections) const ALL: u8 = 15;
     /// Opcode flag that makes a removal return the removed element.
-    pub(in crate::collections::vec) use crate::collections::command::RETURN_PREVIOUS;
+    pub(in crate::collections) use crate::collections::command::RETURN_PREVIOUS;
 }
 
 type VecEventSink<'a, T> = &'a mut dyn FnMut(VecEvent<T>);

@@ -116,13 +116,29 @@ fn take_phase(tag: u8, input: &mut CommandReader<'_>) -> Result<JobPhase, Malfor
     })
 }
 
+/// Reads the first id, priority, most attempts, attempts and phase of the job with this id.
+fn take_head(
+    id: u64,
+    input: &mut CommandReader<'_>,
+) -> Result<(u64, i32, u32, u32, JobPhase), Malformed> {
+    let priority = take_small(input)?.cast_signed();
+    let (max_attempts, attempts, tag) = (take_small(input)?, take_small(input)?, input.byte()?);
+    let phase = take_phase(tag, input)?;
+    let first_id = if tag & RENUMBERED == 0 { id } else { input.number()? };
+    Ok((first_id, priority, max_attempts, attempts, phase))
+}
+
+/// Reads all that [`JobEntry::put_head`] has written.
+pub(in crate::collections) fn skip_job_head(
+    input: &mut CommandReader<'_>,
+) -> Result<(), Malformed> {
+    take_head(input.number()?, input).map(drop)
+}
+
 impl<T: Value> JobEntry<T> {
     /// Reads what [`JobEntry::put_head`] has written after the id, and the value.
     pub(super) fn take(id: u64, input: &mut CommandReader<'_>) -> Result<Self, Malformed> {
-        let priority = take_small(input)?.cast_signed();
-        let (max_attempts, attempts, tag) = (take_small(input)?, take_small(input)?, input.byte()?);
-        let phase = take_phase(tag, input)?;
-        let first_id = if tag & RENUMBERED == 0 { id } else { input.number()? };
+        let (first_id, priority, max_attempts, attempts, phase) = take_head(id, input)?;
         let value = Element::decode(input.bytes()?)?;
         Ok(Self { first_id, value, priority, max_attempts, attempts, phase })
     }

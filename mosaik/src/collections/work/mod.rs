@@ -24,6 +24,7 @@ pub use self::{
     state::{WorkKind, WorkState},
     tx::WorkTx,
 };
+pub(super) use self::{entry::skip_job_head, step::op};
 pub use super::store::WorkCounts;
 use super::{handle::handle, store::Port, value::Value, version::Version};
 

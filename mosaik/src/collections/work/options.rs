@@ -55,7 +55,9 @@ impl JobOptions {
     }
 
     /// Decodes the options. The delay is returned separately, in microseconds.
-    pub(super) fn take(input: &mut CommandReader<'_>) -> Result<(Self, u64), Malformed> {
+    pub(in crate::collections) fn take(
+        input: &mut CommandReader<'_>,
+    ) -> Result<(Self, u64), Malformed> {
         let small = |number: u64| u32::try_from(number).map_err(|_| Malformed);
         let priority = small(input.number()?)?.cast_signed();
         let delay = input.number()?;

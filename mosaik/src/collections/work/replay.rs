@@ -3,6 +3,8 @@
 //! Both halves give the same ids to different jobs, and a replayed job gets a new id. So a note holds the
 //! job's id and its identity: a hash of its value and of the id that it got first.
 
+use std::collections::BTreeSet;
+
 use bytes::{BufMut, BytesMut};
 
 use super::{
@@ -13,7 +15,7 @@ use super::{
 };
 use crate::collections::{
     slot::hash,
-    store::{CommandContext, CommandOrigin, ElementSearch},
+    store::{CommandContext, CommandOrigin, ElementSearch, any_encoding},
     value::Value,
     wire::{CommandReader, Malformed, put_number},
 };
@@ -21,8 +23,19 @@ use crate::collections::{
 /// An id that no job has.
 const NO_JOB: u64 = u64::MAX;
 
-fn identity<T>(job: &JobEntry<T>) -> u64 {
-    hash(&[job.first_id, hash(job.value.encoded())].map(u64::to_le_bytes).concat())
+/// Passes the job's identity in the agreed format to `is_it`, and then that in each earlier one, until it
+/// returns true.
+fn any_identity<T>(job: &JobEntry<T>, mut is_it: impl FnMut(u64) -> bool) -> bool {
+    any_encoding(job.value.encoded(), |value| {
+        is_it(hash(&[job.first_id, hash(value)].map(u64::to_le_bytes).concat()))
+    })
+}
+
+fn add_identities<T>(index: &mut BTreeSet<(u64, u64)>, id: u64, job: &JobEntry<T>) {
+    any_identity(job, |identity| {
+        index.insert((identity, id));
+        false
+    });
 }
 
 impl<T: Value> WorkState<T> {
@@ -52,7 +65,10 @@ impl<T: Value> WorkState<T> {
             put_number(note, self.next);
         } else if let Some((id, job)) = self.target(command, at) {
             put_number(note, id);
-            put_number(note, identity(job));
+            any_identity(job, |identity| {
+                put_number(note, identity);
+                true
+            });
         }
     }
 
@@ -97,7 +113,7 @@ impl<T: Value> WorkState<T> {
                 for id in start..self.next {
                     let Some(job) = self.jobs.get_mut(&id) else { continue };
                     job.first_id = first_id.wrapping_add(id - start);
-                    search.jobs.iter_mut().for_each(|jobs| _ = jobs.insert((identity(job), id)));
+                    search.jobs.iter_mut().for_each(|index| add_identities(index, id, job));
                 }
                 Ok(())
             }
@@ -112,10 +128,18 @@ impl<T: Value> WorkState<T> {
         search: &mut ElementSearch,
         fits: impl Fn(JobPhase) -> bool,
     ) -> Option<u64> {
-        if self.jobs.get(&id).is_some_and(|job| identity(job) == sum && fits(job.phase)) {
+        if self
+            .jobs
+            .get(&id)
+            .is_some_and(|job| fits(job.phase) && any_identity(job, |it| it == sum))
+        {
             return Some(id);
         }
-        let all = || self.jobs.iter().map(|(id, job)| (identity(job), *id)).collect();
+        let all = || {
+            let mut index = BTreeSet::new();
+            self.jobs.iter().for_each(|(id, job)| add_identities(&mut index, *id, job));
+            index
+        };
         let (index, mut from) = (search.jobs.get_or_insert_with(all), 0);
         while let Some(&(_, id)) = index.range((sum, from)..=(sum, NO_JOB)).next() {
             match self.jobs.get(&id) {

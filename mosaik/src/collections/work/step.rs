@@ -18,21 +18,21 @@ use crate::collections::{
 };
 
 /// Opcodes: the first byte of a command.
-pub(super) mod op {
-    pub(in crate::collections::work) const PUSH: u8 = 0;
+pub(in crate::collections) mod op {
+    pub(in crate::collections) const PUSH: u8 = 0;
     /// Pushes many jobs with the same options.
-    pub(in crate::collections::work) const EXTEND: u8 = 1;
-    pub(in crate::collections::work) const TAKE: u8 = 2;
-    pub(in crate::collections::work) const DONE: u8 = 3;
-    pub(in crate::collections::work) const GIVE_BACK: u8 = 4;
-    pub(in crate::collections::work) const PROLONG: u8 = 5;
-    pub(in crate::collections::work) const PUSH_AGAIN: u8 = 6;
-    pub(in crate::collections::work) const REMOVE: u8 = 7;
-    pub(in crate::collections::work) const CLEAR: u8 = 8;
+    pub(in crate::collections) const EXTEND: u8 = 1;
+    pub(in crate::collections) const TAKE: u8 = 2;
+    pub(in crate::collections) const DONE: u8 = 3;
+    pub(in crate::collections) const GIVE_BACK: u8 = 4;
+    pub(in crate::collections) const PROLONG: u8 = 5;
+    pub(in crate::collections) const PUSH_AGAIN: u8 = 6;
+    pub(in crate::collections) const REMOVE: u8 = 7;
+    pub(in crate::collections) const CLEAR: u8 = 8;
     /// Read-only.
-    pub(in crate::collections::work) const COUNTS: u8 = 9;
+    pub(in crate::collections) const COUNTS: u8 = 9;
     /// Requeues a job without counting an attempt.
-    pub(in crate::collections::work) const PUT_BACK: u8 = 10;
+    pub(in crate::collections) const PUT_BACK: u8 = 10;
 }
 
 /// Responses to a worker's commands on its job. The first two also decode as a boolean.

@@ -46,12 +46,14 @@ impl EncodedCall {
             if is_present(Fault::DropsNewFields) { Fidelity::Lossy } else { fidelity }
         };
         let call =
-            Self::Many(down.commands(self.commands(), fidelity).map_err(|error| match error {
-                ConvertError::Exceeds(limit) => limit.to_string(),
-                ConvertError::Malformed(error) => {
-                    format!("a value that is not converted ({error})")
-                }
-            })?);
+            Self::Many(down.sent_commands(self.commands(), fidelity).map_err(
+                |error| match error {
+                    ConvertError::Exceeds(limit) => limit.to_string(),
+                    ConvertError::Malformed(error) => {
+                        format!("a value that is not converted ({error})")
+                    }
+                },
+            )?);
         match self {
             _ if call.bytes() > MAX_COMMAND_BYTES => Err("a shorter encoding".into()),
             Self::Traced(traced) => Ok(call.with_trace(traced.1.clone())),

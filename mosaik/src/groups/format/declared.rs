@@ -12,6 +12,7 @@ use crate::{
     },
     id::UniqueId,
     schema::evolution::{Fidelity, ReadLimit},
+    util::sync::Mutex,
 };
 
 /// The format of a program's machine, and those of the machines that it migrates from.
@@ -22,6 +23,18 @@ pub(crate) struct DeclaredFormats {
     /// Oldest first.
     pub(crate) earlier: Vec<EarlierVersion>,
     pub(crate) translate: Translate,
+    pub(crate) role: Mutex<FormatRole>,
+}
+
+/// Decides whether a program may follow a format of which its types hold only a part.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FormatRole {
+    #[default]
+    Writer,
+    /// It may, and it may become a writer.
+    Reader,
+    /// It has done so, and stays a reader.
+    PartialReader,
 }
 
 /// A format that a program holds, and the way between it and the declaration that holds it.
@@ -33,6 +46,20 @@ pub(crate) struct FormatBinding {
     /// From the agreed format to the declared one; `None` if they are equal.
     pub(crate) up: Option<Translation>,
     pub(crate) down: Option<Translation>,
+    /// True for a reader whose types lack a part of it. Its machine then works in the agreed format.
+    pub(crate) is_partial: bool,
+}
+
+impl FormatBinding {
+    pub(crate) fn equal(agreed: Arc<Format>) -> Self {
+        Self { agreed, earlier: None, up: None, down: None, is_partial: false }
+    }
+
+    /// Returns `up` and `down`, unless the machine works in the agreed format.
+    #[inline]
+    pub(crate) fn machine_translations(&self) -> Option<(&Translation, &Translation)> {
+        self.up.as_ref().zip(self.down.as_ref()).filter(|_| !self.is_partial)
+    }
 }
 
 /// The reason why a program does not hold a format.
@@ -49,6 +76,8 @@ pub(crate) enum FormatRefusal {
     Unwritable(RoleIncompatibility),
     Lacks(String, ReadLimit),
     NeedsVersion(ReadLimit),
+    /// The `Deserialize` of the type with this role has refused a value, with this message.
+    Value(String, String),
 }
 
 impl FormatRefusal {
@@ -78,6 +107,11 @@ impl FormatRefusal {
                 "in the {role}, {limit} is in use {theirs} and missing {ours}; run types that have \
                  it, {migrate}"
             ),
+            Self::Value(role, error) => {
+                format!(
+                    "a {role} that is in use {theirs} is refused {ours} ({error}); run types that accept it"
+                )
+            }
             Self::NeedsVersion(limit) => format!(
                 "in the state, {limit} is new {ours}; raise `version`, set `compatible_with` to the \
                  previous one, and use it only where `ctx.version()` is the new one"
@@ -90,7 +124,22 @@ impl DeclaredFormats {
     /// Declares version 0 of a machine whose types are not known.
     pub(crate) fn unknown() -> Self {
         let own = Arc::new(Format::new(MachineFormat::new(0, UniqueId::zero(), None), []));
-        Self { own, earlier: Vec::new(), translate: translate_machine }
+        Self { own, earlier: Vec::new(), translate: translate_machine, role: Mutex::default() }
+    }
+
+    /// Lets a reader of a collection bind formats of which it holds only a part.
+    pub(crate) fn for_reader(self, is_reader: bool) -> Self {
+        *self.role.lock() = if is_reader { FormatRole::Reader } else { FormatRole::Writer };
+        self
+    }
+
+    /// Returns false if the program has followed a format partly.
+    pub(crate) fn become_writer(&self) -> bool {
+        let mut role = self.role.lock();
+        if *role == FormatRole::Reader {
+            *role = FormatRole::Writer;
+        }
+        *role == FormatRole::Writer
     }
 
     /// Returns all formats, oldest first.
@@ -107,18 +156,24 @@ impl DeclaredFormats {
         binding.earlier.map_or(&self.own, |at| &self.earlier[at].format)
     }
 
-    /// Finds the newest declaration that holds all of a format, which may be untrusted.
+    /// Finds the newest declaration that holds all of a format, which may be untrusted. Failing that, a
+    /// reader binds it partly.
     pub(crate) fn bind(&self, agreed: &Arc<Format>) -> Result<FormatBinding, FormatRefusal> {
         let (ours, theirs) = (self.own.version(), agreed.version());
+        let whole = (0..self.earlier.len()).map(Some).chain([None]).rev().map(|at| (at, false));
+        let partial = (*self.role.lock() != FormatRole::Writer).then_some((None, true));
         let mut refusal = None;
-        for (at, declared) in Vec::from_iter(self.all()).into_iter().enumerate().rev() {
+        for (earlier, is_partial) in whole.chain(partial) {
+            let binding =
+                FormatBinding { earlier, is_partial, ..FormatBinding::equal(agreed.clone()) };
+            let declared = self.holder(&binding);
             if (declared.compatible_with..=declared.version()).contains(&theirs) {
-                match self.translations(declared, agreed) {
+                match self.translations(declared, agreed, is_partial) {
                     Ok(both) => {
-                        let ((up, down), agreed) = (both.unzip(), agreed.clone());
-                        let earlier = (at < self.earlier.len()).then_some(at);
-                        return Ok(FormatBinding { agreed, earlier, up, down });
+                        let (up, down) = both.unzip();
+                        return Ok(FormatBinding { up, down, ..binding });
                     }
+                    Err(reason) if is_partial => refusal = Some(reason),
                     Err(reason) => refusal = refusal.or(Some(reason)),
                 }
             }
@@ -126,13 +181,30 @@ impl DeclaredFormats {
         Err(refusal.unwrap_or(FormatRefusal::Version { ours, theirs }))
     }
 
+    /// Like [`Self::bind`], for a format in which the state is then kept.
+    pub(crate) fn bind_state(&self, agreed: &Arc<Format>) -> Result<FormatBinding, FormatRefusal> {
+        let binding = self.bind(agreed)?;
+        if binding.is_partial {
+            let mut role = self.role.lock();
+            if *role == FormatRole::Writer {
+                drop(role);
+                // It has become one since.
+                return self.bind(agreed);
+            }
+            *role = FormatRole::PartialReader;
+        }
+        Ok(binding)
+    }
+
     fn translations(
         &self,
         declared: &Format,
         agreed: &Format,
+        is_partial: bool,
     ) -> Result<Option<(Translation, Translation)>, FormatRefusal> {
         let Some(up) = self.translation(declared, agreed)? else { return Ok(None) };
-        if let Some((role, limit)) = up.first_limit() {
+        if let Some((role, limit)) = if is_partial { up.reading_limit() } else { up.first_limit() }
+        {
             return Err(FormatRefusal::Lacks(role.into(), limit.clone()));
         }
         let down = (self.translate)(agreed, declared).map_err(FormatRefusal::Unwritable)?;

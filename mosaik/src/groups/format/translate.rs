@@ -27,6 +27,11 @@ type Converted = Result<(), ConvertError>;
 pub(crate) trait Translator: Any + Send + Sync {
     fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted;
 
+    /// Like [`Self::command`], for the caller that sends it.
+    fn sent_command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+        self.command(command, fidelity, out)
+    }
+
     /// Converts the response to `command`, which is in the reader's format. It may drop fields.
     fn response(&self, command: &[u8], response: &[u8], out: &mut BytesMut) -> Converted;
 
@@ -40,6 +45,11 @@ pub(crate) trait Translator: Any + Send + Sync {
 
     /// Returns a part of the writer's format that the reader cannot hold, with its role.
     fn first_limit(&self) -> Option<(&str, &ReadLimit)>;
+
+    /// Returns a limit with which the reader cannot even follow the writer's log as an observer.
+    fn reading_limit(&self) -> Option<(&str, &ReadLimit)> {
+        self.first_limit()
+    }
 
     /// Returns a part of the writer's state that `apply` could use without a new version although the
     /// reader cannot hold it, and not merely ignore it.
@@ -81,6 +91,15 @@ impl Translation {
     ) -> Result<Vec<Bytes>, ConvertError> {
         let convert = |command: &[u8]| converted(|out| self.command(command, fidelity, out));
         commands.into_iter().map(|command| convert(command.as_ref())).collect()
+    }
+
+    /// Like [`Self::commands`], for the caller that sends them.
+    pub(crate) fn sent_commands(
+        &self,
+        commands: &[Bytes],
+        fidelity: Fidelity,
+    ) -> Result<Vec<Bytes>, ConvertError> {
+        commands.iter().map(|it| converted(|out| self.sent_command(it, fidelity, out))).collect()
     }
 
     /// Converts the reply to a call whose commands are in the reader's format.

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use super::ApplyContext;
 use crate::{
     groups::{
-        format::FormatBinding,
+        format::{FormatBinding, FormatRefusal, Translation},
         index::Index,
         state::{CallsReader, MachineResponse},
     },
@@ -52,6 +52,18 @@ pub(crate) trait ErasedMachine: Send + Sync {
     /// is unchanged.
     fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError>;
 
+    /// Like [`Self::restore`], before [`Self::set_format`] with this binding. `is_same` is true if only the
+    /// format of the state changes.
+    fn load(
+        &mut self,
+        _: &FormatBinding,
+        bytes: &[u8],
+        index: Index,
+        _is_same: bool,
+    ) -> Result<(), DecodeError> {
+        self.restore(bytes, index)
+    }
+
     /// Resets the machine to its initial state.
     fn reset(&mut self);
 
@@ -72,8 +84,16 @@ pub(crate) trait ErasedMachine: Send + Sync {
         false
     }
 
-    /// Notifies the machine of the agreed format. It keeps working in its own.
+    /// Notifies the machine of the agreed format. It keeps working in its own, unless the binding is partial.
     fn set_format(&mut self, _binding: &Arc<FormatBinding>) {}
+
+    /// Before a replay: passes the ways from the agreed format to those in which its calls may have run.
+    fn set_earlier_formats(&mut self, _earlier: &mut dyn Iterator<Item = Translation>) {}
+
+    /// Returns the reason why a partial binding has failed at a value. The machine is then unusable.
+    fn refusal(&self) -> Option<FormatRefusal> {
+        None
+    }
 
     /// Returns true if `apply` is the user's code, which may put more into the state than the agreed
     /// format holds.

@@ -173,8 +173,7 @@ impl Replica {
         item: &LogPayload,
         out: &mut Vec<ApplyOutcome>,
     ) -> Step {
-        if let Some(refusal) = self.machine.refusal() {
-            self.replacement = Some(StateReplacement::Refused(refusal.clone()));
+        if self.is_refused() {
             return Step::Begin;
         }
         let (commands, binding) = (item.commands(), self.machine.binding());
@@ -213,11 +212,20 @@ impl Replica {
             }
             None => Step::Done,
         };
+        if self.is_refused() {
+            return Step::Begin;
+        }
         self.status.history.trim(self.replay_limit, self.status.time_us);
         if let indices @ 1.. = item.indices() {
             self.status.applied = Cursor(term, before.index() + indices);
         }
         step
+    }
+
+    /// Returns true if this program cannot follow the log. [`Replica::begin`] then gives the reason.
+    fn is_refused(&mut self) -> bool {
+        let refusal = self.machine.refusal().cloned();
+        refusal.map(|it| self.replacement = Some(StateReplacement::Refused(it))).is_some()
     }
 
     /// Ends the time in which a backup may be restored.

@@ -28,6 +28,10 @@ impl FormatSwitches {
         self.formats.last().map(|(_, format)| format)
     }
 
+    pub(super) fn formats(&self) -> impl Iterator<Item = &Arc<Format>> {
+        self.formats.iter().map(|(_, format)| format)
+    }
+
     /// Returns the format of the command at this index, if it is known.
     pub(super) fn at(&self, index: Index) -> Option<&Arc<Format>> {
         self.formats.iter().rfind(|(after, _)| *after < index).map(|(_, format)| format)

@@ -32,14 +32,15 @@ pub(super) struct VersionedMachine {
     /// The format of the log until its first switch.
     base: Arc<Format>,
     binding: Arc<FormatBinding>,
-    /// Set until a snapshot replaces a beginning of the log that this program does not hold.
+    /// Set until a snapshot replaces a beginning of the log that this program does not hold, or once a
+    /// reader has met a value that it cannot hold.
     refusal: Option<RestoreError>,
 }
 
 impl VersionedMachine {
     pub(super) fn new(current: Box<dyn ErasedMachine>, declared: Arc<DeclaredFormats>) -> Self {
         let base = declared.own.clone();
-        let binding = FormatBinding { agreed: base.clone(), earlier: None, up: None, down: None };
+        let binding = FormatBinding::equal(base.clone());
         Self { current, outdated: None, declared, base, binding: Arc::new(binding), refusal: None }
     }
 
@@ -95,7 +96,7 @@ impl VersionedMachine {
     }
 
     fn bind(&self, format: &Arc<Format>) -> Result<FormatBinding, RestoreError> {
-        self.declared.bind(format).map_err(|it| RestoreError::Format(format.version(), it))
+        self.declared.bind_state(format).map_err(|it| RestoreError::Format(format.version(), it))
     }
 
     fn set_binding(&mut self, binding: FormatBinding) {
@@ -111,24 +112,47 @@ impl VersionedMachine {
         state: &[u8],
         index: Index,
     ) -> Result<(), RestoreError> {
-        let binding = self.bind(format)?;
-        let own = binding.up.as_ref().map(|up| up.whole_state(state, Fidelity::Lossless));
-        let own = own.transpose().map_err(DecodeError::from)?;
-        self.load_own(binding, own.as_deref().unwrap_or(state), index)
+        self.load_agreed(self.bind(format)?, state, index, false)
     }
 
-    /// Like [`Self::load`], for a state in the format of the declaration that holds it.
+    fn load_agreed(
+        &mut self,
+        binding: FormatBinding,
+        state: &[u8],
+        index: Index,
+        is_same: bool,
+    ) -> Result<(), RestoreError> {
+        let own =
+            binding.machine_translations().map(|(up, _)| up.whole_state(state, Fidelity::Lossless));
+        let own = own.transpose().map_err(DecodeError::from)?;
+        self.load_own(binding, own.as_deref().unwrap_or(state), index, is_same)
+    }
+
+    /// Like [`Self::load`], for a state in the format in which the machine works.
     fn load_own(
         &mut self,
         binding: FormatBinding,
         state: &[u8],
         index: Index,
+        is_same: bool,
     ) -> Result<(), RestoreError> {
         let mut outdated = binding.earlier.map(|at| (self.declared.earlier[at].host)());
-        outdated.as_mut().unwrap_or(&mut self.current).restore(state, index)?;
+        let machine = outdated.as_mut().unwrap_or(&mut self.current);
+        let loaded = machine.load(&binding, state, index, is_same);
+        loaded.map_err(|error| refusal_of(&**machine, &binding).unwrap_or(error.into()))?;
         self.outdated = outdated;
         self.set_binding(binding);
         Ok(())
+    }
+
+    /// Prepares the replay of calls that may have run in these formats.
+    pub(super) fn set_earlier_formats<'a>(
+        &mut self,
+        formats: impl Iterator<Item = &'a Arc<Format>>,
+    ) {
+        let (declared, agreed) = (self.declared.clone(), self.binding.agreed.clone());
+        let mut earlier = formats.filter_map(|it| declared.translation(it, &agreed).ok()?);
+        (**self).set_earlier_formats(&mut earlier);
     }
 
     /// Converts the state, whose last command is `index`, to a later format. Returns the part of the
@@ -143,17 +167,29 @@ impl VersionedMachine {
             let advice = format!("the log holds a switch to {to}: run that version once");
             return Err(RestoreError::Migration(advice));
         }
+        let failed = |error: &dyn std::fmt::Display| RestoreError::Migration(error.to_string());
+        if from.is_partial || next.is_partial {
+            // The reader's own types would lose a part of the state, and give other defaults.
+            let refused = |it| RestoreError::Format(to.version(), it);
+            if !DeclaredFormats::shares_commands(to, &from.agreed) {
+                return Err(refused(FormatRefusal::Opaque));
+            }
+            let mut state = self.freeze().encode().map_err(|error| failed(&error))?;
+            if let Some(step) = self.declared.translation(to, &from.agreed).map_err(refused)? {
+                state = step.whole_state(&state, Fidelity::Lossless).map_err(|it| failed(&it))?;
+            }
+            return self.load_agreed(next, &state, index, true).map(|()| None);
+        }
         if !self.can_exceed_format() && **to == *self.declared.own && !self.is_outdated() {
             self.set_binding(next);
             return Ok(None);
         }
-        let failed = |error: &dyn std::fmt::Display| RestoreError::Migration(error.to_string());
         let own = (**self).freeze().encode().map_err(|error| failed(&error))?;
         let (mut state, excess) = self.confine(own, to).map_err(|error| failed(&error))?;
         let versions = [&*from, &next].map(|it| self.declared.holder(it).version());
         state = migrate(&self.declared.earlier, state, versions[0], versions[1])
             .map_err(RestoreError::Migration)?;
-        self.load_own(next, &state, index)?;
+        self.load_own(next, &state, index, versions[0] == versions[1])?;
         if to.has_hook {
             self.on_upgrade().map_err(|it| failed(&format!("`on_upgrade` has panicked: {it}")))?;
         }
@@ -196,17 +232,19 @@ impl VersionedMachine {
         on_response: ResponseSink<'_>,
     ) -> Result<(), MachinePanic> {
         let machine = self.outdated.as_mut().unwrap_or(&mut self.current);
-        match (&self.binding.up, &self.binding.down) {
-            (Some(up), Some(down)) => {
-                apply_translated(&mut **machine, (up, down), calls, ctx, on_response)
-            }
-            _ => machine.apply(calls, ctx, on_response),
+        if let Some(translations) = self.binding.machine_translations() {
+            return apply_translated(&mut **machine, translations, calls, ctx, on_response);
         }
+        let applied = machine.apply(calls, ctx, on_response);
+        if self.binding.is_partial {
+            self.refusal = refusal_of(&**machine, &self.binding);
+        }
+        applied
     }
 
     pub(super) fn freeze(&self) -> Box<dyn FrozenMachine> {
-        match &self.binding.down {
-            Some(down) => Box::new(TranslatedState::new((**self).freeze().into(), down)),
+        match self.binding.machine_translations() {
+            Some((_, down)) => Box::new(TranslatedState::new((**self).freeze().into(), down)),
             None => (**self).freeze(),
         }
     }
@@ -241,6 +279,10 @@ impl VersionedMachine {
         let responses = responses.map(response);
         (command.into(), responses)
     }
+}
+
+fn refusal_of(machine: &dyn ErasedMachine, binding: &FormatBinding) -> Option<RestoreError> {
+    machine.refusal().map(|it| RestoreError::Format(binding.agreed.version(), it))
 }
 
 #[cold]
@@ -313,7 +355,7 @@ struct ComparedState(Box<dyn FrozenMachine>, Arc<FormatBinding>, bool);
 impl FrozenMachine for ComparedState {
     fn encode(&self) -> Result<Bytes, EncodeError> {
         let own = self.0.encode()?;
-        let Some(down) = &self.1.down else { return Ok(own) };
+        let Some((_, down)) = self.1.machine_translations() else { return Ok(own) };
         down.whole_state(&own, Fidelity::Lossless).map_err(unreadable)
     }
 

@@ -166,8 +166,7 @@ async fn try_migration(core: &MemberState, node: &RaftNode) -> Option<Result<(),
     let convert = move || {
         let snapshot = snapshot.map_err(|error| error.to_string())?;
         let (_, _, state) = state::machine_state(&snapshot).map_err(|error| error.to_string())?;
-        let own =
-            FormatBinding { agreed: declared.own.clone(), earlier: None, up: None, down: None };
+        let own = FormatBinding::equal(declared.own.clone());
         declared.convert_state(state, &log.binding, &own).map(drop)
     };
     core.tasks().blocking("groups.migration", convert).await
@@ -286,7 +285,7 @@ pub(super) fn join_log(
     };
     formats.set_awaited_voters(peers.claim(leader).map_or(0, |claim| claim.awaited_voters));
     let binding = bind(cx, &agreed)?;
-    if agreed.id() != formats.declared.own.id() {
+    if agreed.id() != formats.declared.own.id() && !binding.is_partial {
         let (name, own) = (cx.name(), &formats.declared.own);
         tracing::info!(group = %cx.group(), "{name} works in {agreed} until it switches to this node's {own}");
     }

@@ -28,12 +28,14 @@ impl Layout {
     /// Returns the conversion by which this type reads the values of `writer`, which may be
     /// untrusted, or the reason why it cannot.
     pub(crate) fn can_read(&self, writer: &Arc<Self>) -> Verdict<Conversion> {
+        Planner::new(self, writer).into_conversion(writer)
+    }
+
+    /// Like [`Self::can_read`], for a type that is compared by its bytes, so that those must not change.
+    pub(crate) fn can_read_key(&self, writer: &Arc<Self>) -> Verdict<Conversion> {
         let mut planner = Planner::new(self, writer);
-        let steps = match self.id == writer.id {
-            true => vec![Step::Copy(writer.root)],
-            false => planner.plan()?,
-        };
-        Ok(Conversion { writer: writer.clone(), steps, limits: planner.limits })
+        planner.keys.push((0, self.root_name().into()));
+        planner.into_conversion(writer)
     }
 
     /// Like [`Self::can_read`], for the parameters of a function: `()`, one value or a tuple. Either
@@ -91,6 +93,14 @@ impl<'a> Planner<'a> {
             limits: Vec::new(),
             work_left: MAX_WORK,
         }
+    }
+
+    fn into_conversion(mut self, writer: &Arc<Layout>) -> Verdict<Conversion> {
+        let steps = match self.reader.id == writer.id {
+            true => vec![Step::Copy(writer.root)],
+            false => self.plan()?,
+        };
+        Ok(Conversion { writer: writer.clone(), steps, limits: self.limits })
     }
 
     fn plan(&mut self) -> Verdict<Vec<Step>> {

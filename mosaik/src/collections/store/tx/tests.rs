@@ -18,10 +18,8 @@ use crate::{
         store::{
             FieldKind,
             fuzzing::{Member, calls},
-            machine::TRANSACTION,
             root::Root,
         },
-        wire::put_number,
     },
     groups::MachineResponse,
 };
@@ -258,9 +256,7 @@ proptest! {
             let (root, mut seen) = past[past.len().saturating_sub(behind + 1)].clone();
             let tx = TxCore::new(root, origin(), 1, None);
             steps.iter().for_each(|step| run(step, &tx));
-            let mut command = bytes::BytesMut::new();
-            put_number(&mut command, FIELDS.len() as u64 + TRANSACTION);
-            transaction::encode(&mut command, !aborts, &tx.steps.into_inner());
+            let command = transaction::encode(FIELDS.len() as u64, !aborts, false, &tx.steps.into_inner());
 
             let mut now = model.clone();
             let is_so = seen.run_all(steps) == now.run_all(steps);
@@ -269,7 +265,7 @@ proptest! {
             }
             let responses = one.apply(&calls([&command]));
             prop_assert_eq!(&other.apply(&calls([&command])), &responses);
-            let [(_, MachineResponse::Applied(reply))] = &responses[..] else { panic!("{responses:?}") };
+            let [(_, MachineResponse::Applied(reply), _)] = &responses[..] else { panic!("{responses:?}") };
             prop_assert_eq!(reply.as_bytes() == [DONE], is_so);
             prop_assert_eq!(Model::of(&one.root()), model.clone());
             prop_assert_eq!(Model::of(&other.root()), model.clone());
@@ -296,7 +292,7 @@ fn responses_of_one_call_are_limited_in_size() {
         run.push_many(&vec![command(&[op::ALL]); times]);
         let responses = member.apply(&run.finish());
         assert_eq!(
-            matches!(responses[..], [(_, MachineResponse::Applied(_))]),
+            matches!(responses[..], [(_, MachineResponse::Applied(_), _)]),
             is_answered,
             "{responses:?}"
         );

@@ -25,7 +25,7 @@ pub(super) enum StateReplacement {
     Migration {
         to: u32,
     },
-    /// The log begins in a format that this program does not hold.
+    /// The log begins in a format that this program does not hold, or holds a value that it cannot read.
     Refused(RestoreError),
 }
 
@@ -112,6 +112,8 @@ impl Replica {
                         let owner = (SessionId::derive(&backup.digest()), unknown_caller());
                         self.status.history.include_gap(owner, 1..2, self.status.time_us);
                     }
+                    // Only this reader refuses it.
+                    Err(error @ RestoreError::Format(..)) => return Err(error),
                     Err(error) => tracing::warn!(%error, "the state machine refused a backup"),
                 }
             }

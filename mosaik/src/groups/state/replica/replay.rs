@@ -61,6 +61,7 @@ impl Replica {
         if self.is_closed() {
             return Ok(());
         }
+        self.machine.set_earlier_formats(self.status.switches.formats());
         let caller = |session| batch.callers.get(&session).copied();
         if let Some((session, peer)) = batch.resumed.and_then(|it| Some((it, caller(it)?))) {
             let (next, now) = (self.history().next(session), self.index());
@@ -135,8 +136,10 @@ impl Replica {
             self.ctx.skip(count);
         } else {
             self.ctx.set_caller(caller);
-            let first = match &self.machine.binding().up {
-                Some(up) => up.record(call, |own| self.first_execution(own, count)).ok().flatten(),
+            let first = match self.machine.binding().machine_translations() {
+                Some((up, _)) => {
+                    up.record(call, |own| self.first_execution(own, count)).ok().flatten()
+                }
                 None => self.first_execution(call, count),
             };
             self.ctx.set_first_execution(first);

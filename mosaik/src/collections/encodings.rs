@@ -1,0 +1,183 @@
+//! The positions of the values in the commands, responses, notes and states of each kind.
+//!
+//! An opcode that is not listed carries no value.
+
+use super::{
+    cell::{self, CellKind},
+    element::Opaque,
+    map::MapKind,
+    once::{self, OnceKind},
+    queue,
+    set::SetKind,
+    store::{
+        FieldKind, KindEncoding,
+        Segment::{self, Bare, Optional, Repeated, Skip, Value},
+        Segments, VALUE,
+    },
+    table,
+    vec::{self, VecKind},
+    work::{self, JobOptions, WorkKind},
+};
+
+/// Returns the encodings of the kind with this name.
+pub(super) fn encoding_of(kind: &str) -> Option<&'static KindEncoding> {
+    // The name of a bounded queue ends in `/CAPACITY`.
+    Some(match kind.split('/').next()? {
+        "map" => &MAP,
+        "set" => &SET,
+        "vec" => &VEC,
+        "cell" => &CELL,
+        "once" => &ONCE,
+        "queue" => &QUEUE,
+        "work queue" => &WORK_QUEUE,
+        _ => return None,
+    })
+}
+
+const NUMBER: Segment = Skip(|input| input.number().map(drop));
+/// A key or a priority, with its length in front.
+const KEY: Segment = Skip(|input| input.bytes().map(drop));
+const OPTIONAL_VALUE: Segment = Optional(&[Value]);
+const VALUES: Segments = &[Repeated(&[Value])];
+/// An `Option` of the only element type.
+const ELEMENT: Segments = &[Optional(&[Bare(0)])];
+
+const MAP_ENTRIES: Segments =
+    &[Repeated(&[KEY, Value, Skip(|input| table::take_expiry(input).map(drop))])];
+
+const MAP: KindEncoding = {
+    use table::op::*;
+    KindEncoding {
+        roles: &["key", VALUE],
+        arguments: |op| match op & !RETURN_PREVIOUS {
+            INSERT | INSERT_FOR | INSERT_WHILE_MEMBER => &[KEY, Value],
+            EXTEND => &[Repeated(&[KEY, Value])],
+            COMPARE_EXCHANGE => &[KEY, OPTIONAL_VALUE, OPTIONAL_VALUE],
+            _ => &[],
+        },
+        response: |op| match (op & !RETURN_PREVIOUS, op & RETURN_PREVIOUS != 0) {
+            (INSERT | INSERT_FOR | INSERT_WHILE_MEMBER | REMOVE, true) | (GET, _) => {
+                &[Optional(&[Bare(1)])]
+            }
+            (ALL, _) => &[Repeated(&[KEY, Value])],
+            _ => &[],
+        },
+        note: &[],
+        entries: MAP_ENTRIES,
+        state: MAP_ENTRIES,
+        empty_state: &[],
+        opaque: Some(FieldKind::of::<MapKind<Opaque, Opaque>>()),
+    }
+};
+
+const SET: KindEncoding = KindEncoding {
+    roles: &["element"],
+    arguments: |_| &[],
+    response: |_| &[],
+    note: &[],
+    entries: &[],
+    state: &[],
+    empty_state: &[],
+    opaque: Some(FieldKind::of::<SetKind<Opaque>>()),
+};
+
+const VEC: KindEncoding = {
+    use vec::op::*;
+    KindEncoding {
+        roles: &[VALUE],
+        arguments: |op| match op & !RETURN_PREVIOUS {
+            PUSH_BACK | PUSH_FRONT | EXTEND | CONTAINS | INDEX_OF => VALUES,
+            INSERT => &[NUMBER, Value],
+            _ => &[],
+        },
+        response: |op| match (op & !RETURN_PREVIOUS, op & RETURN_PREVIOUS != 0) {
+            (REMOVE | POP_BACK | POP_FRONT, true) | (GET | BACK, _) => ELEMENT,
+            (ALL, _) => VALUES,
+            _ => &[],
+        },
+        note: VALUES,
+        entries: VALUES,
+        state: VALUES,
+        empty_state: &[],
+        opaque: Some(FieldKind::of::<VecKind<Opaque>>()),
+    }
+};
+
+const CELL: KindEncoding = {
+    use cell::op::*;
+    KindEncoding {
+        roles: &[VALUE],
+        arguments: |op| match op & !RETURN_PREVIOUS {
+            WRITE => &[Value],
+            COMPARE_EXCHANGE => &[OPTIONAL_VALUE, OPTIONAL_VALUE],
+            _ => &[],
+        },
+        response: |op| match (op & !RETURN_PREVIOUS, op & RETURN_PREVIOUS != 0) {
+            (WRITE | CLEAR, true) | (GET, _) => ELEMENT,
+            _ => &[],
+        },
+        note: &[],
+        entries: ELEMENT,
+        state: ELEMENT,
+        empty_state: &[0],
+        opaque: Some(FieldKind::of::<CellKind<Opaque>>()),
+    }
+};
+
+const ONCE: KindEncoding = {
+    use once::op::*;
+    KindEncoding {
+        arguments: |op| if op & !RETURN_PREVIOUS == WRITE { &[Value] } else { &[] },
+        response: |op| match (op & !RETURN_PREVIOUS, op & RETURN_PREVIOUS != 0) {
+            (WRITE, true) | (GET, _) => ELEMENT,
+            _ => &[],
+        },
+        opaque: Some(FieldKind::of::<OnceKind<Opaque>>()),
+        ..CELL
+    }
+};
+
+const QUEUE_ENTRIES: Segments = &[Repeated(&[KEY, KEY, Value])];
+
+const QUEUE: KindEncoding = {
+    use queue::op::*;
+    KindEncoding {
+        roles: &["priority", "key", VALUE],
+        arguments: |op| match op {
+            INSERT | EXTEND => QUEUE_ENTRIES,
+            UPDATE_VALUE => &[KEY, Value],
+            COMPARE_EXCHANGE => &[KEY, Value, OPTIONAL_VALUE],
+            _ => &[],
+        },
+        response: |op| match op {
+            POP_MIN | POP_MAX | MIN | MAX => &[Optional(&[Bare(0), Bare(1), Bare(2)])],
+            GET => &[Optional(&[Bare(2)])],
+            ALL | RANGE => QUEUE_ENTRIES,
+            _ if op == REMOVE | RETURN_PREVIOUS => &[Optional(&[Bare(0), Bare(2)])],
+            _ => &[],
+        },
+        note: &[Repeated(&[KEY, Value])],
+        entries: QUEUE_ENTRIES,
+        state: QUEUE_ENTRIES,
+        empty_state: &[],
+        // The order of the priorities is the program's `Ord`.
+        opaque: None,
+    }
+};
+
+const JOBS: Segment = Repeated(&[Skip(work::skip_job_head), Value]);
+const NEW_JOBS: Segments = &[Skip(|input| JobOptions::take(input).map(drop)), Repeated(&[Value])];
+
+const WORK_QUEUE: KindEncoding = {
+    use work::op::*;
+    KindEncoding {
+        roles: &[VALUE],
+        arguments: |op| if matches!(op, PUSH | EXTEND) { NEW_JOBS } else { &[] },
+        response: |op| if op == TAKE { &[Optional(&[NUMBER, NUMBER, Bare(0)])] } else { &[] },
+        note: &[],
+        entries: &[JOBS],
+        state: &[NUMBER, JOBS],
+        empty_state: &[0],
+        opaque: Some(FieldKind::of::<WorkKind<Opaque>>()),
+    }
+};

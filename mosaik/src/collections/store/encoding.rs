@@ -1,0 +1,157 @@
+//! Describes where the values lie in the encodings of a kind, and converts them there.
+
+use bytes::{BufMut, BytesMut};
+
+use super::spec::FieldKind;
+use crate::{
+    collections::wire::{CommandReader, Malformed, put_bytes},
+    schema::{
+        DecodeError,
+        evolution::{Conversion, ConvertError, Fidelity},
+    },
+};
+
+pub(super) type Converted = Result<(), ConvertError>;
+
+/// The role of the only element type that may change. All others are compared by their bytes.
+pub(crate) const VALUE: &str = "value";
+
+/// The start of an encoding, as far as it holds values.
+pub(crate) type Segments = &'static [Segment];
+
+pub(crate) enum Segment {
+    /// Bytes without a value, which the function reads.
+    Skip(fn(&mut CommandReader<'_>) -> Result<(), Malformed>),
+    /// A value with its length in front.
+    Value,
+    /// An element of the type with this number, without its length.
+    Bare(usize),
+    /// A flag, and these segments if it is set.
+    Optional(Segments),
+    /// These segments, until the input ends.
+    Repeated(Segments),
+}
+
+/// The encodings of a kind of collection, whatever its element types.
+pub(crate) struct KindEncoding {
+    /// The role of each element type, in the order of its schemas. [`VALUE`] is the last.
+    pub(crate) roles: &'static [&'static str],
+    /// Describes the arguments after an opcode.
+    pub(crate) arguments: fn(u8) -> Segments,
+    pub(crate) response: fn(u8) -> Segments,
+    pub(crate) note: Segments,
+    /// The entries that a state restates.
+    pub(crate) entries: Segments,
+    pub(crate) state: Segments,
+    pub(crate) empty_state: &'static [u8],
+    /// The kind with [`Opaque`](crate::collections::element::Opaque) elements; `None` if its commands
+    /// cannot be applied without the code of the element types.
+    pub(crate) opaque: Option<FieldKind>,
+}
+
+/// Converts the encodings of one field.
+pub(super) struct FieldTranslator {
+    pub(super) encoding: &'static KindEncoding,
+    /// Names the values in a message, such as ``value of the map `orders` ``.
+    pub(super) role: String,
+    /// One for each element type; never empty.
+    pub(super) conversions: Vec<Conversion>,
+}
+
+impl From<Malformed> for ConvertError {
+    fn from(Malformed: Malformed) -> Self {
+        DecodeError::UnexpectedEnd.into()
+    }
+}
+
+impl FieldTranslator {
+    pub(super) fn values(&self) -> &Conversion {
+        &self.conversions[self.conversions.len() - 1]
+    }
+
+    pub(super) fn value(&self, value: &[u8], fidelity: Fidelity) -> Result<BytesMut, ConvertError> {
+        let mut out = BytesMut::with_capacity(value.len());
+        self.values().convert(value, fidelity, &mut out).map(|()| out)
+    }
+
+    pub(super) fn command(
+        &self,
+        command: &[u8],
+        fidelity: Fidelity,
+        out: &mut BytesMut,
+    ) -> Converted {
+        let mut input = CommandReader(command);
+        let op = input.byte()?;
+        out.put_u8(op);
+        self.convert((self.encoding.arguments)(op), input.0, fidelity, out)
+    }
+
+    pub(super) fn response(
+        &self,
+        command: &[u8],
+        response: &[u8],
+        fidelity: Fidelity,
+    ) -> Result<BytesMut, ConvertError> {
+        let segments = (self.encoding.response)(CommandReader(command).byte()?);
+        let mut out = BytesMut::with_capacity(response.len());
+        self.convert(segments, response, fidelity, &mut out).map(|()| out)
+    }
+
+    /// Converts a note, whose first byte only marks a change.
+    pub(super) fn note(&self, note: &[u8]) -> Result<BytesMut, ConvertError> {
+        let (mark, note) = note.split_at(note.len().min(1));
+        let mut out = BytesMut::from(mark);
+        self.convert(self.encoding.note, note, Fidelity::Lossless, &mut out).map(|()| out)
+    }
+
+    /// Appends all of `input`, with the values that the segments describe converted.
+    pub(super) fn convert(
+        &self,
+        segments: Segments,
+        input: &[u8],
+        fidelity: Fidelity,
+        out: &mut BytesMut,
+    ) -> Converted {
+        let mut input = CommandReader(input);
+        if !self.values().is_identity() {
+            self.convert_prefix(segments, &mut input, fidelity, out)?;
+        }
+        out.extend_from_slice(input.0);
+        Ok(())
+    }
+
+    fn convert_prefix(
+        &self,
+        segments: Segments,
+        input: &mut CommandReader<'_>,
+        fidelity: Fidelity,
+        out: &mut BytesMut,
+    ) -> Converted {
+        for segment in segments {
+            match *segment {
+                Segment::Skip(read) => {
+                    let before = input.0;
+                    read(input)?;
+                    out.extend_from_slice(&before[..before.len() - input.0.len()]);
+                }
+                Segment::Value => put_bytes(out, &self.value(input.bytes()?, fidelity)?),
+                Segment::Bare(at) => {
+                    input.0 = self.conversions[at].convert_prefix(input.0, fidelity, out)?;
+                }
+                Segment::Optional(segments) => {
+                    let is_set = input.flag()?;
+                    out.put_u8(is_set.into());
+                    if is_set {
+                        self.convert_prefix(segments, input, fidelity, out)?;
+                    }
+                }
+                Segment::Repeated(segments) => {
+                    while !input.is_empty() {
+                        self.convert_prefix(segments, input, fidelity, out)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

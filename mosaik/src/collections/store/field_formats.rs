@@ -1,0 +1,102 @@
+//! The formats in which a field's values are stored, read and compared, where those differ.
+//!
+//! A kind knows nothing of formats. While one of its commands runs, the field's formats are those of the
+//! thread, and the functions here use them.
+
+use std::{
+    cell::RefCell,
+    sync::{Arc, OnceLock},
+};
+
+use serde::de::DeserializeOwned;
+
+use super::encoding::FieldTranslator;
+use crate::{
+    groups::format::FormatRefusal,
+    schema::{
+        self, DecodeError,
+        evolution::{ConvertError, Fidelity},
+    },
+};
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<FieldFormats>>> = const { RefCell::new(None) };
+}
+
+pub(super) struct FieldFormats {
+    /// From the stored bytes to this program's type, on a reader that lacks a part of the format.
+    pub(super) own: Option<Arc<FieldTranslator>>,
+    /// From the stored bytes to the agreed format.
+    pub(super) agreed: Option<Arc<FieldTranslator>>,
+    /// From the agreed format to earlier ones, in which a replayed call may have run first.
+    pub(super) earlier: Vec<Arc<FieldTranslator>>,
+    /// Set when the store meets a value that this program cannot read.
+    pub(super) refusal: Arc<OnceLock<FormatRefusal>>,
+}
+
+/// Restores the thread's formats when it is dropped.
+pub(super) struct FieldFormatsScope(Option<Arc<FieldFormats>>);
+
+impl Drop for FieldFormatsScope {
+    fn drop(&mut self) {
+        CURRENT.set(self.0.take());
+    }
+}
+
+impl FieldFormats {
+    pub(super) fn enter(self: Arc<Self>) -> FieldFormatsScope {
+        FieldFormatsScope(CURRENT.replace(Some(self)))
+    }
+
+    /// Passes stored bytes to `is_it` in the agreed format and, in a replay, in each earlier one, until
+    /// that returns true.
+    pub(super) fn any_encoding<B: AsRef<[u8]>>(
+        &self,
+        stored: &[u8],
+        is_replay: bool,
+        convert: impl Fn(&FieldTranslator, &[u8]) -> Result<B, ConvertError>,
+        mut is_it: impl FnMut(&[u8]) -> bool,
+    ) -> bool {
+        let agreed = self.agreed.as_ref().and_then(|it| convert(it, stored).ok());
+        let agreed = agreed.as_ref().map_or(stored, AsRef::as_ref);
+        let mut earlier = self.earlier.iter().filter_map(|it| convert(it, agreed).ok());
+        is_it(agreed) || is_replay && earlier.any(|it| is_it(it.as_ref()))
+    }
+
+    #[cold]
+    fn decode<T: DeserializeOwned>(&self, stored: &[u8]) -> Result<T, DecodeError> {
+        let Some(own) = &self.own else { return schema::decode(stored) };
+        let refuse = |refusal| _ = self.refusal.set(refusal);
+        let value = own.value(stored, Fidelity::Lossy).inspect_err(|error| {
+            if let ConvertError::Exceeds(limit) = error {
+                refuse(FormatRefusal::Lacks(own.role.clone(), (**limit).clone()));
+            }
+        })?;
+        // The writers' type may accept it.
+        schema::decode(&value)
+            .inspect_err(|error| refuse(FormatRefusal::Value(own.role.clone(), error.to_string())))
+    }
+}
+
+/// Decodes a stored value.
+#[inline]
+pub(crate) fn decode_stored<T: DeserializeOwned>(stored: &[u8]) -> Result<T, DecodeError> {
+    match CURRENT.with_borrow(Clone::clone) {
+        Some(formats) => formats.decode(stored),
+        None => schema::decode(stored),
+    }
+}
+
+/// Passes a stored value to `is_it` in the agreed format, and then in each earlier one, until that
+/// returns true.
+pub(crate) fn any_encoding(stored: &[u8], mut is_it: impl FnMut(&[u8]) -> bool) -> bool {
+    match CURRENT.with_borrow(Clone::clone) {
+        Some(formats) => formats.any_encoding(
+            stored,
+            true,
+            |it, value| it.value(value, Fidelity::Lossless),
+            is_it,
+        ),
+        None => is_it(stored),
+    }
+}

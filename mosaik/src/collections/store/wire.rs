@@ -1,0 +1,23 @@
+//! The framing of a store's commands and states.
+//!
+//! A command is a field number followed by bytes that the field's kind interprets. The four numbers
+//! after the last field denote a [transaction](super::transaction), the two expiry commands, and the
+//! adoption of restated entries.
+
+use crate::schema::DecodeError;
+
+/// Store-wide commands, numbered from the end of the fields.
+pub(super) const TRANSACTION: u64 = 0;
+pub(super) const EXPIRE: u64 = 1;
+pub(super) const GONE: u64 = 2;
+pub(super) const ADOPT: u64 = 3;
+
+/// Reads the state of the next field, which has its length in front (8 bytes, little-endian).
+pub(super) fn take_field_state<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
+    let split = input.split_first_chunk().and_then(|(size, rest)| {
+        rest.split_at_checked(usize::try_from(u64::from_le_bytes(*size)).ok()?)
+    });
+    let (state, rest) = split.ok_or(DecodeError::UnexpectedEnd)?;
+    *input = rest;
+    Ok(state)
+}
