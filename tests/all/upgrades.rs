@@ -10,9 +10,12 @@ use tokio::time::{sleep, timeout};
 
 /// Declares a version of one machine. `add` has the further parameters, and runs the further code.
 macro_rules! till {
-    ($module:ident [$($options:tt)*] {$($fields:tt)*} ($($parameters:tt)*) |$till:ident, $ctx:ident| $more:block) => {
+    ($module:ident [$($options:tt)*] $($rest:tt)*) => {
+        till!(@ $module [quorum = 3, $($options)*] $($rest)*);
+    };
+    (@ $module:ident [$($options:tt)*] {$($fields:tt)*} ($($parameters:tt)*) |$till:ident, $ctx:ident| $more:block) => {
         mod $module {
-            #[mosaik::group_state("tests.upgrades", quorum = 3, $($options)*)]
+            #[mosaik::group_state("tests.upgrades", $($options)*)]
             #[derive(Clone, Default)]
             pub struct Till {
                 pub total: u64,
@@ -45,7 +48,10 @@ till!(doubling [version = 1, compatible_with = 0] {} () |till, ctx| {
     till.total *= 1 + u64::from(ctx.version());
 });
 till!(migrated [version = 1, migrate = |old: super::old::Till| Till { total: old.total * 100, unit: 'c' }] { pub unit: char } () |till, _ctx| {});
+till!(@ elastic [quorum = elastic] {} () |till, _ctx| {});
+till!(@ elastic_migrated [quorum = elastic, version = 1, migrate = |old: super::elastic::Till| Till { total: old.total * 100 }] {} () |till, _ctx| {});
 till!(broken [version = 1, migrate = |_: super::old::Till| panic!("no unit")] { pub unit: char } () |till, _ctx| {});
+till!(faulty [on_upgrade = |_| panic!("no calls")] { #[serde(default)] pub calls: u64 } () |till, _ctx| {});
 
 fn key() -> GroupKey {
     GroupKey::from_secret("upgrades")
@@ -190,4 +196,58 @@ async fn failed_migration_keeps_a_state_in_memory(mut nodes: [Network; 3]) {
     assert!(holds.any(|hold| hold.reason == HoldReason::MigrationFails));
     let corrected = [replace!(nodes[0], migrated), replace!(nodes[1], migrated)];
     assert_eq!(within(corrected[0].add(1)).await.unwrap(), 201);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn failed_hook_keeps_a_state_in_memory(mut nodes: [Network; 3]) {
+    let _tills = found(&nodes).await;
+    let tills =
+        [replace!(nodes[0], faulty), replace!(nodes[1], faulty), replace!(nodes[2], faulty)];
+    assert_eq!(within(tills[0].add(1)).await.unwrap(), 2);
+    let status = tills[0].upgrade_status().unwrap();
+    assert_ne!(status.agreed_types, status.own_types);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn older_backup_passes_through_the_hook(nodes: [Network; 3]) {
+    let (tills, mut backup) = (found(&nodes).await, Vec::new());
+    within(tills[0].backup(&mut backup)).await.unwrap();
+    let restored =
+        nodes.each_ref().map(|node| held::Till::join(node, GroupKey::from_secret("new")));
+    within(restored[0].when().online()).await;
+    within(restored[0].restore(&backup[..])).await.unwrap();
+    assert_eq!(restored[0].read(|till| (till.total, till.calls)), (1, 100));
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn reformed_half_does_not_migrate_alone_even_after_a_restart(mut nodes: [Network; 3]) {
+    let tills = nodes.each_ref().map(|node| elastic::Till::join(node, key()));
+    settle().await;
+    nodes.partition(&[&[0], &[1, 2]]);
+    sleep(Duration::from_secs(60)).await;
+    within(tills[0].add(1)).await.unwrap();
+    within(tills[1].add(2)).await.unwrap();
+    nodes.restart(0).await;
+    nodes.partition(&[&[0], &[1, 2]]);
+    let first = elastic_migrated::Till::join(&nodes[0], key());
+    sleep(Duration::from_secs(60)).await;
+    let holds = first.upgrade_status().unwrap().holds;
+    assert!(holds.iter().any(|hold| hold.reason == HoldReason::LostMembers), "{holds:?}");
+    nodes.heal();
+    sleep(Duration::from_secs(120)).await;
+    let _second = replace!(nodes[1], elastic_migrated);
+    within(first.when().upgraded()).await;
+    assert_eq!(within(first.add(0)).await.unwrap(), 300);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn newer_group_that_was_founded_apart_yields_to_the_longer_log(nodes: [Network; 3]) {
+    nodes.partition(&[&[0], &[1, 2]]);
+    let old = elastic::Till::join(&nodes[0], key());
+    let new = [1, 2].map(|at| elastic_migrated::Till::join(&nodes[at], key()));
+    sleep(Duration::from_secs(60)).await;
+    within(old.add(1)).await.unwrap();
+    nodes.heal();
+    sleep(Duration::from_secs(120)).await;
+    assert_eq!(within(new[0].add(0)).await.unwrap(), 100);
 }

@@ -54,7 +54,7 @@ async fn check_lists_groups_finds_damage_and_saves_what_is_left() {
 
     assert_has(
         &succeeds(check(&data).arg("--backup").arg(&whole)).await,
-        &["format 4", "no damage"],
+        &["format 5", "no damage"],
     );
     let report = as_json(&mut check(&data)).await;
     assert_eq!((&report["groups"][0]["voters"], &report["defects"][0]), (&1.into(), &().into()));

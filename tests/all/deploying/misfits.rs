@@ -20,7 +20,7 @@ macro_rules! shop {
             #[derive(Clone, Debug, Default)]
             pub struct Item {
                 pub price: u64,
-                $(pub $field: Option<String>,)?
+                $(pub $field: String,)?
             }
 
             #[mosaik::replicated("shop.shelf")]
@@ -46,7 +46,7 @@ macro_rules! shop {
 }
 
 shop!(old, [], u8, quorum = elastic, version = 1);
-shop!(changed, [note], u32, quorum = elastic, version = 1);
+shop!(changed, [note], bool, quorum = elastic, version = 1);
 shop!(
     migrated,
     [],
@@ -79,11 +79,11 @@ fn refused_node_founds_nothing_is_unready_and_names_the_difference() {
         twin.insert(1, changed::Item::default()).await.expect_err("there is no twin");
         let reasons = reasons(&new);
         for (group, difference) in [
-            ("map shop.items", "in the value, `Item.note` is an option here and no field there"),
-            ("shop.shelf", "in the value of the map `items`, `Item.note` is an option here"),
+            ("map shop.items", "in the value, `Item.note` is a string here and no field there"),
+            ("shop.shelf", "in the value of the map `items`, `Item.note` is a string here"),
             (
                 "group shop.till",
-                "in the command, `TillCommand.Add.amount` is u32 here and u8 there",
+                "in the command, `TillCommand.Add.amount` is bool here and u8 there",
             ),
         ] {
             let names = |line: &&str| line.contains(group) && line.contains(difference);
@@ -172,7 +172,7 @@ async fn reader_stays_ready_beside_a_writer_of_other_types(nodes: [Network; 3]) 
     assert_eq!(reasons(&nodes[1]), "");
 }
 
-/// Each step takes longer than an elastic group waits before it reforms, and no side may.
+/// Each step takes longer than an elastic group waits before it reforms.
 #[test]
 fn rollout_of_a_migration_reaches_its_majority() {
     simulated(async |simulation| {
@@ -193,8 +193,9 @@ fn rollout_of_a_migration_reaches_its_majority() {
         for at in 0..3 {
             nodes.remove(0).shutdown().await;
             if at == 1 {
+                // The new node votes with the previous code.
                 sleep(secs(60)).await;
-                assert!(!is_online(old[2].when()) && !is_online(new[0].when()));
+                assert!(is_online(old[2].when()) && !is_online(new[0].when()));
             }
             let node = start(builder(at), &nodes).await;
             new.push((*migrated::Till::join(&node, key())).clone());
@@ -211,9 +212,8 @@ fn rollout_of_a_migration_reaches_its_majority() {
     });
 }
 
-/// It has nothing stored to migrate, so a rollout would lose the state.
 #[test]
-fn node_without_a_stored_state_is_unready_despite_its_migration() {
+fn node_without_a_stored_state_joins_with_the_code_that_it_migrates_from() {
     for storage in [Storage::Memory, Storage::Disk] {
         simulated(async |simulation| {
             let root = private_dir().unwrap();
@@ -221,16 +221,15 @@ fn node_without_a_stored_state_is_unready_despite_its_migration() {
                 simulation.builder().data_dir(root.path().join(name)).with_storage(storage)
             };
             let first = start(builder("old"), []).await;
-            let _old = old::Till::join(&first, key());
+            let old = old::Till::join(&first, key());
             ready(&first).await;
+            old.add(7).await.unwrap();
             let node = start(builder("new"), [&first]).await;
-            let _new = migrated::Till::join(&node, key());
-            sleep(secs(30)).await;
-            assert!(
-                reasons(&node).contains("its machine version is 2 here and 1 there"),
-                "{}",
-                reasons(&node)
-            );
+            let new = migrated::Till::join(&node, key());
+            ready(&node).await;
+            old.leave().await.unwrap();
+            within(secs(10), "the migration", new.when().upgraded()).await;
+            assert_eq!(new.read(|till| till.total), 7);
         });
     }
 }

@@ -120,16 +120,23 @@ impl MemberState {
         mut format: Arc<Format>,
         to: &FormatBinding,
     ) -> Result<(Index, Bytes), BackupError> {
+        let replica = || {
+            Ok::<_, BackupError>(self.replica_factory.get().ok_or(BackupError::GroupTerminated)?())
+        };
         let (index, state) = match content {
             BackupContent::State(index) => (index, body),
             BackupContent::Log => {
-                let replica = self.replica_factory.get().ok_or(BackupError::GroupTerminated)?();
                 let (index, state);
-                (index, format, state) = state_after(replica.with_base(format), body)?;
+                (index, format, state) = state_after(replica()?.with_base(format), body)?;
                 (index, state)
             }
         };
         let declared = &self.config().formats;
+        let own = declared.own.id();
+        if declared.own.has_hook && to.agreed.id() == own && format.id() != own {
+            let state = replica()?.upgrade_state(&format, &state);
+            return Ok((index, limited(state.map_err(|it| BackupError::State(it.to_string()))?)?));
+        }
         let from = declared.bind(&format).expect("the format has been checked or applied");
         Ok((index, limited(declared.convert_state(state, &from, to).map_err(BackupError::State)?)?))
     }

@@ -11,6 +11,7 @@ use crate::{
         machine::LeadershipPreference,
         outage::Title,
         report::GroupProfile,
+        state::logged_format,
         storage::{DiskStore, MachineFormat, StorageError},
     },
     id::{GroupId, UniqueId},
@@ -113,7 +114,11 @@ impl GroupConfig {
         let stored = store.read(&self.id, |it| it.last_index().map(|_| (it.id, it.machine)));
         let Some((member, machine)) = stored.flatten() else { return Ok(None) };
         let format = store.format_of(member, machine);
-        self.check_format(machine, format, || store.types_of(&self.id, machine)).map(Some)
+        let checked = self.check_format(machine, format, || store.types_of(&self.id, machine));
+        // A member names the format of its snapshot only once it is online.
+        let switched = || logged_format(&store.snapshot_of(&self.id)?);
+        let held = |refusal| switched().filter(|it| self.formats.bind(it).is_ok()).ok_or(refusal);
+        checked.or_else(held).map(Some)
     }
 
     /// Returns the group id, which derives from the key and the state machine's signature.

@@ -1,6 +1,6 @@
 //! The formats that a program declares for a group, and the verdict on any other.
 
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
 use bytes::Bytes;
 
@@ -227,6 +227,18 @@ impl DeclaredFormats {
             return Err(FormatRefusal::Opaque);
         }
         (self.translate)(reader, writer).map(Some).map_err(FormatRefusal::Unreadable)
+    }
+
+    /// Returns true if the formats differ, and `reader` holds all of `writer`.
+    pub(crate) fn holds(&self, reader: &Format, writer: &Format) -> bool {
+        let translation = self.translation(reader, writer).ok().flatten();
+        translation.is_some_and(|it| it.first_limit().is_none())
+    }
+
+    /// Returns `Greater` if `one` is newer than `other`, and `None` if a migration lies between them.
+    pub(crate) fn compare(&self, one: &Format, other: &Format) -> Option<Ordering> {
+        let rank = |own: &Format, other| (own.version(), self.holds(own, other));
+        Self::shares_commands(one, other).then(|| rank(one, other).cmp(&rank(other, one)))
     }
 
     /// Returns true if the commands of one format mean the same in the other.

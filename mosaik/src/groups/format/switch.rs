@@ -53,7 +53,7 @@ pub enum HoldReason {
     ByHand,
     /// Its group has reformed, and has fewer voters than before.
     LostMembers,
-    /// It leads a group in memory, and its migration has failed on a copy of the state.
+    /// It leads a group in memory, and its migration or `on_upgrade` has failed on a copy of the state.
     MigrationFails,
 }
 
@@ -130,10 +130,11 @@ impl SwitchView {
             .filter(|peer| self.voters.contains(*peer) && !self.restarted.contains(*peer))
             .count();
         if target.migrates && votes >= majority(self.voters.len()) {
-            return SwitchDecision::Switch(ready);
+            holds.clear();
         }
-        if !target.migrates && !self.is_requested {
-            let by_hand = claims().filter(|(_, claim)| claim.upgrade == Upgrade::ByHand);
+        if !self.is_requested {
+            let by_hand =
+                claims().filter(|(_, it)| it.upgrade == Upgrade::ByHand && !target.migrates);
             holds.extend(by_hand.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::ByHand }));
             let awaits = |it: &FormatClaim| usize::from(it.awaited_voters) > self.voters.len();
             let reformed = claims().find(|(_, claim)| awaits(claim));

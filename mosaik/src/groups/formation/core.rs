@@ -1,5 +1,7 @@
 //! The formation state machine: input handling and the state that all phases share.
 
+use std::{cmp::Ordering, collections::BTreeMap};
+
 use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -60,8 +62,9 @@ pub(crate) struct Formation {
     pub(super) recovers_until: Option<Instant>,
     pub(super) has_ticket: bool,
     pub(super) veto: Veto,
-    /// True for each rival that has switched its format more often, and false for each that has less often.
-    pub(super) newer_rivals: std::collections::BTreeMap<IncarnationId, bool>,
+    /// The types of each rival relative to this incarnation's, if they differ: `Greater` for newer ones,
+    /// and `None` if a migration lies between.
+    pub(super) rival_types: BTreeMap<IncarnationId, Option<Ordering>>,
     /// See [`Self::set_history`].
     pub(super) history: Option<Box<HistorySummary>>,
     pub(super) now: Instant,
@@ -101,7 +104,7 @@ impl Formation {
             recovers_until: None,
             has_ticket: true,
             veto: Veto::default(),
-            newer_rivals: Default::default(),
+            rival_types: BTreeMap::new(),
             history: None,
             now,
             wake: None,
@@ -160,11 +163,8 @@ impl Formation {
         self.veto = veto;
     }
 
-    pub(crate) fn set_newer_rivals(
-        &mut self,
-        rivals: std::collections::BTreeMap<IncarnationId, bool>,
-    ) {
-        self.newer_rivals = rivals;
+    pub(crate) fn set_rival_types(&mut self, types: BTreeMap<IncarnationId, Option<Ordering>>) {
+        self.rival_types = types;
     }
 
     /// Turns an observer into a node that may found and vote.

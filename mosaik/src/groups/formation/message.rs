@@ -1,5 +1,7 @@
 //! The messages that formations exchange over bonds.
 
+use std::cmp::{Ordering, Reverse};
+
 use serde::{Deserialize, Serialize};
 
 use crate::groups::{
@@ -31,25 +33,27 @@ impl ContestScore {
         (self.index, self.voters, other.incarnation) > (other.index, other.voters, self.incarnation)
     }
 
-    /// The rule under replay. The side that would drop more calls wins, then an ancestor, then the only
-    /// side with calls that the other lacks, then more voters, then the smaller id.
+    /// The rule under replay. The side that would drop more calls wins, then the one with newer types,
+    /// then an ancestor, then the only side with calls that the other lacks, then more voters, then the smaller id.
     pub(super) fn outlasts(
         &self,
         ours: &HistorySummary,
         other: &Self,
         theirs: &HistorySummary,
+        types: Ordering,
     ) -> bool {
-        let rank = |score: &Self, own: &HistorySummary, rival: &HistorySummary| {
+        let rank = |score: &Self, own: &HistorySummary, rival: &HistorySummary, is_newer: bool| {
             let (loss, id) = (own.loss_against(rival), score.incarnation);
             (
                 loss.unwrap_or(0),
+                is_newer,
                 rival.lineage.contains(id),
                 loss.is_some(),
                 score.voters,
-                std::cmp::Reverse(id),
+                Reverse(id),
             )
         };
-        rank(self, ours, theirs) > rank(other, theirs, ours)
+        rank(self, ours, theirs, types.is_gt()) > rank(other, theirs, ours, types.is_lt())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Contests between incarnations of one group: when two meet, one yields.
 
-use std::collections::BTreeSet;
+use std::{cmp::Ordering, collections::BTreeSet};
 
 use rand::RngExt;
 
@@ -151,10 +151,10 @@ impl Formation {
         }
         let winner = score(state, view);
         let Some(ours) = self.contest_history() else { return };
-        let has_lost = match self.newer_rivals.get(&challenger.incarnation) {
-            // The calls of a newer format cannot be replayed in an older one.
-            Some(is_newer) => *is_newer,
-            None if self.config.replays => challenger.outlasts(theirs, &winner, &ours),
+        let types = self.rival_types.get(&challenger.incarnation).unwrap_or(&Some(Ordering::Equal));
+        // No call is replayed across a migration.
+        let has_lost = match types.filter(|_| self.config.replays) {
+            Some(types) => challenger.outlasts(theirs, &winner, &ours, types),
             None => challenger.beats(&winner),
         };
         if has_lost {

@@ -43,7 +43,10 @@ pub(crate) enum RestoreError {
     Version(u8),
     #[error("the snapshot's head is damaged")]
     Malformed,
-    #[error("the state machine refused the snapshot: {0}")]
+    #[error(
+        "the state machine refused the snapshot: {0}; if an earlier release of mosaik wrote it, upgrade \
+         mosaik first, with unchanged types"
+    )]
     Machine(#[from] DecodeError),
     /// The machine is not deterministic, or panics outside of `apply`.
     #[error("the state machine panicked at command {0} while its state was rebuilt")]

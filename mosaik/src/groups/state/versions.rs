@@ -163,8 +163,9 @@ impl VersionedMachine {
         index: Index,
     ) -> Result<Option<String>, RestoreError> {
         let (from, next) = (self.binding.clone(), self.bind(to)?);
-        if to.has_hook && next.up.is_some() {
-            let advice = format!("the log holds a switch to {to}: run that version once");
+        if to.has_hook && (next.up.is_some() || !self.declared.holder(&next).has_hook) {
+            let advice =
+                format!("the log holds a switch to {to} with `on_upgrade`: run that program once");
             return Err(RestoreError::Migration(advice));
         }
         let failed = |error: &dyn std::fmt::Display| RestoreError::Migration(error.to_string());

@@ -2,6 +2,9 @@
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
 use super::{
     DiskStore, MachineFormat, StorageError,
     change::StoredMembers,
@@ -9,11 +12,19 @@ use super::{
 };
 use crate::{
     groups::{format::Format, member::MemberId},
-    id::Digest,
+    id::{Digest, GroupId},
     schema,
 };
 
 const FORMAT: &str = "format";
+
+#[derive(Default, Serialize, Deserialize)]
+struct FormatFile {
+    /// See [`FormatClaim::awaited_voters`](crate::groups::format::FormatClaim::awaited_voters).
+    awaited_voters: u8,
+    /// The member's latest formats.
+    formats: Vec<Format>,
+}
 
 /// Returns the number in the name of a member's file. It does not depend on the group's id, which
 /// changes while a log is set aside.
@@ -21,8 +32,8 @@ fn number(member: MemberId) -> u64 {
     number_of(&Digest::hash(&schema::encode(&member).unwrap_or_default()))
 }
 
-/// Returns a member's latest formats; none if the file is missing or damaged.
-fn read_all(folder: &StoreFolder, member: MemberId) -> Vec<Format> {
+/// A file that is missing or damaged counts as empty.
+fn read_all(folder: &StoreFolder, member: MemberId) -> FormatFile {
     let file = folder.disk.read(&folder.file(number(member), FORMAT)).unwrap_or_default();
     let sound = file.split_last_chunk::<32>().filter(|(body, hash)| blake3::hash(body) == **hash);
     sound.and_then(|(body, _)| schema::decode(body).ok()).unwrap_or_default()
@@ -34,7 +45,7 @@ pub(crate) fn read_format(
     member: MemberId,
     machine: MachineFormat,
 ) -> Option<Arc<Format>> {
-    read_all(folder, member).into_iter().find(|it| it.machine == machine).map(Arc::new)
+    read_all(folder, member).formats.into_iter().find(|it| it.machine == machine).map(Arc::new)
 }
 
 /// Returns the files that no stored member needs.
@@ -56,21 +67,33 @@ impl DiskStore {
         read_format(&self.folder, member, machine)
     }
 
+    /// Returns the number of voters that the member's switch has waited for. It blocks.
+    pub(crate) fn awaited_voters(&self, member: MemberId) -> u8 {
+        read_all(&self.folder, member).awaited_voters
+    }
+
+    /// Returns the snapshot of a group's member, if it has a sound one. It blocks.
+    pub(crate) fn snapshot_of(&self, group: &GroupId) -> Option<Bytes> {
+        self.read(group, |member| member.snapshot.clone())??.read(&self.folder).ok()
+    }
+
     /// Stores a format before the member names it. The one that it names so far stays.
     pub(crate) async fn store_format(
         &self,
         member: MemberId,
         format: Arc<Format>,
         named: MachineFormat,
+        awaited_voters: u8,
     ) -> Result<(), StorageError> {
         let write = move |folder: StoreFolder| async move {
-            let mut formats = read_all(&folder, member);
-            if format.parts.is_empty() || formats.iter().any(|it| it.machine == format.machine) {
+            let FormatFile { awaited_voters: before, mut formats } = read_all(&folder, member);
+            if !format.parts.is_empty() && formats.iter().all(|it| it.machine != format.machine) {
+                formats.retain(|it| it.machine == named);
+                formats.push(Arc::unwrap_or_clone(format));
+            } else if awaited_voters == before {
                 return Ok(());
             }
-            formats.retain(|it| it.machine == named);
-            formats.push(Arc::unwrap_or_clone(format));
-            let body = schema::encode(&formats).unwrap_or_default();
+            let body = schema::encode(&FormatFile { awaited_voters, formats }).unwrap_or_default();
             let file = [&body[..], blake3::hash(&body).as_bytes()].concat();
             folder.replace(&folder.file(number(member), FORMAT), &file).await
         };

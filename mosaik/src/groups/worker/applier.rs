@@ -154,6 +154,7 @@ impl ReplicaApplier {
         formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
         self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));
         if before.is_some_and(|it| it.agreed.id() != agreed.id()) && formats.is_upgraded() {
+            formats.set_awaited_voters(0);
             let (config, index) = (self.core.config(), self.replica.index());
             tracing::info!(group = %config.id.fmt_short(), %index, "{} has switched to {agreed}", config.title.name);
             self.core.emit(GroupEvent::Upgraded { version: agreed.version() });

@@ -34,7 +34,7 @@ impl Worker {
         let veto =
             self.peers.refusals().veto(self.peers.candidates(), self.formation.incarnation());
         self.formation.set_veto(veto);
-        self.formation.set_newer_rivals(upgrades::rivals_by_generation(&self.cx, &self.peers));
+        self.formation.set_rival_types(upgrades::rival_types(&self.cx, &self.peers));
         if let Some(active) = self.raft.active().filter(|_| !matches!(input, Input::Raft(_))) {
             self.step(Input::Raft(active.formation_view())).await;
         }

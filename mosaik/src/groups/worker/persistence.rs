@@ -11,8 +11,9 @@ use super::{
     rollback, spec,
 };
 use crate::groups::{
-    MemberState,
+    MachineFormat, MemberState,
     bonds::BondHandle,
+    format::Format,
     formation::{Formation, Input},
     member::{IncarnationId, MemberId},
     raft::{RaftNode, Timing, stored_voters},
@@ -119,6 +120,7 @@ impl Persistence {
             base.and_then(|it| Some((config.formats.bind(&it).ok()?, it)))
         {
             core.formats().begin_log(base, binding, 0);
+            core.formats().set_awaited_voters(store.awaited_voters(member));
         }
         formation.resume(member, incarnation, decode_timing(timing, spec::timing(config)));
         if store.is_refused(member).await {
@@ -141,7 +143,7 @@ impl Persistence {
         };
         if let Some(base) = base {
             // Earlier releases have not stored it.
-            store.store_format(stored.member.id, base, stored.member.machine).await?;
+            store_format(cx, &store, stored.member.id, base, stored.member.machine).await?;
         }
         let timing = decode_timing(stored.member.timing, spec::timing(cx.config()));
         Ok(Some((stored, timing)))
@@ -163,12 +165,12 @@ impl Persistence {
         member.timing = encode_timing(timing, spec::timing(config));
         if let Some(initial) = start.take_snapshot() {
             initial.store(store, &mut member).await?;
-            store.store_format(me, base.clone(), base.machine).await?;
+            store_format(cx, store, me, base.clone(), base.machine).await?;
         }
         let store = store.clone();
         let log = self.execute(cx, plan_creation(member, start, is_retained)).await?;
         // The first write creates the folder. An empty log needs no format yet.
-        store.store_format(me, base.clone(), base.machine).await.map(|()| log)
+        store_format(cx, &store, me, base.clone(), base.machine).await.map(|()| log)
     }
 
     /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.
@@ -235,7 +237,7 @@ impl Persistence {
         let is_covered =
             formats.generation == 0 || of_snapshot.is_some_and(|it| it.id() == agreed.id());
         is_covered
-            && store.store_format(node.me(), agreed.clone(), named).await.is_ok()
+            && store_format(cx, store, node.me(), agreed.clone(), named).await.is_ok()
             && log.write(StoredChange::Machine(agreed.machine)).await.is_ok()
     }
 
@@ -282,6 +284,16 @@ fn encode_timing(timing: Timing, configured: Timing) -> Option<[Duration; 3]> {
 fn decode_timing(stored: Option<[Duration; 3]>, configured: Timing) -> Timing {
     let Some([heartbeat, election_min, election_max]) = stored else { return configured };
     Timing { heartbeat, election_min, election_max }
+}
+
+async fn store_format(
+    cx: &WorkerContext,
+    store: &DiskStore,
+    member: MemberId,
+    format: Arc<Format>,
+    named: MachineFormat,
+) -> Result<(), StorageError> {
+    store.store_format(member, format, named, cx.core.formats().claim().awaited_voters).await
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Follows the formats of the members: chooses the format of a new log, and logs the switch.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
@@ -17,9 +17,12 @@ use crate::{
         format::{
             Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView, UpgradeHold,
         },
+        formation::FormationStatus,
+        index::Term,
         member::IncarnationId,
         raft::RaftNode,
-        state::{self, Control, LogPayload, RestoreError},
+        replay::apply_log,
+        state::{Control, LogPayload, RestoreError},
     },
     id::PeerId,
     transport::CloseReason,
@@ -47,7 +50,7 @@ pub(super) struct Upgrades {
     requested_until: Option<Instant>,
     /// The number of voters of the incarnation that this member has left last.
     voters_before: u8,
-    /// Receives whether the migration that is being tried works.
+    /// Receives whether the switch that is being tried works.
     trial: Option<oneshot::Receiver<bool>>,
     has_failed_trial: bool,
 }
@@ -121,7 +124,7 @@ impl Upgrades {
             return UpgradeStep::Transfer(ready);
         }
         // A failure at the switch ends all members, and a state in memory with them.
-        if flags.outdated
+        if (flags.outdated || own.has_hook)
             && cx.config().storage == Storage::Memory
             && let Some(pause) = self.poll_trial(cx, active)
         {
@@ -136,7 +139,7 @@ impl Upgrades {
         UpgradeStep::Wait(self.retry_at)
     }
 
-    /// Tries the migration on a copy of the state. Returns the time to wait, or `None` if it works.
+    /// Tries the migration or `on_upgrade` on a copy of the state. Returns the time to wait, or `None` if it works.
     fn poll_trial(&mut self, cx: &WorkerContext, active: &ActiveIncarnation) -> Option<Duration> {
         let trial = self.trial.get_or_insert_with(|| {
             let (core, node, (done, trial)) = (cx.core.clone(), active.node().clone(), oneshot::channel());
@@ -145,7 +148,7 @@ impl Upgrades {
                 if let Err(error) = &result {
                     let (group, name) = (core.config().id.fmt_short(), &core.config().title.name);
                     tracing::error!(%group, %error, "{name} cannot be migrated, and stays at its previous \
-                        version; correct `migrate`, or roll back");
+                        version; correct `migrate` or `on_upgrade`, or roll back");
                 }
                 let _ = done.send(result.is_ok());
             });
@@ -161,15 +164,14 @@ impl Upgrades {
 
 /// Returns `None` if the member's log has ended meanwhile.
 async fn try_migration(core: &MemberState, node: &RaftNode) -> Option<Result<(), String>> {
-    let (log, declared) = (core.formats().log()?, core.config().formats.clone());
+    let replica = core.replica_factory.get()?().with_base(core.formats().log()?.base);
+    let switch = [(Term::zero(), LogPayload::switch(0, &core.config().formats.own))];
     let snapshot = node.encode_state().await?;
-    let convert = move || {
+    let apply = move || {
         let snapshot = snapshot.map_err(|error| error.to_string())?;
-        let (_, _, state) = state::machine_state(&snapshot).map_err(|error| error.to_string())?;
-        let own = FormatBinding::equal(declared.own.clone());
-        declared.convert_state(state, &log.binding, &own).map(drop)
+        apply_log(replica, Some(&snapshot), &switch).map(drop).map_err(|error| error.to_string())
     };
-    core.tasks().blocking("groups.migration", convert).await
+    core.tasks().blocking("groups.migration", apply).await
 }
 
 fn hold(cx: &WorkerContext, active: &ActiveIncarnation, holds: Vec<UpgradeHold>) -> UpgradeStep {
@@ -223,19 +225,21 @@ pub(super) fn is_mixed(cx: &WorkerContext, peers: &KnownPeers) -> bool {
     ours.log.is_some_and(|log| claims.any(|claim| claim.own != log.agreed))
 }
 
-/// Returns true for each rival of a higher generation, and false for each of a lower one.
-pub(super) fn rivals_by_generation(
+/// Compares the agreed format of each rival that has another with this member's.
+pub(super) fn rival_types(
     cx: &WorkerContext,
     peers: &KnownPeers,
-) -> BTreeMap<IncarnationId, bool> {
-    let Some(ours) = cx.core.formats().claim().log else { return BTreeMap::new() };
-    let rank = |(peer, claim): (&PeerId, FormatClaim)| {
-        let theirs =
-            claim.log.filter(|it| it.agreed != ours.agreed && it.generation != ours.generation)?;
+) -> BTreeMap<IncarnationId, Option<Ordering>> {
+    let formats = cx.core.formats();
+    let Some(ours) = formats.claim().log else { return BTreeMap::new() };
+    let compare = |(peer, claim): (&PeerId, FormatClaim)| {
+        let theirs = claim.log.filter(|it| it.agreed != ours.agreed)?;
         let incarnation = peers.statuses().get(peer).filter(|it| it.leading)?.incarnation?;
-        Some((incarnation, theirs.generation > ours.generation))
+        let [one, other] = [theirs, ours].map(|it| formats.get(it.agreed));
+        let types = formats.declared.compare(&*one?, &*other?);
+        Some((incarnation, types.map(|it| it.then(theirs.generation.cmp(&ours.generation)))))
     };
-    peers.claims().filter_map(rank).collect()
+    peers.claims().filter_map(compare).collect()
 }
 
 /// Chooses the base format of a new incarnation: the oldest of the bonded writers that this program
@@ -247,9 +251,7 @@ pub(super) fn found_log(cx: &WorkerContext, peers: &KnownPeers) -> Result<bool, 
         .claims()
         .filter(|(peer, _)| peers.statuses().get(*peer).is_some_and(|it| !it.observer));
     for format in writers.filter_map(|(_, claim)| formats.get(claim.own)) {
-        let is_older = format.version() < base.version()
-            || (formats.declared.translation(&base, &format))
-                .is_ok_and(|it| it.is_some_and(|it| it.first_limit().is_none()));
+        let is_older = format.version() < base.version() || formats.declared.holds(&base, &format);
         if is_older && formats.declared.bind(&format).is_ok() {
             base = format;
         }
@@ -271,7 +273,11 @@ pub(super) fn join_log(
 ) -> Result<bool, RestoreError> {
     let formats = cx.core.formats();
     let members = peers.statuses().iter().filter(|(_, it)| it.incarnation == Some(incarnation));
-    let Some((leader, _)) = members.max_by_key(|(_, status)| (status.leading, status.open)) else {
+    // Members of an earlier release make no claim.
+    let rank = |(peer, status): &(&PeerId, &FormationStatus)| {
+        (peers.claim(peer).is_some_and(|it| it.log.is_some()), status.leading, status.open)
+    };
+    let Some((leader, _)) = members.max_by_key(rank) else {
         return Ok(false);
     };
     let own = || Some((Arc::clone(&formats.declared.own), Arc::clone(&formats.declared.own), 0));
@@ -279,7 +285,7 @@ pub(super) fn join_log(
         let log = claim.log?;
         Some((formats.get(log.base)?, formats.get(log.agreed)?, log.generation))
     };
-    // An earlier release bonds only with members that have its types.
+    // An earlier release bonds only with members that have its commands and responses.
     let Some((base, agreed, generation)) = peers.claim(leader).map_or_else(own, claimed) else {
         return Ok(false);
     };

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::Replica;
 use crate::{
     groups::{
@@ -84,6 +86,17 @@ impl Replica {
             _ => self.status.history.shrink_journal(0),
         }
         Ok(from)
+    }
+
+    /// Converts a state to this program's own format as a switch does, with `on_upgrade`.
+    pub(crate) fn upgrade_state(
+        mut self,
+        format: &Arc<Format>,
+        state: &[u8],
+    ) -> Result<Bytes, RestoreError> {
+        self.machine.load(format, state, Index::zero())?;
+        self.machine.switch(&self.machine.declared().own.clone(), Index::zero())?;
+        self.machine.freeze().encode().map_err(|error| RestoreError::Migration(error.to_string()))
     }
 
     /// Replaces the state after [`Step::Begin`] or [`Step::Replace`]. Returns true for a start state
