@@ -196,10 +196,8 @@ impl MemberFormats {
         self.state.lock().holds.clone()
     }
 
-    /// Returns true if the holds have changed.
-    pub(crate) fn set_holds(&self, holds: Vec<UpgradeHold>) -> bool {
-        let known = &mut self.state.lock().holds;
-        std::mem::replace(known, holds) != *known
+    pub(crate) fn set_holds(&self, holds: Vec<UpgradeHold>) {
+        self.state.lock().holds = holds;
     }
 
     pub(crate) fn not_yet(&self, needs: Box<str>) -> NotYet {

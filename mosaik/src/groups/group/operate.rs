@@ -80,6 +80,7 @@ impl<M: StateMachine> Group<M> {
     /// [`OperateError::Timeout`] if the group has not switched within `forward_timeout`; the request
     /// ends then. [`OperateError::GroupTerminated`] if the group has ended on this node.
     pub async fn upgrade(&self) -> Result<(), OperateError> {
+        tracing::info!("{}: this program requests the switch", self.core().config().title.name);
         self.core().operate(Operation::Upgrade).await
     }
 

@@ -153,10 +153,18 @@ impl ReplicaApplier {
         let base = formats.log().filter(|_| generation > 0).map_or(agreed.clone(), |log| log.base);
         formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
         self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));
-        if before.is_some_and(|it| it.agreed.id() != agreed.id()) && formats.is_upgraded() {
+        if before.as_ref().is_some_and(|it| it.agreed.id() == agreed.id()) {
+            return;
+        }
+        let (config, index) = (self.core.config(), self.replica.index());
+        let (group, name, own) = (config.id.fmt_short(), &config.title.name, &config.formats.own);
+        if binding.is_partial {
+            tracing::info!(%group, "{name} works in {agreed}, of which this reader's {own} shows a part");
+        } else if !formats.is_upgraded() {
+            tracing::info!(%group, "{name} works in {agreed} until it switches to this node's {own}");
+        } else if before.is_some() {
             formats.set_awaited_voters(0);
-            let (config, index) = (self.core.config(), self.replica.index());
-            tracing::info!(group = %config.id.fmt_short(), %index, "{} has switched to {agreed}", config.title.name);
+            tracing::info!(%group, %index, "{name} has switched to {agreed}");
             self.core.emit(GroupEvent::Upgraded { version: agreed.version() });
         }
     }

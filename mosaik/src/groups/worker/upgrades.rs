@@ -45,6 +45,8 @@ pub(super) enum UpgradeStep {
 pub(super) struct Upgrades {
     /// The claim in the status that was published last.
     published: Option<FormatClaim>,
+    /// The holds that this member has logged as the leader.
+    logged: Vec<UpgradeHold>,
     retry_at: Option<Instant>,
     /// The end of an operator's request for the switch.
     requested_until: Option<Instant>,
@@ -103,10 +105,14 @@ impl Upgrades {
         peers: &KnownPeers,
     ) -> UpgradeStep {
         let (formats, flags, now) = (cx.core.formats(), active.flags(), Instant::now());
+        let logged = std::mem::take(&mut self.logged);
         let Some(view) = switch_view(cx, active, peers) else { return UpgradeStep::Wait(None) };
         let ready = match view.decide() {
-            SwitchDecision::Stay => return hold(cx, active, Vec::new()),
-            SwitchDecision::Wait(holds) => return hold(cx, active, holds),
+            SwitchDecision::Stay => return hold(cx, Vec::new(), false),
+            SwitchDecision::Wait(holds) => {
+                self.logged = if active.leads() { holds.clone() } else { Vec::new() };
+                return hold(cx, holds, active.leads() && self.logged != logged);
+            }
             SwitchDecision::Switch(ready) => ready,
         };
         let failed = UpgradeHold { peer: view.me, reason: HoldReason::MigrationFails };
@@ -174,11 +180,14 @@ async fn try_migration(core: &MemberState, node: &RaftNode) -> Option<Result<(),
     core.tasks().blocking("groups.migration", apply).await
 }
 
-fn hold(cx: &WorkerContext, active: &ActiveIncarnation, holds: Vec<UpgradeHold>) -> UpgradeStep {
-    let text = Vec::from_iter(holds.iter().map(ToString::to_string)).join(", ");
-    if cx.core.formats().set_holds(holds) && active.leads() && !text.is_empty() {
-        tracing::info!(group = %cx.group(), "{} waits to switch to newer types: {text}", cx.name());
+fn hold(cx: &WorkerContext, holds: Vec<UpgradeHold>, logs: bool) -> UpgradeStep {
+    if logs {
+        let text = Vec::from_iter(holds.iter().map(ToString::to_string)).join(", ");
+        let is_due = holds.iter().all(|it| it.reason.yields_to_operator());
+        let advice = if is_due { "; run `mosaik groups upgrade`" } else { "" };
+        tracing::info!(group = %cx.group(), "{} waits to switch to newer types: {text}{advice}", cx.name());
     }
+    cx.core.formats().set_holds(holds);
     UpgradeStep::Wait(None)
 }
 
@@ -291,10 +300,6 @@ pub(super) fn join_log(
     };
     formats.set_awaited_voters(peers.claim(leader).map_or(0, |claim| claim.awaited_voters));
     let binding = bind(cx, &agreed)?;
-    if agreed.id() != formats.declared.own.id() && !binding.is_partial {
-        let (name, own) = (cx.name(), &formats.declared.own);
-        tracing::info!(group = %cx.group(), "{name} works in {agreed} until it switches to this node's {own}");
-    }
     formats.begin_log(base, binding, generation);
     Ok(true)
 }
