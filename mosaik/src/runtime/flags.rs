@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     discovery::{Bootstrap, Label},
-    groups::Storage,
+    groups::{Storage, Upgrade},
     network::AddressServer,
     system::text::switch,
 };
@@ -183,6 +183,11 @@ pub(crate) struct MosaikFlags {
     /// [env: MOSAIK_STORAGE]
     #[arg(long, id = "mosaik-storage", value_name = "KIND", value_parser = parsed::<Storage>)]
     pub(crate) storage: Option<Storage>,
+
+    /// When groups and collections that do not say otherwise switch to newer types: automatic, or
+    /// by-hand, which waits for `mosaik groups upgrade` [env: MOSAIK_UPGRADE]
+    #[arg(long, id = "mosaik-upgrade", value_name = "WHEN", value_parser = parsed::<Upgrade>)]
+    pub(crate) upgrade: Option<Upgrade>,
 
     /// Address at which metrics are served for Prometheus, with /healthz and /readyz [env:
     /// MOSAIK_PROMETHEUS_ADDR]

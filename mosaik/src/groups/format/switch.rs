@@ -23,7 +23,7 @@ impl FromStr for Upgrade {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
+        match &*text.to_ascii_lowercase() {
             "automatic" => Ok(Self::Automatic),
             "by-hand" => Ok(Self::ByHand),
             _ => Err("expected `automatic` or `by-hand`"),
@@ -43,6 +43,7 @@ pub struct UpgradeHold {
 
 /// The reason for an [`UpgradeHold`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum HoldReason {
     /// It runs other types.
@@ -59,7 +60,8 @@ pub enum HoldReason {
 
 impl HoldReason {
     /// Returns true if an operator can overrule it.
-    pub(crate) fn yields_to_operator(self) -> bool {
+    #[must_use]
+    pub fn yields_to_operator(self) -> bool {
         matches!(self, Self::ByHand | Self::LostMembers)
     }
 

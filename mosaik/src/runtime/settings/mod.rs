@@ -32,7 +32,7 @@ use super::{
 use crate::{
     Network,
     discovery::{self, Bootstrap, Label},
-    groups::Storage,
+    groups::{self, Storage, Upgrade},
     id::Tag,
     lifecycle::Shutdown,
     network::{AddressServer, AddressServices, NetworkBuilder},
@@ -47,6 +47,7 @@ pub(crate) struct ProgramSettings {
     pub(crate) labels: Vec<Label>,
     pub(crate) offline: bool,
     storage: Storage,
+    upgrade: Upgrade,
     pub(crate) relays: RelayMode,
     pub(crate) address_services: AddressServices,
     pub(crate) address_servers: Vec<AddressServer>,
@@ -95,6 +96,12 @@ impl ProgramSettings {
                 Some(storage) => storage,
                 None => env
                     .value("MOSAIK_STORAGE", "kind of storage: memory or disk", parsed)?
+                    .unwrap_or_default(),
+            },
+            upgrade: match flags.upgrade {
+                Some(upgrade) => upgrade,
+                None => env
+                    .value("MOSAIK_UPGRADE", "way to upgrade: automatic or by-hand", parsed)?
                     .unwrap_or_default(),
             },
             relays: relays::mode(or_else(flags.relay, || env.list("MOSAIK_RELAY", "URL", parsed))?),
@@ -166,6 +173,7 @@ impl ProgramSettings {
             .named(&network.name)
             .with_discovery(discovery)
             .with_storage(self.storage)
+            .with_groups(groups::Config::builder().with_upgrade(self.upgrade))
             .with_inspection(self.inspection)
             .with_shutdown_timeout(self.shutdown_timeout)
             .with_relay_mode(self.relays.clone())

@@ -255,9 +255,10 @@ fn variables_and_flags_accept_common_notations() {
         ("MOSAIK_BIND", "\":9000, localhost:4701\"\r"),
         ("MOSAIK_TAG", "'x','y'"),
         ("MOSAIK_STORAGE", "'Disk'"),
+        ("MOSAIK_UPGRADE", "By-Hand\r"),
     ];
     let line = "app|--data-dir|dd\r|--offline=True|--bind|:9000|--bind|localhost:4701\r|--tag|x|\
-        --tag|y\r|--storage|'Disk'";
+        --tag|y\r|--storage|'Disk'|--upgrade|by-hand";
     let (program, argv) = (clap::Command::new("app"), line.split('|').map(OsString::from));
     let (flags, _) = crate::runtime::flags::parse(program, NetworkCount::One, argv).unwrap();
     for settings in [resolve(MosaikFlags::default(), &env), resolve(flags, &[])] {
@@ -267,6 +268,8 @@ fn variables_and_flags_accept_common_notations() {
         assert_eq!(network.bind, ["0.0.0.0:9000", "127.0.0.1:4701"].map(|it| it.parse().unwrap()));
         assert_eq!(settings.tags[1..], ["x", "y"].map(Tag::from));
         assert_eq!((settings.offline, settings.storage), (true, Storage::Disk));
+        let groups = settings.builder(network).config().groups.clone().build().unwrap();
+        assert_eq!(groups.upgrade, Upgrade::ByHand);
     }
 }
 
@@ -279,4 +282,5 @@ fn invalid_variable_is_named_in_the_error() {
     );
     assert!(resolve(MosaikFlags::default(), &[("MOSAIK_OFFLINE", "maybe")]).is_err());
     assert!(resolve(MosaikFlags::default(), &[("MOSAIK_LABEL", "eu")]).is_err());
+    assert!(resolve(MosaikFlags::default(), &[("MOSAIK_UPGRADE", "manual")]).is_err());
 }
