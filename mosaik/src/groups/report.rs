@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Groups, OperateError,
+    Groups, OperateError, UpgradeStatus,
     content::{CollectionContent, FieldReport},
     group::{MemberState, Operation},
     key::GroupKey,
@@ -52,6 +52,10 @@ pub struct MemberReport {
     /// Its health; `None` from a node of a release that does not report it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub health: Option<MemberHealthReport>,
+    /// The version in which its group works; `None` while it is in no group, and from a node of a
+    /// release that does not report it.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub upgrade: Option<UpgradeStatus>,
 }
 
 /// The health of a member, and of its group as the member sees it.
@@ -71,8 +75,16 @@ pub struct MemberHealthReport {
 }
 
 impl MemberReport {
-    /// The options that must be equal on all members. Members that differ in one do not connect.
+    /// The options in which members that differ may refuse each other. See [`Self::requires_equal`].
     pub const AGREED_OPTIONS: [&str; 5] = ["quorum", "storage", "tickets", "version", "schema"];
+
+    /// Returns true if any difference in this option keeps the member from the others. Version and
+    /// schema differ during an upgrade, so for them its [health](Self::health) has the verdict.
+    #[must_use]
+    pub fn requires_equal(&self, option: &str) -> bool {
+        let may_evolve = self.health.is_some() && matches!(option, "version" | "schema");
+        Self::AGREED_OPTIONS.contains(&option) && !may_evolve
+    }
 
     /// Returns the cause if the group has failed on this node.
     #[must_use]
@@ -170,6 +182,7 @@ impl MemberState {
                 tolerated_failures: self.tolerated_failures(),
                 evicted: peers(&mut members.voters.intersection(&self.blocked.load())),
             }),
+            upgrade: self.formats().status(),
         }
     }
 }

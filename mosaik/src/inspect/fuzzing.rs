@@ -6,7 +6,7 @@ use bytes::Bytes;
 use iroh::SecretKey;
 
 use super::{
-    CallerReport, InspectRefusal, NodeHealthReport, NodeReport, Schema,
+    CallerReport, DeclaredTypes, InspectRefusal, NodeHealthReport, NodeReport, Schema,
     protocol::{GroupOperation, InspectRequest, InspectResponse, KeyProof},
     report::ReportExtension,
 };
@@ -14,7 +14,7 @@ use crate::{
     groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter, content::RowWrite},
     id::UniqueId,
     schema::{
-        self,
+        self, checked_schema_of,
         declaration::{Declarations, SchemaChoice},
         schema_of,
     },
@@ -35,13 +35,14 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectRequest::Change { group: id, proof, change: GroupChange::Evict(peer) },
         InspectRequest::Download(Duration::MAX),
         InspectRequest::DescribeExtended(SchemaChoice::None),
+        InspectRequest::Types(id),
         InspectRequest::Operate {
             group: id,
             proof,
             operation: GroupOperation::Backup { is_local: true },
         },
     ];
-    let types = [("request", schema_of::<Sample>())];
+    let types = [("request", checked_schema_of::<Sample>())];
     let declaration =
         Declarations::new(SchemaChoice::All).declare((id, Some("prices")), None, types);
     let report = NodeReport {
@@ -62,6 +63,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let responses = [
         InspectResponse::Refused(InspectRefusal::Failed("no".into())),
         InspectResponse::Report(report.clone().into()),
+        InspectResponse::Types(DeclaredTypes::of(&report, id)),
         InspectResponse::ExtendedReport(report.into(), extension.into()),
         InspectResponse::Working(Some((1, 2))),
         InspectResponse::Backup { index: 7, bytes: 4 },

@@ -26,6 +26,7 @@ mod protocol;
 mod report;
 mod server;
 mod survey;
+mod types;
 
 use std::sync::Arc;
 
@@ -38,11 +39,13 @@ pub use self::{
     },
     error::{InspectError, InspectRefusal},
     overview::{
-        FlowOverview, FunctionOverview, GroupOverview, GroupStatus, HandlerErrors, MemberOverview,
-        MemberRole, MemberStatus, Overview, PeerOverview, PeerRate, StreamOverview,
+        FlowOverview, FunctionOverview, GroupOverview, GroupStatus, GroupVersion, HandlerErrors,
+        HoldOverview, MemberOverview, MemberRole, MemberStatus, Overview, PeerOverview, PeerRate,
+        StreamOverview, UpgradeOverview,
     },
     report::{NodeHealthReport, NodeReport},
     survey::Survey,
+    types::{DeclaredTypes, TypeConflict},
 };
 pub use crate::{
     functions::report::{CallerReport, HandlerReport},

@@ -12,10 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{InspectRefusal, NodeReport, report::ReportExtension};
+use super::{DeclaredTypes, InspectRefusal, NodeReport, report::ReportExtension};
 use crate::{
     groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter},
-    id::{GroupId, PeerId, StreamId},
+    id::{GroupId, PeerId, StreamId, UniqueId},
     schema::{self, Schema, declaration::SchemaChoice},
     transport::{self, CloseReason, decode_opening},
 };
@@ -79,6 +79,8 @@ pub(super) enum InspectRequest {
         proof: KeyProof,
         operation: GroupOperation,
     },
+    /// Requests the types of one stream or function, with their layouts.
+    Types(UniqueId),
 }
 
 /// A request that may take long. Its first response confirms only that it is admitted.
@@ -92,6 +94,8 @@ pub(super) enum GroupOperation {
     Restore,
     /// Uploads a [`RowWrite`](crate::groups::content::RowWrite), and ends with `Written`.
     Write,
+    /// Ends with `Done` when the group has switched to the member's types.
+    Upgrade,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +130,7 @@ pub(super) enum InspectResponse {
     Written {
         version: u64,
     },
+    Types(DeclaredTypes),
 }
 
 impl InspectRequest {
@@ -137,6 +142,7 @@ impl InspectRequest {
             }
             Self::Describe(_)
             | Self::DescribeExtended(_)
+            | Self::Types(_)
             | Self::Tap { .. }
             | Self::Read { .. } => RESPONSE_BYTES,
             Self::Operate { .. } => 2 * CHUNK_BYTES,

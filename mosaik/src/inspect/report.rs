@@ -1,6 +1,9 @@
 //! A node's report about itself.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +11,11 @@ use super::{
     CallerReport, ConsumerReport, Declaration, HandlerReport, MemberHealthReport, MemberReport,
     ProducerReport, SubscriptionReport, TypeReport,
 };
-use crate::{id::PeerId, schema};
+use crate::{
+    groups::UpgradeStatus,
+    id::{GroupId, PeerId},
+    schema,
+};
 
 /// All that a node declares, and the state of each part at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,19 +57,27 @@ pub(super) struct ReportExtension {
     node: Option<NodeHealthReport>,
     members: Vec<MemberHealthReport>,
     handler_errors: Vec<u64>,
+    #[serde(deserialize_with = "schema::or_default")]
+    upgrades: BTreeMap<GroupId, UpgradeStatus>,
 }
 
 impl ReportExtension {
     pub(super) fn of(report: &NodeReport) -> Self {
+        let upgrade = |it: &MemberReport| Some((it.declaration.id, it.upgrade.clone()?));
         Self {
             node: report.health.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
+            upgrades: report.members.iter().filter_map(upgrade).collect(),
         }
     }
 
-    pub(super) fn add_to(self, mut report: NodeReport) -> NodeReport {
+    pub(super) fn add_to(mut self, mut report: NodeReport) -> NodeReport {
         report.members.iter_mut().zip(self.members).for_each(|(it, new)| it.health = Some(new));
+        report
+            .members
+            .iter_mut()
+            .for_each(|it| it.upgrade = self.upgrades.remove(&it.declaration.id));
         let handlers = report.handlers.iter_mut().zip(self.handler_errors);
         handlers.for_each(|(it, errors)| it.errors = Some(errors));
         NodeReport { health: self.node, ..report }
@@ -112,5 +127,24 @@ impl NodeReport {
     pub fn functions(&self) -> impl Iterator<Item = &Declaration> {
         let called = self.callers.iter().map(|it| &it.declaration);
         self.handlers.iter().map(|it| &it.declaration).chain(called)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extension_without_upgrades_is_read_in_both_directions() {
+        let earlier = (None::<NodeHealthReport>, vec![MemberHealthReport::default()], vec![7_u64]);
+        let mut extension: ReportExtension =
+            schema::decode_prefix(&schema::encode(&earlier).unwrap()).unwrap();
+        assert!(extension.handler_errors == [7] && extension.upgrades.is_empty());
+
+        let status = schema::encode(&(1_u32, "old", 2_u32, "new", Vec::<u8>::new())).unwrap();
+        extension.upgrades.insert(GroupId::zero(), schema::decode(&status).unwrap());
+        let bytes = schema::encode(&extension).unwrap();
+        assert_eq!(schema::decode_prefix(&bytes), Ok(extension));
+        assert_eq!(schema::decode_prefix(&bytes), Ok(earlier));
     }
 }

@@ -6,6 +6,7 @@ mod console;
 mod health;
 mod operations;
 mod reports;
+mod upgrades;
 mod values;
 
 use mosaik::{

@@ -23,7 +23,7 @@ pub use self::{
     values::{TapMode, TappedDatums},
 };
 use super::{
-    InspectError, InspectRefusal, Inspector, NodeReport,
+    DeclaredTypes, InspectError, InspectRefusal, Inspector, NodeReport,
     protocol::{InspectRequest, InspectResponse, KeyProof, SINCE, TIMEOUT},
 };
 use crate::{
@@ -66,6 +66,23 @@ impl Inspector {
     /// See [`InspectError`].
     pub async fn describe_one(&self, peer: PeerId, id: UniqueId) -> Result<NodeReport> {
         self.report(peer.into(), SchemaChoice::Of(id)).await
+    }
+
+    /// Returns the types that a node has for one stream or function, for a comparison with those of
+    /// another node.
+    ///
+    /// # Errors
+    /// See [`InspectError`].
+    pub async fn declared_types(&self, peer: PeerId, id: UniqueId) -> Result<DeclaredTypes> {
+        let types = match self.request(peer.into(), InspectRequest::Types(id)).await {
+            Ok((InspectResponse::Types(types), _)) => Some(types),
+            Ok(_) => None,
+            Err(InspectError::Unsupported) => {
+                Some(DeclaredTypes::of(&self.describe_one(peer, id).await?, id))
+            }
+            Err(error) => return Err(error),
+        };
+        types.filter(DeclaredTypes::is_sound).ok_or_else(InspectError::malformed)
     }
 
     /// Has the leader of a group call [`step_down`](crate::Group::step_down). The key of a

@@ -1,4 +1,4 @@
-//! Recovers, backs up and restores a group through one of its members.
+//! Recovers, upgrades, backs up and restores a group through one of its members.
 
 use std::future::pending;
 
@@ -50,9 +50,15 @@ impl Inspector {
     /// # Errors
     /// As [`Inspector::step_down`], and [`InspectError::Unsupported`] from a node that is too old.
     pub async fn recover(&self, member: PeerId, group: GroupId, key: &GroupKey) -> Result<()> {
-        let request = self.operation(member, group, key, GroupOperation::Recover);
-        let (_, mut responses) = self.request(member.into(), request).await?;
-        done(result(&mut responses, |_| {}).await?)
+        self.operate(member, self.operation(member, group, key, GroupOperation::Recover)).await
+    }
+
+    /// Has a member [`upgrade`](crate::Group::upgrade) its group to that member's types.
+    ///
+    /// # Errors
+    /// As [`Inspector::recover`].
+    pub async fn upgrade(&self, member: PeerId, group: GroupId, key: &GroupKey) -> Result<()> {
+        self.operate(member, self.operation(member, group, key, GroupOperation::Upgrade)).await
     }
 
     /// Writes a member's [backup](crate::Group::backup), and returns the index of its last command.
@@ -120,6 +126,12 @@ impl Inspector {
     ) -> InspectRequest {
         let proof = KeyProof::new(key, &self.0.local(), &member);
         InspectRequest::Operate { group, proof, operation }
+    }
+
+    /// Sends a request, and waits until it is done.
+    async fn operate(&self, member: PeerId, request: InspectRequest) -> Result<()> {
+        let (_, mut responses) = self.request(member.into(), request).await?;
+        done(result(&mut responses, |_| {}).await?)
     }
 
     /// Sends a request and then all of `reader`, and returns the result.

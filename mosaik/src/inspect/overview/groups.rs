@@ -7,7 +7,7 @@ use std::{
 
 use serde::Serialize;
 
-use super::by_name;
+use super::{UpgradeOverview, by_name};
 use crate::{
     discovery::Catalog,
     groups::majority::majority,
@@ -48,6 +48,8 @@ pub struct GroupOverview {
     pub tolerated_failures: Option<usize>,
     /// For each member that has failed, is refused or is not ready: the reason.
     pub reasons: BTreeMap<PeerId, String>,
+    /// The version in which it works; `None` if [no member knows it](MemberReport::upgrade).
+    pub upgrade: Option<UpgradeOverview>,
 }
 
 /// The condition of a group.
@@ -200,7 +202,8 @@ impl<'a> GroupReports<'a> {
         let unready = report.health.as_ref().and_then(|it| it.unready.clone());
         let differs = |option: &&str| {
             let value = |it: &'a MemberReport| it.declaration.options.get(*option);
-            self.best.is_some_and(|(_, best)| value(best) != value(report))
+            report.requires_equal(option)
+                && self.best.is_some_and(|(_, best)| value(best) != value(report))
         };
         let option = MemberReport::AGREED_OPTIONS.into_iter().find(differs);
         // A node of an earlier release does not report that it is refused.
@@ -234,6 +237,20 @@ impl<'a> GroupReports<'a> {
         };
         roles.extend(best.leader.filter(leads).map(|peer| (peer, MemberRole::Leader)));
         roles
+    }
+
+    /// Returns the view of the best report, or else that of any member that fits the group.
+    fn upgrade(&self, members: &[MemberOverview]) -> Option<UpgradeOverview> {
+        let fits = |it: &&MemberOverview| {
+            !matches!(it.status, MemberStatus::Failed | MemberStatus::Refused)
+        };
+        let status = |peer| Some((peer, self.report(&peer)?.upgrade.as_ref()?));
+        let all: Vec<_> = members.iter().filter(fits).filter_map(|it| status(it.peer)).collect();
+        let is_best = |peer| self.best.is_some_and(|(best, _)| best == peer);
+        let (peer, status) = all.iter().max_by_key(|(peer, _)| is_best(*peer))?;
+        let mut upgrade = UpgradeOverview::of(*peer, status);
+        all.iter().for_each(|(peer, status)| upgrade.add(*peer, status));
+        Some(upgrade)
     }
 
     fn group(&self, id: GroupId) -> GroupOverview {
@@ -278,6 +295,7 @@ impl<'a> GroupReports<'a> {
             status,
             votes: best.map_or(0, |it| it.voters.len()),
             tolerated_failures: best.filter(|_| is_online).map(|it| tolerated(it, &members)),
+            upgrade: self.upgrade(&members),
             members,
             reasons,
         }

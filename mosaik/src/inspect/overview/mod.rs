@@ -2,6 +2,7 @@
 
 mod groups;
 mod traffic;
+mod upgrades;
 
 use std::collections::BTreeMap;
 
@@ -10,6 +11,7 @@ use serde::Serialize;
 pub use self::{
     groups::{GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus},
     traffic::{FlowOverview, FunctionOverview, HandlerErrors, PeerRate, StreamOverview},
+    upgrades::{GroupVersion, HoldOverview, UpgradeOverview},
 };
 use super::{InspectError, Inspector, Survey};
 use crate::{

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{
-    InspectRefusal, NodeHealthReport, NodeReport,
+    DeclaredTypes, InspectRefusal, NodeHealthReport, NodeReport,
     protocol::{
         CHUNK_BYTES, FILLER, GroupOperation, InspectRequest, InspectResponse, LONGEST_TRANSFER,
         REQUEST_BYTES, TIMEOUT,
@@ -171,6 +171,9 @@ impl InspectServer {
                 let report = self.report(schemas);
                 let extension = ReportExtension::of(&report);
                 InspectResponse::ExtendedReport(report.into(), extension.into())
+            }
+            InspectRequest::Types(id) => {
+                InspectResponse::Types(DeclaredTypes::of(&self.report(SchemaChoice::Of(id)), id))
             }
             InspectRequest::Operate { group, proof, operation } => {
                 let (member, access) = self.open_member(operator, &group, &proof)?;

@@ -1,4 +1,4 @@
-//! The responses to an operator's recovery, backup, restore or write.
+//! The responses to an operator's recovery, upgrade, backup, restore or write.
 
 use std::{fmt::Display, sync::Arc, time::Duration};
 
@@ -36,7 +36,8 @@ pub(super) fn start(
     operation: GroupOperation,
     upload: Option<DuplexStream>,
 ) -> Result<Feed, InspectRefusal> {
-    if member.config().zone.is_some() && operation != GroupOperation::Recover {
+    let has_values = !matches!(operation, GroupOperation::Recover | GroupOperation::Upgrade);
+    if member.config().zone.is_some() && has_values {
         return Err(InspectRefusal::InTrustZone);
     }
     if member.is_observer() && !matches!(operation, GroupOperation::Backup { .. }) {
@@ -45,7 +46,8 @@ pub(super) fn start(
     let name = member.config().title.name.clone();
     let (progress, shown) = watch::channel(None);
     let (request, work) = match (operation, upload) {
-        (GroupOperation::Recover, _) => ("a recovery", recover(member).boxed()),
+        (GroupOperation::Recover, _) => ("a recovery", operate(member, Operation::Recover).boxed()),
+        (GroupOperation::Upgrade, _) => ("the switch", operate(member, Operation::Upgrade).boxed()),
         (GroupOperation::Backup { is_local }, _) => ("a backup", backup(member, is_local).boxed()),
         // The restore checks this too, but only after the upload.
         (GroupOperation::Restore, _) if !member.origin().is_new() => {
@@ -88,8 +90,8 @@ fn failed(error: impl Display) -> InspectRefusal {
     InspectRefusal::Failed(error.to_string())
 }
 
-async fn recover(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {
-    member.operate(Operation::Recover).await.map_err(failed)?;
+async fn operate(member: Arc<MemberState>, operation: Operation) -> Result<Feed, InspectRefusal> {
+    member.operate(operation).await.map_err(failed)?;
     Ok(once(InspectResponse::Done))
 }
 
@@ -145,6 +147,7 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
             Some(reason) if reply.as_bytes() == [0] => reason,
             _ => return Ok(once(InspectResponse::Written { version: index.0 })),
         },
+        CallOutcome::NotYet(needs) => return Err(failed(member.formats().not_yet(needs))),
         CallOutcome::Offline => "the collection is offline; nothing was written",
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
             "the members refused it; nothing was written"
