@@ -46,6 +46,7 @@ function setHidden(page, value) {
 const GROUP = {
 	...{ id: "ab".repeat(32), name: null, kind: "group", is_collection: false, leader: null, term: 0, committed: 0 },
 	...{ is_online: false, members: [], reported_by: null, status: "unknown", tolerated_failures: null, reasons: {} },
+	upgrade: null,
 };
 
 /** Opens a page that gets these sections in place of the node's. */
@@ -94,6 +95,21 @@ export const checks = {
 		await select(page, "functions", "divide");
 		await rows(page).locator(".badge.bad", { hasText: "41" }).waitFor();
 		await page.locator('table[aria-label="Errors"] tr', { hasText: "417" }).waitFor();
+		await close();
+	},
+
+	async "a group shows its version, and who holds its switch back"({ browser, fixture }) {
+		const [old, next] = ["cd".repeat(32), "ef".repeat(32)];
+		const upgrade = {
+			agreed: { number: 1, types: "0123456789" },
+			others: { [next]: { number: 2, types: "9876543210" } },
+			holds: [{ peer: old, reason: "other-types", text: "runs other types" }],
+		};
+		const { page, close } = await openWith(browser, fixture, { groups: [{ ...GROUP, name: "mixed", upgrade }] });
+		await select(page, "groups", "mixed");
+		await page.locator("#panel dd", { hasText: "1 (0123456789) upgrading" }).waitFor();
+		await page.locator("#panel li", { hasText: /^cdcd.* runs other types/ }).waitFor();
+		await page.locator("#panel li", { hasText: /^efef.*: 2 \(9876543210\)/ }).waitFor();
 		await close();
 	},
 

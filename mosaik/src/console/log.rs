@@ -144,6 +144,11 @@ impl EventLog {
             if group.tolerated_failures == Some(0) && earlier.tolerated_failures > Some(0) {
                 self.add(date, "risk", format!("{title} tolerates no further failure"));
             }
+            if let (Some(before), Some(now)) = (&earlier.upgrade, &group.upgrade)
+                && before.agreed != now.agreed
+            {
+                self.add(date, "upgrade", format!("{title} has switched to {}", now.agreed));
+            }
             if let Some(leader) = group.leader.filter(|leader| Some(*leader) != earlier.leader) {
                 let (leader, term) = (name_in(now, &leader), group.term);
                 self.add(date, "leader", format!("{title}: {leader} leads in term {term}"));

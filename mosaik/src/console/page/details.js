@@ -6,13 +6,13 @@ import { age, bytesRate, clock, counted, integer, latency, nameOf, rate, shortId
 import { linkTo, route } from "./route.js";
 import { comparePeers, peerName, rolesOf, store } from "./store.js";
 import {
-	errorCount, errorsOf, groupLeader, groupState, icon, link, note, peerBadges, peerLink, roleLabel, sparkline, table,
-	tolerance,
+	errorCount, errorsOf, groupLeader, groupState, groupVersion, icon, link, note, peerBadges, peerLink, roleLabel,
+	sparkline, table, tolerance, versionName,
 } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Field } from "./feeds.js" */
-/** @import { Group, Peer, PeerRate, RemoteFunction, Stream } from "./store.js" */
+/** @import { Group, Peer, PeerRate, RemoteFunction, Stream, Upgrade } from "./store.js" */
 
 /** The number of rows that a table in the panel shows at first. */
 const ROWS = 12;
@@ -161,7 +161,9 @@ function groupDetails(group) {
 			["Tolerates", tolerance(group)],
 			["Term", integer(group.term)],
 			["Committed", integer(group.committed)],
+			["Version", groupVersion(group)],
 		]),
+		...(group.upgrade ? upgradeDetails(group.upgrade) : []),
 		group.is_collection && values(),
 		section("Members", table("Members", byPeer(group.members), ({ peer }) => peer, [
 			{ title: "Peer", cell: ({ peer }) => peerLink(peer) },
@@ -169,6 +171,15 @@ function groupDetails(group) {
 			{ title: "Status", cell: ({ status }) => roleLabel(status) },
 			{ title: "Lag", style: "number", cell: ({ lag }) => integer(lag) },
 		], ROWS)),
+	];
+}
+
+/** @param {Upgrade} upgrade */
+function upgradeDetails({ others, holds }) {
+	const versions = byPeer(Object.entries(others).map(([peer, version]) => ({ peer, version })));
+	return [
+		lines("The switch is held back", byPeer(holds).map(({ peer, text }) => `${peerName(peer)} ${text}`)),
+		lines("Members with another version", versions.map(({ peer, version }) => `${peerName(peer)}: ${versionName(version)}`)),
 	];
 }
 

@@ -4,7 +4,9 @@ import { h } from "./dom.js";
 import { UNKNOWN, age, bytesRate, integer, largest, latency, nameOf, rate, shortId, sum } from "./format.js";
 import { search } from "./route.js";
 import { peerName, rolesOf, store } from "./store.js";
-import { errorsOf, eventList, groupLeader, groupState, link, nothing, paged, peerBadges, sparkline, table, tolerance } from "./widgets.js";
+import {
+	errorsOf, eventList, groupLeader, groupState, groupVersion, link, nothing, paged, peerBadges, sparkline, table, tolerance,
+} from "./widgets.js";
 
 /** @import { Column } from "./widgets.js" */
 /** @import { Group, Peer } from "./store.js" */
@@ -79,6 +81,7 @@ function groupList(subjects, title, all) {
 		{ title: "State", style: "state", cell: groupState },
 		{ title: "Leader", cell: groupLeader },
 		{ title: "Tolerates", style: "minor", cell: tolerance },
+		{ title: "Version", style: "extra", cell: groupVersion },
 		{ title: "Members", style: "extra number", cell: (group) => integer(group.members.length) },
 		{ title: "Term", style: "extra number", cell: (group) => integer(group.term) },
 		{ title: "Committed", style: "minor number", cell: (group) => integer(group.committed) },

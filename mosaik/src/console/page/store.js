@@ -12,10 +12,12 @@ import { compareText, nameOf, shortId } from "./format.js";
  * @typedef {{id: string, name: string | null, producers: PeerRate[], consumers: string[],
  *   flows: Flow[], rate: number | null}} Stream
  * @typedef {{peer: string, role: string, lag: number | null, status: string}} Member
+ * @typedef {{number: number, types: string}} Version
+ * @typedef {{agreed: Version, others: Record<string, Version>, holds: {peer: string, text: string}[]}} Upgrade
  * @typedef {{id: string, name: string | null, kind: string, is_collection: boolean,
  *   leader: string | null, term: number, committed: number, is_online: boolean,
  *   members: Member[], reported_by: string | null, status: string,
- *   tolerated_failures: number | null, reasons: Record<string, string>}} Group
+ *   tolerated_failures: number | null, reasons: Record<string, string>, upgrade: Upgrade | null}} Group
  * @typedef {{peer: string, returned: number | null, failed: number}} HandlerErrors
  * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[],
  *   errors: HandlerErrors[]}} RemoteFunction

@@ -7,7 +7,7 @@ import { eventKey, isBroken, peerName, store } from "./store.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Kind } from "./route.js" */
-/** @import { Group, LogEvent, Peer, RemoteFunction } from "./store.js" */
+/** @import { Group, LogEvent, Peer, RemoteFunction, Version } from "./store.js" */
 
 /**
  * A column of a table. `style` holds CSS classes: `number` aligns right,
@@ -119,6 +119,19 @@ export function groupState(group) {
  */
 export function tolerance({ tolerated_failures: count }) {
 	return count === null ? UNKNOWN : count === 0 ? badge("no failure", "warning") : counted(count, "failure");
+}
+
+/** @param {Version} version */
+export function versionName({ number, types }) {
+	return `${number} (${types})`;
+}
+
+/**
+ * Shows the version in which a group works, and whether it waits to switch.
+ * @param {Group} group
+ */
+export function groupVersion({ upgrade }) {
+	return upgrade ? h("span", {}, versionName(upgrade.agreed), " ", upgrade.holds.length > 0 && badge("upgrading", "warning")) : UNKNOWN;
 }
 
 /**
