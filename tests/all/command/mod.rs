@@ -5,6 +5,7 @@ mod operating;
 mod running;
 mod storage;
 mod tickets;
+mod upgrading;
 
 use std::process::Stdio;
 

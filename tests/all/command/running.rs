@@ -31,7 +31,7 @@ impl Total {
 }
 
 /// Three nodes with the labels `name=ada`, `ben` and `cleo`.
-async fn three() -> (String, Vec<Network>) {
+pub(super) async fn three() -> (String, Vec<Network>) {
     let name = unique_name();
     let nodes = strangers(&name, 3).await;
     for (node, label) in nodes.iter().zip(["ada", "ben", "cleo"]) {

@@ -100,7 +100,7 @@ pub enum Subcommand {
         #[arg(long)]
         subscribe: bool,
     },
-    /// List groups and collections with leader, members and lag; or change one
+    /// List groups and collections with version, leader, members and lag; or change one
     Groups {
         #[command(subcommand)]
         change: Option<GroupCommand>,
@@ -208,6 +208,8 @@ pub enum GroupCommand {
     },
     /// Go on with the members that are left after the quorum is lost for good; asks first
     Recover(GroupArgs),
+    /// Switch to the newer types that all members have; the previous program cannot come back then
+    Upgrade(GroupArgs),
 }
 
 #[derive(Debug, clap::Args)]

@@ -8,7 +8,7 @@ use mosaik::{
     discovery::{self, BootstrapHost},
     futures::{StreamExt, future::join_all, stream::FuturesUnordered},
     groups::Storage,
-    inspect::{InspectError, Inspector, Overview, PeerOverview, Survey},
+    inspect::{HoldOverview, InspectError, Inspector, Overview, PeerOverview, Survey},
     iroh::EndpointAddr,
     network::{CloseReason, NetworkBuilder},
     primitives::ShortFmtExt,
@@ -19,7 +19,12 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{args::AccessArgs, files, output::Output, ticket};
+use crate::{
+    args::AccessArgs,
+    files,
+    output::{Output, list},
+    ticket,
+};
 
 /// The time between the two surveys from which rates follow.
 const RATE_SPAN: Duration = Duration::from_secs(1);
@@ -27,6 +32,9 @@ const RATE_SPAN: Duration = Duration::from_secs(1);
 /// The most peers that are probed for admission of this node, and the pause between two rounds.
 const MAX_ASKED: usize = 16;
 const ASKED_AGAIN: Duration = Duration::from_millis(250);
+
+/// The most peers that a text names in one list.
+const MAX_NAMED: usize = 3;
 
 #[derive(Debug)]
 pub struct Observer {
@@ -89,6 +97,21 @@ impl Observer {
             Some(name) => format!("{} ({name})", peer.short()),
             None => peer.short().to_string(),
         }
+    }
+
+    /// Returns the titles of the first peers, and the number of the others.
+    pub fn titles<'a>(&self, peers: impl IntoIterator<Item = &'a PeerId>) -> String {
+        let peers: Vec<_> = peers.into_iter().collect();
+        let named = list(peers.iter().take(MAX_NAMED).map(|peer| self.title(peer)));
+        match peers.len().saturating_sub(MAX_NAMED) {
+            0 => named,
+            more => format!("{named} and {more} more"),
+        }
+    }
+
+    /// Names each member that holds a switch back, with its reason.
+    pub fn holds<'a>(&self, holds: impl IntoIterator<Item = &'a HoldOverview>) -> String {
+        list(holds.into_iter().map(|it| format!("{} {}", self.title(&it.peer), it.text)))
     }
 
     /// Waits for a first peer, and takes its catalog. Returns false if none is found in time, or

@@ -102,8 +102,8 @@ pub fn report<'a>(
     survey.response(peer)?.ok()?.members.iter().find(|it| it.declaration.id == group.id)
 }
 
-/// Returns the member that serves a backup, a restore, a recovery or a write: `wanted`, or else one
-/// that is online, writes, runs a release that can do it, and leads or has the most commands.
+/// Returns the member that serves a backup, a restore, a recovery, an upgrade or a write: `wanted`, or
+/// else one that is online, writes, runs a release that can do it, and leads or has the most commands.
 pub fn operated_member(
     observer: &Observer,
     survey: &Survey,
@@ -127,12 +127,14 @@ pub fn operated_member(
     if let Some(cause) = report.failure() {
         bail!("{name} has failed on {}: {cause}", observer.title(&member.peer));
     }
-    ensure!(
-        report.health.is_some(),
-        "{} runs a release of mosaik that is too old for this command; upgrade it first",
-        observer.title(&member.peer)
-    );
+    ensure!(report.health.is_some(), too_old(observer, &member.peer));
     Ok(member.peer)
+}
+
+/// Returns the error for a member that does not know a request.
+pub fn too_old(observer: &Observer, peer: &PeerId) -> String {
+    let peer = observer.title(peer);
+    format!("{peer} runs a release of mosaik that is too old for this command; upgrade it first")
 }
 
 /// Reads JSON. Any other word is text, which also fits a number or a `bool`.

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io};
 use anyhow::{Context, anyhow};
 use mosaik::{
     PeerId,
-    inspect::{Declaration, MemberReport, NodeReport, TypeReport},
+    inspect::{Declaration, MemberReport, NodeReport, TypeReport, UpgradeOverview},
     primitives::ShortFmtExt,
 };
 use serde_json::json;
@@ -38,6 +38,14 @@ pub async fn run(observer: &Observer, name: &str, out: &Output) -> anyhow::Resul
         declaration(&group.kind, &report.declaration, &state, out)?;
         out.parts([Tone::Dim.of("  tolerates "), groups::tolerance(group)])?;
         fields(report, out)?;
+        if let Some(upgrade) = &group.upgrade {
+            detail("agreed", &upgrade.agreed.to_string(), out)?;
+            if !upgrade.others.is_empty() {
+                let member = observer.title(&member);
+                let text = format!("the types of {member}; `mosaik describe PEER` has the others");
+                detail("shown", &text, out)?;
+            }
+        }
         out.line("")?;
         let rows = group.members.iter().map(|it| groups::member_cells(observer, group, it).into());
         out.table(&groups::MEMBER_HEADING, rows.collect())
@@ -60,11 +68,11 @@ async fn node(observer: &Observer, peer: PeerId, out: &Output) -> anyhow::Result
             detail("labels", &list(labels), out)?;
             detail("addresses", &list(entry.address().ip_addrs()), out)?;
         }
-        parts(observer, &report, out)
+        parts(observer, peer, &report, out)
     })?)
 }
 
-fn parts(observer: &Observer, report: &NodeReport, out: &Output) -> io::Result<()> {
+fn parts(observer: &Observer, peer: PeerId, report: &NodeReport, out: &Output) -> io::Result<()> {
     let declaration = |verb: &str, it, state: &str, out: &Output| {
         out.line("")?;
         declaration(verb, it, state, out)
@@ -113,6 +121,11 @@ fn parts(observer: &Observer, report: &NodeReport, out: &Output) -> io::Result<(
             None => detail("not ready", unready.unwrap_or_default(), out)?,
         }
         fields(it, out)?;
+        if let Some(upgrade) = it.upgrade.as_ref().map(|it| UpgradeOverview::of(peer, it)) {
+            detail("agreed", &upgrade.agreed.to_string(), out)?;
+            detail("own", &list(upgrade.others.values()), out)?;
+            detail("held back", &observer.holds(&upgrade.holds), out)?;
+        }
         detail(
             "disk",
             if it.has_storage_failed { "has failed; see the node's log" } else { "" },

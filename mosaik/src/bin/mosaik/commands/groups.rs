@@ -5,13 +5,16 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
-    inspect::{GroupOverview, GroupStatus, Inspector, MemberOverview, MemberRole, MemberStatus},
+    inspect::{
+        GroupOverview, GroupStatus, Inspector, MemberOverview, MemberRole, MemberStatus,
+        UpgradeOverview,
+    },
     primitives::ShortFmtExt,
 };
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::members;
+use super::{members, upgrade};
 use crate::{
     args::GroupCommand,
     keys::GroupKeys,
@@ -25,14 +28,17 @@ pub const MEMBER_HEADING: [&str; 4] = ["member", "role", "lag", "status"];
 
 pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
     let groups = observer.overview_with_notes(&observer.survey().await, out).groups;
-    let heading =
-        [&["group", "kind", "id", "state", "term", "index", "tolerates"][..], &MEMBER_HEADING];
+    let heading = [
+        &["group", "kind", "id", "state", "term", "index", "version", "tolerates"][..],
+        &MEMBER_HEADING,
+    ];
     let rows = groups.iter().flat_map(|group| rows(observer, group));
     Ok(out.either(&groups, || out.table(&heading.concat(), rows.collect()))?)
 }
 
 /// Returns a row for each member; the first also describes the group.
 fn rows(observer: &Observer, group: &GroupOverview) -> Vec<Vec<Styled>> {
+    let agreed = group.upgrade.as_ref().map(|it| &it.agreed);
     let mut about = vec![
         Tone::Bold.of(select::name(&group.id, &group.name)),
         Styled::from(&group.kind),
@@ -40,6 +46,7 @@ fn rows(observer: &Observer, group: &GroupOverview) -> Vec<Vec<Styled>> {
         status(group),
         group.term.into(),
         group.committed.into(),
+        agreed.map_or("-".into(), |it| format!("{} ({})", it.number, it.types).into()),
         tolerance(group),
     ];
     let blank = vec![Styled::from(""); about.len()];
@@ -83,13 +90,23 @@ pub fn member_cells(
         _ => Tone::Bad,
     };
     let reason = group.reasons.get(&member.peer).map(|it| format!(": {it}")).unwrap_or_default();
-    let status = tone.of(format_args!("{}{reason}", member.status));
+    let upgrade = group.upgrade.as_ref().map(|it| part_in_upgrade(it, member.peer));
+    let status = tone.of(format_args!("{}{reason}{}", member.status, upgrade.unwrap_or_default()));
     [observer.title(&member.peer).into(), role.of(member.role), lag.into(), status]
 }
 
+/// Returns the end of a member's status: its version if that is not the agreed one, and its holds.
+fn part_in_upgrade(upgrade: &UpgradeOverview, member: PeerId) -> String {
+    let own = upgrade.others.get(&member).map(|it| format!("; has {it}")).unwrap_or_default();
+    match list(upgrade.holds.iter().filter(|it| it.peer == member).map(|it| it.text)) {
+        holds if holds.is_empty() => own,
+        holds => format!("{own}; holds the switch back: {holds}"),
+    }
+}
+
 pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> anyhow::Result<()> {
-    use GroupCommand::{Evict, Recover, StepDown};
-    let (StepDown(args) | Evict { group: args, .. } | Recover(args)) = &change;
+    use GroupCommand::{Evict, Recover, StepDown, Upgrade};
+    let (StepDown(args) | Evict { group: args, .. } | Recover(args) | Upgrade(args)) = &change;
     let (keys, survey) = (GroupKeys::read(&args.keys, out)?, observer.survey().await);
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::group(&overview, &args.group)?;
@@ -128,6 +145,7 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             let text = format!("{name} is recovered, and online at {}", observer.title(&member));
             (json!({ "group": group.id, "member": member }), text)
         }
+        Upgrade(_) => upgrade::run(observer, &survey, group, &keys, out).await?,
     };
     Ok(out.either(&value, || out.line(text))?)
 }

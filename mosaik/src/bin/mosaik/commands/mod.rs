@@ -13,6 +13,7 @@ mod status;
 mod streams;
 mod tap;
 mod topology;
+mod upgrade;
 mod writes;
 
 use std::{

@@ -11,10 +11,13 @@ use mosaik::{
     Bytes, Datum, PeerId, StreamId,
     futures::{StreamExt, TryFutureExt, stream::SelectAll},
     inspect::{DynamicValue, InspectRefusal, Schema, TapMode},
-    streams::SubscribeError,
+    streams::{SubscribeError, consumer::Event},
 };
 use serde::Serialize;
-use tokio::time::interval;
+use tokio::{
+    sync::broadcast::{Receiver, error::TryRecvError},
+    time::interval,
+};
 
 use crate::{
     observer::Observer,
@@ -71,7 +74,10 @@ pub async fn run(
     } else if stream.flows.is_empty() && !options.subscribe {
         out.note("the stream has no consumer, so it may send nothing; --subscribe makes this one");
     }
-    if options.subscribe { tap.subscribe().await } else { tap.copy().await }
+    while tap.left > 0 {
+        if options.subscribe { tap.subscribe().await? } else { tap.copy().await? }
+    }
+    Ok(())
 }
 
 impl StreamTap<'_> {
@@ -133,6 +139,8 @@ impl StreamTap<'_> {
         Ok(())
     }
 
+    /// Consumes the stream until a producer changes its type: the items in the buffer do not say
+    /// which version they have.
     async fn subscribe(&mut self) -> anyhow::Result<()> {
         let from = self.from;
         let consumer = self.observer.network.streams().consumer::<OpaqueItem>();
@@ -140,7 +148,7 @@ impl StreamTap<'_> {
         let mut consumer = consumer.with_stream_id(self.stream).build();
         let (mut schemas, mut search, mut noted) =
             (BTreeMap::new(), interval(SEARCH), BTreeSet::new());
-        let mut missed = 0;
+        let (mut missed, mut events) = (0, consumer.events());
         while self.left > 0 {
             let delivery = tokio::select! {
                 delivery = consumer.recv_delivery() => delivery.context("the node has stopped")?,
@@ -153,6 +161,10 @@ impl StreamTap<'_> {
             if missed > earlier {
                 self.out.note(format_args!("{} items were left out", missed - earlier));
             }
+            if self.has_changed_type(&mut events, &schemas).await {
+                self.out.note("a producer has changed its type; items may be left out");
+                return Ok(());
+            }
             let schema = match schemas.entry(delivery.producer) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(self.schema(delivery.producer).await),
@@ -163,6 +175,27 @@ impl StreamTap<'_> {
             )?;
         }
         Ok(())
+    }
+
+    /// Returns true if a producer has connected again, and may no longer have its known schema.
+    async fn has_changed_type(
+        &self,
+        events: &mut Receiver<Event>,
+        known: &BTreeMap<PeerId, Option<Schema>>,
+    ) -> bool {
+        loop {
+            let producers = match events.try_recv() {
+                Ok(Event::Connected { producer }) => Vec::from_iter(known.get_key_value(&producer)),
+                Ok(_) => continue,
+                Err(TryRecvError::Lagged(_)) => known.iter().collect(),
+                Err(_) => return false,
+            };
+            for (producer, schema) in producers {
+                if self.schema(*producer).await != *schema {
+                    return true;
+                }
+            }
+        }
     }
 
     /// Notes each producer's first refusal, and fails if none admits this node.

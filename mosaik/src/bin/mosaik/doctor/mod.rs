@@ -3,6 +3,7 @@
 mod machine;
 mod peers;
 mod settings;
+mod types;
 
 use std::{collections::BTreeSet, fmt::Display, process::ExitCode};
 
@@ -24,6 +25,8 @@ use crate::{
 pub enum Severity {
     Ok,
     Skipped,
+    /// The network works, and is in the middle of an upgrade.
+    Note,
     /// The network works, with a restriction.
     Warning,
     Problem,
@@ -35,7 +38,7 @@ pub struct Finding {
     check: &'static str,
     pub status: Severity,
     text: String,
-    /// The remedy for a warning or a problem.
+    /// The remedy for a warning or a problem, or the next step after a note.
     advice: Option<String>,
 }
 
@@ -46,6 +49,10 @@ impl Finding {
 
     fn skipped(check: &'static str, text: impl Display) -> Self {
         Self { status: Severity::Skipped, ..Self::ok(check, text) }
+    }
+
+    fn note(check: &'static str, text: impl Display) -> Self {
+        Self { status: Severity::Note, ..Self::ok(check, text) }
     }
 
     fn warning(check: &'static str, text: impl Display, advice: impl Display) -> Self {
@@ -104,6 +111,7 @@ pub fn print(finding: &Finding, out: &Output) -> std::io::Result<()> {
     let status = match finding.status {
         Severity::Ok => Tone::Good.of("ok       "),
         Severity::Skipped => Tone::Dim.of("skipped  "),
+        Severity::Note => Tone::Plain.of("note     "),
         Severity::Warning => Tone::Warning.of("warning  "),
         Severity::Problem => Tone::Bad.of("problem  "),
     };

@@ -42,7 +42,7 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
         findings.retain(|it| it.check != "clock" || it.advice.is_some());
         findings.push(Finding::problem("clock", skew, SET_THE_CLOCK));
     }
-    findings.extend(settings::check(observer, &survey));
+    findings.extend(settings::check(observer, &survey).await);
     findings
 }
 

@@ -11,22 +11,18 @@ use mosaik::{
     primitives::ShortFmtExt,
 };
 
-use super::Finding;
+use super::{Finding, types};
 use crate::{
     observer::{Observer, is_command},
-    output::list,
     select,
 };
 
-/// The most peers that a finding names for one value.
-const MAX_NAMED: usize = 3;
-
-pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
     let Overview { streams, functions, groups, .. } = &checks.overview;
     let all = [
-        ("streams", streams.len(), checks.streams()),
-        ("functions", functions.len(), checks.functions()),
+        ("streams", streams.len(), checks.streams().await),
+        ("functions", functions.len(), checks.functions().await),
         ("groups", groups.len(), checks.groups()),
     ];
     let all = all.into_iter().flat_map(|(check, count, findings)| match count {
@@ -40,13 +36,14 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let least = groups.iter().filter_map(|it| it.tolerated_failures).min().filter(|it| *it > 0);
     let tolerated =
         least.map(|count| format!("failures that each online group tolerates: at least {count}"));
-    all.chain(tolerated.map(|text| Finding::ok("quorum", text))).chain(checks.risks()).collect()
+    let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
+    all.chain(checks.risks()).collect()
 }
 
 /// Returns the findings about groups and readiness alone.
 pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
-    checks.groups().into_iter().chain(checks.risks()).collect()
+    checks.groups().into_iter().chain(checks.upgrades()).chain(checks.risks()).collect()
 }
 
 /// The peers that have each value of one setting.
@@ -69,40 +66,11 @@ fn disagreements<K: Ord>(all: impl Iterator<Item = (K, String, PeerId)>) -> BTre
 }
 
 impl SettingsCheck<'_> {
-    fn peers<'p>(&self, peers: impl IntoIterator<Item = &'p PeerId>) -> String {
-        let peers: Vec<_> = peers.into_iter().collect();
-        let named = list(peers.iter().take(MAX_NAMED).map(|peer| self.observer.title(peer)));
-        match peers.len().saturating_sub(MAX_NAMED) {
-            0 => named,
-            more => format!("{named} and {more} more"),
-        }
-    }
-
     fn holders(&self, holders: &Holders) -> String {
-        let each =
-            holders.iter().map(|(value, peers)| format!("`{value}` on {}", self.peers(peers)));
+        let each = holders
+            .iter()
+            .map(|(value, peers)| format!("`{value}` on {}", self.observer.titles(peers)));
         each.collect::<Vec<_>>().join("; ")
-    }
-
-    /// Reports ids that are declared with different types.
-    fn compare_types(&self, check: &'static str, all: &[(PeerId, &Declaration)]) -> Vec<Finding> {
-        let names: BTreeMap<UniqueId, String> =
-            all.iter().map(|(_, it)| (it.id, it.name())).collect();
-        let typed = all.iter().filter(|(_, it)| !it.types.is_empty());
-        let types = disagreements(typed.map(|(peer, it)| {
-            let types = it.types.iter().map(|it| format!("{} {}", it.role, it.fingerprint.short()));
-            (it.id, list(types), *peer)
-        }));
-        let types = types.into_iter().map(|(id, holders)| {
-            let text = format!("{} has different types: {}", names[&id], self.holders(&holders));
-            Finding::problem(
-                check,
-                text,
-                "finish the rollout; the logs say whether the versions are compatible, and `mosaik \
-                 describe` shows them",
-            )
-        });
-        types.collect()
     }
 
     /// Reports names that stand for several ids.
@@ -131,16 +99,16 @@ impl SettingsCheck<'_> {
         ids.collect()
     }
 
-    fn streams(&self) -> Vec<Finding> {
+    async fn streams(&self) -> Vec<Finding> {
         const CHECK: &str = "streams";
         let declared =
             self.survey.reports().flat_map(|(peer, it)| it.streams().map(move |it| (peer, it)));
         let declared: Vec<_> = declared.collect();
-        let mut findings = self.compare_types(CHECK, &declared);
+        let mut findings = types::check(self.observer, CHECK, &declared).await;
         findings.extend(self.compare_ids(CHECK, &declared, "trust zone"));
         for stream in self.overview.streams.iter().filter(|it| it.producers.is_empty()) {
             let (name, peers) =
-                (select::name(&stream.id, &stream.name), self.peers(&stream.consumers));
+                (select::name(&stream.id, &stream.name), self.observer.titles(&stream.consumers));
             let text = format!("{name} has no producer, and is consumed by {peers}");
             findings.push(Finding::warning(
                 CHECK,
@@ -167,16 +135,18 @@ impl SettingsCheck<'_> {
         findings
     }
 
-    fn functions(&self) -> Vec<Finding> {
+    async fn functions(&self) -> Vec<Finding> {
         const CHECK: &str = "functions";
         let declared =
             self.survey.reports().flat_map(|(peer, it)| it.functions().map(move |it| (peer, it)));
         let declared: Vec<_> = declared.collect();
-        let mut findings = self.compare_types(CHECK, &declared);
+        let mut findings = types::check(self.observer, CHECK, &declared).await;
         findings.extend(self.compare_ids(CHECK, &declared, "ticket requirements and trust zone"));
         for function in self.overview.functions.iter().filter(|it| it.handlers.is_empty()) {
-            let (name, peers) =
-                (select::name(&function.id, &function.name), self.peers(&function.callers));
+            let (name, peers) = (
+                select::name(&function.id, &function.name),
+                self.observer.titles(&function.callers),
+            );
             let text = format!("{name} has no handler, and is called by {peers}");
             findings.push(Finding::warning(
                 CHECK,
@@ -193,7 +163,6 @@ impl SettingsCheck<'_> {
             self.survey.reports().flat_map(|(peer, it)| it.members.iter().map(move |it| (peer, it)))
         };
         let declared: Vec<_> = members().map(|(peer, it)| (peer, &it.declaration)).collect();
-        // The types are compared below, as the option `schema`.
         let mut findings = self.compare_ids(CHECK, &declared, "key, kind and trust zone");
         let names: BTreeMap<_, _> =
             self.overview.groups.iter().map(|it| (it.id, select::name(&it.id, &it.name))).collect();
@@ -203,7 +172,12 @@ impl SettingsCheck<'_> {
             MemberReport::AGREED_OPTIONS
                 .map(|option| ((it.declaration.id, option), value(option).to_owned(), peer))
         }));
-        for ((id, option), holders) in options {
+        let is_required = |id, option| {
+            members().any(|(_, it)| it.declaration.id == id && it.requires_equal(option))
+        };
+        for ((id, option), holders) in
+            options.into_iter().filter(|((id, it), _)| is_required(*id, *it))
+        {
             let text = format!(
                 "the members of {} differ in {option}: {}",
                 name(&id),
@@ -221,7 +195,7 @@ impl SettingsCheck<'_> {
             let text = format!(
                 "{} has several leaders: {}",
                 name(&id),
-                self.peers(holders.values().flatten())
+                self.observer.titles(holders.values().flatten())
             );
             findings.push(Finding::problem(
                 CHECK,
@@ -271,7 +245,7 @@ impl SettingsCheck<'_> {
                 "stop the rollout, and compare with `mosaik describe`",
             ));
         }
-        let all = self.peers(group.members.iter().map(|it| &it.peer));
+        let all = self.observer.titles(group.members.iter().map(|it| &it.peer));
         let is_dead = with(MemberStatus::Unreachable).count() == group.members.len();
         let has_failed = with(MemberStatus::Failed).count() == group.members.len();
         if is_dead {
@@ -290,12 +264,28 @@ impl SettingsCheck<'_> {
         findings
     }
 
+    /// Notes each group that waits for its switch.
+    fn upgrades(&self) -> impl Iterator<Item = Finding> {
+        self.overview.groups.iter().filter_map(|group| {
+            let upgrade = group.upgrade.as_ref().filter(|it| !it.holds.is_empty())?;
+            let (name, holds) =
+                (select::name(&group.id, &group.name), self.observer.holds(&upgrade.holds));
+            let text = format!("{name} works in {}, and waits to switch: {holds}", upgrade.agreed);
+            let advice = match upgrade.holds.iter().all(|it| it.reason.yields_to_operator()) {
+                true => format!("run `mosaik groups upgrade {name}`, or roll back"),
+                false => "run the new program on all members, or roll back".into(),
+            };
+            Some(Finding { advice: Some(advice), ..Finding::note("upgrade", text) })
+        })
+    }
+
     /// Warns of a group that lacks a member or tolerates no failure.
     fn redundancy(&self, group: &GroupOverview) -> Option<Finding> {
         let is_missing = |it: &&MemberOverview| {
             it.status == MemberStatus::Unreachable && it.role != MemberRole::Evicted
         };
-        let missing = self.peers(group.members.iter().filter(is_missing).map(|it| &it.peer));
+        let missing =
+            self.observer.titles(group.members.iter().filter(is_missing).map(|it| &it.peer));
         let replace = "restart what is missing, or start a new node and use `mosaik remove`";
         let (text, advice) = match (group.tolerated_failures?, missing.is_empty()) {
             (0, true) => {
