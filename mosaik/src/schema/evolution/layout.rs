@@ -124,7 +124,7 @@ impl Layout {
         };
         let fields = parameters.iter().enumerate().map(field).collect();
         let mut nodes = self.nodes.clone();
-        nodes.push(Node::Struct { name: "the type".into(), fields, denies_unknown: false });
+        nodes.push(Node::Struct { name: "parameters".into(), fields, denies_unknown: false });
         Some(Self { id: self.id, root: self.nodes.len() as NodeId, nodes })
     }
 }

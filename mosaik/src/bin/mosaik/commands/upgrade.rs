@@ -30,7 +30,9 @@ pub async fn run(
         that are gone for good",
         upgrade.agreed,
     );
-    ensure!(group.is_online, "{name} accepts no commands; see `mosaik doctor`");
+    // Members that wait for a migration are offline.
+    let can_switch = group.is_online || !upgrade.holds.is_empty();
+    ensure!(can_switch, "{name} accepts no commands; see `mosaik doctor`");
     for it in group.members.iter().filter(|it| it.status == MemberStatus::Refused) {
         out.note(format_args!("{name} refuses {}; see `mosaik doctor`", observer.title(&it.peer)));
     }

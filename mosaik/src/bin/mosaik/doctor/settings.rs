@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mosaik::{
     PeerId, UniqueId,
+    groups::HoldReason,
     inspect::{
         Declaration, GroupOverview, MemberOverview, MemberReport, MemberRole, MemberStatus,
         Overview, Survey,
@@ -271,8 +272,10 @@ impl SettingsCheck<'_> {
             let (name, holds) =
                 (select::name(&group.id, &group.name), self.observer.holds(&upgrade.holds));
             let text = format!("{name} works in {}, and waits to switch: {holds}", upgrade.agreed);
+            let fails = upgrade.holds.iter().any(|it| it.reason == HoldReason::MigrationFails);
             let advice = match upgrade.holds.iter().all(|it| it.reason.yields_to_operator()) {
                 true => format!("run `mosaik groups upgrade {name}`, or roll back"),
+                false if fails => "correct what that member's log names, or roll back".into(),
                 false => "run the new program on all members, or roll back".into(),
             };
             Some(Finding { advice: Some(advice), ..Finding::note("upgrade", text) })
