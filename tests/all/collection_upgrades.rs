@@ -399,6 +399,38 @@ async fn old_reader_follows_the_switch_until_it_meets_a_new_variant(mut nodes: [
     assert_eq!(restored.audit().get(&"count".into()), Some(2));
 }
 
+#[mosaik::network_test(sim, seed = 1)]
+async fn readers_of_the_first_and_the_last_type_follow_two_switches(mut nodes: [Network; 5]) {
+    let writers = [0, 1, 2].map(|at| List::<u8>::new(&nodes[at], "widths"));
+    let first = List::<u8>::reader(&nodes[3], "widths");
+    let last = List::<i32>::reader(&nodes[4], "widths");
+    settle().await;
+    let (first_changes, last_changes) = (first.changes(), last.changes());
+    writers[0].push_back(200).await.unwrap();
+    macro_rules! roll {
+        ($value:ty) => {{
+            let mut writers = Vec::new();
+            for at in 0..3 {
+                nodes.restart(at).await;
+                writers.push(List::<$value>::new(&nodes[at], "widths"));
+                settle().await;
+            }
+            within(writers[0].when().upgraded()).await;
+            writers[0].push_back(201).await.unwrap();
+            writers
+        }};
+    }
+    let _second = roll!(u16);
+    let third = roll!(i32);
+    assert!(within(first_changes.take(3).all(async |it| it.is_ok())).await);
+    assert!(within(last_changes.take(3).all(async |it| it.is_ok())).await);
+    third[0].push_back(-1).await.unwrap();
+    settle().await;
+    assert_eq!(Vec::from_iter(first.iter()), [200, 201, 201]);
+    assert_eq!(Vec::from_iter(last.iter()), [200, 201, 201, -1]);
+    assert!(first.failure().unwrap().to_string().contains("the range of"));
+}
+
 fn map_query() -> EntryQuery {
     let mut query = EntryQuery::default();
     query.field = Some("map".into());

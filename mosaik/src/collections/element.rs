@@ -93,7 +93,10 @@ pub(super) fn take_value<T: Value>(encoded: &[u8]) -> Result<T, Malformed> {
 
 /// Encodes a value that a migration has made. A panic there is reported as the migration's failure.
 pub(super) fn encode_migrated<T: Value>(value: &T) -> Bytes {
-    schema::encode(value).unwrap_or_else(|error| panic!("a new value cannot be encoded: {error}"))
+    let mut out = BytesMut::new();
+    let encoded = schema::encode_canonical_into(value, &mut out);
+    encoded.unwrap_or_else(|error| panic!("a new value cannot be encoded: {error}"));
+    out.freeze()
 }
 
 /// Appends an element in postcard's `Option` encoding.

@@ -50,7 +50,7 @@ proptest! {
     #[test]
     fn double_buffered_field_matches_single_state(batches in vec(batch(), 1..20)) {
         let kind = FieldKind::of::<Numbers>();
-        let mut field = kind.work(Some(kind.create().1));
+        let mut field = kind.work(None);
         let mut expected = MapState::<u8, u16>::default();
         let mut seen = Vec::new();
         for Batch { commands, trigger, tried, has_reader } in batches {
