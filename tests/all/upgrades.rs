@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use mosaik::{
     Network,
-    groups::{CommandError, GroupEvent, GroupKey, HoldReason, OperateError},
+    groups::{
+        CommandError, Group, GroupEvent, GroupKey, HoldReason, OnRivals, OperateError, Quorum,
+        StateMachine,
+    },
+    testing::Faults,
 };
 use tokio::time::{sleep, timeout};
 
 /// Declares a version of one machine. `add` has the further parameters, and runs the further code.
 macro_rules! till {
-    ($module:ident [$($options:tt)*] $($rest:tt)*) => {
-        till!(@ $module [quorum = 3, $($options)*] $($rest)*);
-    };
-    (@ $module:ident [$($options:tt)*] {$($fields:tt)*} ($($parameters:tt)*) |$till:ident, $ctx:ident| $more:block) => {
+    ($module:ident [$($options:tt)*] {$($fields:tt)*} ($($parameters:tt)*) |$till:ident, $ctx:ident| $more:block) => {
         mod $module {
-            #[mosaik::group_state("tests.upgrades", $($options)*)]
+            #[mosaik::group_state("tests.upgrades", quorum = 3, $($options)*)]
             #[derive(Clone, Default)]
             pub struct Till {
                 pub total: u64,
@@ -48,8 +49,6 @@ till!(doubling [version = 1, compatible_with = 0] {} () |till, ctx| {
     till.total *= 1 + u64::from(ctx.version());
 });
 till!(migrated [version = 1, migrate = |old: super::old::Till| Till { total: old.total * 100, unit: 'c' }] { pub unit: char } () |till, _ctx| {});
-till!(@ elastic [quorum = elastic] {} () |till, _ctx| {});
-till!(@ elastic_migrated [quorum = elastic, version = 1, migrate = |old: super::elastic::Till| Till { total: old.total * 100 }] {} () |till, _ctx| {});
 till!(broken [version = 1, migrate = |_: super::old::Till| panic!("no unit")] { pub unit: char } () |till, _ctx| {});
 till!(faulty [on_upgrade = |_| panic!("no calls")] { #[serde(default)] pub calls: u64 } () |till, _ctx| {});
 
@@ -219,35 +218,62 @@ async fn older_backup_passes_through_the_hook(nodes: [Network; 3]) {
     assert_eq!(restored[0].read(|till| (till.total, till.calls)), (1, 100));
 }
 
-#[mosaik::network_test(sim, disk, seed = 1)]
-async fn reformed_half_does_not_migrate_alone_even_after_a_restart(mut nodes: [Network; 3]) {
-    let tills = nodes.each_ref().map(|node| elastic::Till::join(node, key()));
-    settle().await;
-    nodes.partition(&[&[0], &[1, 2]]);
-    sleep(Duration::from_secs(60)).await;
-    within(tills[0].add(1)).await.unwrap();
-    within(tills[1].add(2)).await.unwrap();
-    nodes.restart(0).await;
-    nodes.partition(&[&[0], &[1, 2]]);
-    let first = elastic_migrated::Till::join(&nodes[0], key());
-    sleep(Duration::from_secs(60)).await;
-    let holds = first.upgrade_status().unwrap().holds;
-    assert!(holds.iter().any(|hold| hold.reason == HoldReason::LostMembers), "{holds:?}");
-    nodes.heal();
-    sleep(Duration::from_secs(120)).await;
-    let _second = replace!(nodes[1], elastic_migrated);
-    within(first.when().upgraded()).await;
-    assert_eq!(within(first.add(0)).await.unwrap(), 300);
+fn elastic<M: StateMachine + Default>(node: &Network) -> Group<M> {
+    let group = node.groups().with_key(key()).with_state_machine(M::default());
+    group.with_quorum(Quorum::Elastic).on_rivals(OnRivals::Replay).join()
 }
 
-#[mosaik::network_test(sim, seed = 1)]
-async fn newer_group_that_was_founded_apart_yields_to_the_longer_log(nodes: [Network; 3]) {
+/// Starts three elastic members of the first version, and cuts the first off until it has reformed.
+async fn reform_first(nodes: &[Network]) -> Vec<Group<old::Till>> {
+    let tills = Vec::from_iter(nodes.iter().map(elastic));
+    settle().await;
+    let mut events = tills[0].events();
     nodes.partition(&[&[0], &[1, 2]]);
-    let old = elastic::Till::join(&nodes[0], key());
-    let new = [1, 2].map(|at| elastic_migrated::Till::join(&nodes[at], key()));
-    sleep(Duration::from_secs(60)).await;
-    within(old.add(1)).await.unwrap();
+    within(async { while !matches!(events.recv().await, Ok(GroupEvent::Reformed { .. })) {} })
+        .await;
+    within(tills[0].execute(old::TillCommand::Add { amount: 1 })).await.unwrap();
+    tills
+}
+
+fn hold_reasons<M: StateMachine>(group: &Group<M>) -> Vec<HoldReason> {
+    group.upgrade_status().unwrap().holds.iter().map(|it| it.reason).collect()
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn reformed_half_waits_for_the_lost_members_after_a_restart(mut nodes: [Network; 3]) {
+    let tills = reform_first(&nodes).await;
+    nodes.restart(0).await;
+    let alone = elastic::<noted::Till>(&nodes[0]);
+    settle().await;
+    assert_eq!(hold_reasons(&alone), [HoldReason::LostMembers]);
     nodes.heal();
-    sleep(Duration::from_secs(120)).await;
-    assert_eq!(within(new[0].add(0)).await.unwrap(), 100);
+    settle().await;
+    let total = within(tills[1].execute(old::TillCommand::Add { amount: 1 })).await.unwrap();
+    assert!(matches!(*total, old::TillReply::Add(2)));
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn reformed_half_migrates_only_on_request(mut nodes: [Network; 3]) {
+    let _tills = reform_first(&nodes).await;
+    nodes.restart(0).await;
+    let alone = elastic::<migrated::Till>(&nodes[0]);
+    settle().await;
+    assert_eq!(hold_reasons(&alone), [HoldReason::LostMembers]);
+    within(alone.upgrade()).await.unwrap();
+    assert_eq!(alone.read(|till| till.total), 100);
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 4)]
+async fn group_outlasts_a_shorter_one_that_was_founded_in_other_types(nodes: [Network; 2]) {
+    nodes.partition(&[&[0], &[1]]);
+    let (first, twin) = (elastic::<old::Till>(&nodes[0]), elastic::<migrated::Till>(&nodes[1]));
+    within(async { tokio::join!(first.when().online(), twin.when().online()) }).await;
+    within(first.execute_many(vec![old::TillCommand::Add { amount: 1 }; 5])).await.unwrap();
+    within(twin.execute(migrated::TillCommand::Add { amount: 1 })).await.unwrap();
+    nodes.heal();
+    settle().await;
+    settle().await;
+    let versions =
+        [first.upgrade_status(), twin.upgrade_status()].map(|it| it.map(|it| it.agreed_version));
+    assert_eq!((versions, first.failure()), ([Some(0); 2], None));
 }

@@ -113,6 +113,9 @@ impl GroupConfig {
     ) -> Result<Option<Arc<Format>>, StorageError> {
         let stored = store.read(&self.id, |it| it.last_index().map(|_| (it.id, it.machine)));
         let Some((member, machine)) = stored.flatten() else { return Ok(None) };
+        if let Some(latest) = store.latest_format(member).filter(|it| it.machine != machine) {
+            self.check_format(latest.machine, Some(latest), || None)?;
+        }
         let format = store.format_of(member, machine);
         let checked = self.check_format(machine, format, || store.types_of(&self.id, machine));
         // A member names the format of its snapshot only once it is online.

@@ -22,7 +22,7 @@ const FORMAT: &str = "format";
 struct FormatFile {
     /// See [`FormatClaim::awaited_voters`](crate::groups::format::FormatClaim::awaited_voters).
     awaited_voters: u8,
-    /// The member's latest formats.
+    /// The member's latest formats, oldest first.
     formats: Vec<Format>,
 }
 
@@ -67,6 +67,11 @@ impl DiskStore {
         read_format(&self.folder, member, machine)
     }
 
+    /// Returns the latest format that a member has switched to, which it may not name yet. It blocks.
+    pub(crate) fn latest_format(&self, member: MemberId) -> Option<Arc<Format>> {
+        read_all(&self.folder, member).formats.pop().map(Arc::new)
+    }
+
     /// Returns the number of voters that the member's switch has waited for. It blocks.
     pub(crate) fn awaited_voters(&self, member: MemberId) -> u8 {
         read_all(&self.folder, member).awaited_voters
@@ -87,7 +92,8 @@ impl DiskStore {
     ) -> Result<(), StorageError> {
         let write = move |folder: StoreFolder| async move {
             let FormatFile { awaited_voters: before, mut formats } = read_all(&folder, member);
-            if !format.parts.is_empty() && formats.iter().all(|it| it.machine != format.machine) {
+            let is_needed = !format.parts.is_empty() || format.machine != named;
+            if is_needed && formats.iter().all(|it| it.machine != format.machine) {
                 formats.retain(|it| it.machine == named);
                 formats.push(Arc::unwrap_or_clone(format));
             } else if awaited_voters == before {

@@ -66,12 +66,14 @@ pub(super) struct Persistence {
     sent_mark: Option<DiskMark>,
     /// The damage by which the member has lost its state, until it is online again.
     damage: Option<StorageError>,
+    /// The arguments with which the format file was written last.
+    stored_format: Option<(MemberId, MachineFormat, u8)>,
 }
 
 impl Persistence {
     pub(super) fn new(store: Option<DiskStore>, group: &GroupId) -> Self {
         let damage = store.as_ref().and_then(|store| store.loss_of(group));
-        Self { store, log: None, sent_mark: None, damage }
+        Self { store, log: None, sent_mark: None, damage, stored_format: None }
     }
 
     pub(super) fn damage(&self) -> Option<&StorageError> {
@@ -143,7 +145,7 @@ impl Persistence {
         };
         if let Some(base) = base {
             // Earlier releases have not stored it.
-            store_format(cx, &store, stored.member.id, base, stored.member.machine).await?;
+            self.store_format(cx, stored.member.id, base, stored.member.machine).await?;
         }
         let timing = decode_timing(stored.member.timing, spec::timing(cx.config()));
         Ok(Some((stored, timing)))
@@ -165,12 +167,11 @@ impl Persistence {
         member.timing = encode_timing(timing, spec::timing(config));
         if let Some(initial) = start.take_snapshot() {
             initial.store(store, &mut member).await?;
-            store_format(cx, store, me, base.clone(), base.machine).await?;
+            self.store_format(cx, me, base.clone(), base.machine).await?;
         }
-        let store = store.clone();
         let log = self.execute(cx, plan_creation(member, start, is_retained)).await?;
         // The first write creates the folder. An empty log needs no format yet.
-        store_format(cx, &store, me, base.clone(), base.machine).await.map(|()| log)
+        self.store_format(cx, me, base.clone(), base.machine).await.map(|()| log)
     }
 
     /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.
@@ -224,21 +225,38 @@ impl Persistence {
             cx.core.set_storage_error(None);
             store.forget_loss(cx.config().group_id()).await;
         }
-        let (Some(store), Some(log)) = (&self.store, &self.log) else { return true };
+        let Some(log) = self.log.clone() else { return true };
         let (Some(formats), Some(named)) = (cx.core.formats().log(), log.read(|it| it.machine))
         else {
             return true;
         };
         let agreed = formats.binding.agreed.clone();
+        if self.store_format(cx, node.me(), agreed.clone(), named).await.is_err() {
+            return false;
+        }
         if named == agreed.machine {
             return true;
         }
         let of_snapshot = node.snapshot_bytes().and_then(|snapshot| logged_format(&snapshot));
         let is_covered =
             formats.generation == 0 || of_snapshot.is_some_and(|it| it.id() == agreed.id());
-        is_covered
-            && store_format(cx, store, node.me(), agreed.clone(), named).await.is_ok()
-            && log.write(StoredChange::Machine(agreed.machine)).await.is_ok()
+        is_covered && log.write(StoredChange::Machine(agreed.machine)).await.is_ok()
+    }
+
+    async fn store_format(
+        &mut self,
+        cx: &WorkerContext,
+        member: MemberId,
+        format: Arc<Format>,
+        named: MachineFormat,
+    ) -> Result<(), StorageError> {
+        let awaited = cx.core.formats().claim().awaited_voters;
+        let stored = Some((member, format.machine, awaited));
+        if let Some(store) = self.store.as_ref().filter(|_| self.stored_format != stored) {
+            store.store_format(member, format, named, awaited).await?;
+            self.stored_format = stored;
+        }
+        Ok(())
     }
 
     /// Keeps a member that was rolled back from resuming.
@@ -284,16 +302,6 @@ fn encode_timing(timing: Timing, configured: Timing) -> Option<[Duration; 3]> {
 fn decode_timing(stored: Option<[Duration; 3]>, configured: Timing) -> Timing {
     let Some([heartbeat, election_min, election_max]) = stored else { return configured };
     Timing { heartbeat, election_min, election_max }
-}
-
-async fn store_format(
-    cx: &WorkerContext,
-    store: &DiskStore,
-    member: MemberId,
-    format: Arc<Format>,
-    named: MachineFormat,
-) -> Result<(), StorageError> {
-    store.store_format(member, format, named, cx.core.formats().claim().awaited_voters).await
 }
 
 #[cfg(test)]
