@@ -5,7 +5,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::{store::TxError, version::Version};
-use crate::{functions::ErrorText, schema::EncodeError};
+use crate::{functions::ErrorText, groups::NotYet, schema::EncodeError};
 
 /// A write failed, or its outcome is unknown. `T` returns the data to the caller; for `extend`,
 /// only the elements that were not written.
@@ -47,6 +47,10 @@ pub enum Error<T> {
     /// `Clone` or `Ord` panics. Nothing was written.
     #[error("the members refused it; nothing was written")]
     Refused(T),
+    /// The write needs a field or a variant to which the collection has not
+    /// [switched](crate::guide::upgrading) yet. Nothing was written.
+    #[error("{1}")]
+    NotYet(T, NotYet),
     /// The index was beyond the end. Nothing was changed: check the length again.
     #[error("the index is out of range; nothing was written")]
     OutOfRange(T),
@@ -77,6 +81,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::Mismatch(_) => f.write_str("Mismatch"),
             Self::Lost(_) => f.write_str("Lost"),
             Self::Refused(_) => f.write_str("Refused"),
+            Self::NotYet(_, not_yet) => write!(f, "NotYet({not_yet})"),
             Self::OutOfRange(_) => f.write_str("OutOfRange"),
             Self::Conflict(_) => f.write_str("Conflict"),
             Self::NetworkDown => f.write_str("NetworkDown"),
@@ -98,6 +103,7 @@ impl<T> Error<T> {
             Self::Mismatch(value) => Error::Mismatch(map(value)),
             Self::Lost(value) => Error::Lost(map(value)),
             Self::Refused(value) => Error::Refused(map(value)),
+            Self::NotYet(value, not_yet) => Error::NotYet(map(value), not_yet),
             Self::OutOfRange(value) => Error::OutOfRange(map(value)),
             Self::Conflict(value) => Error::Conflict(map(value)),
             Self::NetworkDown => Error::NetworkDown,

@@ -18,6 +18,7 @@ mod execute;
 mod expiry;
 mod expiry_task;
 mod field;
+pub(crate) mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
 mod jobs;

@@ -11,6 +11,7 @@ use super::{
     content::StoreRows,
     expiry::Owner,
     expiry_task::ExpiryTask,
+    format::{declared_formats, fingerprint},
     machine::StoreMachine,
     member::Store,
     meter::StoreMeter,
@@ -21,10 +22,9 @@ use crate::{
     collections::{config::CollectionConfig, when::When},
     groups::{
         FailureCause, GroupConfig, GroupKey, GroupProfile, Groups, LeadershipPreference,
-        MachineFactory, MachineFormat, NewMemberParts, Title,
-        format::{DeclaredFormats, Format},
+        MachineFactory, NewMemberParts, Title,
     },
-    id::{Digest, UniqueId},
+    id::UniqueId,
     network::Network,
     system::tasks::Tasks,
 };
@@ -43,18 +43,6 @@ pub(crate) struct StoreSpec<'a> {
 impl StoreSpec<'_> {
     fn key(&self) -> GroupKey {
         GroupKey::new(self.id.derive(KEY_CONTEXT))
-    }
-
-    /// Returns a digest of the fields' order, names, kinds and element types. It must be equal on
-    /// all members.
-    fn schema(&self) -> UniqueId {
-        let mut parts = Vec::new();
-        for field in self.fields {
-            parts.push(Digest::hash(field.name.as_bytes()));
-            parts.push(Digest::hash((field.kind.name)().as_bytes()));
-            parts.extend((field.kind.schemas)().iter().map(|schema| schema.fingerprint()));
-        }
-        Digest::from_parts(&parts)
     }
 
     /// Checks that the element types decode to what was encoded. A fault is an error for a writer.
@@ -107,14 +95,8 @@ impl StoreSpec<'_> {
             validators,
             zone: zone.map(|zone| zone.label()),
             preference,
-            schema: self.schema(),
-            formats: Arc::new(DeclaredFormats {
-                own: Arc::new(Format::new(
-                    MachineFormat::new(self.version, self.schema(), None),
-                    [],
-                )),
-                ..DeclaredFormats::unknown()
-            }),
+            schema: fingerprint(self.fields),
+            formats: Arc::new(declared_formats(self.version, self.fields)),
             upgrade: groups.config().upgrade,
             holds_readiness: config.holds_readiness,
             title: self.title(config),

@@ -106,10 +106,12 @@ fn response_of(
             | CallOutcome::Appended { index },
         )) => Err(StoreCallError::Unknown(index)),
         Ok((_, CallOutcome::Lost)) => Err(StoreCallError::Unknown(Index::zero())),
-        Ok((
-            _,
-            CallOutcome::NotYet(_) | CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. },
-        )) => failed(Error::Refused(())),
+        Ok((_, CallOutcome::NotYet(needs))) => {
+            failed(Error::NotYet((), core.formats().not_yet(needs)))
+        }
+        Ok((_, CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. })) => {
+            failed(Error::Refused(()))
+        }
         Ok((_, CallOutcome::Offline)) | Err(CallAbort::QueueFull) => failed(Error::Offline(())),
         Err(CallAbort::Ended) => failed(Error::NetworkDown),
     }

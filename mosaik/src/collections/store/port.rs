@@ -206,12 +206,12 @@ impl Store {
                 return (Err(timeout), Some(Writing::new(rest)));
             }
             Ok((_, CallOutcome::Offline)) | Err(CallAbort::QueueFull) => Error::Offline(value),
-            Ok((
-                _,
-                CallOutcome::NotYet(_)
-                | CallOutcome::Rejected { .. }
-                | CallOutcome::Panicked { .. },
-            )) => Error::Refused(value),
+            Ok((_, CallOutcome::NotYet(needs))) => {
+                Error::NotYet(value, self.core.formats().not_yet(needs))
+            }
+            Ok((_, CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. })) => {
+                Error::Refused(value)
+            }
             Ok((
                 _,
                 CallOutcome::Lagging { index }

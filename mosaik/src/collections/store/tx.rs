@@ -23,6 +23,7 @@ use crate::{
         error::Error as WriteError,
         wire::CommandReader,
     },
+    groups::NotYet,
     schema::{
         self, EncodeError, Sent, check_sent,
         sealed::{self, ZoneLabel},
@@ -82,6 +83,10 @@ pub enum TxError {
     /// The members refused the transaction as invalid. Nothing has changed.
     #[error("the members refused it; nothing was changed")]
     Refused,
+    /// The transaction needs a field or a variant to which the struct has not
+    /// [switched](crate::guide::upgrading) yet. Nothing has changed.
+    #[error("{0}")]
+    NotYet(NotYet),
     /// The replicated struct has ended on this node. Pending transactions may or may not be
     /// applied.
     #[error("the replicated struct has ended on this node")]
@@ -103,6 +108,7 @@ impl From<WriteError<()>> for TxError {
             WriteError::Timeout(()) => Self::Timeout,
             WriteError::Lost(()) => Self::Lost,
             WriteError::Conflict(_) => Self::Conflict,
+            WriteError::NotYet((), not_yet) => Self::NotYet(not_yet),
             WriteError::NetworkDown => Self::NetworkDown,
             _ => Self::Refused,
         }

@@ -14,4 +14,6 @@ pub(crate) use member::{FormatClaim, LogFormats, MemberFormats};
 pub use member::{NotYet, UpgradeStatus};
 pub use switch::{HoldReason, Upgrade, UpgradeHold};
 pub(crate) use switch::{SwitchDecision, SwitchView};
-pub(crate) use translate::{RoleIncompatibility, Translate, Translation, translate_machine};
+pub(crate) use translate::{
+    RoleIncompatibility, Translate, Translation, Translator, translate_machine,
+};
