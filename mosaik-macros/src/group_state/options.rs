@@ -135,7 +135,7 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         version: options.expr("version").and_then(|expr| version(expr, errors)),
         migrate: migrate(&options, errors),
         compatible_with: compatible_with(&options, errors),
-        on_upgrade: options.expr("on_upgrade").cloned(),
+        on_upgrade: options.expr("on_upgrade").and_then(|expr| on_upgrade(expr, errors)),
         upgrade: options.expr("upgrade").and_then(|expr| upgrade(expr, errors)),
         ready: options.expr("ready").and_then(|expr| values::boolean(expr, "ready", errors)),
         serde: options
@@ -314,6 +314,10 @@ fn compatible_with(options: &Options, errors: &mut Errors) -> Option<Expr> {
         Some(Lit::Int(int)) => int.base10_parse::<u32>().ok(),
         _ => None,
     };
+    if literal(expr).is_some() && (number(expr).is_none() || matches!(expr, Expr::Unary(_))) {
+        errors.at(expr, format!("`compatible_with` is a version: write `{COMPATIBLE_WITH}`"));
+        return None;
+    }
     let own = options.expr("version").map_or(Some(0), number);
     if number(expr).zip(own).is_some_and(|(lowest, own)| lowest >= own) {
         let advice = format!("write `{VERSION}, {COMPATIBLE_WITH}`");
@@ -321,6 +325,15 @@ fn compatible_with(options: &Options, errors: &mut Errors) -> Option<Expr> {
         return None;
     }
     Some(expr.clone())
+}
+
+fn on_upgrade(expr: &Expr, errors: &mut Errors) -> Option<Expr> {
+    if literal(expr).is_none() {
+        return Some(expr.clone());
+    }
+    errors
+        .at(expr, format!("`on_upgrade` names a function that changes the state: `{ON_UPGRADE}`"));
+    None
 }
 
 pub(crate) fn upgrade(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {

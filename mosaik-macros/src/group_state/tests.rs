@@ -36,6 +36,10 @@ fn every_option() {
         require_ticket = member(of::<A, B>()),
         consensus = ConsensusConfig::fast(),
         version = 2,
+        compatible_with = 1,
+        migrate = from_v0,
+        on_upgrade = fill,
+        upgrade = "by-hand",
         serde = false,
         crate = ::m0saik,
     };
@@ -191,7 +195,7 @@ fn the_methods_of_a_group_are_known() {
     let methods = files.flat_map(methods_of_group).collect::<Vec<_>>();
     assert!(methods.len() > 15, "the methods are elsewhere: only {methods:?} are seen");
     // Newer than a release, whose programs may use these names. The user's method wins.
-    let later = ["backup_local", "failure", "storage_error", "watch"];
+    let later = ["backup_local", "failure", "storage_error", "upgrade", "upgrade_status", "watch"];
     for name in methods.iter().filter(|name| !later.contains(&&***name)) {
         assert!(super::methods::OF_GROUP.contains(&&**name), "`{name}` is missing");
     }

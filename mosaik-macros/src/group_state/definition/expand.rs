@@ -39,6 +39,7 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let (zone, migrate) = (model.settings.zone.iter(), model.settings.migrate.iter());
     let (lowest, on_upgrade) =
         (model.settings.compatible_with.iter(), model.settings.on_upgrade.iter());
+    let hook = local("hook");
     quote! {
         #[automatically_derived]
         #[allow(deprecated)]
@@ -48,11 +49,13 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
             const ID: #private::UniqueId = #id;
             const VERSION: #private::u32 = #version;
             #(const __COMPATIBLE_WITH: #private::core::option::Option<#private::u32> = {
-                #private::core::assert!(#lowest < #version, "`compatible_with` must be below `version`");
+                #private::core::assert!(#version > #lowest, "`compatible_with` must be below `version`");
                 #private::core::option::Option::Some(#lowest)
             };)*
-            #(const __ON_UPGRADE: #private::core::option::Option<fn(&mut Self)> =
-                #private::core::option::Option::Some(#on_upgrade);)*
+            #(const __ON_UPGRADE: #private::core::option::Option<fn(&mut Self)> = {
+                let #hook: fn(&mut Self) = #on_upgrade;
+                #private::core::option::Option::Some(#hook)
+            };)*
 
             #(fn __declared_zone() -> #private::core::option::Option<#private::ZoneRef> {
                 #private::core::option::Option::Some(#private::core::convert::Into::into(#zone))
