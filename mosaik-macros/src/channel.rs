@@ -4,7 +4,12 @@ use proc_macro2::{Span, TokenStream};
 use quote::quote;
 use syn::{Expr, Generics, Ident, Type, Visibility};
 
-use crate::{crate_path::CratePath, generics::travelling, intent::Intent};
+use crate::{
+    crate_path::CratePath,
+    generics::travelling,
+    intent::Intent,
+    lockable::{lockable, type_name},
+};
 
 /// Everything that is known about a stream when its constructors are written.
 pub(crate) struct Channel {
@@ -86,7 +91,33 @@ impl Channel {
         let inherent = self.inherent();
         let producer = self.producer.as_ref().map(|end| self.producer_impl(end));
         let consumer = self.consumer.as_ref().map(|end| self.consumer_impl(end));
-        quote!(#inherent #producer #consumer)
+        let lockable = self.lockable();
+        quote!(#inherent #producer #consumer #lockable)
+    }
+
+    /// A type that is its own item needs none, since it is a `Datum`.
+    fn lockable(&self) -> Option<TokenStream> {
+        let (private, datum) = (self.krate.private(), self.datum());
+        let named = |name: TokenStream, id: TokenStream| {
+            quote! {
+                #private::lock::LockDeclaration::stream(
+                    #name,
+                    #id,
+                    #private::lock::ItemSchema::<#datum>::OF.__item_schema(),
+                )
+            }
+        };
+        let declaration = match &self.id {
+            ChannelId::OfSelf(_) => return None,
+            ChannelId::OfDatum => quote! {
+                <#datum as #private::lock::Lockable<#private::lock::kind::stream>>::declaration()
+            },
+            ChannelId::Named(intent) => {
+                named(intent.text_tokens(&self.krate), intent.text_tokens(&self.krate))
+            }
+            ChannelId::Expr(expr) => named(type_name(&self.name), quote!(#expr)),
+        };
+        Some(lockable(&self.krate, &self.name, &self.bounded(), &declaration))
     }
 
     /// The parameters with all bounds that impls need.

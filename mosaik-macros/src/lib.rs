@@ -20,6 +20,7 @@ mod generics;
 mod group_state;
 mod ids;
 mod intent;
+mod lockable;
 mod main;
 mod network_test;
 mod options;
@@ -131,8 +132,11 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
-/// | `version = 2` | members of different versions refuse each other; 0 if not given |
-/// | `migrate = from_v1` | a `fn(Previous) -> Self` for a stored state of a lower version; `Previous` is the group state as it was declared then, and has a `Default` |
+/// | `version = 2` | raise it when a command's effect changes, or the state gains a variant or a wider integer; 0 if not given. Members of different versions refuse each other, unless the later one has `compatible_with` or `migrate` |
+/// | `compatible_with = 1` | the lowest version that this one shares a group with; below `version`. Commands keep the effect of the version that `ctx.version()` returns |
+/// | `migrate = from_v1` | a `fn(Previous) -> Self` for a state of a lower version whose types are not compatible; `Previous` is the group state as it was declared then, and has a `Default`. It runs once a majority of the voters is new |
+/// | `on_upgrade = fill_new_fields` | a deterministic `fn(&mut Self)` that each member runs when the group switches to this declaration |
+/// | `upgrade = "by-hand"` | the switch to newer, compatible types waits for `Group::upgrade` or `mosaik groups upgrade`; with `"automatic"` only until all members have them. Default: the node's setting |
 /// | `ready = false` | the node's readiness does not depend on this group |
 /// | `serde = false` | adds no derives: for hand-written impls |
 /// | `crate = ::path` | where a renamed mosaik is found; on both halves |

@@ -16,6 +16,7 @@ mod groups;
 mod guide;
 mod hostile;
 mod inspect;
+mod lock_file;
 mod macros;
 mod metrics;
 mod network;

@@ -2,17 +2,37 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote};
-use syn::Ident;
+use syn::{Ident, parse_quote};
 
 use super::parse::{CollectionId, Declaration, Side};
-use crate::declare::marker;
+use crate::{
+    declare::marker,
+    lockable::{lockable, type_name},
+};
 
 pub(super) fn expand(declaration: &Declaration) -> TokenStream {
     let Declaration { krate, attrs, vis, name, generics, .. } = declaration;
     let reader = side(declaration, Side::Reader);
     let writer = side(declaration, Side::Writer);
     let marker = marker(krate, attrs, vis, name, generics);
-    quote!(#marker #reader #writer)
+    let lockable = lockable_impl(declaration);
+    quote!(#marker #reader #writer #lockable)
+}
+
+fn lockable_impl(declaration: &Declaration) -> TokenStream {
+    let Declaration { krate, name, collection, .. } = declaration;
+    let (private, id) = (krate.private(), id(declaration));
+    let text = match &declaration.id {
+        CollectionId::Named(_, text) => quote!(#text),
+        CollectionId::Expr(_) | CollectionId::Unknown => type_name(name),
+    };
+    // The type may be a parameter with another bound. `for<'_>` defers the check to the lock's test.
+    let mut generics = declaration.generics.clone();
+    let bound = parse_quote!(for<'__lazy> #collection: #private::collections::Collection);
+    generics.make_where_clause().predicates.push(bound);
+    let field = quote!(#private::collections::field::<#collection>(""));
+    let store = quote!(#private::lock::LockDeclaration::store(#text, #id, 0, &[#field]));
+    lockable(krate, name, &generics, &store)
 }
 
 /// Generates one side: a public trait impl, or two crate-private functions.

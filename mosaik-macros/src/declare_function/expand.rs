@@ -7,6 +7,7 @@ use super::model::{FunctionId, Model, Options};
 use crate::{
     declare::{marker, parse::Side},
     function::serving,
+    lockable::{lockable, type_name},
 };
 
 pub(super) fn expand(model: &Model) -> TokenStream {
@@ -15,23 +16,38 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let is_declared = |side| it.side.is_none_or(|only| only == side);
     let handler = is_declared(Side::Handler).then(|| handler(model));
     let caller = is_declared(Side::Caller).then(|| caller(model));
-    quote!(#marker #handler #caller)
+    let lockable = lockable(&it.krate, &it.name, &it.generics, &lock_declaration(model));
+    quote!(#marker #handler #caller #lockable)
+}
+
+fn lock_declaration(model: &Model) -> TokenStream {
+    let Model { declaration, response, error, .. } = model;
+    let (private, request, id) = (declaration.krate.private(), &declaration.datum, id(model));
+    let name = match &model.id {
+        FunctionId::Named(_) => id.clone(),
+        FunctionId::Expr(_) | FunctionId::OfTypes => type_name(&declaration.name),
+    };
+    quote!(#private::lock::LockDeclaration::function::<#request, #response, #error>(#name, #id))
 }
 
 /// `.with_function_id(…)`.
 fn named(model: &Model) -> TokenStream {
+    let id = id(model);
+    quote!(.with_function_id(#id))
+}
+
+fn id(model: &Model) -> TokenStream {
     let (krate, request, response) =
         (&model.declaration.krate, &model.declaration.datum, &model.response);
     let private = krate.private();
-    let id = match &model.id {
+    match &model.id {
         // Of the text, so that logs can name the function.
         FunctionId::Named(intent) => intent.text_tokens(krate),
         FunctionId::Expr(expr) => quote!(#expr),
         FunctionId::OfTypes => {
             quote!(#private::functions::id_of::<(Self, #request, #response)>())
         }
-    };
-    quote!(.with_function_id(#id))
+    }
 }
 
 fn handler(model: &Model) -> TokenStream {

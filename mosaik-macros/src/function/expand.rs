@@ -2,9 +2,10 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, format_ident, quote};
-use syn::Ident;
+use syn::{Generics, Ident};
 
 use super::model::{Model, Returns};
+use crate::lockable::lockable;
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let function = &model.function;
@@ -23,6 +24,11 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let types = Types::of(model);
     let (serve, serve_with) = (serve(model, &types), serve_with(model, &types));
     let (callers, traits) = (callers(model, &types), traits(model, &types));
+    let Types { request, response, error, .. } = &types;
+    let declaration = quote! {
+        #private::lock::LockDeclaration::function::<#request, #response, #error>(Self::INTENT, Self::ID)
+    };
+    let lockable = lockable(&model.krate, name, &Generics::default(), &declaration);
     let doc = format!("Serves and calls the function `{name}`.");
     quote! {
         #itself
@@ -48,6 +54,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         }
 
         #traits
+
+        #lockable
     }
 }
 

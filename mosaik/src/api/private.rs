@@ -16,8 +16,9 @@ pub use crate::runtime::main;
 pub mod collections {
     pub use crate::collections::{
         Abort, Cell, Collection, CollectionConfig, CollectionEvents, CollectionFromDef,
-        CollectionReader, CollectionWriter, Error, Map, Once, Part, PriorityQueue, Replicated, Set,
-        Snapshot, StateOf, Transaction, TxCore, TxError, Vec, Version, When, field, online,
+        CollectionReader, CollectionWriter, Error, Field, Map, Once, Part, PriorityQueue,
+        Replicated, Set, Snapshot, StateOf, Transaction, TxCore, TxError, Vec, Version, When,
+        field, online,
     };
 }
 
@@ -45,7 +46,7 @@ pub mod groups {
 pub use crate::test_hooks::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};
 pub use crate::{
     Bytes, BytesMut, Digest, Network, StreamId, UniqueId,
-    runtime::testing,
+    runtime::testing::{self, lock},
     schema::{
         Datum, DecodeError, EncodeError, Identity, Schema, checked_schema_of, decode,
         encode_sent as encode, encode_sent_into as encode_into,

@@ -8,9 +8,11 @@ use super::{
     CollectionConfig, CollectionEvents, Command, Version, When, Writing,
     store::{
         CollectionKind, FieldKind, FieldSpec, Part, Port, Store, StoreSpec, Transaction, TxCore,
+        format::declared_formats,
     },
 };
 use crate::{
+    groups::format::DeclaredFormats,
     id::{GroupId, UniqueId},
     network::Network,
     schema::Sent,
@@ -59,6 +61,11 @@ pub struct Field(FieldSpec);
 #[must_use]
 pub const fn field<C: Collection>(name: &'static str) -> Field {
     Field(FieldSpec { name, kind: FieldKind::of::<C::Kind>() })
+}
+
+/// Returns the formats of a store with these fields.
+pub(crate) fn field_formats(version: u32, fields: &[Field]) -> DeclaredFormats {
+    declared_formats(version, &Vec::from_iter(fields.iter().map(|field| field.0)))
 }
 
 /// A replicated struct that is open.

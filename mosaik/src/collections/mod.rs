@@ -100,4 +100,5 @@ pub use self::{
     },
     writing::Writing,
 };
+pub(crate) use self::{collection::field_formats, store::format::roles};
 pub use crate::id::UniqueId as StoreId;

@@ -8,11 +8,11 @@ use super::{
         ConsensusConfig, ConsensusConfigBuilderError, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY,
         GroupConfig, OnRivals, Quorum, Storage,
     },
-    format::{DeclaredFormats, Upgrade, translate_machine},
+    format::Upgrade,
     group::Group,
     health::FailureCause,
     key::GroupKey,
-    machine::{NoOp, StateMachine, format_of},
+    machine::{NoOp, StateMachine, machine_formats},
     outage::Title,
     report::GroupProfile,
 };
@@ -341,11 +341,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             validators: options.validators,
             preference: machine.leadership_preference(),
             schema: machine.schema(),
-            formats: Arc::new(DeclaredFormats {
-                own: Arc::new(format_of(&machine)),
-                earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
-                translate: translate_machine,
-            }),
+            formats: Arc::new(machine_formats::<M>(machine.version(), machine.schema())),
             upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: options.holds_readiness,
             zone: zone.map(|zone| zone.label()),
@@ -356,7 +352,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
 
 pub(super) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     config.consensus.check()?;
-    if !config.formats.all().is_sorted_by(|earlier, later| earlier.version() < later.version()) {
+    if !config.formats.has_rising_versions() {
         return Err(JoinError::Migration);
     }
     let max_voters = config.max_voters;

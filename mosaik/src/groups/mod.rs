@@ -17,6 +17,7 @@ mod calls;
 mod committed;
 mod config;
 pub(crate) mod content;
+mod divergence;
 mod error;
 mod event;
 pub(crate) mod format;
@@ -85,8 +86,9 @@ pub(crate) use self::{
     content::{
         ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, RowFilter,
     },
+    divergence::compare_states,
     group::{CallAbort, InvalidCall, MemberState, Operation},
-    machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink},
+    machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink, machine_formats},
     outage::Title,
     registry::{MachineFactory, NewMemberParts},
     report::{GroupChange, GroupProfile},

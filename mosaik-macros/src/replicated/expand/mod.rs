@@ -4,10 +4,10 @@ mod command;
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
-use syn::{Ident, ext::IdentExt};
+use syn::{Generics, Ident, ext::IdentExt};
 
 use super::model::{Field, Model};
-use crate::group_state::options::Quorum;
+use crate::{group_state::options::Quorum, lockable::lockable};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     if !model.sound {
@@ -50,6 +50,10 @@ fn open(model: &Model) -> TokenStream {
         let text = syn::ext::IdentExt::unraw(name).to_string();
         quote!(#private::collections::field::<#ty>(#text))
     });
+    let text = model.intent.text_tokens(&model.krate);
+    let store =
+        quote!(#private::lock::LockDeclaration::store(#text, #id, #version, Self::__MOSAIK_FIELDS));
+    let lockable = lockable(&model.krate, name, &Generics::default(), &store);
     let handles = |side: &str| {
         let side = Ident::new(side, Span::call_site());
         let open = &open;
@@ -84,6 +88,8 @@ fn open(model: &Model) -> TokenStream {
                 #reader { #readers __mosaik: #open }
             }
 
+            const __MOSAIK_FIELDS: &'static [#private::collections::Field] = &[#(#specs),*];
+
             fn __mosaik_open(
                 #network: &#private::Network,
                 #observer: #private::bool,
@@ -92,7 +98,7 @@ fn open(model: &Model) -> TokenStream {
                     #network,
                     #id,
                     #version,
-                    &[#(#specs),*],
+                    Self::__MOSAIK_FIELDS,
                     &#config,
                     #observer,
                 )
@@ -102,6 +108,8 @@ fn open(model: &Model) -> TokenStream {
                 Self { #(#states,)* }
             }
         }
+
+        #lockable
     }
 }
 

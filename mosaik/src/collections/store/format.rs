@@ -39,7 +39,7 @@ pub(crate) fn declared_formats(version: u32, fields: &[FieldSpec]) -> DeclaredFo
 }
 
 /// Returns the roles of a kind's layouts. All but `value` are compared by their bytes.
-fn roles(kind: &str) -> &'static [&'static str] {
+pub(crate) fn roles(kind: &str) -> &'static [&'static str] {
     match kind.split('/').next() {
         Some("map") => &["key", "value"],
         Some("set") => &["element"],

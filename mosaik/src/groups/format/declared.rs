@@ -98,6 +98,11 @@ impl DeclaredFormats {
         self.earlier.iter().map(|earlier| &earlier.format).chain([&self.own])
     }
 
+    /// Returns true if each migration leads to a higher version.
+    pub(crate) fn has_rising_versions(&self) -> bool {
+        self.all().is_sorted_by(|earlier, later| earlier.version() < later.version())
+    }
+
     pub(crate) fn find(&self, machine: MachineFormat) -> Option<&Arc<Format>> {
         self.all().find(|format| format.machine == machine)
     }

@@ -124,6 +124,8 @@ pub(crate) struct MemberState {
     origin: ArcSwap<StateOrigin>,
     /// The recent replays that this member has emitted.
     pub(in crate::groups) reported: Mutex<BTreeSet<ReportId>>,
+    /// Describes the first divergence that this member has found.
+    pub(in crate::groups) divergence: OnceLock<String>,
     storage_error: ArcSwapOption<StorageError>,
     /// The voters that the leader has blocked, for reports.
     pub(in crate::groups) blocked: ArcSwap<BTreeSet<MemberId>>,
@@ -160,6 +162,7 @@ impl MemberState {
             observer: AtomicBool::new(observer),
             origin: ArcSwap::default(),
             reported: Default::default(),
+            divergence: OnceLock::new(),
             storage_error: ArcSwapOption::empty(),
             blocked: ArcSwap::default(),
             health,

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use super::{ErasedMachine, MachineHost, StateMachine, host::guarded};
 use crate::{
     groups::{
-        format::{Format, FormatPart},
+        format::{DeclaredFormats, Format, FormatPart, translate_machine},
         storage::MachineFormat,
     },
+    id::UniqueId,
     schema::checked_schema_of,
 };
 
@@ -35,7 +36,7 @@ impl<M: StateMachine> Migration<M> {
         let chain = (TypeId::of::<Previous>() != TypeId::of::<M>()).then(Previous::migration);
         let mut earlier = chain.flatten().map(|chain| chain.earlier).unwrap_or_default();
         earlier.push(EarlierVersion {
-            format: Arc::new(format_of(&previous)),
+            format: Arc::new(format_of::<Previous>(previous.version(), previous.schema())),
             host: Arc::new(move || Box::new(MachineHost::new(previous.clone()))),
             convert: Arc::new(move |state| {
                 let state = Previous::restore(state).map_err(|error| error.to_string())?;
@@ -46,8 +47,16 @@ impl<M: StateMachine> Migration<M> {
     }
 }
 
-/// Returns the format that a state machine declares.
-pub(crate) fn format_of<M: StateMachine>(machine: &M) -> Format {
+/// Returns the formats of a state machine with this `version` and `schema`, and of its predecessors.
+pub(crate) fn machine_formats<M: StateMachine>(version: u32, schema: UniqueId) -> DeclaredFormats {
+    DeclaredFormats {
+        own: Arc::new(format_of::<M>(version, schema)),
+        earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
+        translate: translate_machine,
+    }
+}
+
+fn format_of<M: StateMachine>(version: u32, schema: UniqueId) -> Format {
     let state = M::__state_schema();
     let fingerprint = state.as_ref().map(|schema| schema.fingerprint());
     let part = state.and_then(|state| {
@@ -55,8 +64,7 @@ pub(crate) fn format_of<M: StateMachine>(machine: &M) -> Format {
             [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>(), state];
         FormatPart::new("", "group", &schemas)
     });
-    let format =
-        Format::new(MachineFormat::new(machine.version(), machine.schema(), fingerprint), [part]);
+    let format = Format::new(MachineFormat::new(version, schema, fingerprint), [part]);
     let compatible_with = M::__compatible_with().unwrap_or(format.version());
     Format { compatible_with, has_hook: M::__on_upgrade().is_some(), ..format }
 }

@@ -24,7 +24,7 @@ pub use encoding::{decode_state, digest_state, encode_state};
 pub(crate) use erased::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink};
 pub(crate) use host::{MachineHost, PublishedState};
 pub use migration::Migration;
-pub(crate) use migration::{EarlierVersion, format_of, migrate};
+pub(crate) use migration::{EarlierVersion, machine_formats, migrate};
 pub use noop::NoOp;
 pub use preference::LeadershipPreference;
 pub(crate) use reply::{Reply, split_responses};

@@ -178,6 +178,14 @@ impl Checkpoints {
         let index = mark.index;
         for peer in self.add(cx.core.local(), from, mark, digest) {
             tracing::error!(group = %cx.group(), peer = %peer.fmt_short(), %index, "a member's state differs from that of this one");
+            cx.core.divergence.get_or_init(|| {
+                let (name, me) = (&cx.config().title.name, cx.core.local().fmt_short());
+                format!(
+                    "{name} differs between the members {me} and {} after command {index}; `apply` \
+                     must be deterministic, and change its effect only with `ctx.version()`",
+                    peer.fmt_short()
+                )
+            });
             cx.core.emit(GroupEvent::Diverged { peer, index });
         }
     }
@@ -186,8 +194,12 @@ impl Checkpoints {
 /// Reports that the state has more than the agreed format holds. `excess` names that part.
 pub(super) fn report_excess(core: &MemberState, index: Index, excess: &str) {
     let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
-    tracing::error!(%group, %index, "{name} has used {excess} before the switch, and differs from members \
-        without it; change that only where `ctx.upgraded()` is true");
+    let text = format!(
+        "{name} has used {excess} before the switch, and differs from members \
+        without it; change that only where `ctx.upgraded()` is true"
+    );
+    tracing::error!(%group, %index, "{text}");
+    core.divergence.get_or_init(|| text);
     core.emit(GroupEvent::Diverged { peer: core.local(), index });
 }
 

@@ -1,7 +1,9 @@
-//! Runtime support for `#[mosaik::network_test]`: connected nodes, a timeout, simulated faults.
+//! Runtime support for users' tests: connected nodes, a timeout, simulated faults, the lock file.
 
 mod disks;
+mod divergence;
 mod faults;
+pub mod lock;
 mod nodes;
 mod scenario;
 mod simulation;
@@ -9,6 +11,7 @@ mod simulation;
 mod tests;
 
 pub use disks::DiskFaults;
+pub use divergence::assert_no_divergence;
 pub use faults::Faults;
 pub use nodes::{FromNodes, Nodes};
 pub use scenario::{Scenario, TestReturn, run};

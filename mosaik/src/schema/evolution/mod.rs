@@ -12,9 +12,11 @@ mod layout;
 mod plan;
 #[cfg(test)]
 mod tests;
+mod text;
 mod verdict;
 
 pub(crate) use convert::{Conversion, Fidelity};
 pub(crate) use layout::Layout;
 pub(super) use layout::{FieldDefault, Member, Node, NodeId};
+pub(crate) use text::{read_layout, write_layout};
 pub(crate) use verdict::{ConvertError, Incompatibility, ReadLimit, ReadLimitKind};

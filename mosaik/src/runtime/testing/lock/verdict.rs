@@ -1,0 +1,134 @@
+//! Applies the runtime's verdicts to a locked declaration and today's, and derives the order of a rollout.
+
+use std::sync::Arc;
+
+use super::{LockDeclaration, entry::LockEntry};
+use crate::{
+    groups::{JoinError, format::DeclaredFormats},
+    schema::evolution::{Layout, ReadLimitKind},
+};
+
+const NOW: &str = "now";
+const LOCKED: &str = "in the lock file";
+
+/// The way to roll a change out, or the reason why there is none.
+type Verdict = Result<String, String>;
+
+/// Returns a verdict for each declaration that is new, gone or different.
+pub(super) fn compare(locked: &[LockEntry], today: &[&LockDeclaration]) -> Vec<Verdict> {
+    let find = |entry| locked.iter().find(|old| old.is_same_declaration(entry));
+    let mut verdicts = Vec::new();
+    for LockDeclaration { entry, formats } in today {
+        let verdict = match (find(entry), formats) {
+            (None, _) => Ok("it is new".into()),
+            (Some(old), _) if old.name == entry.name && old.has_same_types(entry) => continue,
+            (Some(old), Some(formats)) => compare_formats(old, formats),
+            (Some(old), None) => compare_sides(old, entry),
+        };
+        verdicts.push(titled(entry, verdict));
+    }
+    let today = || today.iter().map(|it| &it.entry);
+    for old in locked.iter().filter(|old| !today().any(|it| it.is_same_declaration(old))) {
+        let mut added = today().filter(|new| find(new).is_none());
+        let verdict = match added.find(|new| new.kind == old.kind || new.id == old.id) {
+            Some(new) => Err(format!(
+                "it is gone and {new} is new. Under another id or kind, nodes do not find each other \
+                 or their stored data; keep both as they were, or remove one and add the other in \
+                 separate steps"
+            )),
+            None => Ok("it is gone; deploy that once no other node needs it".into()),
+        };
+        verdicts.push(titled(old, verdict));
+    }
+    verdicts
+}
+
+fn titled(entry: &LockEntry, verdict: Verdict) -> Verdict {
+    let titled = |text| format!("{entry}: {text}");
+    verdict.map(titled).map_err(titled)
+}
+
+/// Compares a group, a collection or a replicated struct.
+fn compare_formats(old: &LockEntry, formats: &DeclaredFormats) -> Verdict {
+    if !formats.has_rising_versions() {
+        return Err(JoinError::Migration.to_string());
+    }
+    let binding = formats.bind(&Arc::new(old.format())).map_err(|refusal| {
+        let unknown = "the types of an earlier version are not known; raise `version` and add \
+            `migrate` from a declaration with the locked types";
+        refusal.describe(NOW, LOCKED).unwrap_or_else(|| unknown.into())
+    })?;
+    Ok(match binding.earlier {
+        None => "deploy in any order; it switches once all members have the new types".into(),
+        Some(_) => format!(
+            "it migrates from version {} once a majority of the voters is new, and cannot be rolled \
+             back after that",
+            old.version
+        ),
+    })
+}
+
+/// Compares a stream or a function, for either of its two sides being deployed first.
+fn compare_sides(old: &LockEntry, new: &LockEntry) -> Verdict {
+    let roles = |entry| layouts(entry).map(|(role, _)| role);
+    if !roles(old).eq(roles(new)) {
+        return Err("a function that begins or ceases to stream needs another name".into());
+    }
+    let [first, second] = match &*new.kind {
+        "stream" => ["consumers", "producers"],
+        _ => ["handlers", "callers"],
+    };
+    let order = |side, later, reason: &str| format!("deploy {side} before {later}: {reason}");
+    let and_unreadable = |order: String, limits: Option<String>| match limits {
+        Some(limits) => format!("{order}. Until all nodes are new, {limits}"),
+        None => order,
+    };
+    Ok(match (check_order(old, new, true), check_order(old, new, false)) {
+        (Err(reason), Err(_)) => return Err(reason),
+        (Ok(limits), Err(reason)) => and_unreadable(order(first, second, &reason), limits),
+        (Err(reason), Ok(limits)) => and_unreadable(order(second, first, &reason), limits),
+        (Ok(None), Ok(None)) => "deploy in any order".into(),
+        (Ok(None), Ok(Some(limits))) => order(first, second, &limits),
+        (Ok(Some(limits)), Ok(None)) => order(second, first, &limits),
+        (Ok(Some(one)), Ok(Some(other))) => {
+            format!(
+                "no order suits all values: with {first} first, {one}; with {second} first, {other}"
+            )
+        }
+    })
+}
+
+fn layouts(entry: &LockEntry) -> impl Iterator<Item = &(String, Arc<Layout>)> {
+    entry.parts.iter().flat_map(|part| &part.layouts)
+}
+
+/// Checks nodes of which only one side is new: the consumers or handlers if `receiver_is_new`, and
+/// otherwise the producers or callers. Returns a description of the values that do not get through.
+fn check_order(
+    old: &LockEntry,
+    new: &LockEntry,
+    receiver_is_new: bool,
+) -> Result<Option<String>, String> {
+    let mut unreadable = Vec::new();
+    for (at, ((role, old), (_, new))) in layouts(old).zip(layouts(new)).enumerate() {
+        // Items and requests come first. Responses and errors travel the other way.
+        let reader_is_new = (at == 0) == receiver_is_new;
+        let (reader, writer, age) =
+            if reader_is_new { (new, old, "new") } else { (old, new, "old") };
+        let verdict = match &**role {
+            "request" => reader.can_read_parameters(writer),
+            _ => reader.can_read(writer),
+        };
+        let conversion = verdict.map_err(|it| {
+            let (now, locked) =
+                if reader_is_new { (it.reader, it.writer) } else { (it.writer, it.reader) };
+            format!(
+                "in the {role}, {} is {now} {NOW} and {locked} {LOCKED}; {}",
+                it.path, it.advice
+            )
+        })?;
+        let limits = conversion.limits().iter().filter(|limit| limit.kind != ReadLimitKind::Field);
+        unreadable.extend(limits.map(|limit| format!("{age} nodes lack {limit} in the {role}")));
+    }
+    Ok((!unreadable.is_empty()).then(|| unreadable.join(", ")))
+}
