@@ -303,8 +303,27 @@ fn struct_gains_fields_and_keeps_their_kinds() {
     let two = world!([] motd: String, players: Set<u64>);
     assert_change(&one, &two, ANY_ORDER);
     assert_change(&two, &one, Refused("`motd` is in use in the lock file"));
-    assert_change(&one, &world!([] players: Vec<u64>), Refused("`players` is vec now and set"));
+    assert_change(&one, &world!([] players: Vec<u64>), Refused("`players` is `vec` now and `set`"));
     assert_change(&one, &world!([version = 1] players: Set<u64>), Refused("`migrate`"));
+}
+
+#[test]
+fn struct_and_collection_migrate_from_the_locked_types() {
+    #[mosaik::replicated("world")]
+    struct Previous {
+        motd: u8,
+    }
+    let migrated = world!([version = 1, migrate = |_: Previous| World::default()] motd: String);
+    assert_change(&list!([Previous]), &migrated, Rolls("it migrates from version 0"));
+    assert_change(&world!([] motd: bool), &migrated, Refused("is u8 now and bool in the lock"));
+
+    mosaik::collection!(Narrow = Map<u8, u8>, "parts");
+    mosaik::collection!(
+        Wide = Map<u64, u8>, "parts", version: 1,
+        migrate: Map<u8, u8> => |old| old.map(|key, value| (u64::from(*key), *value)),
+    );
+    assert_change(&list!([Narrow]), &list!([Wide]), Rolls("it migrates from version 0"));
+    assert_change(&list!([Wide]), &list!([Narrow]), Refused("version 1"));
 }
 
 mosaik::declare::stream!(Prices = u64, "prices");

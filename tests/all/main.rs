@@ -5,6 +5,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod attested;
+mod collection_migrations;
+mod collection_upgrades;
 mod collections;
 mod command;
 mod deploying;

@@ -30,9 +30,10 @@ fn lockable_impl(declaration: &Declaration) -> TokenStream {
     let mut generics = declaration.generics.clone();
     let bound = parse_quote!(for<'__lazy> #collection: #private::collections::Collection);
     generics.make_where_clause().predicates.push(bound);
-    let field = quote!(#private::collections::field::<#collection>(""));
-    let store = quote!(#private::lock::LockDeclaration::store(#text, #id, 0, &[#field]));
-    lockable(krate, name, &generics, &store)
+    let config = versioned_config(declaration);
+    let declaration =
+        quote!(#private::lock::LockDeclaration::collection::<#collection>(#text, #id, &#config));
+    lockable(krate, name, &generics, &declaration)
 }
 
 /// Generates one side: a public trait impl, or two crate-private functions.
@@ -113,17 +114,38 @@ fn id(declaration: &Declaration) -> TokenStream {
 fn config(declaration: &Declaration) -> TokenStream {
     let private = declaration.krate.private();
     let (require_ticket, zone) = (&declaration.require_ticket, declaration.zone.iter());
-    let ready = declaration.ready.iter();
+    let (ready, upgrade) = (declaration.ready.iter(), declaration.upgrade.iter());
+    let versioned = versioned_config(declaration);
     let name = match &declaration.id {
         CollectionId::Named(_, text) => Some(text),
         CollectionId::Expr(_) | CollectionId::Unknown => None,
     }
     .into_iter();
     quote! {
-        <#private::collections::CollectionConfig as #private::core::default::Default>::default()
+        #versioned
             #(.require_ticket(#require_ticket))*
             #(.zone(#zone))*
             #(.with_readiness(#ready))*
+            #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
             #(.with_name(#name))*
+    }
+}
+
+/// The configuration with only the version and the migrations.
+fn versioned_config(declaration: &Declaration) -> TokenStream {
+    let private = declaration.krate.private();
+    let Declaration { version, migrations, collection, .. } = declaration;
+    let next = migrations.iter().skip(1).map(|(previous, _)| previous).chain([collection]);
+    let steps = migrations.iter().zip(next).zip((1..=migrations.len() as u32).rev());
+    let migrations = steps.filter_map(|(((previous, convert), next), back)| {
+        let version = version.as_ref()?;
+        let from = quote!(#private::core::primitive::u32::saturating_sub(#version, #back));
+        Some(quote!(.with_migration::<#previous, #next>(#from, #convert)))
+    });
+    let version = version.iter();
+    quote! {
+        <#private::collections::CollectionConfig as #private::core::default::Default>::default()
+            #(.with_version(#version))*
+            #(#migrations)*
     }
 }

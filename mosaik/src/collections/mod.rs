@@ -30,6 +30,7 @@ mod command;
 mod config;
 mod define;
 mod element;
+mod encodings;
 mod error;
 mod events;
 mod extend;
@@ -60,9 +61,12 @@ mod writing;
 
 #[doc(hidden)]
 pub use self::{
-    collection::{Collection, Field, Replicated, Snapshot, StateOf, field},
+    collection::{
+        Collection, Field, Replicated, ReplicatedStruct, Snapshot, StateOf, StructDeclaration,
+        field,
+    },
     handle::{Handle, online},
-    store::Part,
+    store::{MigratedFields, Part},
 };
 
 #[expect(deprecated)]
@@ -100,5 +104,5 @@ pub use self::{
     },
     writing::Writing,
 };
-pub(crate) use self::{collection::field_formats, store::format::roles};
+pub(crate) use self::{collection::collection_formats, encodings::roles_of};
 pub use crate::id::UniqueId as StoreId;

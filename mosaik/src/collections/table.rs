@@ -10,6 +10,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use bytes::{BufMut, BytesMut};
 use imbl::{OrdSet, ordset::ConsumingIter, shared_ptr::DefaultSharedPtr};
 
+pub(super) use self::encoding::take_expiry;
 use super::{
     element,
     scratch::with_encoded,
@@ -229,6 +230,27 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         self.entries.iter().map(|entry| &*entry.slot)
     }
 
+    /// Converts each entry, which keeps its expiry.
+    pub(super) fn map<L: Key, W: Value>(
+        &self,
+        mut convert: impl FnMut(&K, &V) -> (L, W),
+    ) -> EntryTable<L, W> {
+        let mut table = EntryTable::default();
+        for entry in self.iter() {
+            table.set_migrated(convert(&entry.key, &entry.value), entry.expiry());
+        }
+        assert!(
+            table.len() == self.len(),
+            "two keys have become one: merge them with `iter` and `collect`"
+        );
+        table
+    }
+
+    pub(super) fn set_migrated(&mut self, entry: (K, V), expiry: Option<EntryExpiry>) {
+        let (key, value) = (element::encode_migrated(&entry.0), element::encode_migrated(&entry.1));
+        self.set(Arc::new(keep(entry, (&key, &value), expiry).expect("a key is under 4 GiB")));
+    }
+
     /// Returns true if every key of this table is also in `other`.
     pub(super) fn is_subset<W: Value>(&self, other: &EntryTable<K, W>) -> bool {
         self.len() <= other.len()
@@ -445,7 +467,7 @@ fn entry<K: Key, V: Value>(
     value: &[u8],
     expiry: Option<EntryExpiry>,
 ) -> Result<TableEntry<K, V>, Malformed> {
-    let decoded = (element::take(key)?, element::take(value)?);
+    let decoded = (element::take_key(key)?, element::take_value(value)?);
     keep(decoded, (key, value), expiry)
 }
 

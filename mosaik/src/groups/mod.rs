@@ -88,7 +88,10 @@ pub(crate) use self::{
     },
     divergence::compare_states,
     group::{CallAbort, InvalidCall, MemberState, Operation},
-    machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink, machine_formats},
+    machine::{
+        EarlierVersion, ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink,
+        machine_formats,
+    },
     outage::Title,
     registry::{MachineFactory, NewMemberParts},
     report::{GroupChange, GroupProfile},

@@ -16,7 +16,15 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let (state, open) = (state(model), open(model));
     let (writer, reader, tx) = (writer(model), reader(model), transaction(model));
     let command = command::expand(model);
-    quote!(#state #open #writer #reader #tx #command)
+    let lockable = lockable_impl(model);
+    quote!(#state #open #writer #reader #tx #command #lockable)
+}
+
+fn lockable_impl(model: &Model) -> TokenStream {
+    let Model { krate, name, intent, .. } = model;
+    let (private, text, id) = (krate.private(), intent.text_tokens(krate), intent.id_tokens(krate));
+    let declaration = quote!(#private::lock::LockDeclaration::replicated::<Self>(#text, #id));
+    lockable(krate, name, &Generics::default(), &declaration)
 }
 
 /// The plain value.
@@ -50,10 +58,6 @@ fn open(model: &Model) -> TokenStream {
         let text = syn::ext::IdentExt::unraw(name).to_string();
         quote!(#private::collections::field::<#ty>(#text))
     });
-    let text = model.intent.text_tokens(&model.krate);
-    let store =
-        quote!(#private::lock::LockDeclaration::store(#text, #id, #version, Self::__MOSAIK_FIELDS));
-    let lockable = lockable(&model.krate, name, &Generics::default(), &store);
     let handles = |side: &str| {
         let side = Ident::new(side, Span::call_site());
         let open = &open;
@@ -68,6 +72,11 @@ fn open(model: &Model) -> TokenStream {
         let Field { name, ty, .. } = field;
         quote!(#name: #snapshot.state::<#ty>(#number))
     });
+    let pushes = model.fields.iter().map(|Field { name, ty, .. }| {
+        let state = quote!(#private::core::clone::Clone::clone(&self.#name));
+        quote!(.push::<<#ty as #private::collections::Collection>::Kind>(#state))
+    });
+    let migrate = model.settings.migrate.iter();
     quote! {
         #[automatically_derived]
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
@@ -88,8 +97,6 @@ fn open(model: &Model) -> TokenStream {
                 #reader { #readers __mosaik: #open }
             }
 
-            const __MOSAIK_FIELDS: &'static [#private::collections::Field] = &[#(#specs),*];
-
             fn __mosaik_open(
                 #network: &#private::Network,
                 #observer: #private::bool,
@@ -97,19 +104,30 @@ fn open(model: &Model) -> TokenStream {
                 #private::collections::Replicated::open(
                     #network,
                     #id,
-                    #version,
-                    Self::__MOSAIK_FIELDS,
+                    &<Self as #private::collections::ReplicatedStruct>::declaration(),
                     &#config,
                     #observer,
                 )
             }
-
-            fn __mosaik_of(#snapshot: &#private::collections::Snapshot) -> Self {
-                Self { #(#states,)* }
-            }
         }
 
-        #lockable
+        #[automatically_derived]
+        #[allow(deprecated, clippy::all, clippy::pedantic)]
+        impl #private::collections::ReplicatedStruct for #name {
+            fn declaration() -> #private::collections::StructDeclaration {
+                #private::collections::StructDeclaration::new(#version, &[#(#specs),*])
+                    #(.migrate::<_, Self>(#migrate))*
+            }
+
+            fn of(#snapshot: &#private::collections::Snapshot) -> Self {
+                Self { #(#states,)* }
+            }
+
+            fn fields(&self) -> #private::collections::MigratedFields {
+                <#private::collections::MigratedFields as #private::core::default::Default>::default()
+                    #(#pushes)*
+            }
+        }
     }
 }
 
@@ -130,7 +148,7 @@ fn config(model: &Model) -> TokenStream {
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
     let (zone, storage) = (settings.zone.iter(), settings.storage.iter());
-    let ready = settings.ready.iter();
+    let (ready, upgrade) = (settings.ready.iter(), settings.upgrade.iter());
     let (member_timeout, name) =
         (settings.member_timeout.iter(), model.intent.text_tokens(&model.krate));
     quote! {
@@ -145,6 +163,7 @@ fn config(model: &Model) -> TokenStream {
             #(.zone(#zone))*
             #(.with_member_timeout(#member_timeout))*
             #(.with_readiness(#ready))*
+            #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
             .with_name(#name)
     }
 }
@@ -164,6 +183,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
         }
     });
     let [look, f] = ["look", "f"].map(local);
+    let of = quote!(<#name as #private::collections::ReplicatedStruct>::of);
     // They came later than fields of these names.
     let is_free = |name: &str| model.fields.iter().all(|field| field.name.unraw() != name);
     let events = is_free("events").then(|| {
@@ -189,7 +209,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
                     + #private::core::marker::Send
                     + 'static,
             {
-                self.__mosaik.watch(move |snapshot| #look(&#name::__mosaik_of(snapshot)))
+                self.__mosaik.watch(move |snapshot| #look(&#of(snapshot)))
             }
         }
     });
@@ -201,7 +221,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
 
             /// Reads all fields at one version. Two successive accessors may see different versions.
             #vis fn read<R>(&self, #look: impl #private::core::ops::FnOnce(&#name) -> R) -> R {
-                #look(&#name::__mosaik_of(&self.__mosaik.snapshot()))
+                #look(&#of(&self.__mosaik.snapshot()))
             }
 
             /// Returns the conditions that can be awaited, such as being online.

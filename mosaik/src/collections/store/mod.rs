@@ -6,18 +6,23 @@
 //! A file imports only from those that come before it here:
 //! - the interface of a kind: `expiry`, `jobs`, `rows`, `kind`;
 //! - the state: `refusal`, `change_buffer`, `field`, `root`, `spec`;
-//! - the state machine: `replay`, `transaction`, `machine`;
+//! - the state machine: `wire`, `replay`, `transaction`, `stored_format`, `machine`, `migration`;
 //! - the users of the published state: `content`, `meter`, `expiry_task`;
 //! - the handles' side: `member`, `open`, `conflict`, `pending`, `port`, `execute`, `tx`,
 //!   `transacting`.
+//!
+//! `format`, `encoding`, `translator` and `field_formats` let members with different versions of the
+//! element types share a store; `groups/format/protocol.md` describes how.
 
 mod change_buffer;
 mod conflict;
 mod content;
+mod encoding;
 mod execute;
 mod expiry;
 mod expiry_task;
 mod field;
+mod field_formats;
 pub(crate) mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
@@ -26,6 +31,7 @@ mod kind;
 mod machine;
 mod member;
 mod meter;
+mod migration;
 mod open;
 mod pending;
 mod port;
@@ -34,15 +40,21 @@ mod replay;
 mod root;
 mod rows;
 mod spec;
+mod stored_format;
 mod transacting;
 mod transaction;
+mod translator;
 mod tx;
+mod wire;
 
 pub(crate) use self::{
     conflict::{ConflictBackoff, ConflictPause},
+    encoding::{KindEncoding, Segment, Segments, VALUE},
     expiry::{EntryExpiry, ExpiryIndex, put_owner, take_owner},
+    field_formats::{any_encoding, decode_stored},
     kind::{CommandOrigin, ElementSearch, EntrySink},
     member::Store,
+    migration::StoreMigration,
     open::StoreSpec,
     pending::{EncodedWrite, PendingCall, StoreCallError, submit, submit_until_applied},
     port::Listener,
@@ -56,6 +68,7 @@ pub use self::{
     expiry::{ExpiryTrigger, Owner},
     jobs::WorkCounts,
     kind::{CollectionKind, CommandContext},
+    migration::MigratedFields,
     port::Port,
     rows::RowChange,
     transacting::Transaction,

@@ -53,6 +53,7 @@ pub(crate) fn machine_formats<M: StateMachine>(version: u32, schema: UniqueId) -
         own: Arc::new(format_of::<M>(version, schema)),
         earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
         translate: translate_machine,
+        role: Default::default(),
     }
 }
 

@@ -4,7 +4,7 @@ use std::{marker::PhantomData, ops::Deref, sync::Arc};
 
 use super::entry::{LockEntry, LockPart};
 use crate::{
-    collections::{Field, field_formats, roles},
+    collections::{Collection, CollectionConfig, ReplicatedStruct, collection_formats, roles_of},
     functions::Response,
     groups::{
         StateMachine,
@@ -87,14 +87,16 @@ impl LockDeclaration {
         Self::of_schemas(("function", name, id.into()), &Res::schemas())
     }
 
-    /// Describes a replicated struct, or with one field that has no name, a collection.
-    pub fn store(name: &str, id: UniqueId, version: u32, fields: &[Field]) -> Self {
-        let formats = field_formats(version, fields);
-        let kind = match &formats.own.parts[..] {
-            [only] if only.name.is_empty() => only.kind.clone(),
-            _ => "struct".into(),
-        };
-        Self::of_formats((&kind, name, id), formats, roles)
+    /// Describes a replicated struct.
+    pub fn replicated<S: ReplicatedStruct>(name: &str, id: UniqueId) -> Self {
+        Self::of_formats(("struct", name, id), S::declaration().formats(), roles_of)
+    }
+
+    /// Describes a stand-alone collection with the version and the migrations of `config`.
+    pub fn collection<C: Collection>(name: &str, id: UniqueId, config: &CollectionConfig) -> Self {
+        let formats = collection_formats::<C>(config);
+        let kind = formats.own.parts.first().map_or("collection", |part| &part.kind).to_owned();
+        Self::of_formats((&kind, name, id), formats, roles_of)
     }
 
     fn of_schemas(title: (&str, &str, UniqueId), schemas: &[(&str, Arc<Schema>)]) -> Self {
