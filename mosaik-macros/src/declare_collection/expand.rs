@@ -2,17 +2,38 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote};
-use syn::Ident;
+use syn::{Ident, parse_quote};
 
 use super::parse::{CollectionId, Declaration, Side};
-use crate::declare::marker;
+use crate::{
+    declare::marker,
+    lockable::{lockable, type_name},
+};
 
 pub(super) fn expand(declaration: &Declaration) -> TokenStream {
     let Declaration { krate, attrs, vis, name, generics, .. } = declaration;
     let reader = side(declaration, Side::Reader);
     let writer = side(declaration, Side::Writer);
     let marker = marker(krate, attrs, vis, name, generics);
-    quote!(#marker #reader #writer)
+    let lockable = lockable_impl(declaration);
+    quote!(#marker #reader #writer #lockable)
+}
+
+fn lockable_impl(declaration: &Declaration) -> TokenStream {
+    let Declaration { krate, name, collection, .. } = declaration;
+    let (private, id) = (krate.private(), id(declaration));
+    let text = match &declaration.id {
+        CollectionId::Named(_, text) => quote!(#text),
+        CollectionId::Expr(_) | CollectionId::Unknown => type_name(name),
+    };
+    // The type may be a parameter with another bound. `for<'_>` defers the check to the lock's test.
+    let mut generics = declaration.generics.clone();
+    let bound = parse_quote!(for<'__lazy> #collection: #private::collections::Collection);
+    generics.make_where_clause().predicates.push(bound);
+    let config = versioned_config(declaration);
+    let declaration =
+        quote!(#private::lock::LockDeclaration::collection::<#collection>(#text, #id, &#config));
+    lockable(krate, name, &generics, &declaration)
 }
 
 /// Generates one side: a public trait impl, or two crate-private functions.
@@ -94,6 +115,25 @@ fn config(declaration: &Declaration) -> TokenStream {
     let private = declaration.krate.private();
     let (require_ticket, zone) = (&declaration.require_ticket, declaration.zone.iter());
     let (ready, upgrade) = (declaration.ready.iter(), declaration.upgrade.iter());
+    let versioned = versioned_config(declaration);
+    let name = match &declaration.id {
+        CollectionId::Named(_, text) => Some(text),
+        CollectionId::Expr(_) | CollectionId::Unknown => None,
+    }
+    .into_iter();
+    quote! {
+        #versioned
+            #(.require_ticket(#require_ticket))*
+            #(.zone(#zone))*
+            #(.with_readiness(#ready))*
+            #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
+            #(.with_name(#name))*
+    }
+}
+
+/// The configuration with only the version and the migrations.
+fn versioned_config(declaration: &Declaration) -> TokenStream {
+    let private = declaration.krate.private();
     let Declaration { version, migrations, collection, .. } = declaration;
     let next = migrations.iter().skip(1).map(|(previous, _)| previous).chain([collection]);
     let steps = migrations.iter().zip(next).zip((1..=migrations.len() as u32).rev());
@@ -103,19 +143,9 @@ fn config(declaration: &Declaration) -> TokenStream {
         Some(quote!(.with_migration::<#previous, #next>(#from, #convert)))
     });
     let version = version.iter();
-    let name = match &declaration.id {
-        CollectionId::Named(_, text) => Some(text),
-        CollectionId::Expr(_) | CollectionId::Unknown => None,
-    }
-    .into_iter();
     quote! {
         <#private::collections::CollectionConfig as #private::core::default::Default>::default()
-            #(.require_ticket(#require_ticket))*
-            #(.zone(#zone))*
-            #(.with_readiness(#ready))*
-            #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
             #(.with_version(#version))*
             #(#migrations)*
-            #(.with_name(#name))*
     }
 }

@@ -46,7 +46,7 @@ pub mod groups {
 pub use crate::test_hooks::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};
 pub use crate::{
     Bytes, BytesMut, Digest, Network, StreamId, UniqueId,
-    runtime::testing,
+    runtime::testing::{self, lock},
     schema::{
         Datum, DecodeError, EncodeError, Identity, Schema, checked_schema_of, decode,
         encode_sent as encode, encode_sent_into as encode_into,

@@ -12,6 +12,7 @@ use super::{
     },
 };
 use crate::{
+    groups::format::DeclaredFormats,
     id::{GroupId, UniqueId},
     network::Network,
     schema::Sent,
@@ -111,6 +112,17 @@ impl StructDeclaration {
         let Self { version, fields, migrations } = self;
         StoreSpec { kind: "replicated", id, version: *version, fields, migrations }
     }
+
+    /// Returns the formats that a writer declares.
+    pub(crate) fn formats(&self) -> DeclaredFormats {
+        self.spec(UniqueId::zero()).formats(None)
+    }
+}
+
+/// Returns the formats that a writer of a stand-alone collection declares.
+pub(crate) fn collection_formats<C: Collection>(config: &CollectionConfig) -> DeclaredFormats {
+    let declaration = StructDeclaration::new(config.version, &[field::<C>("")]);
+    StructDeclaration { migrations: config.migrations.clone(), ..declaration }.formats()
 }
 
 /// A replicated struct that is open.

@@ -34,6 +34,11 @@ pub(super) fn encoding_of(kind: &str) -> Option<&'static KindEncoding> {
     })
 }
 
+/// Returns the roles of the layouts of the kind with this name, such as `key`.
+pub(crate) fn roles_of(kind: &str) -> &'static [&'static str] {
+    encoding_of(kind).map_or(&[], |encoding| encoding.roles)
+}
+
 const NUMBER: Segment = Skip(|input| input.number().map(drop));
 /// A key or a priority, with its length in front.
 const KEY: Segment = Skip(|input| input.bytes().map(drop));

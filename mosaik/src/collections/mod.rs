@@ -104,4 +104,5 @@ pub use self::{
     },
     writing::Writing,
 };
+pub(crate) use self::{collection::collection_formats, encodings::roles_of};
 pub use crate::id::UniqueId as StoreId;

@@ -4,10 +4,10 @@ mod command;
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
-use syn::{Ident, ext::IdentExt};
+use syn::{Generics, Ident, ext::IdentExt};
 
 use super::model::{Field, Model};
-use crate::group_state::options::Quorum;
+use crate::{group_state::options::Quorum, lockable::lockable};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     if !model.sound {
@@ -16,7 +16,15 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let (state, open) = (state(model), open(model));
     let (writer, reader, tx) = (writer(model), reader(model), transaction(model));
     let command = command::expand(model);
-    quote!(#state #open #writer #reader #tx #command)
+    let lockable = lockable_impl(model);
+    quote!(#state #open #writer #reader #tx #command #lockable)
+}
+
+fn lockable_impl(model: &Model) -> TokenStream {
+    let Model { krate, name, intent, .. } = model;
+    let (private, text, id) = (krate.private(), intent.text_tokens(krate), intent.id_tokens(krate));
+    let declaration = quote!(#private::lock::LockDeclaration::replicated::<Self>(#text, #id));
+    lockable(krate, name, &Generics::default(), &declaration)
 }
 
 /// The plain value.
