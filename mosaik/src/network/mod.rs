@@ -257,7 +257,8 @@ impl Network {
     }
 
     /// Like [`Network::shutdown`], but by reference. It begins when the future is first polled.
-    pub(crate) fn leave(&self) -> impl Future<Output = ()> + use<> {
+    #[doc(hidden)]
+    pub fn leave(&self) -> impl Future<Output = ()> + use<> {
         let (leaving, tasks) = (self.leaving.clone(), self.tasks.clone());
         async move {
             leaving.cancel();

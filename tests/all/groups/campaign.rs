@@ -26,7 +26,8 @@ fn seeded_faults_lose_and_duplicate_nothing_and_heal() {
 fn is_found(deliberate: DeliberateFault, seeds: u64, words: &[&str]) {
     let of_the_oracle = |finding: &String| words.iter().any(|word| finding.contains(word));
     for seed in 1..=seeds {
-        let outcome = Campaign { has_disks: false, deliberate: Some(deliberate) }.run_seed(seed);
+        let outcome =
+            Campaign { deliberate: Some(deliberate), ..Campaign::default() }.run_seed(seed);
         if let Some(finding) = outcome.findings.iter().find(|finding| of_the_oracle(finding)) {
             println!("{deliberate} was found by seed {seed}: {finding}");
             return;

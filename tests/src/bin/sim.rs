@@ -7,6 +7,8 @@
 //! found (`acknowledges-early`, `reads-unchecked`, `forgets-sessions`, `forgets-grants`).
 //! `sim disks`: the same on simulated disks that fail and lose power (`skips-fsync`, `skips-dir-sync`,
 //! `acks-before-sync`). It stops at the first seed that finds such a fault.
+//! `sim upgrades`: the same while the group's types change node by node (`switches-early`,
+//! `drops-new-fields`).
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 
 use std::{
@@ -17,8 +19,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use clap::ValueEnum;
 use mosaik_tests::{
-    campaign::{Fault, Outcome, Plan, command, groups, run_seeds},
+    campaign::{
+        Fault, Outcome, Plan, command,
+        groups::{self, CampaignKind},
+        run_seeds,
+    },
     converge::converge,
     trace,
 };
@@ -32,8 +39,9 @@ fn main() -> Result<ExitCode> {
         nodes.into_iter().try_for_each(converge)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let kind = arguments.next_if(|argument| argument == "groups" || argument == "disks");
-    let (of_groups, has_disks) = (kind.is_some(), kind.as_deref() == Some("disks"));
+    let kind = arguments.peek().and_then(|name| CampaignKind::from_str(name, false).ok());
+    let of_groups = arguments.next_if(|_| kind.is_some()).is_some();
+    let kind = kind.unwrap_or_default();
     let (mut runs, mut seed, mut verbose, mut twice) = (100, 1, false, false);
     let mut deliberate = None;
     while let Some(argument) = arguments.next() {
@@ -51,12 +59,14 @@ fn main() -> Result<ExitCode> {
             _ => bail!("unknown argument `{argument}`; see the top of tests/src/bin/sim.rs"),
         }
     }
-    let groups = groups::Campaign { has_disks, deliberate };
+    let groups = groups::Campaign { kind, deliberate };
     Ok(match (of_groups, twice) {
         (true, true) => repeat(runs, |each| {
             groups.run_seeds(seed, runs, |seed, it| each(seed, (it.digest, it.done)));
         }),
-        (true, false) if has_disks && deliberate.is_some() => find_fault(groups, runs, seed),
+        (true, false) if kind != CampaignKind::Groups && deliberate.is_some() => {
+            find_fault(groups, runs, seed)
+        }
         (true, false) => campaign_of_groups(groups, runs, seed, verbose),
         (false, true) => {
             repeat(runs, |each| run_seeds(seed, runs, |seed, it| each(seed, (it.digest, it.done))))
@@ -149,10 +159,10 @@ fn campaign_of_groups(
     let begun = Instant::now();
     let mut total = groups::Outcome::default();
     let mut failed = Vec::new();
-    let (mut faults, mut stopped, mut reformed) = (0, 0, 0);
+    let (mut faults, mut stopped, mut reformed, mut switched) = (0, 0, 0, 0);
     campaign.run_seeds(first, runs, |seed, outcome| {
         if verbose || runs == 1 {
-            println!("seed {seed}: {outcome:#?}\n{:#?}", campaign.plan(seed));
+            println!("seed {seed}: {outcome:#?}\n{}", campaign.describe(seed));
         }
         if !outcome.findings.is_empty() {
             let command = campaign.command(seed);
@@ -164,6 +174,8 @@ fn campaign_of_groups(
         total.disk_failures += outcome.disk_failures;
         total.damage_reports += outcome.damage_reports;
         reformed += usize::from(outcome.reformed);
+        switched += usize::from(outcome.switched);
+        total.premature += outcome.premature;
         total.answered += outcome.answered;
         total.refused += outcome.refused;
         total.unknown += outcome.unknown;
@@ -190,7 +202,14 @@ fn campaign_of_groups(
         total.healed,
         begun.elapsed()
     );
-    if campaign.has_disks {
+    if campaign.kind == CampaignKind::Upgrades {
+        println!(
+            "{switched} groups switched, and the others were rolled back; {} calls were refused with \
+             `NotYet`; {reformed} elastic groups were cut, which alone may lose commands",
+            total.premature
+        );
+    }
+    if campaign.kind == CampaignKind::Disks {
         println!(
             "members reported {} failed or hung disks and {} damaged ones; {reformed} elastic groups \
              reformed, which alone may lose commands",

@@ -28,6 +28,7 @@ use std::{env, process::ExitCode};
 use anyhow::Result;
 use clap::Parser;
 
+pub(crate) use self::options::name;
 use self::{options::FaultOptions, protocol::HarnessRole};
 
 /// Runs the role that the parent process has given this one, or else the command line's campaign.
@@ -44,6 +45,7 @@ pub fn main() -> Result<ExitCode> {
         HarnessRole::Member(spec) => member::serve(&spec),
         HarnessRole::Rollout(plan) => namespaces::serve(|| rollout::run(&plan)),
         HarnessRole::RolloutNode => return Ok(rollout::serve()),
+        HarnessRole::VersionedNode => return Ok(rollout::serve_versioned()),
     }?;
     Ok(ExitCode::SUCCESS)
 }

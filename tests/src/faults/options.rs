@@ -138,6 +138,7 @@ impl FaultOptions {
             "`--quorum elastic` takes `--object` in place of `--workload`"
         );
         if let Some(bug) = self.inject {
+            ensure!(!bug.is_of_upgrades(), "`--inject {}` needs `--scenario rollout`", name(bug));
             let quorum = bug.quorum();
             ensure!(
                 self.quorum() == quorum,
@@ -155,9 +156,13 @@ impl FaultOptions {
     }
 
     fn validate_rollout(&self) -> Result<()> {
-        let others = ["workload", "inject", "object", "timing"];
+        let others = ["workload", "object", "timing"];
         if let Some((option, _)) = self.deciding().find(|(option, _)| others.contains(option)) {
             bail!("`--scenario rollout` takes no `--{option}`");
+        }
+        if let Some(bug) = self.inject {
+            ensure!(bug.is_of_upgrades(), "`--scenario rollout` takes no `--inject {}`", name(bug));
+            ensure!(self.rollout.change.is_some(), "`--inject {}` needs `--change`", name(bug));
         }
         let nodes = self.elastic.nodes.unwrap_or(3);
         ensure!((3..=5).contains(&nodes), "`--scenario rollout` takes 3 to 5 nodes");
@@ -263,9 +268,15 @@ pub enum InjectedBug {
     PromiseForgotten,
     CallNotReplayed,
     ChangeNotReported,
+    SwitchesEarly,
+    DropsNewFields,
 }
 
 impl InjectedBug {
+    fn is_of_upgrades(self) -> bool {
+        DeliberateFault::OF_UPGRADES.contains(&self.fault())
+    }
+
     /// Returns the quorum whose checker finds the bug.
     const fn quorum(self) -> QuorumKind {
         match self {
@@ -283,6 +294,8 @@ impl InjectedBug {
             Self::PromiseForgotten => DeliberateFault::ForgetsGrants,
             Self::CallNotReplayed => DeliberateFault::SkipsReplay,
             Self::ChangeNotReported => DeliberateFault::HidesChanges,
+            Self::SwitchesEarly => DeliberateFault::SwitchesEarly,
+            Self::DropsNewFields => DeliberateFault::DropsNewFields,
         }
     }
 }

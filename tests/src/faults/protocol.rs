@@ -25,6 +25,8 @@ pub enum HarnessRole {
     Member(MemberProcessSpec),
     Rollout(RolloutPlan),
     RolloutNode,
+    /// A node of a rollout in which the types change.
+    VersionedNode,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

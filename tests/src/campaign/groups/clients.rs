@@ -8,9 +8,13 @@ use std::{
     time::Duration,
 };
 
-use mosaik::groups::{
-    CommandError, Committed, Consistency, FencingToken, Group, GroupEvent, OperateError,
-    StorageError,
+use mosaik::{
+    PeerId,
+    futures::{FutureExt, future::LocalBoxFuture},
+    groups::{
+        CommandError, Consistency, FencingToken, Group, GroupEvent, GroupFailure, OperateError,
+        StorageError,
+    },
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{
@@ -23,9 +27,8 @@ use tokio::{
 };
 
 use super::{
-    journal::{Extent, Journal},
+    journal::{Journal, JournalMachine, MARK},
     oracle::{Floor, Oracle, Place, Reply},
-    plan::Plan,
     register::Register,
 };
 
@@ -33,6 +36,19 @@ use super::{
 const RETRIES: u32 = 20;
 /// The interval between a leader's writes to the register.
 const WORK: Duration = Duration::from_millis(20);
+
+/// The most commands in one call.
+const BATCH_MAX: u64 = 4;
+
+/// The clients of each member.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientLoad {
+    pub clients: u32,
+    /// The number of further clients that only read.
+    pub readers: u32,
+    /// The longest pause between two calls.
+    pub pause: Duration,
+}
 
 /// State shared by all clients of a run.
 #[derive(Clone, Debug)]
@@ -96,17 +112,17 @@ impl Drop for Asking {
 }
 
 /// A client of a member, which gives every command another number.
-pub struct Client {
-    group: Group<Journal>,
+pub struct Client<M: JournalMachine = Journal> {
+    group: Group<M>,
     place: Place,
     shared: Shared,
     rng: StdRng,
     next: u64,
 }
 
-impl Client {
+impl<M: JournalMachine> Client<M> {
     /// The client of this number of a member.
-    pub fn new(group: Group<Journal>, place: Place, number: u32, shared: Shared) -> Self {
+    pub fn new(group: Group<M>, place: Place, number: u32, shared: Shared) -> Self {
         let first =
             ((place.node as u64) << 48) | (u64::from(place.run) << 40) | (u64::from(number) << 32);
         let rng = StdRng::seed_from_u64(shared.seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ first);
@@ -133,37 +149,43 @@ impl Client {
 
     fn entry(&mut self) -> (u64, Floor) {
         self.next += 1;
+        // A client's first entry is marked, and so is that of a probe.
+        let entry = self.next | if M::MARKS && self.next % 4 == 1 { MARK } else { 0 };
         let mut oracle = self.shared.oracle();
-        oracle.calls(self.next, self.place);
-        (self.next, oracle.read_floor())
+        oracle.calls(entry, self.place);
+        (entry, oracle.read_floor())
     }
 
     /// Gives a command; whether it was answered.
     pub async fn execute(&mut self) -> bool {
         let (entry, floor) = self.entry();
-        let answer = self.group.execute(entry).await.map(Committed::into_response);
-        let outcome = self.resolve(answer).await;
+        let outcome = self.resolve(entry).await;
         self.shared.oracle().record_outcome(entry, floor, outcome);
         matches!(outcome, Reply::Applied(_))
     }
 
-    async fn resolve(&mut self, answer: Result<Extent, CommandError<Journal>>) -> Reply {
+    async fn resolve(&mut self, entry: u64) -> Reply {
+        let mut answer = self.group.execute(M::command(entry)).await.map(|it| M::of_response(&it));
         let mut retries = if self.rng.random_bool(0.8) { RETRIES } else { 0 };
-        let mut answer = answer;
         loop {
             answer = match answer {
                 Ok(extent) => return Reply::Applied(extent),
                 Err(CommandError::Timeout(pending)) if retries > 0 => {
                     retries -= 1;
-                    pending.retry().await.map(|committed| committed[0])
+                    pending.retry().await.map(|committed| M::of_response(&committed[0]))
                 }
-                Err(error) => return self.failed(error),
+                Err(error) => return self.failed(error, entry),
             };
         }
     }
 
-    fn failed(&self, error: CommandError<Journal>) -> Reply {
+    /// Interprets the error of a call, whose greatest entry this is.
+    fn failed(&self, error: CommandError<M>, entry: u64) -> Reply {
         match error {
+            CommandError::NotYet(..) if entry & MARK != 0 => {
+                self.shared.oracle().premature += 1;
+                Reply::Refused
+            }
             CommandError::Offline(_) => Reply::Refused,
             CommandError::Timeout(_) | CommandError::GroupTerminated => Reply::Unknown,
             CommandError::Lagging { .. } => Reply::Committed,
@@ -175,18 +197,19 @@ impl Client {
     }
 
     async fn execute_many(&mut self) {
-        let count = self.rng.random_range(2..=4);
+        let count = self.rng.random_range(2..=BATCH_MAX);
         let calls: Vec<_> = (0..count).map(|_| self.entry()).collect();
-        let answer = self.group.execute_many(calls.iter().map(|(entry, _)| *entry)).await;
+        let answer =
+            self.group.execute_many(calls.iter().map(|(entry, _)| M::command(*entry))).await;
         match answer {
             Ok(committed) => {
-                let extents = committed.into_responses();
+                let extents = committed.iter().map(M::of_response);
                 for ((entry, floor), extent) in calls.into_iter().zip(extents) {
                     self.shared.oracle().record_outcome(entry, floor, Reply::Applied(extent));
                 }
             }
             Err(error) => {
-                let outcome = self.failed(error);
+                let outcome = self.failed(error, calls.iter().fold(0, |most, it| it.0.max(most)));
                 for (entry, floor) in calls {
                     self.shared.oracle().record_outcome(entry, floor, outcome);
                 }
@@ -196,46 +219,48 @@ impl Client {
 
     async fn feed(&mut self) {
         let (entry, floor) = self.entry();
-        let outcome = match self.group.feed(entry).await {
+        let outcome = match self.group.feed(M::command(entry)).await {
             Ok(_) => Reply::Fed,
-            Err(error) => self.failed(error),
+            Err(error) => self.failed(error, entry),
         };
         self.shared.oracle().record_outcome(entry, floor, outcome);
     }
 
     async fn read(&mut self) {
         if self.shared.has_disks {
-            self.shared.oracle().reads_locally(self.group.read(|journal| journal.extent));
+            let local = self.group.read(|journal| journal.query(M::QUERY));
+            self.shared.oracle().reads_locally(M::of_result(&local));
         }
         let floor = self.shared.oracle().read_floor();
-        if let Ok(read) = self.group.query((), Consistency::Strong).await {
-            self.shared.oracle().reads(floor, *read);
+        if let Ok(read) = self.group.query(M::QUERY, Consistency::Strong).await {
+            self.shared.oracle().reads(floor, M::of_result(&read));
         }
     }
 }
 
 /// The clients of one run of one member; they end when this is dropped.
-#[derive(Debug)]
-pub struct Clients {
-    pub group: Group<Journal>,
+pub struct Clients<M: JournalMachine = Journal> {
+    pub group: Group<M>,
+    place: Place,
+    shared: Shared,
     _tasks: JoinSet<()>,
 }
 
-impl Clients {
-    pub fn start(group: Group<Journal>, place: Place, plan: &Plan, shared: &Shared) -> Self {
+impl<M: JournalMachine> Clients<M> {
+    pub fn start(group: Group<M>, place: Place, load: ClientLoad, shared: &Shared) -> Self {
         let mut tasks = JoinSet::new();
-        for number in 1..=plan.clients + plan.readers {
+        for number in 1..=load.clients + load.readers {
             let client = Client::new(group.clone(), place, number, shared.clone());
-            tasks.spawn(client.run(plan.pause, number > plan.clients));
+            tasks.spawn(client.run(load.pause, number > load.clients));
         }
         tasks.spawn(listen(group.events(), place, shared.clone()));
         tasks.spawn(lead(group.clone(), place, shared.clone()));
-        Self { group, _tasks: tasks }
+        Self { group, place, shared: shared.clone(), _tasks: tasks }
     }
 }
 
 /// Works at the register while the member leads.
-async fn lead(group: Group<Journal>, place: Place, shared: Shared) {
+async fn lead<M: JournalMachine>(group: Group<M>, place: Place, shared: Shared) {
     let work = async |token: FencingToken| {
         shared.register().begins(place, token);
         loop {
@@ -251,6 +276,10 @@ async fn listen(mut events: Receiver<GroupEvent>, place: Place, shared: Shared) 
     loop {
         match events.recv().await {
             Ok(GroupEvent::Merged { dropped, .. }) => shared.oracle().merged(place, dropped),
+            Ok(GroupEvent::Replayed { dropped, .. }) => {
+                let calls: u64 = dropped.iter().map(|it| it.calls).sum();
+                shared.oracle().merged(place, calls * BATCH_MAX);
+            }
             Ok(GroupEvent::Diverged { peer, index }) => {
                 let text = format!("{place:?} differs from {peer} at {index}");
                 shared.oracle().found(text);
@@ -278,14 +307,70 @@ async fn listen(mut events: Receiver<GroupEvent>, place: Place, shared: Shared) 
 impl Clients {
     /// The clients ask for nothing more, and their member leaves.
     pub async fn leave(self) -> Result<(), OperateError> {
-        let Self { group, _tasks: mut tasks } = self;
+        let Self { group, _tasks: mut tasks, .. } = self;
         tasks.shutdown().await;
         group.leave().await
     }
 
     /// Returns true if the member accepts commands.
     pub fn online(&self) -> bool {
-        use mosaik::futures::FutureExt;
         self.group.when().online().now_or_never().is_some()
+    }
+}
+
+/// A member with its clients, whatever the version of its journal.
+pub trait JournalMember {
+    fn entries(&self) -> Vec<u64>;
+
+    fn leader(&self) -> Option<PeerId>;
+
+    fn failure(&self) -> Option<GroupFailure>;
+
+    /// Returns true if the group works in this member's types.
+    fn is_upgraded(&self) -> bool;
+
+    /// Describes the members that hold the switch back.
+    fn holds(&self) -> Vec<String>;
+
+    fn upgrade(&self) -> LocalBoxFuture<'_, Result<(), OperateError>>;
+
+    /// Executes one command as the client of this number, and returns true if it was applied.
+    fn probe(&self, number: u32) -> LocalBoxFuture<'_, bool>;
+}
+
+impl<M: JournalMachine> JournalMember for Clients<M> {
+    fn entries(&self) -> Vec<u64> {
+        self.group.read(M::entries)
+    }
+
+    fn leader(&self) -> Option<PeerId> {
+        self.group.leader()
+    }
+
+    fn failure(&self) -> Option<GroupFailure> {
+        self.group.failure()
+    }
+
+    fn is_upgraded(&self) -> bool {
+        let status = self.group.upgrade_status();
+        status.is_some_and(|it| it.agreed_types == it.own_types)
+    }
+
+    fn holds(&self) -> Vec<String> {
+        self.group
+            .upgrade_status()
+            .iter()
+            .flat_map(|it| &it.holds)
+            .map(ToString::to_string)
+            .collect()
+    }
+
+    fn upgrade(&self) -> LocalBoxFuture<'_, Result<(), OperateError>> {
+        self.group.upgrade().boxed_local()
+    }
+
+    fn probe(&self, number: u32) -> LocalBoxFuture<'_, bool> {
+        let mut client = Client::new(self.group.clone(), self.place, number, self.shared.clone());
+        async move { client.execute().await }.boxed_local()
     }
 }

@@ -26,6 +26,26 @@ impl Extent {
     }
 }
 
+/// The bit of an entry that the first version of a journal cannot hold.
+pub const MARK: u64 = 1 << 63;
+
+/// A state machine that keeps a journal.
+pub trait JournalMachine: StateMachine {
+    /// True if it holds entries with the [`MARK`].
+    const MARKS: bool;
+    /// The query for the extent.
+    const QUERY: Self::Query;
+
+    /// Returns the command that appends an entry.
+    fn command(entry: u64) -> Self::Command;
+
+    fn of_response(response: &Self::Response) -> Extent;
+
+    fn of_result(result: &Self::QueryResult) -> Extent;
+
+    fn entries(&self) -> Vec<u64>;
+}
+
 /// A list of numbers to which numbers are added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Journal {
@@ -35,6 +55,27 @@ pub struct Journal {
     logged_us: i64,
     /// The number of entries whose log time precedes that of the previous entry.
     pub backwards: u64,
+}
+
+impl JournalMachine for Journal {
+    const MARKS: bool = false;
+    const QUERY: () = ();
+
+    fn command(entry: u64) -> u64 {
+        entry
+    }
+
+    fn of_response(response: &Extent) -> Extent {
+        *response
+    }
+
+    fn of_result(result: &Extent) -> Extent {
+        *result
+    }
+
+    fn entries(&self) -> Vec<u64> {
+        self.entries.clone()
+    }
 }
 
 impl StateMachine for Journal {

@@ -1,22 +1,25 @@
 //! Runs of a few nodes with one group under faults that a seed decides, and their verdicts.
 //!
 //! `cargo run --release -p mosaik-tests --bin sim -- groups --runs 1000` runs them by the thousand,
-//! and `disks` in place of `groups` on simulated disks. CI runs a few of the same.
+//! `disks` in place of `groups` on simulated disks, and `upgrades` while their types change. CI runs a few of the same.
 //! With a deliberate fault in the code (`--fault NAME`) it must
 //! not take many until one is found to be wrong.
 
 mod clients;
 mod disks;
-mod journal;
-mod oracle;
+pub(crate) mod journal;
+pub(crate) mod oracle;
 mod plan;
 mod register;
 mod run;
+mod upgrades;
 
 pub use mosaik::private::DeliberateFault;
 
-pub use self::{plan::Plan, run::Outcome};
+pub(crate) use self::upgrades::versions::{self, with_version};
+pub use self::{plan::Plan, run::Outcome, upgrades::versions::TypeChange};
 
+use self::upgrades::UpgradePlan;
 use super::{Verdict, on_all_cores, play};
 
 impl Verdict for Outcome {
@@ -25,20 +28,39 @@ impl Verdict for Outcome {
     }
 }
 
+/// The subject of a campaign.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum CampaignKind {
+    /// Members in memory.
+    #[default]
+    Groups,
+    /// Members on simulated disks that fail.
+    Disks,
+    /// Members whose types change, node by node.
+    Upgrades,
+}
+
 /// The kind of runs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Campaign {
-    /// True for members on simulated disks, and false for members in memory.
-    pub has_disks: bool,
+    /// The subject of the runs.
+    pub kind: CampaignKind,
     /// The fault that is put into all nodes.
     pub deliberate: Option<DeliberateFault>,
 }
 
 impl Campaign {
-    /// Returns the plan of a seed.
+    /// Describes the plan of a seed.
     #[must_use]
-    pub fn plan(self, seed: u64) -> Plan {
-        let plan = if self.has_disks { Plan::on_disks } else { Plan::new };
+    pub fn describe(self, seed: u64) -> String {
+        match self.kind {
+            CampaignKind::Upgrades => format!("{:#?}", UpgradePlan::new(seed, self.deliberate)),
+            _ => format!("{:#?}", self.plan(seed)),
+        }
+    }
+
+    fn plan(self, seed: u64) -> Plan {
+        let plan = if self.kind == CampaignKind::Disks { Plan::on_disks } else { Plan::new };
         plan(seed, self.deliberate)
     }
 
@@ -47,7 +69,12 @@ impl Campaign {
     pub fn run_seed(self, seed: u64) -> Outcome {
         play(seed, async move |simulation| {
             let _wrong = self.deliberate.map(DeliberateFault::begin);
-            run::run(simulation, seed, self.plan(seed)).await
+            match self.kind {
+                CampaignKind::Upgrades => {
+                    upgrades::run(simulation, seed, UpgradePlan::new(seed, self.deliberate)).await
+                }
+                _ => run::run(simulation, seed, self.plan(seed)).await,
+            }
         })
     }
 
@@ -60,7 +87,7 @@ impl Campaign {
     #[must_use]
     pub fn command(self, seed: u64) -> String {
         let fault = self.deliberate.map(|fault| format!(" --fault {fault}")).unwrap_or_default();
-        let kind = if self.has_disks { "disks" } else { "groups" };
+        let kind = crate::faults::name(self.kind);
         format!(
             "cargo run --release -p mosaik-tests --bin sim -- {kind} --runs 1 --seed {seed}{fault}"
         )

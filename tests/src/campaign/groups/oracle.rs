@@ -70,6 +70,10 @@ pub struct Oracle {
     /// True once a group that is checked as a strict one has reformed. It may then lose what only the
     /// absent members had, but applies no command twice.
     pub has_reformed: bool,
+    /// True if the losses of a group that has reformed must be reported too.
+    pub requires_reports: bool,
+    /// The number of calls that were refused with `NotYet`.
+    pub premature: u64,
 }
 
 impl Oracle {
@@ -197,6 +201,13 @@ impl Oracle {
         calls.sort_unstable_by_key(|(entry, _)| *entry);
         for (entry, Call { place, outcome }) in calls {
             match (outcome, places.get(&entry)) {
+                // A fed command is not resent if its node crashes.
+                (Reply::Fed, None) if self.crashed.contains(&place) => {}
+                (Reply::Applied(_) | Reply::Fed | Reply::Committed, None)
+                    if self.has_reformed && self.requires_reports =>
+                {
+                    *missing.entry(place).or_default() += 1;
+                }
                 (Reply::Applied(_), at) if self.has_reformed => {
                     self.lost += u64::from(at.is_none())
                 }
@@ -207,8 +218,6 @@ impl Oracle {
                 (Reply::Applied(extent), Some(at)) if extents[*at as usize] != extent => {
                     self.found(format!("{entry:x} is at {at}, and was answered with {extent:?}"));
                 }
-                // A fed command is not resent if its node crashes.
-                (Reply::Fed, None) if self.crashed.contains(&place) => {}
                 (Reply::Applied(_) | Reply::Fed | Reply::Committed, None) => {
                     *missing.entry(place).or_default() += 1;
                     let of_the_last =
@@ -227,7 +236,7 @@ impl Oracle {
                 self.found(format!("a read saw {read:?}, which never was"));
             }
         }
-        if !self.strict {
+        if !self.strict || self.has_reformed {
             self.unreported(&missing);
         }
     }

@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     super::fault::Fault,
-    clients::{Client, Clients, Shared},
+    clients::{Client, ClientLoad, Clients, Shared},
     journal::Journal,
-    oracle::Place,
+    oracle::{Oracle, Place},
     plan::Plan,
     register::Register,
 };
@@ -54,12 +54,37 @@ pub struct Outcome {
     pub damage_reports: u64,
     /// True if an elastic group on disks has reformed.
     pub reformed: bool,
+    /// True if the group has switched to newer types.
+    pub switched: bool,
+    /// Calls that were refused with `NotYet`.
+    pub premature: u64,
     /// Virtual time.
     pub elapsed: Duration,
     /// The longest that the group took to be well after faults.
     pub healed: Duration,
     /// Tells whether two runs of the seed went the same way.
     pub digest: u64,
+}
+
+impl Outcome {
+    /// Returns the findings and counts of a run that has ended.
+    pub(super) fn new(oracle: Oracle, simulation: &Simulation) -> Self {
+        Self {
+            findings: oracle.findings,
+            disk_failures: oracle.disk_failures,
+            damage_reports: oracle.damage_reports,
+            reformed: oracle.has_reformed,
+            premature: oracle.premature,
+            answered: oracle.answered,
+            refused: oracle.refused,
+            unknown: oracle.unknown,
+            read: oracle.read,
+            lost: oracle.lost,
+            elapsed: simulation.elapsed(),
+            digest: simulation.digest(),
+            ..Self::default()
+        }
+    }
 }
 
 struct Run {
@@ -116,21 +141,11 @@ pub async fn run(simulation: Simulation, seed: u64, plan: Plan) -> Outcome {
     // Tokens of different incarnations cannot be compared.
     oracle.findings.extend(register.findings.into_iter().filter(|_| !oracle.has_reformed));
     Outcome {
-        findings: oracle.findings,
         holders: register.holders,
-        disk_failures: oracle.disk_failures,
-        damage_reports: oracle.damage_reports,
-        reformed: oracle.has_reformed,
         done: run.done,
-        answered: oracle.answered,
-        refused: oracle.refused,
-        unknown: oracle.unknown,
-        read: oracle.read,
-        lost: oracle.lost,
         stopped: run.stopped,
-        elapsed: simulation.elapsed(),
         healed,
-        digest: simulation.digest(),
+        ..Outcome::new(oracle, &simulation)
     }
 }
 
@@ -184,7 +199,9 @@ impl Run {
             .with_consensus_config(ConsensusConfig::fast())
             .snapshot_every(self.plan.snapshot_every)
             .join();
-        let clients = Clients::start(group, place, &self.plan, &self.shared);
+        let Plan { clients, readers, pause, .. } = self.plan;
+        let clients =
+            Clients::start(group, place, ClientLoad { clients, readers, pause }, &self.shared);
         self.members.insert(node, clients);
     }
 

@@ -10,6 +10,10 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::node::{ClientTarget, Exchange, NodeEvent, ReplicaState};
+use crate::campaign::groups::{
+    journal::{Extent, MARK},
+    oracle::{Oracle, Place, Reply},
+};
 
 /// The longest times of a rollout.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -69,12 +73,23 @@ pub struct RolloutChecker {
     /// The start of each operation in progress, by process.
     pending: BTreeMap<(u64, ClientTarget, u64), Duration>,
     stopped: BTreeSet<u64>,
+    /// The beginnings and the responses of the writes to the group: the time, the entry, the response.
+    appends: Vec<(Duration, u64, Option<Reply>)>,
 }
 
 impl RolloutChecker {
     pub fn add(&mut self, process: u64, at: Duration, event: NodeEvent) {
         let is_stopped = self.stopped.contains(&process);
+        if let NodeEvent::Began(ClientTarget::Group, key) = event {
+            self.appends.push((at, key, None));
+        }
         match event {
+            NodeEvent::Appended { entry, extent } => {
+                let applied = |[length, digest, origin]: [u64; 3]| {
+                    Reply::Applied(Extent { length, digest, origin })
+                };
+                self.appends.push((at, entry, Some(extent.map_or(Reply::Committed, applied))));
+            }
             NodeEvent::Began(..) | NodeEvent::CallFailed(_) if is_stopped => {}
             NodeEvent::Began(target, key) => drop(self.pending.insert((process, target, key), at)),
             NodeEvent::Acknowledged(target, key) => {
@@ -116,10 +131,37 @@ impl RolloutChecker {
 
     /// Returns true if a process has had a write to each object acknowledged after this time.
     pub fn has_served(&self, process: u64, since: Duration) -> bool {
-        [ClientTarget::Group, ClientTarget::Map].into_iter().all(|target| {
-            let keys = (target, process << 32)..(target, (process + 1) << 32);
-            self.acknowledged.range(keys).any(|(_, at)| *at > since)
-        })
+        [ClientTarget::Group, ClientTarget::Map]
+            .into_iter()
+            .all(|it| self.has_written(process, it, since))
+    }
+
+    pub fn has_written(&self, process: u64, target: ClientTarget, since: Duration) -> bool {
+        let keys = (target, process << 32)..(target, (process + 1) << 32);
+        self.acknowledged.range(keys).any(|(_, at)| *at > since)
+    }
+
+    /// Checks the responses of a versioned journal against its final entries: they must be
+    /// linearizable unless the group has reformed, and no mark may be lost.
+    pub fn check_journal(&mut self, entries: &[u64], has_reformed: bool) {
+        let (mut oracle, mut floors) = (Oracle::new(true), BTreeMap::new());
+        (oracle.has_reformed, oracle.requires_reports) = (has_reformed, true);
+        // Of equal times, a beginning goes first.
+        self.appends.sort_by_key(|(at, _, reply)| (*at, reply.is_some()));
+        for (_, entry, reply) in self.appends.iter().copied() {
+            let Some(reply) = reply else {
+                let place = Place { node: 0, run: (entry >> 32) as u32 };
+                [entry, entry | MARK].into_iter().for_each(|entry| oracle.calls(entry, place));
+                floors.insert(entry, oracle.read_floor());
+                continue;
+            };
+            if let Some(floor) = floors.remove(&(entry & !MARK)) {
+                oracle.record_outcome(entry ^ MARK, floor.clone(), Reply::Refused);
+                oracle.record_outcome(entry, floor, reply);
+            }
+        }
+        oracle.check_final_state(entries);
+        self.violations.append(&mut oracle.findings);
     }
 
     /// Describes the writes that were acknowledged before this time and that a replica lacks.
@@ -128,7 +170,7 @@ impl RolloutChecker {
         missing.retain(|_, at| *at < before);
         let due = missing.len();
         for (target, keys) in &state.keys {
-            keys.iter().for_each(|key| _ = missing.remove(&(*target, *key)));
+            keys.iter().for_each(|key| _ = missing.remove(&(*target, key & !MARK)));
         }
         let ((target, key), _) = missing.first_key_value()?;
         let count = missing.len();
@@ -152,7 +194,10 @@ mod tests {
         checker.add(1, secs(1), Acknowledged(Function, 8));
         checker.stop(1, secs(2));
         checker.add(1, secs(3), Acknowledged(Map, 7));
-        let state = ReplicaState { keys: [(Group, vec![7]), (Map, vec![8])].into(), voters: 3 };
+        let state = ReplicaState {
+            keys: [(Group, vec![7]), (Map, vec![8])].into(),
+            ..ReplicaState::default()
+        };
         assert_eq!(checker.missing(&state, secs(3)), None);
         let missing = checker.missing(&state, secs(4)).unwrap();
         assert_eq!(missing, "1 of 2 acknowledged writes, such as key 7 of the map");

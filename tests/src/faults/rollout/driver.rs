@@ -1,6 +1,7 @@
 //! One rollout: stops a node, starts it, waits for `/readyz`, and goes on to the next.
 
 use std::{
+    collections::BTreeSet,
     hint, thread,
     time::{Duration, Instant},
 };
@@ -9,11 +10,13 @@ use anyhow::{Result, anyhow};
 
 use super::{
     checker::{ClientWait, RolloutTimes},
-    node::{Exchange, NodeRequest, ReplicaState, TypeChange, now},
-    plan::RolloutPlan,
+    node::{ClientTarget, Exchange, NodeRequest, ReplicaState, now},
+    partitions,
+    plan::{RolloutPlan, RolloutStep, StepFault},
     processes::{ServiceBuild, ServiceProcesses, TimeOfDay, probe},
 };
 use crate::{
+    campaign::groups::TypeChange,
     faults::{options::QuorumKind, verdict::FaultRunVerdict},
     scaled, secs,
 };
@@ -39,8 +42,13 @@ pub fn run(plan: &RolloutPlan) -> Result<FaultRunVerdict> {
         });
     }
     let processes = ServiceProcesses::new(plan)?;
-    let mut driver =
-        RolloutDriver { plan, processes, times: RolloutTimes::default(), unchecked: None };
+    let mut driver = RolloutDriver {
+        plan,
+        processes,
+        new: BTreeSet::new(),
+        times: RolloutTimes::default(),
+        unchecked: None,
+    };
     let ended = driver.execute();
     Ok(driver.verdict(ended))
 }
@@ -48,33 +56,60 @@ pub fn run(plan: &RolloutPlan) -> Result<FaultRunVerdict> {
 struct RolloutDriver<'a> {
     plan: &'a RolloutPlan,
     processes: ServiceProcesses<'a>,
+    /// The nodes that run the new program.
+    new: BTreeSet<usize>,
     times: RolloutTimes,
     /// The node whose state at its readiness is still to be checked, and the time of its start.
     unchecked: Option<(usize, Duration)>,
 }
 
-impl RolloutDriver<'_> {
+impl<'a> RolloutDriver<'a> {
     fn execute(&mut self) -> Result<()> {
         let plan = self.plan;
-        let first_build = plan.from.as_deref().map_or(ServiceBuild::Today, ServiceBuild::Released);
-        self.found(first_build)?;
+        if plan.has_faults {
+            partitions::prepare()?;
+        }
+        self.found(self.build(false))?;
         self.processes.checker.began = Some(now());
-        if let Some(change) = plan.change {
-            self.deploy_misfit(plan.order[0], change)?;
-            self.replace(plan.order[0], first_build)?;
+        if plan.change == Some(TypeChange::Required) {
+            self.deploy_misfit(plan.order[0])?;
+            self.replace(plan.order[0], false, None)?;
             return self.finish();
         }
-        for (step, node) in plan.order.iter().copied().enumerate() {
-            if plan.from.is_some() && step + 1 == plan.order.len() {
+        for (step, RolloutStep { node, is_new, fault }) in plan.steps.iter().copied().enumerate() {
+            if plan.from.is_some() && step + 1 == plan.steps.len() {
                 // A node of the release must also be able to rejoin today's nodes.
-                self.replace(node, first_build)?;
+                self.replace(node, false, None)?;
             }
-            self.replace(node, ServiceBuild::Today)?;
+            if let Some(StepFault::Crash(other)) = fault {
+                self.replace(other, self.new.contains(&other), Some(StepFault::Killed))?;
+            }
+            self.replace(node, is_new, fault)?;
             if plan.from.is_some() && step == 0 {
                 self.require_exchanges(node)?;
             }
         }
+        if plan.change == Some(TypeChange::ByHand) && !self.new.is_empty() {
+            self.switch_by_hand()?;
+        }
         self.finish()
+    }
+
+    fn build(&self, is_new: bool) -> ServiceBuild<'a> {
+        match (self.plan.change, &self.plan.from) {
+            (Some(change), _) => ServiceBuild::Versioned(is_new.then_some(change)),
+            (None, Some(program)) if !is_new => ServiceBuild::Released(program),
+            _ => ServiceBuild::Today,
+        }
+    }
+
+    fn migrates(&self) -> bool {
+        self.plan.change == Some(TypeChange::Migrate)
+    }
+
+    /// Returns true once so many nodes are new that a migration ends the others.
+    fn is_migrated(&self) -> bool {
+        self.migrates() && self.new.len() > self.plan.order.len() / 2
     }
 
     /// Starts all nodes together, fills the state, and waits until they serve as one group.
@@ -92,20 +127,68 @@ impl RolloutDriver<'_> {
         order.iter().try_for_each(|node| self.require_writes(*node, served))
     }
 
-    fn replace(&mut self, node: usize, build: ServiceBuild<'_>) -> Result<()> {
-        self.stop(node)?;
+    fn replace(&mut self, node: usize, is_new: bool, fault: Option<StepFault>) -> Result<()> {
+        let (build, was_migrated, cut) = (self.build(is_new), self.is_migrated(), Instant::now());
+        if let Some(StepFault::Isolate(other, _)) = fault {
+            self.processes.note(&format!("node {other} is cut off"))?;
+            partitions::isolate(other)?;
+        }
+        match fault {
+            Some(StepFault::Killed) => self.processes.kill(node)?,
+            _ => self.stop(node)?,
+        }
+        _ = if is_new { self.new.insert(node) } else { self.new.remove(&node) };
+        if self.is_migrated() {
+            let old = self.plan.order.iter().filter(|it| !self.new.contains(it));
+            old.for_each(|node| self.processes.abandon(*node));
+        }
         let (started, start) = (now(), Instant::now());
         self.processes.start(node, build)?;
+        if let Some(StepFault::Isolate(_, span)) = fault {
+            self.require(None, |_| Ok(progress(cut.elapsed() > span, String::new)))?;
+            self.processes.note("the network heals")?;
+            partitions::heal()?;
+        }
         self.await_ready(node, build)?;
         if let ServiceBuild::Released(_) = build {
             self.require_writes(node, started)?;
         }
         self.times.start = self.times.start.max(start.elapsed());
         self.processes.note(&format!("node {node} is ready"))?;
-        // The response is not awaited here, since that would give the node more time than `/readyz`.
-        self.processes.request(node, NodeRequest::ReportState)?;
-        self.unchecked = Some((node, started));
-        self.start_clients(node)
+        if self.migrates() && is_new && !was_migrated {
+            // The new nodes of a migration serve once they are a majority.
+            let due = Vec::from_iter(self.new.iter().copied().filter(|_| self.is_migrated()));
+            return due.into_iter().try_for_each(|node| self.start_clients(node));
+        }
+        if !self.plan.has_faults {
+            // The response is not awaited here, since that would give the node more time than `/readyz`.
+            self.processes.request(node, NodeRequest::ReportState)?;
+            self.unchecked = Some((node, started));
+        }
+        self.start_clients(node)?;
+        if fault.is_some() && !self.migrates() {
+            // A fault may not find the group still weak from the previous one.
+            self.plan.order.iter().try_for_each(|node| self.await_ready(*node, build))?;
+        }
+        // A group whose members differ serves on all of them.
+        if self.plan.change.is_some() && !self.migrates() {
+            self.require_service(None)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Checks that the group has waited for the operator, and asks for its switch.
+    fn switch_by_hand(&mut self) -> Result<()> {
+        let node = self.plan.order[0];
+        self.check_state_at_readiness()?;
+        if self.state(node)?.is_upgraded {
+            self.violation("the group has switched, although it is held by hand".into());
+        }
+        self.require(None, |driver| {
+            driver.processes.request(node, NodeRequest::Upgrade)?;
+            Ok(progress(driver.state(node)?.is_upgraded, || "the switch is refused".into()))
+        })
     }
 
     /// Checks that the node that was replaced last had all earlier writes when it was ready.
@@ -145,6 +228,9 @@ impl RolloutDriver<'_> {
     }
 
     fn check_others_are_ready(&mut self, node: usize) {
+        if self.plan.has_faults || self.is_migrated() {
+            return;
+        }
         for other in self.plan.order.iter().filter(|other| **other != node) {
             if let Err(reason) = probe(*other) {
                 self.violation(format!("node {other} is no longer ready: {reason}"));
@@ -153,12 +239,16 @@ impl RolloutDriver<'_> {
     }
 
     /// Gives a node an incompatible type. It must say so and stay unready, while the others serve.
-    fn deploy_misfit(&mut self, node: usize, change: TypeChange) -> Result<()> {
+    fn deploy_misfit(&mut self, node: usize) -> Result<()> {
         self.stop(node)?;
-        self.processes.start(node, ServiceBuild::Changed(change))?;
+        self.processes.start(node, self.build(true))?;
+        let process = self.processes.number(node);
+        self.processes.checker.stop(process, now());
+        self.start_clients(node)?;
         // An elastic member that stays alone would go on after 15 s.
         let hold = secs(if self.plan.quorum == QuorumKind::Elastic { 17 } else { 3 });
-        let (start, [group, part], mut was_ready) = (Instant::now(), change.names(), false);
+        let (start, [group, part], mut was_ready) =
+            (Instant::now(), ["tests.versioned", "is_marked"], false);
         self.require(None, |driver| {
             let Err(reason) = probe(node) else {
                 was_ready = true;
@@ -173,6 +263,9 @@ impl RolloutDriver<'_> {
         })?;
         if was_ready {
             self.violation(format!("node {node} is ready with a changed `{part}`"));
+        }
+        if self.processes.checker.has_written(process, ClientTarget::Group, Duration::ZERO) {
+            self.violation(format!("node {node} does not fit, and has acknowledged a write"));
         }
         self.check_others_are_ready(node);
         self.require_service(Some(node))
@@ -196,12 +289,22 @@ impl RolloutDriver<'_> {
     /// Ends the workload, and looks for each acknowledged write on each node.
     fn finish(&mut self) -> Result<()> {
         self.check_state_at_readiness()?;
-        self.require_service(None)?;
         let order = &self.plan.order;
+        for node in order.iter().filter(|_| self.plan.change.is_some()) {
+            self.require(None, |driver| {
+                let is_upgraded = driver.state(*node)?.is_upgraded;
+                Ok(progress(is_upgraded, || format!("node {node} does not work in its own types")))
+            })?;
+        }
+        self.require_service(None)?;
         order.iter().try_for_each(|node| self.until_idle(*node, NodeRequest::StopClients))?;
         let ended = now();
         if let Err(lost) = order.iter().try_for_each(|node| self.require_writes(*node, ended)) {
             self.processes.checker.violations.insert(0, format!("{lost:#}"));
+        }
+        for node in order.iter().filter(|_| self.plan.change.is_some()) {
+            let entries = self.state(*node)?.keys.remove(&ClientTarget::Group).unwrap_or_default();
+            self.processes.checker.check_journal(&entries, self.plan.reforms());
         }
         Ok(())
     }
@@ -282,7 +385,7 @@ impl RolloutDriver<'_> {
         let checker = &mut processes.checker;
         let mut violations = std::mem::take(&mut checker.violations);
         // A node of 6512ee7 cuts its calls short, and may leave without handing over.
-        let is_graceful = plan.from.is_none();
+        let is_graceful = plan.from.is_none() && !plan.has_faults;
         if let Some(ClientWait { span, began, process, target }) = checker.longest_wait {
             self.times.wait = span;
             if span > scaled(WAIT_LIMIT) && is_graceful && !plan.is_busy {

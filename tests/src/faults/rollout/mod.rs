@@ -1,18 +1,21 @@
 //! The scenario `rollout`: a service under load is deployed anew, node by node.
 //!
 //! The `driver` does what an orchestrator does, as the seed's `plan` says. Each `node` is an
-//! ordinary program with clients, and the `checker` judges their reports. Packets are not disturbed,
-//! so the nodes run on loopback and need no namespaces.
+//! ordinary program with clients, and the `checker` judges their reports. The nodes run on loopback,
+//! and need a namespace only for `partitions`.
 
 mod checker;
 mod driver;
 mod node;
+mod partitions;
 mod plan;
 mod processes;
+mod versioned;
 
 pub use self::{
     checker::RolloutTimes,
     driver::run,
     node::serve,
     plan::{RolloutOptions, RolloutPlan},
+    versioned::serve_versioned,
 };

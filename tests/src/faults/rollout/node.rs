@@ -9,17 +9,18 @@ use std::{
     io::{self, Write},
     panic,
     process::{self, ExitCode},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use anyhow::Result;
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 use mosaik::{
     Bytes, Network, PeerId,
     collections::{CollectionConfig, Map},
     functions::Preference,
-    futures::StreamExt,
-    groups::{Group, GroupKey, OnRivals, Quorum, StateMachine},
+    futures::{StreamExt, future::BoxFuture},
+    groups::{Group, GroupBuilder, GroupKey, OnRivals, Quorum},
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -39,31 +40,16 @@ const TICK: Duration = Duration::from_millis(50);
 const TICKS_IN_A_ROW: u64 = 5;
 
 #[derive(Debug, Parser)]
-struct RolloutNodeArgs {
+pub struct RolloutNodeArgs {
     /// The number of this process among all that the run has started
     process: u64,
     #[arg(long)]
     elastic: bool,
-    #[arg(long)]
-    change: Option<TypeChange>,
 }
 
-/// A change of the program that its running nodes cannot accept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
-pub enum TypeChange {
-    /// The map's value has one more field
-    Field,
-    /// The group's command has one more argument
-    Command,
-}
-
-impl TypeChange {
-    /// Returns the name of the group that no longer fits, and that of its field or command.
-    pub const fn names(self) -> [&'static str; 2] {
-        match self {
-            Self::Field => [MAP, "discount"],
-            Self::Command => ["rollout.journal", "record"],
-        }
+impl RolloutNodeArgs {
+    fn quorum(&self) -> Quorum {
+        if self.elastic { Quorum::Elastic } else { Quorum::Strict(3) }
     }
 }
 
@@ -95,6 +81,8 @@ pub enum NodeRequest {
     /// Let the clients finish their operations, and begin no more.
     StopClients,
     ReportState,
+    /// Ask for a switch that is held by hand.
+    Upgrade,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -102,6 +90,11 @@ pub enum NodeEvent {
     /// A client begins an operation, which it repeats until it succeeds.
     Began(ClientTarget, u64),
     Acknowledged(ClientTarget, u64),
+    /// The response to a write to a versioned journal, if it is known. `Acknowledged` follows.
+    Appended {
+        entry: u64,
+        extent: Option<[u64; 3]>,
+    },
     CallFailed(String),
     /// The node has got this from the process with that number.
     Received(Exchange, u64),
@@ -116,9 +109,9 @@ pub struct ReplicaState {
     pub keys: BTreeMap<ClientTarget, Vec<u64>>,
     /// The voters of the group or of the map, whichever has fewer.
     pub voters: usize,
+    /// True if the group works in the node's types.
+    pub is_upgraded: bool,
 }
-
-const MAP: &str = "rollout.orders";
 
 #[mosaik::data]
 #[derive(Clone, Debug)]
@@ -139,28 +132,34 @@ impl Journal {
     }
 }
 
-/// The types after each [`TypeChange`].
-mod changed {
-    use super::{BTreeMap, Bytes};
+/// The service's group, whatever its types.
+pub trait ServiceGroup: Send + Sync {
+    /// Makes one attempt to write a key, and returns true if it is acknowledged.
+    fn write(&self, key: u64) -> BoxFuture<'_, bool>;
 
-    #[mosaik::data]
-    #[derive(Clone, Debug, Default)]
-    pub struct Order {
-        text: Bytes,
-        discount: u8,
+    /// Returns the keys whose values are intact.
+    fn keys(&self) -> Vec<u64>;
+
+    /// Returns true if the group works in this node's types.
+    fn is_upgraded(&self) -> bool {
+        true
     }
 
-    #[mosaik::group_state("rollout.journal", quorum = 3)]
-    #[derive(Clone, Default)]
-    pub struct Journal {
-        texts: BTreeMap<u64, Bytes>,
+    /// Asks for a switch that is held by hand.
+    fn upgrade(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+}
+
+impl ServiceGroup for Group<Journal> {
+    fn write(&self, key: u64) -> BoxFuture<'_, bool> {
+        let record = JournalCommand::Record { key, text: text_of(key) };
+        Box::pin(async { self.execute(record).await.is_ok() })
     }
 
-    #[mosaik::group_state]
-    impl Journal {
-        pub fn record(&mut self, key: u64, text: Bytes, copies: u8) {
-            self.texts.insert(key, text.repeat(copies.into()).into());
-        }
+    fn keys(&self) -> Vec<u64> {
+        let texts = self.read(|journal| journal.texts.clone()).into_iter();
+        texts.filter_map(|(key, text)| (text == text_of(key)).then_some(key)).collect()
     }
 }
 
@@ -178,58 +177,36 @@ struct Tick {
 
 /// Runs the program.
 pub fn serve() -> ExitCode {
+    report_panics();
+    main()
+}
+
+pub fn report_panics() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         print(panic);
         report(NodeEvent::Violation(format!("{:.500}", panic.to_string().replace('\n', " "))));
     }));
-    main()
 }
 
 #[mosaik::main("rollout", offline = true)]
 async fn main(network: Network, args: RolloutNodeArgs) -> Result<()> {
-    let quorum = if args.elastic { Quorum::Elastic } else { Quorum::Strict(3) };
-    match args.change {
-        None => serve_clients(&network, quorum, args.process).await,
-        Some(change) => tokio::select! {
-            () = write_changed(&network, quorum, change) => Ok(()),
-            // The input ends with the harness.
-            _ = async { tokio::io::copy(&mut tokio::io::stdin(), &mut tokio::io::sink()).await } => Ok(()),
-        },
-    }
+    let group = group_builder(&network, &args).with_state_machine(Journal::default()).join();
+    serve_clients(&network, Arc::new(group), &args).await
 }
 
-fn join<M: StateMachine + Default>(network: &Network, quorum: Quorum) -> Group<M> {
+pub fn group_builder<'a>(network: &'a Network, args: &RolloutNodeArgs) -> GroupBuilder<'a> {
     let group = network.groups().with_key(GroupKey::from_secret("rollout"));
-    group.with_state_machine(M::default()).with_quorum(quorum).on_rivals(OnRivals::Replay).join()
+    group.with_quorum(args.quorum()).on_rivals(OnRivals::Replay)
 }
 
-/// Opens the group and the map, one with a changed type, and writes to that one until it accepts.
-async fn write_changed(network: &Network, quorum: Quorum, change: TypeChange) {
-    let config = CollectionConfig::default().with_quorum(quorum);
-    match change {
-        TypeChange::Field => {
-            let _group = join::<Journal>(network, quorum);
-            let map = Map::writer_with_config(network, MAP, config);
-            while map.insert(0_u64, changed::Order::default()).await.is_err() {
-                sleep(TICK).await;
-            }
-        }
-        TypeChange::Command => {
-            let group = join::<changed::Journal>(network, quorum);
-            let _map = Map::<u64, Order>::writer_with_config(network, MAP, config);
-            let record = changed::JournalCommand::Record { key: 0, text: Bytes::new(), copies: 1 };
-            while group.execute(record.clone()).await.is_err() {
-                sleep(TICK).await;
-            }
-        }
-    }
-    report(NodeEvent::Violation("it does not fit, and has acknowledged a write".into()));
-}
-
-async fn serve_clients(network: &Network, quorum: Quorum, process: u64) -> Result<()> {
-    let config = CollectionConfig::default().with_quorum(quorum);
-    let (group, map) = (join(network, quorum), Map::writer_with_config(network, MAP, config));
+pub async fn serve_clients(
+    network: &Network,
+    group: Arc<dyn ServiceGroup>,
+    args: &RolloutNodeArgs,
+) -> Result<()> {
+    let (config, process) = (CollectionConfig::default().with_quorum(args.quorum()), args.process);
+    let map = Map::writer_with_config(network, "rollout.orders", config);
     let client = ServiceClient { group, map, caller: work::caller(network) };
     let _serving = work::serve_with(network, move |(), _| async move {
         sleep(CALL_TIME).await;
@@ -278,6 +255,7 @@ async fn handle_requests(network: &Network, client: &ServiceClient, process: u64
                 mosaik::futures::future::join_all(clients.drain(..)).await;
                 report(NodeEvent::ClientsStopped);
             }
+            NodeRequest::Upgrade => client.group.upgrade().await,
             NodeRequest::ReportState => report(NodeEvent::State(client.state(network).await?)),
         }
     }
@@ -286,13 +264,13 @@ async fn handle_requests(network: &Network, client: &ServiceClient, process: u64
 
 #[derive(Clone)]
 struct ServiceClient {
-    group: Group<Journal>,
+    group: Arc<dyn ServiceGroup>,
     map: Map<u64, Order>,
     caller: mosaik::functions::Caller<(), u64>,
 }
 
 impl ServiceClient {
-    /// Repeats an operation until it succeeds. A write that is applied twice changes nothing.
+    /// Repeats an operation until it succeeds.
     async fn perform(&self, target: ClientTarget, key: u64) {
         report(NodeEvent::Began(target, key));
         while !self.attempt(target, key).await {
@@ -302,12 +280,9 @@ impl ServiceClient {
     }
 
     async fn attempt(&self, target: ClientTarget, key: u64) -> bool {
-        let text = text_of(key);
         match target {
-            ClientTarget::Group => {
-                self.group.execute(JournalCommand::Record { key, text }).await.is_ok()
-            }
-            ClientTarget::Map => self.map.insert(key, Order { text }).await.is_ok(),
+            ClientTarget::Group => self.group.write(key).await,
+            ClientTarget::Map => self.map.insert(key, Order { text: text_of(key) }).await.is_ok(),
             ClientTarget::Function => {
                 let response = self.caller.call(()).await;
                 response.inspect_err(|it| report(NodeEvent::CallFailed(it.to_string()))).is_ok()
@@ -316,14 +291,13 @@ impl ServiceClient {
     }
 
     async fn state(&self, network: &Network) -> Result<ReplicaState> {
-        let intact = |key: u64, text: &Bytes| (*text == text_of(key)).then_some(key);
-        let texts = self.group.read(|journal| journal.texts.clone());
-        let group = texts.iter().filter_map(|(key, text)| intact(*key, text)).collect();
-        let map = self.map.iter().filter_map(|(key, order)| intact(key, &order.text)).collect();
+        let intact = |(key, order): (u64, Order)| (order.text == text_of(key)).then_some(key);
+        let (group, map) = (self.group.keys(), self.map.iter().filter_map(intact).collect());
         let members = network.inspector().status(network.local().id()).await?.members;
         Ok(ReplicaState {
             keys: [(ClientTarget::Group, group), (ClientTarget::Map, map)].into(),
             voters: members.iter().map(|member| member.voters.len()).min().unwrap_or(0),
+            is_upgraded: self.group.is_upgraded(),
         })
     }
 }
@@ -371,7 +345,7 @@ pub fn now() -> Duration {
 }
 
 /// Reports an event in one write, so that an exit cannot leave half a line.
-fn report(event: NodeEvent) {
+pub fn report(event: NodeEvent) {
     let line = serde_json::to_string(&(now(), event));
     if !line.is_ok_and(|line| io::stdout().write_all((line + "\n").as_bytes()).is_ok()) {
         process::exit(2);

@@ -2,15 +2,22 @@
 
 use std::{fmt, path::PathBuf, time::Duration};
 
-use clap::{Args, ValueEnum};
+use clap::{
+    Args, ValueEnum,
+    builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use serde::{Deserialize, Serialize};
 
-use super::node::{ClientTarget, TypeChange};
+use super::node::ClientTarget;
 use crate::{
-    faults::options::{FaultOptions, MemberStorage, QuorumKind, name},
+    campaign::groups::TypeChange,
+    faults::options::{FaultOptions, InjectedBug, MemberStorage, QuorumKind, name},
     scaled, secs,
 };
+
+/// The length of a partition in which an elastic node goes on alone.
+const REFORMING: Duration = secs(22);
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "With --scenario rollout")]
@@ -20,10 +27,13 @@ pub struct RolloutOptions {
     pub megabytes: Option<u64>,
     /// Keep two cores busy beside these runs, in which clients may wait longer than 1 s
     #[arg(long, value_name = "RUNS")]
-    pub busy: Option<BusyRuns>,
-    /// Roll out an incompatible type: the rollout must stop at its first node
-    #[arg(long)]
-    pub change: Option<TypeChange>,
+    pub busy: Option<ChosenRuns>,
+    /// Roll out a change of the group's types; `each` takes all but `required` in turn
+    #[arg(long, value_parser = ChangeChoice::parser(), conflicts_with = "from")]
+    pub change: Option<ChangeChoice>,
+    /// Kill nodes and cut them off in these runs, in which clients may wait longer than 1 s
+    #[arg(long, value_name = "RUNS", conflicts_with = "from")]
+    pub faults: Option<ChosenRuns>,
     /// Upgrade from this build of the service, as `tests/released.sh nodes` makes it
     #[arg(long, value_name = "PROGRAM")]
     pub from: Option<PathBuf>,
@@ -35,7 +45,8 @@ impl RolloutOptions {
         let all = [
             ("megabytes", self.megabytes.map(|megabytes| megabytes.to_string())),
             ("busy", self.busy.map(name)),
-            ("change", self.change.map(name)),
+            ("change", self.change.map(|it| it.0.map_or("each".into(), name))),
+            ("faults", self.faults.map(name)),
             ("from", self.from.as_ref().map(|program| program.display().to_string())),
         ];
         all.into_iter().filter_map(|(option, value)| Some((option, value?)))
@@ -43,24 +54,58 @@ impl RolloutOptions {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum BusyRuns {
+pub enum ChosenRuns {
     All,
-    /// Every second one
+    /// Half of them
     Half,
+}
+
+/// A change, or `None` for each in turn.
+#[derive(Clone, Copy, Debug)]
+pub struct ChangeChoice(Option<TypeChange>);
+
+impl ChangeChoice {
+    fn parser() -> impl TypedValueParser<Value = Self> {
+        let changes = TypeChange::value_variants().iter().flat_map(ValueEnum::to_possible_value);
+        PossibleValuesParser::new(changes.chain([PossibleValue::new("each")]))
+            .map(|name| Self(TypeChange::from_str(&name, false).ok()))
+    }
+}
+
+/// The replacement of one node's process.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct RolloutStep {
+    pub node: usize,
+    /// False if the node is rolled back.
+    pub is_new: bool,
+    pub fault: Option<StepFault>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StepFault {
+    /// The node gets SIGKILL in place of SIGTERM.
+    Killed,
+    /// This node is killed and started again first.
+    Crash(usize),
+    /// This other node is cut off for so long, from just before the step.
+    Isolate(usize, Duration),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RolloutPlan {
     pub quorum: QuorumKind,
     pub storage: MemberStorage,
-    /// All nodes, in the order of their restarts.
+    /// All nodes, in the order of their first starts.
     pub order: Vec<usize>,
+    pub steps: Vec<RolloutStep>,
     /// The size of the state before the clients start, and the object that holds it.
     pub fill: (u64, ClientTarget),
     /// True if the nodes have key files and name each other in `--bootstrap`. Otherwise they meet in
     /// the local directory, and one in memory has a new id after each start.
     pub has_bootstrap: bool,
     pub is_busy: bool,
+    pub has_faults: bool,
+    pub inject: Option<InjectedBug>,
     pub change: Option<TypeChange>,
     /// The program of an earlier release, which the nodes run at first.
     pub from: Option<PathBuf>,
@@ -73,30 +118,71 @@ impl RolloutPlan {
     /// with and without the busy cores of `--busy half`.
     pub fn new(options: &FaultOptions, seed: u64, dir: PathBuf) -> Self {
         let (mut rng, bit) = (StdRng::seed_from_u64(seed), |bit: u32| (seed >> bit & 1) as usize);
-        let RolloutOptions { megabytes, busy, change, ref from } = options.rollout;
+        let RolloutOptions { megabytes, busy, change, faults, ref from } = options.rollout;
+        let change = change.map(|it| it.0.unwrap_or(TypeChange::in_turn(seed)));
         let megabytes = megabytes.unwrap_or(if seed.is_multiple_of(5) { 100 } else { 0 });
-        let target = if rng.random_bool(0.5) { ClientTarget::Map } else { ClientTarget::Group };
+        // A versioned journal holds only numbers.
+        let target = if rng.random_bool(0.5) || change.is_some() {
+            ClientTarget::Map
+        } else {
+            ClientTarget::Group
+        };
         let mut order =
             Vec::from_iter(0..options.elastic.nodes.map_or([3, 5][bit(2)], usize::from));
         order.shuffle(&mut rng);
         // Every second run is busy, so the storage must not alternate with it for ever.
         let storage = [MemberStorage::Memory, MemberStorage::Disk][bit(0) ^ bit(3)];
-        Self {
+        let mut plan = Self {
             quorum: options.quorum.unwrap_or([QuorumKind::Strict, QuorumKind::Elastic][bit(1)]),
             storage: options.storage.unwrap_or(storage),
             order,
+            steps: Vec::new(),
             fill: (megabytes, target),
             has_bootstrap: !seed.is_multiple_of(3),
-            is_busy: busy.is_some_and(|runs| runs == BusyRuns::All || bit(0) == 0),
+            is_busy: busy.is_some_and(|runs| runs == ChosenRuns::All || bit(0) == 0),
+            has_faults: faults.is_some_and(|runs| runs == ChosenRuns::All || bit(4) == 1),
+            inject: options.inject,
             change,
             from: from.clone(),
             dir,
+        };
+        let deployments = match change {
+            Some(change) => change.deployments(plan.order.len(), &mut rng),
+            None => plan.order.iter().map(|node| (*node, true)).collect(),
+        };
+        let mut are_new = vec![false; plan.order.len()];
+        for (node, is_new) in deployments {
+            let fault = plan.choose_fault(&mut rng, node, &are_new).filter(|_| plan.has_faults);
+            plan.steps.push(RolloutStep { node, is_new, fault });
+            are_new[node] = is_new;
         }
+        plan
+    }
+
+    /// Returns a fault that loses no write, and after which the rollout can go on as planned.
+    fn choose_fault(&self, rng: &mut StdRng, node: usize, are_new: &[bool]) -> Option<StepFault> {
+        let nodes = are_new.len();
+        let other = (node + rng.random_range(1..nodes)) % nodes;
+        let migrates = self.change == Some(TypeChange::Migrate);
+        if migrates && are_new.iter().filter(|it| **it).count() > nodes / 2 {
+            return None;
+        }
+        // The others would switch without an old node that they have removed.
+        let stays = !migrates && (0..nodes).any(|it| it != node && it != other && !are_new[it]);
+        let reforms = stays && self.quorum == QuorumKind::Elastic && rng.random_bool(0.5);
+        let isolation = StepFault::Isolate(other, if reforms { REFORMING } else { secs(4) });
+        [Some(StepFault::Killed), Some(StepFault::Crash(other)), Some(isolation), None]
+            [rng.random_range(0..4)]
+    }
+
+    /// Returns true if a node is cut off until it goes on alone.
+    pub fn reforms(&self) -> bool {
+        self.steps.iter().any(|it| matches!(it.fault, Some(StepFault::Isolate(_, REFORMING))))
     }
 
     /// Returns the longest time that the run takes.
     pub fn limit(&self) -> Duration {
-        scaled(secs(60 + self.fill.0 / 2)) * self.order.len() as u32
+        scaled(secs(60 + self.fill.0 / 2)) * self.steps.len().max(self.order.len()) as u32
     }
 }
 
@@ -109,7 +195,13 @@ impl fmt::Display for RolloutPlan {
             write!(f, ", {megabytes} MB in the {target}")?;
         }
         if let Some(change) = self.change {
-            write!(f, ", changed {}", name(change))?;
+            write!(f, ", change {change}")?;
+        }
+        if let back @ 1.. = self.steps.iter().filter(|it| !it.is_new).count() {
+            write!(f, ", {back} of {} steps back", self.steps.len())?;
+        }
+        if self.has_faults {
+            write!(f, ", {} faults", self.steps.iter().flat_map(|it| it.fault).count())?;
         }
         f.write_str(if self.is_busy { ", busy" } else { "" })
     }

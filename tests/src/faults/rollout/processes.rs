@@ -1,6 +1,7 @@
 //! The processes of a rollout's nodes, as an orchestrator starts, probes and stops them.
 
 use std::{
+    collections::BTreeSet,
     env,
     fs::{self, File, Permissions},
     io::{BufWriter, Write},
@@ -11,16 +12,17 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail};
 use mosaik::SecretKey;
 
 use super::{
     checker::RolloutChecker,
-    node::{NodeEvent, NodeRequest, TypeChange, now},
+    node::{NodeEvent, NodeRequest, now},
     plan::RolloutPlan,
 };
 use crate::{
     Process,
+    campaign::groups::TypeChange,
     faults::{
         namespaces::{OWN_PROGRAM, child_command},
         options::{MemberStorage, QuorumKind, name},
@@ -34,7 +36,8 @@ use crate::{
 pub enum ServiceBuild<'a> {
     Today,
     Released(&'a Path),
-    Changed(TypeChange),
+    /// The versioned service after a change, or its first version.
+    Versioned(Option<TypeChange>),
 }
 
 #[derive(Debug)]
@@ -44,6 +47,7 @@ pub struct ServiceProcesses<'a> {
     /// The number and the process of each node that runs.
     running: Vec<Option<(u64, Process)>>,
     started: u64,
+    abandoned: BTreeSet<u64>,
     history: BufWriter<File>,
 }
 
@@ -54,6 +58,7 @@ impl<'a> ServiceProcesses<'a> {
             plan,
             running: plan.order.iter().map(|_| None).collect(),
             started: 0,
+            abandoned: BTreeSet::new(),
             history: BufWriter::new(File::create(plan.dir.join("history.txt"))?),
         })
     }
@@ -75,15 +80,17 @@ impl<'a> ServiceProcesses<'a> {
             ServiceBuild::Released(program) => child_command(program),
             _ => child_command(OWN_PROGRAM),
         };
-        command.env(ROLE, serde_json::to_string(&HarnessRole::RolloutNode)?);
+        let role = plan.change.map_or(HarnessRole::RolloutNode, |_| HarnessRole::VersionedNode);
+        command.env(ROLE, serde_json::to_string(&role)?);
         command.arg(self.started.to_string());
         command.arg(format!("--network=rollout-{}", process::id()));
         command.arg(format!("--bind={}", address(node)));
         command.arg(format!("--prometheus-addr={}", address(node)));
         command.args((plan.quorum == QuorumKind::Elastic).then_some("--elastic"));
-        if let ServiceBuild::Changed(change) = build {
-            command.args(["--change", &name(change)]);
+        if let ServiceBuild::Versioned(Some(change)) = build {
+            command.arg(format!("--change={change}"));
         }
+        command.args(plan.inject.map(|bug| format!("--inject={}", name(bug))));
         let home = env::current_dir()?.join(&plan.dir).join(format!("node{node}"));
         fs::create_dir_all(&home)?;
         if plan.storage == MemberStorage::Disk {
@@ -122,7 +129,22 @@ impl<'a> ServiceProcesses<'a> {
         Ok(self.running[node].iter().try_for_each(|(_, process)| process.terminate())?)
     }
 
-    /// Collects the nodes' reports. Fails if a node has exited, unless it is `stopping` and succeeds.
+    /// Sends SIGKILL, and collects the node's last reports.
+    pub fn kill(&mut self, node: usize) -> Result<()> {
+        self.note(&format!("node {node} gets SIGKILL"))?;
+        self.abandon(node);
+        self.running[node].iter_mut().for_each(|(_, process)| process.kill());
+        self.poll(None)
+    }
+
+    /// Lets a node's process end with any status, and ends the waits of its clients.
+    pub fn abandon(&mut self, node: usize) {
+        self.checker.stop(self.number(node), now());
+        self.abandoned.insert(self.number(node));
+    }
+
+    /// Collects the nodes' reports. Fails if a node has exited, unless it is abandoned, or is `stopping`
+    /// and succeeds.
     pub fn poll(&mut self, stopping: Option<usize>) -> Result<()> {
         for node in 0..self.running.len() {
             let Some((number, process)) = &mut self.running[node] else { continue };
@@ -138,9 +160,14 @@ impl<'a> ServiceProcesses<'a> {
                 self.checker.add(*number, at, event);
             }
             if let Some(status) = exit {
+                let is_expected =
+                    self.abandoned.contains(number) || stopping == Some(node) && status.success();
                 self.running[node] = None;
                 self.note(&format!("node {node} has ended"))?;
-                ensure!(stopping == Some(node) && status.success(), "node {node} ended: {status}");
+                if !is_expected {
+                    self.checker.violations.push(format!("node {node} ended: {status}"));
+                    bail!("the rollout stopped");
+                }
             }
         }
         Ok(())
@@ -163,7 +190,7 @@ pub fn probe(node: usize) -> Result<(), String> {
 
 /// Returns the address of a node's UDP and TCP sockets. It follows from the driver's process id, so
 /// that concurrent runs have different ones; the port is below those that the system hands out.
-fn address(node: usize) -> SocketAddr {
+pub fn address(node: usize) -> SocketAddr {
     let [_, high, middle, low] = process::id().to_be_bytes();
     ([127, high + 1, middle, low], 24_700 + node as u16).into()
 }
