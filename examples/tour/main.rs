@@ -5,8 +5,9 @@
 //! ```
 //!
 //! It starts three nodes as child processes. They discover each other, stream data, share a struct,
-//! call functions and form a group. The tour then kills nodes, restarts a group from disk and
-//! partitions a network. It checks every claim that it prints, and exits with code 1 if one fails.
+//! call functions and form a group. The tour then kills nodes, restarts a group from disk,
+//! partitions a network and changes a group's types. It checks every claim that it prints, and exits
+//! with code 1 if one fails.
 //!
 //! With `-- --console`, it keeps three nodes running and shows them in a browser instead.
 //!
@@ -32,6 +33,7 @@ mod sharing;
 mod split;
 mod story;
 mod streaming;
+mod upgrade;
 mod work;
 
 use std::{env, io, process::ExitCode};
@@ -110,5 +112,6 @@ async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
     agreement::run(story, cluster).await?;
     farewell::run(story, cluster).await?;
     restart::run(story, cluster.network()).await?;
-    split::run(story)
+    split::run(story)?;
+    upgrade::run(story)
 }

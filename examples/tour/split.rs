@@ -21,14 +21,20 @@ pub fn run(story: &mut Story) -> anyhow::Result<()> {
         "Two nodes, ida and jon, share a map of seats. Partitioning a real network takes \
          privileges, so these two run on mosaik's simulated network, in virtual time.",
     );
+    on_simulation(async |simulation| split(story, simulation).await)
+}
+
+/// Runs a chapter on the simulated network, for at most five minutes of virtual time.
+pub fn on_simulation(
+    chapter: impl AsyncFnOnce(Simulation) -> anyhow::Result<()> + Send,
+) -> anyhow::Result<()> {
     let limit = Duration::from_secs(300);
-    let simulate_split =
-        || simulate(1, async |simulation| timeout(limit, split(story, simulation)).await);
+    let run = || simulate(1, async |simulation| timeout(limit, chapter(simulation)).await);
     // A simulation starts its own runtime, so it needs its own thread.
-    let result = thread::scope(|scope| scope.spawn(simulate_split).join());
+    let result = thread::scope(|scope| scope.spawn(run).join());
     result
         .map_err(|_| anyhow!("the simulation panicked"))?
-        .context("the two sides did not merge")?
+        .context("the simulated nodes are stuck")?
 }
 
 async fn split(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> {

@@ -12,3 +12,4 @@ mod members_only;
 mod orderbook;
 mod rate_limiter;
 mod traced;
+mod upgrade;
