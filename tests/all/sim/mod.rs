@@ -2,3 +2,4 @@
 
 mod campaign;
 mod faults;
+mod upgrades;

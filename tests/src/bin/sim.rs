@@ -175,6 +175,7 @@ fn campaign_of_groups(
         total.damage_reports += outcome.damage_reports;
         reformed += usize::from(outcome.reformed);
         switched += usize::from(outcome.switched);
+        total.longest_wait = total.longest_wait.max(outcome.longest_wait);
         total.premature += outcome.premature;
         total.answered += outcome.answered;
         total.refused += outcome.refused;
@@ -205,8 +206,9 @@ fn campaign_of_groups(
     if campaign.kind == CampaignKind::Upgrades {
         println!(
             "{switched} groups switched, and the others were rolled back; {} calls were refused with \
-             `NotYet`; {reformed} elastic groups were cut, which alone may lose commands",
-            total.premature
+             `NotYet`; {reformed} elastic groups were cut, which alone may lose commands; without \
+             faults a client waited at most {:?}",
+            total.premature, total.longest_wait
         );
     }
     if campaign.kind == CampaignKind::Disks {

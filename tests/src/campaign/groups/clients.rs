@@ -23,7 +23,7 @@ use tokio::{
         watch,
     },
     task::JoinSet,
-    time::sleep,
+    time::{Instant, sleep},
 };
 
 use super::{
@@ -137,12 +137,17 @@ impl<M: JournalMachine> Client<M> {
                 continue;
             }
             let _asking = Asking::new(&self.shared.asking);
+            let began = self.shared.oracle().serving.contains(&self.place).then(Instant::now);
             match self.rng.random_range(0..10) {
                 _ if only_reads => self.read().await,
                 0..=4 => drop(self.execute().await),
                 5 => self.execute_many().await,
                 6 => self.feed().await,
                 _ => self.read().await,
+            }
+            let mut oracle = self.shared.oracle();
+            if let Some(began) = began.filter(|_| oracle.serving.contains(&self.place)) {
+                oracle.longest_wait = oracle.longest_wait.max(began.elapsed());
             }
         }
     }

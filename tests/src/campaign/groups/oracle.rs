@@ -1,6 +1,9 @@
 //! Checks the responses that clients received, and reports violations as findings.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
 
 use super::journal::Extent;
 
@@ -74,6 +77,9 @@ pub struct Oracle {
     pub requires_reports: bool,
     /// The number of calls that were refused with `NotYet`.
     pub premature: u64,
+    /// The members that must serve, and whose clients' waits count.
+    pub serving: BTreeSet<Place>,
+    pub longest_wait: Duration,
 }
 
 impl Oracle {

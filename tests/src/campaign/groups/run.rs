@@ -58,6 +58,8 @@ pub struct Outcome {
     pub switched: bool,
     /// Calls that were refused with `NotYet`.
     pub premature: u64,
+    /// The longest wait of a client in a rollout without faults.
+    pub longest_wait: Duration,
     /// Virtual time.
     pub elapsed: Duration,
     /// The longest that the group took to be well after faults.
@@ -75,6 +77,7 @@ impl Outcome {
             damage_reports: oracle.damage_reports,
             reformed: oracle.has_reformed,
             premature: oracle.premature,
+            longest_wait: oracle.longest_wait,
             answered: oracle.answered,
             refused: oracle.refused,
             unknown: oracle.unknown,

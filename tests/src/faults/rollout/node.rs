@@ -42,7 +42,7 @@ const TICKS_IN_A_ROW: u64 = 5;
 #[derive(Debug, Parser)]
 pub struct RolloutNodeArgs {
     /// The number of this process among all that the run has started
-    process: u64,
+    pub process: u64,
     #[arg(long)]
     elastic: bool,
 }
@@ -50,6 +50,10 @@ pub struct RolloutNodeArgs {
 impl RolloutNodeArgs {
     fn quorum(&self) -> Quorum {
         if self.elastic { Quorum::Elastic } else { Quorum::Strict(3) }
+    }
+
+    pub fn map_config(&self) -> CollectionConfig {
+        CollectionConfig::default().with_quorum(self.quorum())
     }
 }
 
@@ -109,9 +113,11 @@ pub struct ReplicaState {
     pub keys: BTreeMap<ClientTarget, Vec<u64>>,
     /// The voters of the group or of the map, whichever has fewer.
     pub voters: usize,
-    /// True if the group works in the node's types.
+    /// True if the group and the map work in the node's types.
     pub is_upgraded: bool,
 }
+
+pub const MAP: &str = "rollout.orders";
 
 #[mosaik::data]
 #[derive(Clone, Debug)]
@@ -132,15 +138,15 @@ impl Journal {
     }
 }
 
-/// The service's group, whatever its types.
-pub trait ServiceGroup: Send + Sync {
+/// The service's group or its map, whatever its types.
+pub trait ServiceObject: Send + Sync {
     /// Makes one attempt to write a key, and returns true if it is acknowledged.
     fn write(&self, key: u64) -> BoxFuture<'_, bool>;
 
     /// Returns the keys whose values are intact.
     fn keys(&self) -> Vec<u64>;
 
-    /// Returns true if the group works in this node's types.
+    /// Returns true if it works in this node's types.
     fn is_upgraded(&self) -> bool {
         true
     }
@@ -151,7 +157,7 @@ pub trait ServiceGroup: Send + Sync {
     }
 }
 
-impl ServiceGroup for Group<Journal> {
+impl ServiceObject for Group<Journal> {
     fn write(&self, key: u64) -> BoxFuture<'_, bool> {
         let record = JournalCommand::Record { key, text: text_of(key) };
         Box::pin(async { self.execute(record).await.is_ok() })
@@ -160,6 +166,16 @@ impl ServiceGroup for Group<Journal> {
     fn keys(&self) -> Vec<u64> {
         let texts = self.read(|journal| journal.texts.clone()).into_iter();
         texts.filter_map(|(key, text)| (text == text_of(key)).then_some(key)).collect()
+    }
+}
+
+impl ServiceObject for Map<u64, Order> {
+    fn write(&self, key: u64) -> BoxFuture<'_, bool> {
+        Box::pin(async move { self.insert(key, Order { text: text_of(key) }).await.is_ok() })
+    }
+
+    fn keys(&self) -> Vec<u64> {
+        self.iter().filter_map(|(key, order)| (order.text == text_of(key)).then_some(key)).collect()
     }
 }
 
@@ -192,7 +208,8 @@ pub fn report_panics() {
 #[mosaik::main("rollout", offline = true)]
 async fn main(network: Network, args: RolloutNodeArgs) -> Result<()> {
     let group = group_builder(&network, &args).with_state_machine(Journal::default()).join();
-    serve_clients(&network, Arc::new(group), &args).await
+    let map = Map::<u64, Order>::writer_with_config(&network, MAP, args.map_config());
+    serve_clients(&network, [Arc::new(group), Arc::new(map)], args.process).await
 }
 
 pub fn group_builder<'a>(network: &'a Network, args: &RolloutNodeArgs) -> GroupBuilder<'a> {
@@ -202,11 +219,9 @@ pub fn group_builder<'a>(network: &'a Network, args: &RolloutNodeArgs) -> GroupB
 
 pub async fn serve_clients(
     network: &Network,
-    group: Arc<dyn ServiceGroup>,
-    args: &RolloutNodeArgs,
+    [group, map]: [Arc<dyn ServiceObject>; 2],
+    process: u64,
 ) -> Result<()> {
-    let (config, process) = (CollectionConfig::default().with_quorum(args.quorum()), args.process);
-    let map = Map::writer_with_config(network, "rollout.orders", config);
     let client = ServiceClient { group, map, caller: work::caller(network) };
     let _serving = work::serve_with(network, move |(), _| async move {
         sleep(CALL_TIME).await;
@@ -264,8 +279,8 @@ async fn handle_requests(network: &Network, client: &ServiceClient, process: u64
 
 #[derive(Clone)]
 struct ServiceClient {
-    group: Arc<dyn ServiceGroup>,
-    map: Map<u64, Order>,
+    group: Arc<dyn ServiceObject>,
+    map: Arc<dyn ServiceObject>,
     caller: mosaik::functions::Caller<(), u64>,
 }
 
@@ -282,7 +297,7 @@ impl ServiceClient {
     async fn attempt(&self, target: ClientTarget, key: u64) -> bool {
         match target {
             ClientTarget::Group => self.group.write(key).await,
-            ClientTarget::Map => self.map.insert(key, Order { text: text_of(key) }).await.is_ok(),
+            ClientTarget::Map => self.map.write(key).await,
             ClientTarget::Function => {
                 let response = self.caller.call(()).await;
                 response.inspect_err(|it| report(NodeEvent::CallFailed(it.to_string()))).is_ok()
@@ -291,19 +306,18 @@ impl ServiceClient {
     }
 
     async fn state(&self, network: &Network) -> Result<ReplicaState> {
-        let intact = |(key, order): (u64, Order)| (order.text == text_of(key)).then_some(key);
-        let (group, map) = (self.group.keys(), self.map.iter().filter_map(intact).collect());
+        let (group, map) = (self.group.keys(), self.map.keys());
         let members = network.inspector().status(network.local().id()).await?.members;
         Ok(ReplicaState {
             keys: [(ClientTarget::Group, group), (ClientTarget::Map, map)].into(),
             voters: members.iter().map(|member| member.voters.len()).min().unwrap_or(0),
-            is_upgraded: self.group.is_upgraded(),
+            is_upgraded: self.group.is_upgraded() && self.map.is_upgraded(),
         })
     }
 }
 
 /// Returns the value of a key. The keys of `Fill` have no process in their upper half.
-fn text_of(key: u64) -> Bytes {
+pub fn text_of(key: u64) -> Bytes {
     let length = if key >> 32 == 0 { LARGE_VALUE } else { 64 };
     key.to_le_bytes().repeat(length as usize / 8).into()
 }

@@ -1,22 +1,26 @@
-//! The service of a rollout with `--change`. Its group is a version of the simulations' journal.
+//! The service of a rollout with `--change`. Its group is a version of the simulations' journal,
+//! and the values of its map hold that journal's entries.
 
 use std::{process::ExitCode, sync::Arc};
 
 use anyhow::Result;
 use clap::Parser;
 use mosaik::{
-    Network,
-    futures::future::BoxFuture,
+    Bytes, Network,
+    collections::{self, Map},
+    futures::{FutureExt, future::BoxFuture},
     groups::{CommandError, Group, Upgrade},
 };
 
 use super::node::{
-    NodeEvent, RolloutNodeArgs, ServiceGroup, group_builder, report, report_panics, serve_clients,
+    MAP, NodeEvent, RolloutNodeArgs, ServiceObject, group_builder, report, report_panics,
+    serve_clients, text_of,
 };
 use crate::{
     campaign::groups::{
         TypeChange,
         journal::{Extent, JournalMachine, MARK},
+        versions::JournalVersion,
         with_version,
     },
     faults::options::InjectedBug,
@@ -47,9 +51,56 @@ async fn main(network: Network, args: VersionedNodeArgs) -> Result<()> {
     let builder = group_builder(&network, &args.node).with_upgrade(upgrade);
     let group = with_version!(args.change, |Machine| {
         Arc::new(VersionedJournal(builder.with_state_machine(Machine::default()).join()))
-            as Arc<dyn ServiceGroup>
+            as Arc<dyn ServiceObject>
     });
-    serve_clients(&network, group, &args.node).await
+    use TypeChange::{Field, Rename, Variant, Widen};
+    let of_values = args.change.filter(|it| [Field, Rename, Widen, Variant].contains(it));
+    let map = with_version!(of_values, |Machine| {
+        let map = Map::writer_with_config(&network, MAP, args.node.map_config());
+        Arc::new(VersionedMap::<Machine>(map)) as Arc<dyn ServiceObject>
+    });
+    serve_clients(&network, [group, map], args.node.process).await
+}
+
+/// Marks every second entry of a version that can.
+fn entry_of<M: JournalMachine>(key: u64) -> u64 {
+    if M::MARKS && key % 2 == 1 { key | MARK } else { key }
+}
+
+#[mosaik::data]
+#[derive(Clone)]
+struct VersionedOrder<E> {
+    entry: E,
+    /// The same entry, in a type that does not change.
+    copy: u64,
+    text: Bytes,
+}
+
+struct VersionedMap<M: JournalVersion>(Map<u64, VersionedOrder<M::Entry>>);
+
+impl<M: JournalVersion> ServiceObject for VersionedMap<M> {
+    fn write(&self, key: u64) -> BoxFuture<'_, bool> {
+        let order =
+            move |copy: u64| VersionedOrder { entry: copy.into(), copy, text: text_of(key) };
+        Box::pin(async move {
+            match self.0.insert(key, order(entry_of::<M>(key))).await {
+                Err(collections::Error::NotYet(..)) => self.0.insert(key, order(key)).await.is_ok(),
+                result => result.is_ok(),
+            }
+        })
+    }
+
+    fn keys(&self) -> Vec<u64> {
+        let intact = self
+            .0
+            .iter()
+            .filter(|(key, it)| it.copy == it.entry.into() && it.text == text_of(*key));
+        intact.map(|(key, _)| key).collect()
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.0.when().upgraded().now_or_never().is_some()
+    }
 }
 
 struct VersionedJournal<M: JournalMachine>(Group<M>);
@@ -71,11 +122,10 @@ impl<M: JournalMachine> VersionedJournal<M> {
     }
 }
 
-impl<M: JournalMachine> ServiceGroup for VersionedJournal<M> {
-    /// Marks every second entry, unless the group has not switched yet.
+impl<M: JournalMachine> ServiceObject for VersionedJournal<M> {
     fn write(&self, key: u64) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            match self.append(if M::MARKS && key % 2 == 1 { key | MARK } else { key }).await {
+            match self.append(entry_of::<M>(key)).await {
                 Err(CommandError::NotYet(..)) => self.append(key).await.is_ok(),
                 result => result.is_ok(),
             }

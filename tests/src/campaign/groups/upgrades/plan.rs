@@ -26,6 +26,8 @@ pub struct UpgradePlan {
     pub has_disks: bool,
     /// The number of commands between two snapshots.
     pub snapshot_every: u64,
+    /// True if no node is killed, and the network has no faults.
+    pub is_calm: bool,
     /// The steps, in order.
     pub steps: Vec<UpgradeStep>,
 }
@@ -68,17 +70,17 @@ impl UpgradePlan {
             on_rivals: if replays { OnRivals::Replay } else { OnRivals::KeepWinner },
             has_disks: rng.random_bool(0.5),
             snapshot_every: [5, 50, 20_000][rng.random_range(0..3)],
+            is_calm: deliberate.is_some() || rng.random_bool(0.15),
             steps: Vec::new(),
         };
-        let is_calm = deliberate.is_some() || rng.random_bool(0.15);
         for (node, is_new) in change.deployments(nodes, rng) {
-            if !is_calm {
+            if !plan.is_calm {
                 plan.add_faults(rng);
             }
-            let is_killed = !is_calm && rng.random_bool(0.3);
+            let is_killed = !plan.is_calm && rng.random_bool(0.3);
             plan.steps.push(UpgradeStep::Deploy { node, is_new, is_killed });
         }
-        if !is_calm {
+        if !plan.is_calm {
             plan.add_faults(rng);
         }
         if change == ByHand && plan.new_nodes() == nodes {

@@ -25,6 +25,8 @@ use crate::campaign::fault::Fault;
 const STEP_LIMIT: Duration = Duration::from_secs(45);
 /// The time without a quorum after which an elastic group reforms.
 const REFORM_AFTER: Duration = Duration::from_secs(3);
+/// The longest wait of a client in a rollout without faults.
+const WAIT_LIMIT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const LOAD: ClientLoad = ClientLoad { clients: 1, readers: 0, pause: Duration::from_millis(300) };
 /// The id of the client that probes whether a member serves.
@@ -50,6 +52,11 @@ struct Rollout {
     scheduled: Vec<(Instant, Fault)>,
     /// True once the group may have gone on without one of its nodes.
     may_be_split: bool,
+    /// True once a node has started without a log while it may have been cut off. It then founds a group
+    /// in its own types, whose calls the older types may not hold.
+    may_have_twin: bool,
+    /// True while a node leaves, after which a group in memory does not wait for it.
+    is_leaving: bool,
     is_switch_requested: bool,
     /// True once a member has reported the switch. From then on the rollout only goes forwards.
     has_switched: bool,
@@ -71,6 +78,8 @@ pub async fn run(simulation: Simulation, seed: u64, plan: UpgradePlan) -> Outcom
         done: Vec::new(),
         scheduled: Vec::new(),
         may_be_split: false,
+        may_have_twin: false,
+        is_leaving: false,
         is_switch_requested: false,
         has_switched: false,
     };
@@ -79,8 +88,12 @@ pub async fn run(simulation: Simulation, seed: u64, plan: UpgradePlan) -> Outcom
     if healed.is_ok() {
         oracle.check_final_state(&rollout.members[0].clients.entries());
     }
+    if oracle.longest_wait > WAIT_LIMIT {
+        oracle.found(format!("a client of a ready node waited {:?}", oracle.longest_wait));
+    }
     let UpgradePlan { on_rivals, change, .. } = rollout.plan;
-    if oracle.lost > 0 && on_rivals == OnRivals::Replay && change != TypeChange::Migrate {
+    let replays_all = on_rivals == OnRivals::Replay && change != TypeChange::Migrate;
+    if oracle.lost > 0 && replays_all && !rollout.may_have_twin {
         oracle.found(format!(
             "{} commands were dropped, although a switch keeps the journal",
             oracle.lost
@@ -117,7 +130,9 @@ impl Rollout {
     async fn execute(&mut self, step: UpgradeStep) -> Result<(), StepFailure> {
         match step {
             UpgradeStep::Deploy { node, is_new, is_killed } => {
+                self.shared.oracle().serving.remove(&self.members[node].place);
                 if !is_killed {
+                    self.is_leaving = is_new && !self.plan.has_disks;
                     self.nodes[node].leave().await;
                 }
                 self.restart(node, is_new).await;
@@ -152,8 +167,12 @@ impl Rollout {
     fn open(&self, place: Place, is_new: bool) -> RolloutMember {
         let UpgradePlan { change, quorum, on_rivals, snapshot_every, .. } = self.plan;
         let is_held = is_new && change == TypeChange::ByHand;
-        let mut consensus = ConsensusConfig::fast();
-        consensus.reform_after = REFORM_AFTER;
+        // Heartbeats are most of a run's cost, so they keep their default.
+        let consensus = ConsensusConfig::builder()
+            .with_bootstrap_delay(Duration::from_millis(200))
+            .with_stabilization(Duration::from_millis(500))
+            .with_reform_after(REFORM_AFTER);
+        let consensus = consensus.build().expect("the timing is valid");
         let group = (self.nodes[place.node].groups().with_key(GroupKey::from_secret("upgrades")))
             .with_quorum(quorum)
             .on_rivals(on_rivals)
@@ -169,6 +188,8 @@ impl Rollout {
 
     async fn restart(&mut self, node: usize, is_new: bool) {
         self.note_switch();
+        self.is_leaving = false;
+        self.may_have_twin |= !self.plan.has_disks && !self.scheduled.is_empty();
         tracing::info!(node, id = %self.nodes[node].local().id().fmt_short(), is_new, "restart");
         self.done.push((self.begun.elapsed(), Fault::Restart(node)));
         let place = self.members[node].place;
@@ -263,13 +284,23 @@ impl Rollout {
         {
             tracing::info!(?fault, "fault");
             self.done.push((self.begun.elapsed(), fault.clone()));
-            self.may_be_split |= self.plan.quorum != Quorum::Strict(self.plan.nodes);
+            // A switch waits for all voters, but of four nodes one does not vote, and a silent voter in
+            // memory is removed.
+            let UpgradePlan { nodes, quorum, has_disks, .. } = self.plan;
+            self.may_be_split |= nodes == 4 || !has_disks && quorum == Quorum::Elastic;
             // A node that starts while it is cut off founds a group, and reports no reforming.
-            self.shared.oracle().has_reformed |= self.plan.quorum == Quorum::Elastic;
+            self.shared.oracle().has_reformed |= quorum == Quorum::Elastic;
             fault.disturb(&self.nodes);
         }
         sleep(span).await;
         self.note_switch();
+        for (node, member) in self.nodes.iter().zip(&self.members).filter(|_| self.plan.is_calm) {
+            // The new nodes of a migration are ready before they serve.
+            let serves = self.plan.change != TypeChange::Migrate || member.clients.is_upgraded();
+            if serves && node.readiness().is_ready() {
+                self.shared.oracle().serving.insert(member.place);
+            }
+        }
     }
 
     /// Checks the first switch: no member may have been left behind by it.
@@ -279,11 +310,11 @@ impl Rollout {
             return;
         }
         self.has_switched = true;
-        let new = self.members.iter().filter(|it| it.is_new).count();
+        let new = self.members.iter().filter(|it| it.is_new).count() + usize::from(self.is_leaving);
         let is_due = match self.plan.change {
             TypeChange::Migrate => new >= self.plan.nodes.div_ceil(2),
             TypeChange::ByHand => self.is_switch_requested,
-            _ => new == self.plan.nodes,
+            _ => new >= self.plan.nodes,
         };
         if !is_due && !self.may_be_split {
             self.fail(format!("the group has switched early, with {new} new nodes"));

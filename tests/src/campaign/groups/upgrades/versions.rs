@@ -4,7 +4,7 @@ use std::fmt;
 
 use clap::ValueEnum;
 use rand::{RngExt, rngs::StdRng, seq::SliceRandom};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::super::journal::{Extent, JournalMachine, MARK};
 
@@ -68,6 +68,11 @@ impl fmt::Display for TypeChange {
     }
 }
 
+/// One version of the journal.
+pub trait JournalVersion: JournalMachine {
+    type Entry: Copy + From<u64> + Into<u64> + Serialize + DeserializeOwned + Send + Sync + 'static;
+}
+
 /// Evaluates `$body` with `$machine` as the journal after a change, or the first one for `None`.
 macro_rules! with_version {
     ($change:expr, |$machine:ident| $body:expr) => {
@@ -103,7 +108,7 @@ macro_rules! version {
             use super::*;
 
             #[mosaik::data]
-            #[derive(Clone, Debug)]
+            #[derive(Clone, Copy, Debug)]
             pub struct Entry $fields
 
             $($item)?
@@ -114,8 +119,8 @@ macro_rules! version {
                 }
             }
 
-            impl From<&Entry> for u64 {
-                fn from($entry: &Entry) -> Self {
+            impl From<Entry> for u64 {
+                fn from($entry: Entry) -> Self {
                     $to_number
                 }
             }
@@ -130,7 +135,7 @@ macro_rules! version {
             #[mosaik::group_state]
             impl Journal {
                 pub fn append(&mut self, entry: Entry) -> Extent {
-                    self.extent = self.extent.with((&entry).into());
+                    self.extent = self.extent.with(entry.into());
                     self.entries.push(entry);
                     self.extent
                 }
@@ -142,6 +147,10 @@ macro_rules! version {
                 pub fn summary(&self) -> Extent {
                     self.extent
                 }
+            }
+
+            impl JournalVersion for Journal {
+                type Entry = Entry;
             }
 
             impl JournalMachine for Journal {
@@ -167,14 +176,13 @@ macro_rules! version {
                 }
 
                 fn entries(&self) -> Vec<u64> {
-                    self.entries.iter().map(u64::from).collect()
+                    self.entries.iter().copied().map(u64::from).collect()
                 }
             }
         }
     };
 }
 
-/// The type of the entries of all versions but one.
 #[mosaik::data]
 #[derive(Clone, Copy, Debug)]
 pub enum EntryKind {
