@@ -5,8 +5,6 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod attested;
-mod collection_migrations;
-mod collection_upgrades;
 mod collections;
 mod command;
 mod deploying;
@@ -18,7 +16,6 @@ mod groups;
 mod guide;
 mod hostile;
 mod inspect;
-mod lock_file;
 mod macros;
 mod metrics;
 mod network;

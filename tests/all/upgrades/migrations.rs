@@ -8,7 +8,9 @@ use mosaik::{
     groups::Quorum,
     testing::Faults,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
+
+use super::within;
 
 mod v0 {
     #[mosaik::replicated("tests.migrations", quorum = 3)]
@@ -48,10 +50,6 @@ fn from_v0(old: v0::World) -> World {
         cell: old.cell.map(u8::to_string),
         keys: old.map.iter().map(|(key, _)| *key).collect(),
     }
-}
-
-async fn within<T>(what: impl IntoFuture<Output = T>) -> T {
-    timeout(Duration::from_secs(60), what).await.expect("it takes too long")
 }
 
 async fn migrate_each_kind(nodes: &mut [Network; 3]) {

@@ -1,7 +1,5 @@
 //! Groups whose members run different versions of their types.
 
-use std::time::Duration;
-
 use mosaik::{
     Network,
     groups::{
@@ -10,7 +8,8 @@ use mosaik::{
     },
     testing::Faults,
 };
-use tokio::time::{sleep, timeout};
+
+use super::{settle, within};
 
 /// Declares a version of one machine. `add` has the further parameters, and runs the further code.
 macro_rules! till {
@@ -54,14 +53,6 @@ till!(faulty [on_upgrade = |_| panic!("no calls")] { #[serde(default)] pub calls
 
 fn key() -> GroupKey {
     GroupKey::from_secret("upgrades")
-}
-
-async fn within<T>(what: impl IntoFuture<Output = T>) -> T {
-    timeout(Duration::from_secs(60), what).await.expect("it takes too long")
-}
-
-async fn settle() {
-    sleep(Duration::from_secs(15)).await;
 }
 
 /// Starts three members of the first version, with a total of 1.

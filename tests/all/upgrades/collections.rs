@@ -12,7 +12,9 @@ use mosaik::{
     inspect::{CollectionUpdate, EntryQuery},
     testing::LinkQuality,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
+
+use super::{settle, within};
 
 mod old {
     use super::WorkQueue;
@@ -87,14 +89,6 @@ mod new {
 }
 
 use new::{noted, order};
-
-async fn within<T>(what: impl IntoFuture<Output = T>) -> T {
-    timeout(Duration::from_secs(60), what).await.expect("it takes too long")
-}
-
-async fn settle() {
-    sleep(Duration::from_secs(15)).await;
-}
 
 /// Starts three writers of the old version.
 async fn found(nodes: &[Network]) -> Vec<old::ShopWriter> {
