@@ -11,7 +11,7 @@ use super::{
     set::SetKind,
     store::{
         FieldKind, KindEncoding,
-        Segment::{self, Bare, Optional, Repeated, Skip, Value},
+        Segment::{self, Bare, Compared, Optional, Repeated, Skip, Value},
         Segments, VALUE,
     },
     table,
@@ -57,7 +57,7 @@ const MAP: KindEncoding = {
         arguments: |op| match op & !RETURN_PREVIOUS {
             INSERT | INSERT_FOR | INSERT_WHILE_MEMBER => &[KEY, Value],
             EXTEND => &[Repeated(&[KEY, Value])],
-            COMPARE_EXCHANGE => &[KEY, OPTIONAL_VALUE, OPTIONAL_VALUE],
+            COMPARE_EXCHANGE => &[KEY, Optional(&[Compared]), OPTIONAL_VALUE],
             _ => &[],
         },
         response: |op| match (op & !RETURN_PREVIOUS, op & RETURN_PREVIOUS != 0) {
@@ -91,7 +91,8 @@ const VEC: KindEncoding = {
     KindEncoding {
         roles: &[VALUE],
         arguments: |op| match op & !RETURN_PREVIOUS {
-            PUSH_BACK | PUSH_FRONT | EXTEND | CONTAINS | INDEX_OF => VALUES,
+            PUSH_BACK | PUSH_FRONT | EXTEND => VALUES,
+            CONTAINS | INDEX_OF => &[Compared],
             INSERT => &[NUMBER, Value],
             _ => &[],
         },
@@ -114,7 +115,7 @@ const CELL: KindEncoding = {
         roles: &[VALUE],
         arguments: |op| match op & !RETURN_PREVIOUS {
             WRITE => &[Value],
-            COMPARE_EXCHANGE => &[OPTIONAL_VALUE, OPTIONAL_VALUE],
+            COMPARE_EXCHANGE => &[Optional(&[Compared]), OPTIONAL_VALUE],
             _ => &[],
         },
         response: |op| match (op & !RETURN_PREVIOUS, op & RETURN_PREVIOUS != 0) {
@@ -151,7 +152,7 @@ const QUEUE: KindEncoding = {
         arguments: |op| match op {
             INSERT | EXTEND => QUEUE_ENTRIES,
             UPDATE_VALUE => &[KEY, Value],
-            COMPARE_EXCHANGE => &[KEY, Value, OPTIONAL_VALUE],
+            COMPARE_EXCHANGE => &[KEY, Compared, OPTIONAL_VALUE],
             _ => &[],
         },
         response: |op| match op {

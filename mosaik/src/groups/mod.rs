@@ -93,6 +93,7 @@ pub(crate) use self::{
         machine_formats,
     },
     outage::Title,
+    raft::SNAPSHOT_LIMIT,
     registry::{MachineFactory, NewMemberParts},
     report::{GroupChange, GroupProfile},
     state::{CallsReader, MachineResponse},

@@ -10,7 +10,7 @@ use mosaik::{
 };
 use tokio::time::sleep;
 
-use super::within;
+use super::{settle, within};
 
 mod v0 {
     #[mosaik::replicated("tests.migrations", quorum = 3)]
@@ -95,6 +95,24 @@ async fn struct_in_memory_migrates_node_by_node(mut nodes: [Network; 3]) {
 #[mosaik::network_test(sim, disk, seed = 1)]
 async fn struct_on_disk_migrates_node_by_node(mut nodes: [Network; 3]) {
     migrate_each_kind(&mut nodes).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn entries_expire_while_a_migration_fails(mut nodes: [Network; 3]) {
+    let config = CollectionConfig::default().with_quorum(Quorum::Strict(3));
+    let old =
+        nodes.each_ref().map(|it| Set::<u8>::new_with_config(it, "tests.set", config.clone()));
+    within(old[2].when().online()).await;
+    let config = config.with_version(1).with_migration::<Set<u8>, Set<u8>>(0, |_| panic!("broken"));
+    let mut new = Vec::new();
+    for at in 0..2 {
+        nodes.restart(at).await;
+        new.push(Set::<u8>::new_with_config(&nodes[at], "tests.set", config.clone()));
+        settle().await;
+    }
+    within(old[2].insert_for(1, Duration::from_secs(1))).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    assert!(old[2].is_empty());
 }
 
 mosaik::collection!(

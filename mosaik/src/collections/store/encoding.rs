@@ -5,6 +5,7 @@ use bytes::{BufMut, BytesMut};
 use super::spec::FieldKind;
 use crate::{
     collections::wire::{CommandReader, Malformed, put_bytes},
+    groups::SNAPSHOT_LIMIT,
     schema::{
         DecodeError,
         evolution::{Conversion, ConvertError, Fidelity},
@@ -24,6 +25,8 @@ pub(crate) enum Segment {
     Skip(fn(&mut CommandReader<'_>) -> Result<(), Malformed>),
     /// A value with its length in front.
     Value,
+    /// Like `Value`, for one that is only compared by its bytes.
+    Compared,
     /// An element of the type with this number, without its length.
     Bare(usize),
     /// A flag, and these segments if it is set.
@@ -135,6 +138,11 @@ impl FieldTranslator {
                     out.extend_from_slice(&before[..before.len() - input.0.len()]);
                 }
                 Segment::Value => put_bytes(out, &self.value(input.bytes()?, fidelity)?),
+                // Members without a translator do not decode it, and find it equal to no value.
+                Segment::Compared => match self.value(input.bytes()?, fidelity) {
+                    Err(ConvertError::Malformed(_)) => put_bytes(out, &[]),
+                    value => put_bytes(out, &value?),
+                },
                 Segment::Bare(at) => {
                     input.0 = self.conversions[at].convert_prefix(input.0, fidelity, out)?;
                 }
@@ -148,6 +156,10 @@ impl FieldTranslator {
                 Segment::Repeated(segments) => {
                     while !input.is_empty() {
                         self.convert_prefix(segments, input, fidelity, out)?;
+                        // Each value may grow by the defaults of a peer's format.
+                        if out.len() as u64 > SNAPSHOT_LIMIT {
+                            return Err(DecodeError::TooLong.into());
+                        }
                     }
                 }
             }

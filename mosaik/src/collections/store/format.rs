@@ -100,6 +100,18 @@ fn translate_field(
             .conversions
             .push(verdict.map_err(|it| RoleIncompatibility(field.role.clone(), Box::new(it)))?);
     }
+    // A queue responds with priority, key and value in a row, without their lengths.
+    if let [priority, key, _] = &ours.layouts[..]
+        && (priority.has_unknown_part() || key.has_unknown_part())
+        && !field.values().is_identity()
+    {
+        let advice = "keep its type, since the schema of the priority or key has an unknown part";
+        let changed = Incompatibility::of_kinds("the type", "one version", "another");
+        return Err(RoleIncompatibility(
+            field.role,
+            Box::new(Incompatibility { advice, ..changed }),
+        ));
+    }
     Ok(field)
 }
 

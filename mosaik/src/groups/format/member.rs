@@ -23,6 +23,8 @@ pub(crate) struct FormatClaim {
     pub(crate) upgrade: Upgrade,
     /// True while an operator's request for the switch waits at this member.
     pub(crate) is_requested: bool,
+    /// True for a while after its migration or `on_upgrade` has failed on a copy of the state.
+    pub(crate) has_failed_trial: bool,
     /// The number of voters before the group reformed, until it has as many again; otherwise 0.
     pub(crate) awaited_voters: u8,
 }
@@ -101,6 +103,7 @@ struct MemberFormatsState {
     holds: Vec<UpgradeHold>,
     awaited_voters: u8,
     is_requested: bool,
+    has_failed_trial: bool,
     /// The reason why this program cannot follow its log.
     refusal: Option<String>,
 }
@@ -111,13 +114,15 @@ impl MemberFormats {
     }
 
     pub(crate) fn claim(&self) -> FormatClaim {
-        let MemberFormatsState { log, awaited_voters, is_requested, .. } = &*self.state.lock();
+        let MemberFormatsState { log, awaited_voters, is_requested, has_failed_trial, .. } =
+            &*self.state.lock();
         FormatClaim {
             own: self.own,
             log: log.as_ref().map(|(_, claim)| *claim),
             migrates: log.as_ref().is_some_and(|(log, _)| log.binding.earlier.is_some()),
             upgrade: self.upgrade,
             is_requested: *is_requested,
+            has_failed_trial: *has_failed_trial,
             awaited_voters: *awaited_voters,
         }
     }
@@ -150,6 +155,10 @@ impl MemberFormats {
 
     pub(crate) fn set_requested(&self, is_requested: bool) {
         self.state.lock().is_requested = is_requested;
+    }
+
+    pub(crate) fn set_failed_trial(&self, has_failed: bool) {
+        self.state.lock().has_failed_trial = has_failed;
     }
 
     pub(crate) fn set_refusal(&self, reason: String) {

@@ -54,7 +54,7 @@ pub enum HoldReason {
     ByHand,
     /// Its group has reformed, and has fewer voters than before.
     LostMembers,
-    /// It leads a group in memory, and its migration or `on_upgrade` has failed on a copy of the state.
+    /// Its migration or `on_upgrade` has failed on a copy of a state in memory.
     MigrationFails,
 }
 
@@ -106,6 +106,14 @@ pub(crate) enum SwitchDecision {
 }
 
 impl SwitchView {
+    /// Returns the voters whose own format is the agreed one.
+    pub(crate) fn unchanged_voters(&self) -> Vec<PeerId> {
+        let is_unchanged =
+            |claim: &Option<FormatClaim>| claim.is_some_and(|it| it.own == self.agreed);
+        let unchanged = self.writers.iter().filter(|(_, claim)| is_unchanged(claim));
+        unchanged.map(|(peer, _)| *peer).filter(|peer| self.voters.contains(peer)).collect()
+    }
+
     pub(crate) fn decide(&self) -> SwitchDecision {
         let claims = || self.writers.iter().filter_map(|(peer, claim)| Some((*peer, (*claim)?)));
         let newer = || claims().filter(|(_, claim)| claim.own != self.agreed);
@@ -134,6 +142,10 @@ impl SwitchView {
         if target.migrates && votes >= majority(self.voters.len()) {
             holds.clear();
         }
+        let failed = claims().filter(|(_, claim)| claim.has_failed_trial);
+        holds.extend(
+            failed.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::MigrationFails }),
+        );
         if !self.is_requested {
             let by_hand =
                 claims().filter(|(_, it)| it.upgrade == Upgrade::ByHand && !target.migrates);

@@ -86,9 +86,9 @@ impl Worker {
         });
     }
 
-    /// Passes the leadership to one of the members that can log a migration.
-    pub(super) fn transfer_for_upgrade(&self, node: RaftNode, ready: &[PeerId]) {
-        let is_ready = |voter: &MemberId| ready.iter().any(|peer| voter.is_of(peer));
+    /// Passes the leadership to one of these members.
+    pub(super) fn transfer_for_upgrade(&self, node: RaftNode, leaders: &[PeerId]) {
+        let is_ready = |voter: &MemberId| leaders.iter().any(|peer| voter.is_of(peer));
         // A failure is followed by another attempt.
         self.transfer_leadership(node, is_ready, Error::Timeout, oneshot::channel().0);
     }
@@ -327,7 +327,9 @@ fn warn_of_departure(
 
 /// Describes the size of this member's state; `None` for a collection without entries.
 fn describe_copy(cx: &WorkerContext) -> Option<String> {
-    let Some(collection) = cx.core.collection() else {
+    // The entries of a collection that waits for its migration are hidden.
+    let Some(collection) = cx.core.collection().filter(|_| !cx.core.formats().claim().migrates)
+    else {
         return Some(format!("its state after {} commands", cx.core.applied().index().0));
     };
     let fields = collection.fields(cx.config().id, &mut Declarations::new(SchemaChoice::None));

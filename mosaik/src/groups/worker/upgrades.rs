@@ -14,9 +14,7 @@ use super::{
 use crate::{
     groups::{
         MemberState, Storage,
-        format::{
-            Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView, UpgradeHold,
-        },
+        format::{Format, FormatBinding, FormatClaim, SwitchDecision, SwitchView, UpgradeHold},
         formation::FormationStatus,
         index::Term,
         member::IncarnationId,
@@ -37,7 +35,7 @@ const RETRY_MIGRATION: Duration = Duration::from_secs(30);
 pub(super) enum UpgradeStep {
     /// Nothing, until the next event or this time.
     Wait(Option<Instant>),
-    /// Passes the leadership to one of these members, which have the new format.
+    /// Passes the leadership to one of these members.
     Transfer(Vec<PeerId>),
 }
 
@@ -54,7 +52,8 @@ pub(super) struct Upgrades {
     voters_before: u8,
     /// Receives whether the switch that is being tried works.
     trial: Option<oneshot::Receiver<bool>>,
-    has_failed_trial: bool,
+    /// The time until which a failed trial holds the switch.
+    failed_until: Option<Instant>,
 }
 
 impl Upgrades {
@@ -62,6 +61,9 @@ impl Upgrades {
     pub(super) fn take_change(&mut self, cx: &WorkerContext, peers: &KnownPeers) -> bool {
         if self.requested_until.take_if(|until| *until <= Instant::now()).is_some() {
             cx.core.formats().set_requested(false);
+        }
+        if self.failed_until.take_if(|until| *until <= Instant::now()).is_some() {
+            cx.core.formats().set_failed_trial(false);
         }
         let claim = cx.core.formats().claim();
         if self.published.replace(claim) == Some(claim) {
@@ -83,9 +85,9 @@ impl Upgrades {
         cx.core.formats().set_requested(true);
     }
 
-    /// Returns the time at which the request ends.
+    /// Returns the time at which the request or the hold of a failed trial ends.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.requested_until
+        self.requested_until.into_iter().chain(self.failed_until).min()
     }
 
     pub(super) fn on_left(&mut self, active: &ActiveIncarnation) {
@@ -107,16 +109,29 @@ impl Upgrades {
         let (formats, flags, now) = (cx.core.formats(), active.flags(), Instant::now());
         let logged = std::mem::take(&mut self.logged);
         let Some(view) = switch_view(cx, active, peers) else { return UpgradeStep::Wait(None) };
-        let ready = match view.decide() {
-            SwitchDecision::Stay => return hold(cx, Vec::new(), false),
+        let (is_due, leaders) = match view.decide() {
+            SwitchDecision::Stay => {
+                formats.set_holds(Vec::new());
+                return UpgradeStep::Wait(None);
+            }
             SwitchDecision::Wait(holds) => {
                 self.logged = if active.leads() { holds.clone() } else { Vec::new() };
-                return hold(cx, holds, active.leads() && self.logged != logged);
+                if active.leads() && self.logged != logged {
+                    log_holds(cx, &holds);
+                }
+                formats.set_holds(holds);
+                // Entries expire by the leader's writes, and an outdated member cannot write.
+                let leaders = view.unchanged_voters();
+                if !flags.outdated || !cx.config().is_collection() || leaders.is_empty() {
+                    return UpgradeStep::Wait(None);
+                }
+                (false, leaders)
             }
-            SwitchDecision::Switch(ready) => ready,
+            SwitchDecision::Switch(ready) => {
+                formats.set_holds(Vec::new());
+                (true, ready)
+            }
         };
-        let failed = UpgradeHold { peer: view.me, reason: HoldReason::MigrationFails };
-        formats.set_holds(Vec::from_iter(self.has_failed_trial.then_some(failed)));
         let is_able = flags.open && flags.yielded_to.is_none() && !active.view().changing;
         if !is_able || !active.is_established_leader(&active.view()) {
             return UpgradeStep::Wait(None);
@@ -126,15 +141,15 @@ impl Upgrades {
         }
         self.retry_at = Some(now + RETRY);
         let own = &formats.declared.own;
-        if !ready.contains(&view.me) {
-            return UpgradeStep::Transfer(ready);
+        if !is_due || !leaders.contains(&view.me) {
+            return UpgradeStep::Transfer(leaders);
         }
         // A failure at the switch ends all members, and a state in memory with them.
         if (flags.outdated || own.has_hook)
             && cx.config().storage == Storage::Memory
-            && let Some(pause) = self.poll_trial(cx, active)
+            && !self.poll_trial(cx, active)
         {
-            self.retry_at = Some(now + pause);
+            self.retry_at = Some(now + OPENING);
             return UpgradeStep::Wait(self.retry_at);
         }
         if view.writers.iter().any(|(_, claim)| claim.is_none()) {
@@ -145,8 +160,8 @@ impl Upgrades {
         UpgradeStep::Wait(self.retry_at)
     }
 
-    /// Tries the migration or `on_upgrade` on a copy of the state. Returns the time to wait, or `None` if it works.
-    fn poll_trial(&mut self, cx: &WorkerContext, active: &ActiveIncarnation) -> Option<Duration> {
+    /// Tries the migration or `on_upgrade` on a copy of the state. Returns true once it has worked.
+    fn poll_trial(&mut self, cx: &WorkerContext, active: &ActiveIncarnation) -> bool {
         let trial = self.trial.get_or_insert_with(|| {
             let (core, node, (done, trial)) = (cx.core.clone(), active.node().clone(), oneshot::channel());
             cx.core.tasks().spawn("groups.migration", async move {
@@ -162,9 +177,13 @@ impl Upgrades {
         });
         let result = trial.try_recv();
         if result != Err(TryRecvError::Empty) {
-            (self.trial, self.has_failed_trial) = (None, result == Ok(false));
+            self.trial = None;
         }
-        result.map_or(Some(OPENING), |works| (!works).then_some(RETRY_MIGRATION))
+        if result == Ok(false) {
+            self.failed_until = Some(Instant::now() + RETRY_MIGRATION);
+            cx.core.formats().set_failed_trial(true);
+        }
+        result == Ok(true)
     }
 }
 
@@ -180,15 +199,11 @@ async fn try_migration(core: &MemberState, node: &RaftNode) -> Option<Result<(),
     core.tasks().blocking("groups.migration", apply).await
 }
 
-fn hold(cx: &WorkerContext, holds: Vec<UpgradeHold>, logs: bool) -> UpgradeStep {
-    if logs {
-        let text = Vec::from_iter(holds.iter().map(ToString::to_string)).join(", ");
-        let is_due = holds.iter().all(|it| it.reason.yields_to_operator());
-        let advice = if is_due { "; run `mosaik groups upgrade`" } else { "" };
-        tracing::info!(group = %cx.group(), "{} waits to switch to newer types: {text}{advice}", cx.name());
-    }
-    cx.core.formats().set_holds(holds);
-    UpgradeStep::Wait(None)
+fn log_holds(cx: &WorkerContext, holds: &[UpgradeHold]) {
+    let text = Vec::from_iter(holds.iter().map(ToString::to_string)).join(", ");
+    let is_due = holds.iter().all(|it| it.reason.yields_to_operator());
+    let advice = if is_due { "; run `mosaik groups upgrade`" } else { "" };
+    tracing::info!(group = %cx.group(), "{} waits to switch to newer types: {text}{advice}", cx.name());
 }
 
 /// Returns `None` if all members have the agreed format, or it is not known yet.

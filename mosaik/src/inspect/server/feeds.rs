@@ -69,6 +69,10 @@ impl InspectServer {
         if member.config().zone.is_some() {
             return Err(InspectRefusal::InTrustZone);
         }
+        if member.formats().claim().migrates {
+            let reason = "its copy waits for a migration; ask a member of the previous version";
+            return Err(InspectRefusal::Failed(reason.into()));
+        }
         let content = member.collection().ok_or(InspectRefusal::NotFound)?.clone();
         let (version, entries) = self.scan(&content, &filter).await?;
         if !follows {

@@ -82,6 +82,11 @@ impl Layout {
     }
 
     /// Returns the first part of a path.
+    /// Returns true if a part of the type is unknown, so that a value's end cannot be found.
+    pub(crate) fn has_unknown_part(&self) -> bool {
+        self.nodes.iter().any(|node| matches!(node, Node::Unknown))
+    }
+
     pub(super) fn root_name(&self) -> &str {
         match self.node(self.root) {
             Node::Struct { name, .. } | Node::Enum { name, .. } => name,
