@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 
 use super::{
     checker::{ClientWait, RolloutTimes},
@@ -320,7 +320,12 @@ impl<'a> RolloutDriver<'a> {
         self.require(None, |Self { plan, processes, .. }| {
             let has_served = |node| processes.checker.has_served(processes.number(node), since);
             let late = plan.order.iter().find(|node| Some(**node) != except && !has_served(**node));
-            Ok(late.map_or(Ok(()), |node| Err(format!("node {node} does not serve"))))
+            let Some(node) = late else { return Ok(Ok(())) };
+            if let Some(reason) = probe(*node).err().filter(|it| it.contains("has ended")) {
+                processes.checker.violations.push(format!("node {node} is not ready: {reason}"));
+                bail!("the rollout stopped");
+            }
+            Ok(Err(format!("node {node} does not serve")))
         })
     }
 
@@ -365,6 +370,9 @@ impl<'a> RolloutDriver<'a> {
         loop {
             thread::sleep(POLL);
             self.processes.poll(stopping)?;
+            if self.plan.inject.is_some() && !self.processes.checker.violations.is_empty() {
+                bail!("the rollout stopped");
+            }
             match condition(self)? {
                 Ok(()) => return Ok(()),
                 Err(reason) if start.elapsed() > limit => {

@@ -91,11 +91,13 @@ impl<M: JournalVersion> ServiceObject for VersionedMap<M> {
     }
 
     fn keys(&self) -> Vec<u64> {
-        let intact = self
-            .0
-            .iter()
-            .filter(|(key, it)| it.copy == it.entry.into() && it.text == text_of(*key));
-        intact.map(|(key, _)| key).collect()
+        let is_intact = |(key, it): &(u64, VersionedOrder<M::Entry>)| {
+            it.copy == it.entry.into() && it.text == text_of(*key)
+        };
+        if let Some((key, _)) = self.0.iter().find(|it| !is_intact(it)) {
+            report(NodeEvent::Violation(format!("key {key} of the map has lost a field")));
+        }
+        self.0.iter().map(|(key, _)| key).collect()
     }
 
     fn is_upgraded(&self) -> bool {
