@@ -19,6 +19,12 @@ fn each_kind_of_change_is_rolled_out_without_loss() {
     assert!((1..7).contains(&switched) && premature > 0, "{switched} {premature}");
 }
 
+/// The switch purges the entries that the leader was sending to a member that is cut off.
+#[test]
+fn member_that_misses_the_switch_catches_up() {
+    assert_eq!(campaign(None).run_seed(619).findings, [""; 0]);
+}
+
 #[test]
 fn early_switch_and_dropped_field_are_found() {
     for (fault, finding) in DeliberateFault::OF_UPGRADES.into_iter().zip(["early", "is lost"]) {

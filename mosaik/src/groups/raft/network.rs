@@ -337,7 +337,11 @@ impl NetStreamAppend<Types> for Client {
                 }
             };
             let session = self.session(first.vote);
-            let input = stream::iter([first]).chain(input);
+            // Only between sessions does openraft drop a task whose entries are purged.
+            let is_stale =
+                first.entries.is_empty() && self.network.log.has_given_up(first.prev_log_id);
+            let input =
+                stream::iter([first]).chain(input.take(if is_stale { 0 } else { usize::MAX }));
             let slot = self.lane.get_mut();
             let answers = Replication::new(input, lane, slot, session);
             let answers: BoxStream<'s, _> =
