@@ -45,8 +45,8 @@ fn stored_map_with_other_types_fails_with_specific_advice() {
         ));
         let text = failure.to_string();
         assert!(text.starts_with("map shop.stock has ended on this node"), "{text}");
-        assert!(text.contains("(in the value, ") && text.contains(" on disk): "), "{text}");
-        assert!(text.contains("a higher `version` with `migrate`"), "{text}");
+        assert!(text.contains(": in the value, ") && text.contains(" on disk; "), "{text}");
+        assert!(text.contains("raise `version` and add `migrate`"), "{text}");
         assert!(node.readiness().wait().await.unwrap_err().to_string().ends_with(&text));
         sleep(secs(60)).await;
         assert_eq!(reasons(&node), text);

@@ -90,7 +90,11 @@ fn refused_node_founds_nothing_is_unready_and_names_the_difference() {
             assert_eq!(reasons.lines().filter(names).count(), 1, "{reasons}");
             assert_eq!(log.lines().lines().filter(names).count(), 1, "{}", log.lines());
         }
-        assert_eq!(log.count("`Item.note` is no field here"), 2, "the old node names it too");
+        assert_eq!(
+            log.count("`Item.note` is a string there and no field here"),
+            2,
+            "the old node names it too"
+        );
         assert!(node.readiness().is_ready());
         items.insert(1, old::Item::default()).await.unwrap();
         assert_eq!(till.add(1).await.unwrap(), 1);

@@ -12,7 +12,7 @@ use crate::{
         outage::Title,
         report::GroupProfile,
         state::logged_format,
-        storage::{DiskStore, MachineFormat, StorageError},
+        storage::{AS_STORED, DiskStore, MachineFormat, StorageError},
     },
     id::{GroupId, UniqueId},
     schema::{
@@ -100,7 +100,8 @@ impl GroupConfig {
             }
             Err(refusal) => refusal.describe("here", "on disk").or_else(|| {
                 let types = types().filter(|_| stored.version == current)?;
-                TypeReport::first_difference(&self.types(), &types, "on disk")
+                let difference = TypeReport::first_difference(&self.types(), &types, "on disk")?;
+                Some(format!("{difference}; {AS_STORED}"))
             }),
         };
         Err(StorageError::MachineSchema { version: stored.version, is_collection, difference })

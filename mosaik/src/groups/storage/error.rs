@@ -88,7 +88,8 @@ pub enum StorageError {
         version: u32,
         /// True for a collection or a replicated struct.
         is_collection: bool,
-        /// The first field or command that differs. Earlier releases do not store that.
+        /// The first field or command that differs, and what would work. Earlier releases do not store
+        /// their types.
         difference: Option<String>,
     },
     /// The state machine refused its stored state or its log, for the given reason.
@@ -114,6 +115,10 @@ impl StorageError {
     }
 }
 
+/// The advice on a stored state whose types were not stored with it.
+pub(in crate::groups) const AS_STORED: &str = "declare the types as they were; change them in the next \
+    deployment, or in a higher `version` with `migrate`";
+
 fn upgrade(is_newer: bool, is_collection: bool) -> &'static str {
     match (is_newer, is_collection) {
         (false, _) => "",
@@ -123,18 +128,16 @@ fn upgrade(is_newer: bool, is_collection: bool) -> &'static str {
 }
 
 fn other_types(version: u32, is_collection: bool, difference: Option<&str>) -> String {
-    let difference = difference.map_or_else(String::new, |it| format!(" ({it})"));
-    if is_collection {
-        return format!(
-            "the stored contents have other fields or types than in this program{difference}: \
-            declare them as they were, and make the change in a higher `version` with `migrate`"
-        );
+    let detail = difference.unwrap_or(AS_STORED);
+    match is_collection {
+        true => {
+            format!("the stored contents have other fields or types than in this program: {detail}")
+        }
+        false => format!(
+            "the stored state has version {version} with other fields or commands than in this \
+            program: {detail}"
+        ),
     }
-    format!(
-        "the stored state has version {version} with other fields or commands than in this \
-        program{difference}: declare that version as it was, and make the change in a higher \
-        `version` with `migrate`"
-    )
 }
 
 fn remedy(kind: io::ErrorKind) -> &'static str {

@@ -27,6 +27,7 @@ pub(super) mod tests;
 mod wal;
 mod writer;
 
+pub(super) use self::error::AS_STORED;
 pub use self::error::StorageError;
 pub(crate) use self::{
     change::{MachineFormat, StoredChange, StoredEntry, StoredMember},
