@@ -10,9 +10,8 @@ use super::{
     queue,
     set::SetKind,
     store::{
-        FieldKind, KindEncoding,
-        Segment::{self, Bare, Compared, Optional, Repeated, Skip, Value},
-        Segments, VALUE,
+        EncodingPart::{self, Bare, Compared, Optional, Repeated, Skip, Value},
+        EncodingParts, FieldKind, KindEncoding, VALUE,
     },
     table,
     vec::{self, VecKind},
@@ -39,15 +38,15 @@ pub(crate) fn roles_of(kind: &str) -> &'static [&'static str] {
     encoding_of(kind).map_or(&[], |encoding| encoding.roles)
 }
 
-const NUMBER: Segment = Skip(|input| input.number().map(drop));
+const NUMBER: EncodingPart = Skip(|input| input.number().map(drop));
 /// A key or a priority, with its length in front.
-const KEY: Segment = Skip(|input| input.bytes().map(drop));
-const OPTIONAL_VALUE: Segment = Optional(&[Value]);
-const VALUES: Segments = &[Repeated(&[Value])];
+const KEY: EncodingPart = Skip(|input| input.bytes().map(drop));
+const OPTIONAL_VALUE: EncodingPart = Optional(&[Value]);
+const VALUES: EncodingParts = &[Repeated(&[Value])];
 /// An `Option` of the only element type.
-const ELEMENT: Segments = &[Optional(&[Bare(0)])];
+const ELEMENT: EncodingParts = &[Optional(&[Bare(0)])];
 
-const MAP_ENTRIES: Segments =
+const MAP_ENTRIES: EncodingParts =
     &[Repeated(&[KEY, Value, Skip(|input| table::take_expiry(input).map(drop))])];
 
 const MAP: KindEncoding = {
@@ -143,7 +142,7 @@ const ONCE: KindEncoding = {
     }
 };
 
-const QUEUE_ENTRIES: Segments = &[Repeated(&[KEY, KEY, Value])];
+const QUEUE_ENTRIES: EncodingParts = &[Repeated(&[KEY, KEY, Value])];
 
 const QUEUE: KindEncoding = {
     use queue::op::*;
@@ -171,8 +170,9 @@ const QUEUE: KindEncoding = {
     }
 };
 
-const JOBS: Segment = Repeated(&[Skip(work::skip_job_head), Value]);
-const NEW_JOBS: Segments = &[Skip(|input| JobOptions::take(input).map(drop)), Repeated(&[Value])];
+const JOBS: EncodingPart = Repeated(&[Skip(work::skip_job_head), Value]);
+const NEW_JOBS: EncodingParts =
+    &[Skip(|input| JobOptions::take(input).map(drop)), Repeated(&[Value])];
 
 const WORK_QUEUE: KindEncoding = {
     use work::op::*;

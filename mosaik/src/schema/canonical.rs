@@ -18,7 +18,7 @@ use super::codec::{Append, EncodeError};
 /// | sorted sequences | by [`is_unordered`] | those whose name ends in `HashSet` |
 /// | sorted maps | by [`is_unordered`] | all |
 #[derive(Clone, Copy, PartialEq)]
-enum Format {
+enum CanonicalForm {
     /// For keys, and values that are compared by their bytes. It decodes as postcard.
     Postcard,
     /// For the digests of states. It is only hashed, never decoded.
@@ -35,7 +35,7 @@ pub(crate) fn encode_canonical_into<T: Serialize + ?Sized>(
     buf: &mut BytesMut,
 ) -> Result<(), EncodeError> {
     let start = buf.len();
-    put(buf, Format::Postcard, value).map_err(|error| {
+    put(buf, CanonicalForm::Postcard, value).map_err(|error| {
         buf.truncate(start);
         error.into()
     })
@@ -44,7 +44,7 @@ pub(crate) fn encode_canonical_into<T: Serialize + ?Sized>(
 /// Encodes a state in the format that its digest is taken of.
 pub(crate) fn encode_for_digest<T: Serialize + ?Sized>(value: &T) -> Result<BytesMut, EncodeError> {
     let mut out = BytesMut::new();
-    put(&mut out, Format::Digest, value)?;
+    put(&mut out, CanonicalForm::Digest, value)?;
     Ok(out)
 }
 
@@ -69,7 +69,7 @@ fn is_unordered(name: &str) -> bool {
 
 fn put<T: Serialize + ?Sized>(
     out: &mut BytesMut,
-    format: Format,
+    format: CanonicalForm,
     value: &T,
 ) -> postcard::Result<()> {
     value.serialize(CanonicalEncoder { out, format, name: type_name::<T> })
@@ -78,7 +78,7 @@ fn put<T: Serialize + ?Sized>(
 /// Writes one value.
 struct CanonicalEncoder<'a> {
     out: &'a mut BytesMut,
-    format: Format,
+    format: CanonicalForm,
     /// Returns the name of the value's type.
     name: fn() -> &'static str,
 }
@@ -100,11 +100,11 @@ impl<'a> CanonicalEncoder<'a> {
     ) -> postcard::Result<CompoundEncoder<'a>> {
         let name = (self.name)();
         let is_sorted = match self.format {
-            Format::Postcard => {
+            CanonicalForm::Postcard => {
                 self.put(&(len.ok_or(postcard::Error::SerializeSeqLengthUnknown)? as u64))?;
                 is_unordered(name)
             }
-            Format::Digest => is_map || own_name(name).ends_with("HashSet"),
+            CanonicalForm::Digest => is_map || own_name(name).ends_with("HashSet"),
         };
         Ok(CompoundEncoder { starts: is_sorted.then(Vec::new), ..self.compound() })
     }
@@ -112,7 +112,7 @@ impl<'a> CanonicalEncoder<'a> {
     /// Begins a compound value whose parts stay in order.
     fn compound(self) -> CompoundEncoder<'a> {
         let Self { out, format, .. } = self;
-        let count_at = (format == Format::Digest).then(|| {
+        let count_at = (format == CanonicalForm::Digest).then(|| {
             out.put_u64_le(0);
             out.len() - 8
         });
@@ -125,8 +125,8 @@ macro_rules! numbers {
     ($($name:ident: $number:ty),* $(,)?) => {$(
         fn $name(self, number: $number) -> postcard::Result<()> {
             match self.format {
-                Format::Postcard => self.postcard().$name(number)?,
-                Format::Digest => self.out.extend_from_slice(&number.to_le_bytes()),
+                CanonicalForm::Postcard => self.postcard().$name(number)?,
+                CanonicalForm::Digest => self.out.extend_from_slice(&number.to_le_bytes()),
             }
             Ok(())
         }
@@ -156,8 +156,8 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
 
     fn serialize_char(self, value: char) -> postcard::Result<()> {
         match self.format {
-            Format::Postcard => self.postcard().serialize_char(value),
-            Format::Digest => self.serialize_u32(value.into()),
+            CanonicalForm::Postcard => self.postcard().serialize_char(value),
+            CanonicalForm::Digest => self.serialize_u32(value.into()),
         }
     }
 
@@ -173,8 +173,8 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
 
     fn collect_str<T: Display + ?Sized>(self, value: &T) -> postcard::Result<()> {
         match self.format {
-            Format::Postcard => self.postcard().collect_str(value),
-            Format::Digest => self.serialize_str(&value.to_string()),
+            CanonicalForm::Postcard => self.postcard().collect_str(value),
+            CanonicalForm::Digest => self.serialize_str(&value.to_string()),
         }
     }
 
@@ -277,7 +277,7 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
 /// Writes the parts of a compound value.
 struct CompoundEncoder<'a> {
     out: &'a mut BytesMut,
-    format: Format,
+    format: CanonicalForm,
     count: u64,
     /// The offset of the eight bytes that are reserved for `count`, if it is written.
     count_at: Option<usize>,

@@ -142,7 +142,7 @@ async fn doctor_accepts_compatible_versions_and_names_the_field_of_others() {
     assert_has(
         &output,
         &[
-            "problem streams upgrading.readings has different types: in the datum, `Reading.owner` \
+            "problem streams upgrading.readings has different types: in the item, `Reading.owner` \
             is a string on",
             "(cleo) and no field on",
             "-> a field that only one side has must be an `Option`",

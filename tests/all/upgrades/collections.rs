@@ -14,7 +14,7 @@ use mosaik::{
 };
 use tokio::time::sleep;
 
-use super::{settle, within};
+use super::{let_members_catch_up, within};
 
 mod old {
     use super::WorkQueue;
@@ -94,7 +94,7 @@ use new::{noted, order};
 async fn found(nodes: &[Network]) -> Vec<old::ShopWriter> {
     let shops: Vec<_> = nodes[..3].iter().map(old::Shop::writer).collect();
     within(join_all(shops.iter().map(|shop| shop.when().online()))).await;
-    settle().await;
+    let_members_catch_up().await;
     shops
 }
 
@@ -103,7 +103,7 @@ macro_rules! replace {
     ($nodes:ident[$at:expr], $version:ident) => {{
         $nodes.restart($at).await;
         let shop = $version::Shop::writer(&$nodes[$at]);
-        settle().await;
+        let_members_catch_up().await;
         assert_eq!($nodes[$at].readiness().reasons(), [""; 0]);
         shop
     }};
@@ -166,9 +166,9 @@ async fn each_kind_refuses_a_new_field_until_the_switch(mut nodes: [Network; 2])
         };
     }
     let old = open!(&nodes[0], old::Order);
-    settle().await;
+    let_members_catch_up().await;
     let (map, list, cell, once, queue, jobs) = open!(&nodes[1], new::Order);
-    settle().await;
+    let_members_catch_up().await;
     let refusals = [
         needs(map.insert(1, noted(1, "a")).await),
         needs(list.extend([order(1), noted(1, "a")]).await),
@@ -187,11 +187,11 @@ async fn each_kind_refuses_a_new_field_until_the_switch(mut nodes: [Network; 2])
 
     let mut events = map.events();
     drop(old);
-    settle().await;
+    let_members_catch_up().await;
     nodes.restart(0).await;
     let _new = open!(&nodes[0], new::Order);
     within(async { while !matches!(events.recv().await, Ok(CollectionEvent::Upgraded)) {} }).await;
-    settle().await;
+    let_members_catch_up().await;
     assert_eq!(map.insert_and_get(1, noted(1, "a")).await.unwrap().1, Some(order(1)));
     list.push_back(noted(1, "a")).await.unwrap();
     cell.write(noted(1, "a")).await.unwrap();
@@ -240,7 +240,7 @@ async fn mixed_members_decide_alike_and_roll_back(mut nodes: [Network; 3]) {
     let audited = shop.transaction(|tx| Ok(tx.audit().insert_and_get("a".into(), 1))).await;
     assert!(matches!(audited, Err(TxError::NotYet(_))), "{audited:?}");
     map.insert_for(2, order(2), Duration::from_secs(1)).await.unwrap();
-    settle().await;
+    let_members_catch_up().await;
     let expected = (vec![11, 2, 4, 11, 15, 15, 6], 0);
     assert_eq!([ids!(shop), ids!(olds[2])], [(); 2].map(|()| expected.clone()));
 
@@ -286,7 +286,7 @@ async fn switch_keeps_the_state_and_reruns_transactions_in_flight(mut nodes: [Ne
 
     nodes.restart(0).await;
     let _late = old::Shop::writer(&nodes[0]);
-    settle().await;
+    let_members_catch_up().await;
     let reasons = nodes[0].readiness().reasons().concat();
     assert!(
         reasons.contains("in the value of the work queue `jobs`, the field `Order.note`"),
@@ -324,7 +324,7 @@ async fn old_reader_follows_the_switch_until_it_meets_a_new_variant(mut nodes: [
     let olds = found(&nodes).await;
     let (reader, ahead) = (old::Shop::reader(&nodes[3]), new::Shop::reader(&nodes[4]));
     fill!(olds[0], old);
-    settle().await;
+    let_members_catch_up().await;
     assert_eq!(ids!(ahead), filled());
     let mut changes = reader.map().changes();
     let shops = [replace!(nodes[0], new), replace!(nodes[1], new), replace!(nodes[2], new)];
@@ -352,7 +352,7 @@ async fn old_reader_follows_the_switch_until_it_meets_a_new_variant(mut nodes: [
         })
     };
     assert_eq!(join_all([count(), count()]).await, [Ok(()), Ok(())]);
-    settle().await;
+    let_members_catch_up().await;
     let expected = (vec![1, 2, 3, 4, 1, 1, 5, 6, 7], 1);
     assert_eq!([ids!(reader), ids!(late), ids!(ahead)], [(); 3].map(|()| expected.clone()));
     assert_eq!(changes.next().await.unwrap().unwrap().version, version);
@@ -374,10 +374,10 @@ async fn old_reader_follows_the_switch_until_it_meets_a_new_variant(mut nodes: [
 
     shop.cell().write(new::Order { state: new::State::Held, ..order(0) }).await.unwrap();
     shop.set().clear().await.unwrap();
-    settle().await;
+    let_members_catch_up().await;
     nodes.restart(5).await;
     let joining = old::Shop::reader(&nodes[5]);
-    settle().await;
+    let_members_catch_up().await;
     for reader in [&reader, &joining] {
         let failure = reader.map().failure().unwrap().to_string();
         assert!(failure.contains("cell `cell`, the variant `Order.state.Held`"), "{failure}");
@@ -398,7 +398,7 @@ async fn readers_of_the_first_and_the_last_type_follow_two_switches(mut nodes: [
     let writers = [0, 1, 2].map(|at| List::<u8>::new(&nodes[at], "widths"));
     let first = List::<u8>::reader(&nodes[3], "widths");
     let last = List::<i32>::reader(&nodes[4], "widths");
-    settle().await;
+    let_members_catch_up().await;
     let (first_changes, last_changes) = (first.changes(), last.changes());
     writers[0].push_back(200).await.unwrap();
     macro_rules! roll {
@@ -407,7 +407,7 @@ async fn readers_of_the_first_and_the_last_type_follow_two_switches(mut nodes: [
             for at in 0..3 {
                 nodes.restart(at).await;
                 writers.push(List::<$value>::new(&nodes[at], "widths"));
-                settle().await;
+                let_members_catch_up().await;
             }
             within(writers[0].when().upgraded()).await;
             writers[0].push_back(201).await.unwrap();
@@ -419,7 +419,7 @@ async fn readers_of_the_first_and_the_last_type_follow_two_switches(mut nodes: [
     assert!(within(first_changes.take(3).all(async |it| it.is_ok())).await);
     assert!(within(last_changes.take(3).all(async |it| it.is_ok())).await);
     third[0].push_back(-1).await.unwrap();
-    settle().await;
+    let_members_catch_up().await;
     assert_eq!(Vec::from_iter(first.iter()), [200, 201, 201]);
     assert_eq!(Vec::from_iter(last.iter()), [200, 201, 201, -1]);
     assert!(first.failure().unwrap().to_string().contains("the range of"));
@@ -493,12 +493,12 @@ async fn incompatible_change_is_refused_with_its_path(mut nodes: [Network; 2]) {
         PriorityQueue::<u16, u8, u8>::new(&nodes[0], "keys"),
         Stock::writer(&nodes[0]),
     );
-    settle().await;
+    let_members_catch_up().await;
     macro_rules! assert_refused {
         ($open:expr, $($text:literal),*) => {
             nodes.restart(1).await;
             let _handle = $open;
-            settle().await;
+            let_members_catch_up().await;
             let reasons = nodes[1].readiness().reasons().concat();
             assert!([$($text),*].iter().all(|text| reasons.contains(text)), "{reasons}");
         };

@@ -9,7 +9,7 @@ use mosaik::{
     testing::Faults,
 };
 
-use super::{settle, within};
+use super::{let_members_catch_up, within};
 
 /// Declares a version of one machine. `add` has the further parameters, and runs the further code.
 macro_rules! till {
@@ -70,7 +70,7 @@ macro_rules! replace {
     ($nodes:ident[$at:expr], $version:ident) => {{
         $nodes.restart($at).await;
         let till = $version::Till::join(&$nodes[$at], key());
-        settle().await;
+        let_members_catch_up().await;
         assert_eq!($nodes[$at].readiness().reasons(), [""; 0]);
         till
     }};
@@ -94,7 +94,7 @@ async fn new_field_is_refused_until_the_last_member_has_it(mut nodes: [Network; 
 
     nodes.restart(0).await;
     let _late = old::Till::join(&nodes[0], key());
-    settle().await;
+    let_members_catch_up().await;
     let reasons = nodes[0].readiness().reasons().concat();
     assert!(reasons.contains("note") && reasons.contains("missing here"), "{reasons}");
 }
@@ -217,7 +217,7 @@ fn elastic<M: StateMachine + Default>(node: &Network) -> Group<M> {
 /// Starts three elastic members of the first version, and cuts the first off until it has reformed.
 async fn reform_first(nodes: &[Network]) -> Vec<Group<old::Till>> {
     let tills = Vec::from_iter(nodes.iter().map(elastic));
-    settle().await;
+    let_members_catch_up().await;
     let mut events = tills[0].events();
     nodes.partition(&[&[0], &[1, 2]]);
     within(async { while !matches!(events.recv().await, Ok(GroupEvent::Reformed { .. })) {} })
@@ -235,10 +235,10 @@ async fn reformed_half_waits_for_the_lost_members_after_a_restart(mut nodes: [Ne
     let tills = reform_first(&nodes).await;
     nodes.restart(0).await;
     let alone = elastic::<noted::Till>(&nodes[0]);
-    settle().await;
+    let_members_catch_up().await;
     assert_eq!(hold_reasons(&alone), [HoldReason::LostMembers]);
     nodes.heal();
-    settle().await;
+    let_members_catch_up().await;
     let total = within(tills[1].execute(old::TillCommand::Add { amount: 1 })).await.unwrap();
     assert!(matches!(*total, old::TillReply::Add(2)));
 }
@@ -248,7 +248,7 @@ async fn reformed_half_migrates_only_on_request(mut nodes: [Network; 3]) {
     let _tills = reform_first(&nodes).await;
     nodes.restart(0).await;
     let alone = elastic::<migrated::Till>(&nodes[0]);
-    settle().await;
+    let_members_catch_up().await;
     assert_eq!(hold_reasons(&alone), [HoldReason::LostMembers]);
     within(alone.upgrade()).await.unwrap();
     assert_eq!(alone.read(|till| till.total), 100);
@@ -262,8 +262,8 @@ async fn group_outlasts_a_shorter_one_that_was_founded_in_other_types(nodes: [Ne
     within(first.execute_many(vec![old::TillCommand::Add { amount: 1 }; 5])).await.unwrap();
     within(twin.execute(migrated::TillCommand::Add { amount: 1 })).await.unwrap();
     nodes.heal();
-    settle().await;
-    settle().await;
+    let_members_catch_up().await;
+    let_members_catch_up().await;
     let versions =
         [first.upgrade_status(), twin.upgrade_status()].map(|it| it.map(|it| it.agreed_version));
     assert_eq!((versions, first.failure()), ([Some(0); 2], None));

@@ -10,7 +10,7 @@ use mosaik::{
 };
 use tokio::time::sleep;
 
-use super::{settle, within};
+use super::{let_members_catch_up, within};
 
 mod v0 {
     #[mosaik::replicated("tests.migrations", quorum = 3)]
@@ -108,7 +108,7 @@ async fn entries_expire_while_a_migration_fails(mut nodes: [Network; 3]) {
     for at in 0..2 {
         nodes.restart(at).await;
         new.push(Set::<u8>::new_with_config(&nodes[at], "tests.set", config.clone()));
-        settle().await;
+        let_members_catch_up().await;
     }
     within(old[2].insert_for(1, Duration::from_secs(1))).await.unwrap();
     sleep(Duration::from_secs(5)).await;

@@ -14,6 +14,6 @@ async fn within<T>(what: impl IntoFuture<Output = T>) -> T {
 }
 
 /// Lets simulated time pass until a change of the members has taken effect.
-async fn settle() {
+async fn let_members_catch_up() {
     sleep(Duration::from_secs(15)).await;
 }

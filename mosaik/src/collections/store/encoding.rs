@@ -5,22 +5,20 @@ use bytes::{BufMut, BytesMut};
 use super::spec::FieldKind;
 use crate::{
     collections::wire::{CommandReader, Malformed, put_bytes},
-    groups::SNAPSHOT_LIMIT,
+    groups::{SNAPSHOT_LIMIT, format::ConvertResult},
     schema::{
         DecodeError,
         evolution::{Conversion, ConvertError, Fidelity},
     },
 };
 
-pub(super) type Converted = Result<(), ConvertError>;
-
 /// The role of the only element type that may change. All others are compared by their bytes.
 pub(crate) const VALUE: &str = "value";
 
 /// The start of an encoding, as far as it holds values.
-pub(crate) type Segments = &'static [Segment];
+pub(crate) type EncodingParts = &'static [EncodingPart];
 
-pub(crate) enum Segment {
+pub(crate) enum EncodingPart {
     /// Bytes without a value, which the function reads.
     Skip(fn(&mut CommandReader<'_>) -> Result<(), Malformed>),
     /// A value with its length in front.
@@ -29,10 +27,10 @@ pub(crate) enum Segment {
     Compared,
     /// An element of the type with this number, without its length.
     Bare(usize),
-    /// A flag, and these segments if it is set.
-    Optional(Segments),
-    /// These segments, until the input ends.
-    Repeated(Segments),
+    /// A flag, and these parts if it is set.
+    Optional(EncodingParts),
+    /// These parts, until the input ends.
+    Repeated(EncodingParts),
 }
 
 /// The encodings of a kind of collection, whatever its element types.
@@ -40,12 +38,12 @@ pub(crate) struct KindEncoding {
     /// The role of each element type, in the order of its schemas. [`VALUE`] is the last.
     pub(crate) roles: &'static [&'static str],
     /// Describes the arguments after an opcode.
-    pub(crate) arguments: fn(u8) -> Segments,
-    pub(crate) response: fn(u8) -> Segments,
-    pub(crate) note: Segments,
+    pub(crate) arguments: fn(u8) -> EncodingParts,
+    pub(crate) response: fn(u8) -> EncodingParts,
+    pub(crate) note: EncodingParts,
     /// The entries that a state restates.
-    pub(crate) entries: Segments,
-    pub(crate) state: Segments,
+    pub(crate) entries: EncodingParts,
+    pub(crate) state: EncodingParts,
     pub(crate) empty_state: &'static [u8],
     /// The kind with [`Opaque`](crate::collections::element::Opaque) elements; `None` if its commands
     /// cannot be applied without the code of the element types.
@@ -82,7 +80,7 @@ impl FieldTranslator {
         command: &[u8],
         fidelity: Fidelity,
         out: &mut BytesMut,
-    ) -> Converted {
+    ) -> ConvertResult {
         let mut input = CommandReader(command);
         let op = input.byte()?;
         out.put_u8(op);
@@ -95,9 +93,9 @@ impl FieldTranslator {
         response: &[u8],
         fidelity: Fidelity,
     ) -> Result<BytesMut, ConvertError> {
-        let segments = (self.encoding.response)(CommandReader(command).byte()?);
+        let parts = (self.encoding.response)(CommandReader(command).byte()?);
         let mut out = BytesMut::with_capacity(response.len());
-        self.convert(segments, response, fidelity, &mut out).map(|()| out)
+        self.convert(parts, response, fidelity, &mut out).map(|()| out)
     }
 
     /// Converts a note, whose first byte only marks a change.
@@ -107,17 +105,17 @@ impl FieldTranslator {
         self.convert(self.encoding.note, note, Fidelity::Lossless, &mut out).map(|()| out)
     }
 
-    /// Appends all of `input`, with the values that the segments describe converted.
+    /// Appends all of `input`, with the values that the parts describe converted.
     pub(super) fn convert(
         &self,
-        segments: Segments,
+        parts: EncodingParts,
         input: &[u8],
         fidelity: Fidelity,
         out: &mut BytesMut,
-    ) -> Converted {
+    ) -> ConvertResult {
         let mut input = CommandReader(input);
         if !self.values().is_identity() {
-            self.convert_prefix(segments, &mut input, fidelity, out)?;
+            self.convert_prefix(parts, &mut input, fidelity, out)?;
         }
         out.extend_from_slice(input.0);
         Ok(())
@@ -125,37 +123,37 @@ impl FieldTranslator {
 
     fn convert_prefix(
         &self,
-        segments: Segments,
+        parts: EncodingParts,
         input: &mut CommandReader<'_>,
         fidelity: Fidelity,
         out: &mut BytesMut,
-    ) -> Converted {
-        for segment in segments {
-            match *segment {
-                Segment::Skip(read) => {
+    ) -> ConvertResult {
+        for part in parts {
+            match *part {
+                EncodingPart::Skip(read) => {
                     let before = input.0;
                     read(input)?;
                     out.extend_from_slice(&before[..before.len() - input.0.len()]);
                 }
-                Segment::Value => put_bytes(out, &self.value(input.bytes()?, fidelity)?),
+                EncodingPart::Value => put_bytes(out, &self.value(input.bytes()?, fidelity)?),
                 // Members without a translator do not decode it, and find it equal to no value.
-                Segment::Compared => match self.value(input.bytes()?, fidelity) {
+                EncodingPart::Compared => match self.value(input.bytes()?, fidelity) {
                     Err(ConvertError::Malformed(_)) => put_bytes(out, &[]),
                     value => put_bytes(out, &value?),
                 },
-                Segment::Bare(at) => {
+                EncodingPart::Bare(at) => {
                     input.0 = self.conversions[at].convert_prefix(input.0, fidelity, out)?;
                 }
-                Segment::Optional(segments) => {
+                EncodingPart::Optional(parts) => {
                     let is_set = input.flag()?;
                     out.put_u8(is_set.into());
                     if is_set {
-                        self.convert_prefix(segments, input, fidelity, out)?;
+                        self.convert_prefix(parts, input, fidelity, out)?;
                     }
                 }
-                Segment::Repeated(segments) => {
+                EncodingPart::Repeated(parts) => {
                     while !input.is_empty() {
-                        self.convert_prefix(segments, input, fidelity, out)?;
+                        self.convert_prefix(parts, input, fidelity, out)?;
                         // Each value may grow by the defaults of a peer's format.
                         if out.len() as u64 > SNAPSHOT_LIMIT {
                             return Err(DecodeError::TooLong.into());

@@ -49,7 +49,7 @@ mod wire;
 
 pub(crate) use self::{
     conflict::{ConflictBackoff, ConflictPause},
-    encoding::{KindEncoding, Segment, Segments, VALUE},
+    encoding::{EncodingPart, EncodingParts, KindEncoding, VALUE},
     expiry::{EntryExpiry, ExpiryIndex, put_owner, take_owner},
     field_formats::{any_encoding, decode_stored},
     kind::{CommandOrigin, ElementSearch, EntrySink},

@@ -5,13 +5,13 @@ use std::{any::Any, sync::Arc};
 use bytes::{BufMut, BytesMut};
 
 use super::{
-    encoding::{Converted, FieldTranslator, KindEncoding},
+    encoding::{FieldTranslator, KindEncoding},
     transaction::{self, DIGEST, IS_TRANSLATED, digest},
     wire::{ADOPT, TRANSACTION, take_field_state},
 };
 use crate::{
     collections::wire::{CommandReader, Malformed, put_bytes, put_number},
-    groups::format::{Translation, Translator},
+    groups::format::{ConvertResult, Translation, Translator},
     schema::evolution::{ConvertError, Fidelity, ReadLimit},
 };
 
@@ -92,7 +92,7 @@ impl StoreTranslator {
         fidelity: Fidelity,
         is_sent: bool,
         out: &mut BytesMut,
-    ) -> Converted {
+    ) -> ConvertResult {
         let mut input = CommandReader(command);
         let number = input.index()?;
         let Some(operation) = number.checked_sub(self.writer.len()).map(|it| it as u64) else {
@@ -121,7 +121,7 @@ impl StoreTranslator {
         fidelity: Fidelity,
         is_sent: bool,
         out: &mut BytesMut,
-    ) -> Converted {
+    ) -> ConvertResult {
         let flags = input.byte()?;
         out.put_u8(if is_sent { flags & !IS_TRANSLATED } else { flags });
         let mut converted = BytesMut::new();
@@ -140,15 +140,20 @@ impl StoreTranslator {
 }
 
 impl Translator for StoreTranslator {
-    fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+    fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult {
         self.convert_command(command, fidelity, false, out)
     }
 
-    fn sent_command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+    fn sent_command(
+        &self,
+        command: &[u8],
+        fidelity: Fidelity,
+        out: &mut BytesMut,
+    ) -> ConvertResult {
         self.convert_command(command, fidelity, true, out)
     }
 
-    fn response(&self, command: &[u8], response: &[u8], out: &mut BytesMut) -> Converted {
+    fn response(&self, command: &[u8], response: &[u8], out: &mut BytesMut) -> ConvertResult {
         let mut command = CommandReader(command);
         match self.source(command.index()?) {
             Some(field) => out.put(field.response(command.0, response, Fidelity::Lossy)?),
@@ -157,7 +162,7 @@ impl Translator for StoreTranslator {
         Ok(())
     }
 
-    fn note(&self, command: &[u8], note: &[u8], out: &mut BytesMut) -> Converted {
+    fn note(&self, command: &[u8], note: &[u8], out: &mut BytesMut) -> ConvertResult {
         let (mut command, mut notes) = (CommandReader(command), CommandReader(note));
         let number = command.index()?;
         if let Some(field) = self.source(number) {
@@ -177,7 +182,7 @@ impl Translator for StoreTranslator {
         Ok(())
     }
 
-    fn state(&self, mut state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+    fn state(&self, mut state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult {
         let mut states = Vec::new();
         for field in &self.writer {
             let state = take_field_state(&mut state)?;

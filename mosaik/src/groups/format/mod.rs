@@ -15,5 +15,5 @@ pub use member::{NotYet, UpgradeStatus};
 pub use switch::{HoldReason, Upgrade, UpgradeHold};
 pub(crate) use switch::{SwitchDecision, SwitchView};
 pub(crate) use translate::{
-    RoleIncompatibility, Translate, Translation, Translator, translate_machine,
+    ConvertResult, RoleIncompatibility, Translate, Translation, Translator, translate_machine,
 };

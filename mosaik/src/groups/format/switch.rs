@@ -92,7 +92,7 @@ pub(crate) struct SwitchView {
     pub(crate) restarted: BTreeSet<PeerId>,
     /// This member and the bonded ones, observers aside. An earlier release makes no claim.
     pub(crate) writers: Vec<(PeerId, Option<FormatClaim>)>,
-    /// True if an operator has asked any member or observer for the switch.
+    /// True if an operator has requested the switch at any member or observer.
     pub(crate) is_requested: bool,
 }
 

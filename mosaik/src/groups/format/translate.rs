@@ -20,28 +20,33 @@ use crate::{
     },
 };
 
-type Converted = Result<(), ConvertError>;
+pub(crate) type ConvertResult = Result<(), ConvertError>;
 
 /// Converts the encodings of one kind of machine from a writer's format to a reader's. Each method
 /// appends to `out`, and its input may be untrusted.
 pub(crate) trait Translator: Any + Send + Sync {
-    fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted;
+    fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult;
 
     /// Like [`Self::command`], for the caller that sends it.
-    fn sent_command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+    fn sent_command(
+        &self,
+        command: &[u8],
+        fidelity: Fidelity,
+        out: &mut BytesMut,
+    ) -> ConvertResult {
         self.command(command, fidelity, out)
     }
 
     /// Converts the response to `command`, which is in the reader's format. It may drop fields.
-    fn response(&self, command: &[u8], response: &[u8], out: &mut BytesMut) -> Converted;
+    fn response(&self, command: &[u8], response: &[u8], out: &mut BytesMut) -> ConvertResult;
 
     /// Like [`Self::response`], for the note that a replay of the command gets.
-    fn note(&self, _command: &[u8], note: &[u8], out: &mut BytesMut) -> Converted {
+    fn note(&self, _command: &[u8], note: &[u8], out: &mut BytesMut) -> ConvertResult {
         out.extend_from_slice(note);
         Ok(())
     }
 
-    fn state(&self, state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted;
+    fn state(&self, state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult;
 
     /// Returns a part of the writer's format that the reader cannot hold, with its role.
     fn first_limit(&self) -> Option<(&str, &ReadLimit)>;
@@ -78,7 +83,7 @@ impl Deref for Translation {
     }
 }
 
-fn converted(convert: impl FnOnce(&mut BytesMut) -> Converted) -> Result<Bytes, ConvertError> {
+fn converted(convert: impl FnOnce(&mut BytesMut) -> ConvertResult) -> Result<Bytes, ConvertError> {
     let mut out = BytesMut::new();
     convert(&mut out).map(|()| out.freeze())
 }
@@ -189,15 +194,15 @@ pub(crate) fn translate_machine(
 }
 
 impl Translator for MachineTranslator {
-    fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+    fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult {
         self.0[0].convert(command, fidelity, out)
     }
 
-    fn response(&self, _: &[u8], response: &[u8], out: &mut BytesMut) -> Converted {
+    fn response(&self, _: &[u8], response: &[u8], out: &mut BytesMut) -> ConvertResult {
         self.0[1].convert(response, Fidelity::Lossy, out)
     }
 
-    fn state(&self, state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> Converted {
+    fn state(&self, state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult {
         self.0[2].convert(state, fidelity, out)
     }
 

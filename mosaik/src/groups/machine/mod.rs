@@ -108,7 +108,8 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
 
     /// The version of the machine's behaviour. Members of different versions refuse each other,
     /// since the same command could have different effects on them, unless the later one has a
-    /// [`migration`](StateMachine::migration) or is [compatible](crate::guide::upgrading).
+    /// [`migration`](StateMachine::migration) or is a `#[group_state]` with
+    /// [`compatible_with`](crate::guide::upgrading).
     fn version(&self) -> u32 {
         0
     }

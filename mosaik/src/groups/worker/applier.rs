@@ -149,7 +149,7 @@ impl ReplicaApplier {
         }
         let (formats, agreed) = (self.core.formats(), &binding.agreed);
         let before = self.binding.replace(binding.clone());
-        // Without a switch, the log tells nothing of its format.
+        // Without a switch, the log does not name its format.
         let base = formats.log().filter(|_| generation > 0).map_or(agreed.clone(), |log| log.base);
         formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
         self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));

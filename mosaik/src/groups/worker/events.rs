@@ -7,7 +7,7 @@ use super::{
     dead_peers::{self, PROBE_INTERVAL},
     handover::{HandoverEffect, HandoverResult, report_merge},
     incarnation::ActiveIncarnation,
-    messages::{DeadPeerStartTimes, MemberStatus, WorkerNotice, decode, encode},
+    messages::{DeadPeerStartTimes, StatusWithFormats, WorkerNotice, decode, encode},
     spec,
 };
 use crate::{
@@ -79,7 +79,7 @@ impl Worker {
     /// Returns a peer's status, unless it is malformed or names a format that only another handshake
     /// can bring.
     fn record_status(&mut self, peer: PeerId, status: &[u8]) -> Option<FormationStatus> {
-        let MemberStatus { formation, formats } = decode(status)?;
+        let StatusWithFormats { formation, formats } = decode(status)?;
         let mut ids = formats.iter().flat_map(|claim| claim.ids());
         if self.peers.claim(&peer) != formats
             && ids.any(|id| self.cx.core.formats().get(id).is_none())

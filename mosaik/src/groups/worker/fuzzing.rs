@@ -59,7 +59,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         founding_quorum: FoundingQuorum::Members(11),
     };
     let statuses = Decoder::new("groups/status", |bytes| {
-        decode::<super::messages::MemberStatus>(bytes).is_some()
+        decode::<super::messages::StatusWithFormats>(bytes).is_some()
     })
     .sample(encode(&status));
     vec![notices, requests, statuses]

@@ -28,7 +28,7 @@ pub(super) type DeadPeerStartTimes = BTreeMap<PeerId, u64>;
 
 /// The status that a member publishes over its bonds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct MemberStatus {
+pub(super) struct StatusWithFormats {
     pub(super) formation: FormationStatus,
     /// `None` from a release without formats.
     #[serde(deserialize_with = "schema::or_default")]
@@ -36,7 +36,7 @@ pub(super) struct MemberStatus {
 }
 
 pub(super) fn encode_status(core: &MemberState, formation: FormationStatus) -> Bytes {
-    encode(&MemberStatus { formation, formats: Some(core.formats().claim()) })
+    encode(&StatusWithFormats { formation, formats: Some(core.formats().claim()) })
 }
 
 /// A one-way message to another member's worker.

@@ -99,7 +99,7 @@ impl Upgrades {
         cx.core.formats().set_awaited_voters(awaited.max(self.voters_before));
     }
 
-    /// Publishes who holds the switch back. A leader logs the switch once nobody does.
+    /// Publishes the holds of the switch. A leader logs the switch once there is none.
     pub(super) async fn step(
         &mut self,
         cx: &WorkerContext,

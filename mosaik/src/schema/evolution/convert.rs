@@ -23,7 +23,7 @@ pub(crate) struct Conversion {
     pub(super) limits: Vec<ReadLimit>,
 }
 
-/// The treatment of what the reader's type has no room for.
+/// The treatment of what the reader's type cannot hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fidelity {
     /// As serde reads: unknown fields are dropped, and unknown variants become `#[serde(other)]`.

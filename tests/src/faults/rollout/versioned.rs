@@ -9,8 +9,9 @@ use mosaik::{
     Bytes, Network,
     collections::{self, Map},
     futures::{FutureExt, future::BoxFuture},
-    groups::{CommandError, Group, Upgrade},
+    groups::{CommandError, Group, GroupEvent, Upgrade},
 };
+use tokio::sync::broadcast::{Receiver, error::RecvError};
 
 use super::node::{
     MAP, NodeEvent, RolloutNodeArgs, ServiceObject, group_builder, report, report_panics,
@@ -50,8 +51,9 @@ async fn main(network: Network, args: VersionedNodeArgs) -> Result<()> {
     let upgrade = if is_held { Upgrade::ByHand } else { Upgrade::Automatic };
     let builder = group_builder(&network, &args.node).with_upgrade(upgrade);
     let group = with_version!(args.change, |Machine| {
-        Arc::new(VersionedJournal(builder.with_state_machine(Machine::default()).join()))
-            as Arc<dyn ServiceObject>
+        let group = builder.with_state_machine(Machine::default()).join();
+        tokio::spawn(report_divergence(group.events()));
+        Arc::new(VersionedJournal(group)) as Arc<dyn ServiceObject>
     });
     use TypeChange::{Field, Rename, Variant, Widen};
     let of_values = args.change.filter(|it| [Field, Rename, Widen, Variant].contains(it));
@@ -60,6 +62,18 @@ async fn main(network: Network, args: VersionedNodeArgs) -> Result<()> {
         Arc::new(VersionedMap::<Machine>(map)) as Arc<dyn ServiceObject>
     });
     serve_clients(&network, [group, map], args.node.process).await
+}
+
+async fn report_divergence(mut events: Receiver<GroupEvent>) {
+    loop {
+        match events.recv().await {
+            Ok(GroupEvent::Diverged { index, .. }) => {
+                report(NodeEvent::Violation(format!("the journal has diverged at {index}")));
+            }
+            Ok(_) | Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return,
+        }
+    }
 }
 
 /// Marks every second entry of a version that can.

@@ -34,7 +34,7 @@ pub async fn check(
         if ends.iter().all(|(_, it)| it.types == first.types) {
             continue;
         }
-        // Equal fingerprints may hide different defaults and aliases, so every node is asked.
+        // Equal fingerprints may hide different defaults and aliases, so each node gets a request.
         let peers: BTreeSet<_> = ends.iter().map(|(peer, _)| *peer).collect();
         let request = async |peer| {
             let types = timeout(observer.timeout, observer.inspector().declared_types(peer, id));
@@ -68,6 +68,7 @@ fn compare(observer: &Observer, check: &'static str, name: &str, versions: &Vers
                 Ok(lacked) => limit = limit.or(lacked.into_iter().next().map(|it| (it, readers))),
                 Err(TypeConflict { role, path, reader, writer, advice, .. }) => {
                     let [readers, writers] = [readers, writers].map(|it| observer.titles(it));
+                    let role = if role == "datum" { "item" } else { &*role };
                     let text = format!(
                         "{name} has different types: in the {role}, {path} is {reader} on {readers} \
                         and {writer} on {writers}"

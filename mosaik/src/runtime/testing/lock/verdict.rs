@@ -12,10 +12,10 @@ const NOW: &str = "now";
 const LOCKED: &str = "in the lock file";
 
 /// The way to roll a change out, or the reason why there is none.
-type Verdict = Result<String, String>;
+type LockVerdict = Result<String, String>;
 
 /// Returns a verdict for each declaration that is new, gone or different.
-pub(super) fn compare(locked: &[LockEntry], today: &[&LockDeclaration]) -> Vec<Verdict> {
+pub(super) fn compare(locked: &[LockEntry], today: &[&LockDeclaration]) -> Vec<LockVerdict> {
     let find = |entry| locked.iter().find(|old| old.is_same_declaration(entry));
     let mut verdicts = Vec::new();
     for LockDeclaration { entry, formats } in today {
@@ -43,13 +43,13 @@ pub(super) fn compare(locked: &[LockEntry], today: &[&LockDeclaration]) -> Vec<V
     verdicts
 }
 
-fn titled(entry: &LockEntry, verdict: Verdict) -> Verdict {
+fn titled(entry: &LockEntry, verdict: LockVerdict) -> LockVerdict {
     let titled = |text| format!("{entry}: {text}");
     verdict.map(titled).map_err(titled)
 }
 
 /// Compares a group, a collection or a replicated struct.
-fn compare_formats(old: &LockEntry, formats: &DeclaredFormats) -> Verdict {
+fn compare_formats(old: &LockEntry, formats: &DeclaredFormats) -> LockVerdict {
     if !formats.has_rising_versions() {
         return Err(JoinError::Migration.to_string());
     }
@@ -69,7 +69,7 @@ fn compare_formats(old: &LockEntry, formats: &DeclaredFormats) -> Verdict {
 }
 
 /// Compares a stream or a function, for either of its two sides being deployed first.
-fn compare_sides(old: &LockEntry, new: &LockEntry) -> Verdict {
+fn compare_sides(old: &LockEntry, new: &LockEntry) -> LockVerdict {
     let roles = |entry| layouts(entry).map(|(role, _)| role);
     if !roles(old).eq(roles(new)) {
         return Err("a function that begins or ceases to stream needs another name".into());
