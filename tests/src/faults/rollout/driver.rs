@@ -169,6 +169,8 @@ impl<'a> RolloutDriver<'a> {
         if fault.is_some() && !self.migrates() {
             // A fault may not find the group still weak from the previous one.
             self.plan.order.iter().try_for_each(|node| self.await_ready(*node, build))?;
+            // A node that has gone on alone is ready before its half has merged.
+            self.require_writes(node, now())?;
         }
         // A group whose members differ serves on all of them.
         if self.plan.change.is_some() && !self.migrates() {
