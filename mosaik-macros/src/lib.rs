@@ -130,6 +130,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `expected_founders = 20` | the most nodes that may start a strict group together; a majority of them founds it. Needed above 5 with `quorum = 3` |
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
+/// | `clients = validator` | also admits clients without the key or the members' tickets, if their tickets pass this; repeatable |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `version = 2` | raise it when a command's effect changes, or the state gains a variant or a wider integer; 0 if not given. Members of different versions refuse each other, unless the later one has `compatible_with` or `migrate` |
@@ -141,12 +142,19 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `serde = false` | adds no derives: for hand-written impls |
 /// | `crate = ::path` | where a renamed mosaik is found; on both halves |
 ///
+/// | Attribute | Meaning |
+/// |---|---|
+/// | `#[timer(at = self.next_deadline())]` on a private method | the leader runs it as a command when that `Option<DateTime<Utc>>` is due |
+/// | `#[timer(every = "1h")]` | the same, once in each period |
+/// | `#[outbox(keep = "64 MiB")]` on an `Outbox<T>` field | members and clients can subscribe to it; `keep` is a size, an age such as `"7d"`, or a number of items |
+///
 /// Generates, beside the type, `join(&network, key)`, for states with a `Default`, and
 /// `join_with(&network, key, value)`; beside the `impl` block, `impl StateMachine`, the enums
 /// `LedgerCommand`, `LedgerReply`, `LedgerQuery` and `LedgerAnswer`, and `LedgerHandle`: a `Group` with
 /// the same methods as the block, which send at once and return what to await: what the method
 /// returned, or a `CommandError` that says whether the command was applied, or a `QueryError`. The
-/// guide's chapter on groups says what the group promises.
+/// guide's chapter on groups says what the group promises, and that on services describes clients, timers
+/// and outboxes.
 #[proc_macro_attribute]
 pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
     group_state::group_state(attribute.into(), item.into()).into()
@@ -187,6 +195,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `expected_founders = 20` | the most writers that may start it together, with a strict quorum; a majority of them founds it. Needed above 5 with `quorum = 3` |
 /// | `snapshot_every = 20_000` | writes after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
+/// | `clients = validator` | also admits clients without the members' tickets, if their tickets pass this; repeatable |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `member_timeout = Duration::from_secs(30)` | the silence after which a node's entries of `insert_while_member` are removed; 10 s if not given |

@@ -124,24 +124,30 @@ pub(crate) fn array<'e>(
     elements.into_iter().flatten()
 }
 
-/// A span of time as text: `250ms`, `10s`, `2m`.
+/// Parses a span of time, such as `250ms`, `10s`, `2m`, `1h` or `7d`, into milliseconds.
+pub(crate) fn millis(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let factor = match unit {
+        "ms" => 1,
+        "s" => 1_000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
+        _ => return None,
+    };
+    number.parse::<u64>().ok()?.checked_mul(factor)
+}
+
+/// A span of time as text.
 pub(crate) fn duration(expr: &Expr, example: &str, errors: &mut Errors) -> Option<Duration> {
     let text = text(expr, example, errors)?;
-    let value = text.value();
-    let digits = value.len() - value.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = value.split_at(digits);
-    let factor = match unit {
-        "ms" => Some(1),
-        "s" => Some(1_000),
-        "m" => Some(60_000),
-        _ => None,
-    };
-    let millis = number.parse::<u64>().ok().zip(factor).and_then(|(n, f)| n.checked_mul(f));
-    match millis {
+    match millis(&text.value()) {
         Some(0) => errors.at(text, "a time limit is longer than nothing"),
         Some(millis) => return Some(Duration::from_millis(millis)),
-        None => errors
-            .at(text, format!("expected a number and a unit, `ms`, `s` or `m`: write `{example}`")),
+        None => errors.at(
+            text,
+            format!("expected a number and a unit, `ms`, `s`, `m`, `h` or `d`: write `{example}`"),
+        ),
     }
     None
 }

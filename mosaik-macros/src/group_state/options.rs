@@ -18,6 +18,7 @@ pub(crate) const MAX_VOTERS: &str = "max_voters = 5";
 pub(crate) const EXPECTED_FOUNDERS: &str = "expected_founders = 20";
 pub(crate) const SNAPSHOT_EVERY: &str = "snapshot_every = 20_000";
 pub(crate) const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
+pub(crate) const CLIENTS: &str = "clients = Customers";
 pub(crate) const ZONE: &str = "zone = \"billing\"";
 pub(crate) const CONSENSUS: &str = "consensus = ConsensusConfig::fast()";
 pub(crate) const VERSION: &str = "version = 2";
@@ -47,6 +48,7 @@ const SPEC: Spec = Spec {
         Key::expr("expected_founders", EXPECTED_FOUNDERS),
         Key::expr("snapshot_every", SNAPSHOT_EVERY),
         Key::exprs("require_ticket", REQUIRE_TICKET),
+        Key::exprs("clients", CLIENTS),
         Key::expr("zone", ZONE),
         Key::expr("consensus", CONSENSUS),
         Key::expr("version", VERSION),
@@ -69,6 +71,7 @@ pub(super) struct Settings {
     pub(super) expected_founders: Option<Expr>,
     pub(super) snapshot_every: Option<Expr>,
     pub(super) require_ticket: Vec<Expr>,
+    pub(super) clients: Vec<Expr>,
     pub(super) zone: Option<Expr>,
     pub(super) consensus: Option<Expr>,
     pub(super) version: Option<Expr>,
@@ -124,12 +127,8 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         quorum,
         storage: options.expr("storage").and_then(|expr| storage(expr, errors)),
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
-        require_ticket: options
-            .exprs("require_ticket")
-            .filter_map(|expr| {
-                values::validator(expr, "require_ticket", REQUIRE_TICKET, errors).cloned()
-            })
-            .collect(),
+        require_ticket: validators(&options, "require_ticket", REQUIRE_TICKET, errors),
+        clients: validators(&options, "clients", CLIENTS, errors),
         zone: options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned(),
         consensus: options.expr("consensus").and_then(|expr| consensus(expr, errors)),
         version: options.expr("version").and_then(|expr| version(expr, errors)),
@@ -145,6 +144,18 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         max_voters,
     };
     (options, settings)
+}
+
+pub(crate) fn validators(
+    options: &Options,
+    key: &str,
+    example: &str,
+    errors: &mut Errors,
+) -> Vec<Expr> {
+    options
+        .exprs(key)
+        .filter_map(|expr| values::validator(expr, key, example, errors).cloned())
+        .collect()
 }
 
 /// Reads the list above an `impl` block, where only the crate's path may stand.

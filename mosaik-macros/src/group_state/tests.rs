@@ -191,11 +191,24 @@ fn the_methods_of_a_group_are_known() {
     let parts =
         fs::read_dir(groups.join("group")).expect("the methods are in files of a directory");
     let parts = parts.map(|part| part.expect("the directory can be read").path());
-    let files = parts.chain([groups.join("group.rs"), groups.join("backup/mod.rs")]);
+    let files = parts.chain([
+        groups.join("group.rs"),
+        groups.join("link.rs"),
+        groups.join("backup/mod.rs"),
+    ]);
     let methods = files.flat_map(methods_of_group).collect::<Vec<_>>();
     assert!(methods.len() > 15, "the methods are elsewhere: only {methods:?} are seen");
     // Newer than a release, whose programs may use these names. The user's method wins.
-    let later = ["backup_local", "failure", "storage_error", "upgrade", "upgrade_status", "watch"];
+    let later = [
+        "backup_local",
+        "execute_once",
+        "failure",
+        "once",
+        "storage_error",
+        "upgrade",
+        "upgrade_status",
+        "watch",
+    ];
     for name in methods.iter().filter(|name| !later.contains(&&***name)) {
         assert!(super::methods::OF_GROUP.contains(&&**name), "`{name}` is missing");
     }

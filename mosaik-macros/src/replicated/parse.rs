@@ -28,6 +28,7 @@ const SPEC: Spec = Spec {
         Key::expr("expected_founders", options::EXPECTED_FOUNDERS),
         Key::expr("snapshot_every", SNAPSHOT_EVERY),
         Key::exprs("require_ticket", REQUIRE_TICKET),
+        Key::exprs("clients", options::CLIENTS),
         Key::expr("zone", ZONE),
         Key::expr("consensus", CONSENSUS),
         Key::expr("member_timeout", MEMBER_TIMEOUT),
@@ -54,6 +55,7 @@ pub(super) struct Settings {
     pub(super) expected_founders: Option<Expr>,
     pub(super) snapshot_every: Option<Expr>,
     pub(super) require_ticket: Vec<Expr>,
+    pub(super) clients: Vec<Expr>,
     pub(super) zone: Option<Expr>,
     pub(super) consensus: Option<Expr>,
     pub(super) member_timeout: Option<Expr>,
@@ -80,12 +82,8 @@ pub(super) fn parse(
         quorum,
         storage: options.expr("storage").and_then(|expr| options::storage(expr, errors)),
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
-        require_ticket: options
-            .exprs("require_ticket")
-            .filter_map(|expr| {
-                values::validator(expr, "require_ticket", REQUIRE_TICKET, errors).cloned()
-            })
-            .collect(),
+        require_ticket: options::validators(&options, "require_ticket", REQUIRE_TICKET, errors),
+        clients: options::validators(&options, "clients", options::CLIENTS, errors),
         zone: options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned(),
         consensus: options.expr("consensus").and_then(|expr| options::consensus(expr, errors)),
         member_timeout: options.expr("member_timeout").cloned(),

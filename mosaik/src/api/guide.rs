@@ -53,6 +53,11 @@ pub mod collections {}
 pub mod quorums {}
 
 #[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/services.md")]
+#[cfg_attr(not(feature = "macros"), allow(rustdoc::broken_intra_doc_links))]
+pub mod services {}
+
+#[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/storage.md")]
 pub mod storage {}
 

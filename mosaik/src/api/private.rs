@@ -15,10 +15,11 @@ pub use crate::runtime::main;
 /// For `#[replicated]`.
 pub mod collections {
     pub use crate::collections::{
-        Abort, Cell, Collection, CollectionConfig, CollectionEvents, CollectionFromDef,
-        CollectionReader, CollectionWriter, Error, Map, MigratedFields, Once, Part, PriorityQueue,
-        Replicated, ReplicatedStruct, Set, Snapshot, StateOf, StructDeclaration, Transaction,
-        TxCore, TxError, Vec, Version, When, field, online,
+        Abort, Cell, Collection, CollectionClient, CollectionConfig, CollectionEvents,
+        CollectionFromDef, CollectionReader, CollectionWriter, ConnectStruct, Error, Map,
+        MigratedFields, Once, Part, PriorityQueue, Replicated, ReplicatedStruct, Set, Snapshot,
+        StateOf, StoreRole, StructDeclaration, Transaction, TxCore, TxError, Vec, Version, When,
+        Writing, field, online,
     };
 }
 
@@ -45,7 +46,7 @@ pub mod groups {
 #[cfg(feature = "faults")]
 pub use crate::test_hooks::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};
 pub use crate::{
-    Bytes, BytesMut, Digest, Network, StreamId, UniqueId,
+    Bytes, BytesMut, Digest, Network, StreamId, UniqueId, Wait,
     runtime::testing::{self, lock},
     schema::{
         Datum, DecodeError, EncodeError, Identity, Schema, checked_schema_of, decode,

@@ -5,14 +5,14 @@ use std::{any::TypeId, sync::Arc};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    CollectionConfig, CollectionEvents, Command, Version, When, Writing,
+    CollectionClient, CollectionConfig, CollectionEvents, Command, Version, When, Writes, Writing,
     store::{
         CollectionKind, FieldKind, FieldSpec, MigratedFields, Part, Port, Store, StoreMigration,
-        StoreSpec, Transaction, TxCore,
+        StoreRole, StoreSpec, Transaction, TxCore,
     },
 };
 use crate::{
-    groups::format::DeclaredFormats,
+    groups::{OnceKey, format::DeclaredFormats},
     id::{GroupId, UniqueId},
     network::Network,
     schema::Sent,
@@ -137,9 +137,9 @@ impl Replicated {
         id: UniqueId,
         declaration: &StructDeclaration,
         config: &CollectionConfig,
-        observer: bool,
+        role: StoreRole,
     ) -> Self {
-        Self(Store::open(network, &declaration.spec(id), config, observer))
+        Self(Store::open(network, &declaration.spec(id), config, role))
     }
 
     /// The writing handle of a field.
@@ -152,6 +152,12 @@ impl Replicated {
     #[must_use]
     pub fn reader<C: Collection>(&self, field: u32) -> C::Reader {
         C::reader_on(Port::new(self.0.clone(), field))
+    }
+
+    /// The client of a field.
+    #[must_use]
+    pub fn client<C: Collection>(&self, field: u32) -> CollectionClient<C::Writer> {
+        CollectionClient(Writes(self.writer::<C>(field)))
     }
 
     /// All fields at one version.
@@ -195,7 +201,17 @@ impl Replicated {
         commands: Vec<C>,
         part: fn(&C) -> Part<'_>,
     ) -> Writing<Version, Vec<C>> {
-        self.0.execute_many(commands, part)
+        self.0.execute_many(commands, part, None)
+    }
+
+    /// Executes several writes atomically, and once for a key.
+    pub fn execute_once<C: Sent + Clone + Send + Sync>(
+        &self,
+        key: OnceKey,
+        commands: Vec<C>,
+        part: fn(&C) -> Part<'_>,
+    ) -> Writing<Version, Vec<C>> {
+        self.0.execute_many(commands, part, Some(&key))
     }
 
     /// Returns the conditions that can be awaited.

@@ -34,6 +34,7 @@ const MEMBER_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(2)..=Durati
 #[debug("CollectionConfig {{ validators: {validators:?}, quorum: {quorum:?}, .. }}")]
 pub struct CollectionConfig {
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
+    pub(crate) client_validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) quorum: Quorum,
     pub(super) on_rivals: OnRivals,
     pub(crate) storage: Option<Storage>,
@@ -55,6 +56,7 @@ impl Default for CollectionConfig {
     fn default() -> Self {
         Self {
             validators: Vec::new(),
+            client_validators: Vec::new(),
             quorum: Quorum::default(),
             on_rivals: OnRivals::Replay,
             storage: None,
@@ -78,6 +80,13 @@ impl CollectionConfig {
     /// validator, and all nodes must add them in the same order.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.push(tickets::required(validator));
+        self
+    }
+
+    /// Also admits [clients](super::CollectionClient) that lack the members' tickets, if they hold one that
+    /// this validator accepts. They must pass every such validator, and those of the trust zone.
+    pub fn admit_clients(mut self, validator: impl TicketValidator) -> Self {
+        self.client_validators.push(tickets::required(validator));
         self
     }
 

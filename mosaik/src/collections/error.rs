@@ -5,7 +5,11 @@ use std::fmt;
 use thiserror::Error;
 
 use super::{store::TxError, version::Version};
-use crate::{functions::ErrorText, groups::NotYet, schema::EncodeError};
+use crate::{
+    functions::ErrorText,
+    groups::{NotYet, OnceError},
+    schema::EncodeError,
+};
 
 /// A write failed, or its outcome is unknown. `T` returns the data to the caller; for `extend`,
 /// only the elements that were not written.
@@ -51,6 +55,13 @@ pub enum Error<T> {
     /// [switched](crate::guide::upgrading) yet. Nothing was written.
     #[error("{1}")]
     NotYet(T, NotYet),
+    /// This [client](super::CollectionClient) has types that are older than the collection's. Nothing was
+    /// written.
+    #[error("this program is too old for the collection: {1}")]
+    Outdated(T, String),
+    /// The [key](crate::groups::OnceKey) of the write was refused. Nothing was written.
+    #[error("{1}")]
+    Once(T, OnceError),
     /// The index was beyond the end. Nothing was changed: check the length again.
     #[error("the index is out of range; nothing was written")]
     OutOfRange(T),
@@ -82,6 +93,8 @@ impl<T> fmt::Debug for Error<T> {
             Self::Lost(_) => f.write_str("Lost"),
             Self::Refused(_) => f.write_str("Refused"),
             Self::NotYet(_, not_yet) => write!(f, "NotYet({not_yet})"),
+            Self::Outdated(_, reason) => write!(f, "Outdated({reason:?})"),
+            Self::Once(_, error) => write!(f, "Once({error:?})"),
             Self::OutOfRange(_) => f.write_str("OutOfRange"),
             Self::Conflict(_) => f.write_str("Conflict"),
             Self::NetworkDown => f.write_str("NetworkDown"),
@@ -104,6 +117,8 @@ impl<T> Error<T> {
             Self::Lost(value) => Error::Lost(map(value)),
             Self::Refused(value) => Error::Refused(map(value)),
             Self::NotYet(value, not_yet) => Error::NotYet(map(value), not_yet),
+            Self::Outdated(value, reason) => Error::Outdated(map(value), reason),
+            Self::Once(value, error) => Error::Once(map(value), error),
             Self::OutOfRange(value) => Error::OutOfRange(map(value)),
             Self::Conflict(value) => Error::Conflict(map(value)),
             Self::NetworkDown => Error::NetworkDown,

@@ -32,7 +32,7 @@ macro_rules! handle {
                 store_id: impl Into<crate::id::UniqueId>,
                 config: impl Into<crate::collections::CollectionConfig>,
             ) -> Self {
-                Self { port: crate::collections::handle::open(network, store_id.into(), config.into(), false) }
+                Self { port: crate::collections::handle::open(network, store_id.into(), config.into(), crate::collections::StoreRole::Writer) }
             }
 
             /// The same as `new_with_config`.
@@ -63,7 +63,35 @@ macro_rules! handle {
                 store_id: impl Into<crate::id::UniqueId>,
                 config: impl Into<crate::collections::CollectionConfig>,
             ) -> $name<$($args,)* false> {
-                $name { port: crate::collections::handle::open(network, store_id.into(), config.into(), true) }
+                $name { port: crate::collections::handle::open(network, store_id.into(), config.into(), crate::collections::StoreRole::Reader) }
+            }
+
+            /// Opens a [client](crate::collections::CollectionClient), which holds no replica and takes no
+            /// member's place.
+            #[must_use]
+            pub fn client(
+                network: &crate::network::Network,
+                store_id: impl Into<crate::id::UniqueId>,
+            ) -> crate::collections::CollectionClient<Self> {
+                Self::client_with_config(network, store_id, crate::collections::CollectionConfig::default())
+            }
+
+            /// Like `client`, with options. Pass those that the writers use.
+            #[must_use]
+            pub fn client_with_config(
+                network: &crate::network::Network,
+                store_id: impl Into<crate::id::UniqueId>,
+                config: impl Into<crate::collections::CollectionConfig>,
+            ) -> crate::collections::CollectionClient<Self> {
+                let role = crate::collections::StoreRole::Client;
+                let port = crate::collections::handle::open(network, store_id.into(), config.into(), role);
+                crate::collections::CollectionClient(crate::collections::Writes(Self { port }))
+            }
+
+            /// Returns the writes with a [key](crate::groups::OnceKey): a strict collection applies one write
+            /// for it, and gives the first response to every repetition.
+            pub fn once(&self, key: impl Into<crate::groups::OnceKey>) -> crate::collections::Writes<Self> {
+                crate::collections::Writes(Self { port: self.port.with_key(key.into()) })
             }
 
             /// Executes a command like the method of the same name, but returns only the version.
@@ -87,6 +115,31 @@ macro_rules! handle {
                 commands: std::vec::Vec<$command>,
             ) -> crate::collections::Writing<crate::collections::Version, std::vec::Vec<$command>> {
                 self.port.execute_many(commands)
+            }
+        }
+
+        impl<$($generics)*> crate::collections::Writes<$name<$($args,)* true>> {
+            /// Executes commands atomically and in order.
+            pub fn execute_many(
+                &self,
+                commands: std::vec::Vec<$command>,
+            ) -> crate::collections::Writing<crate::collections::Version, std::vec::Vec<$command>> {
+                self.writer().execute_many(commands)
+            }
+        }
+
+        impl<$($generics)*> crate::collections::CollectionClient<$name<$($args,)* true>> {
+            /// Returns the writes with a [key](crate::groups::OnceKey), as `once` of a writer does.
+            pub fn once(
+                &self,
+                key: impl Into<crate::groups::OnceKey>,
+            ) -> crate::collections::Writes<$name<$($args,)* true>> {
+                self.writer().once(key)
+            }
+
+            /// Like [`Client::online`](crate::groups::Client::online).
+            pub fn online(&self) -> crate::Wait<(), crate::groups::GroupFailure> {
+                self.writer().when().online()
             }
         }
 
@@ -156,7 +209,7 @@ macro_rules! handle {
                 store_id: crate::id::UniqueId,
                 config: crate::collections::CollectionConfig,
             ) -> Self::Reader {
-                $name { port: crate::collections::handle::open(network, store_id, config, true) }
+                $name { port: crate::collections::handle::open(network, store_id, config, crate::collections::StoreRole::Reader) }
             }
 
             fn writer_with_config(
@@ -164,7 +217,7 @@ macro_rules! handle {
                 store_id: crate::id::UniqueId,
                 config: crate::collections::CollectionConfig,
             ) -> Self::Writer {
-                $name { port: crate::collections::handle::open(network, store_id, config, false) }
+                $name { port: crate::collections::handle::open(network, store_id, config, crate::collections::StoreRole::Writer) }
             }
         }
 
@@ -212,7 +265,7 @@ pub fn online<H: Handle>(handle: H) -> impl Future<Output = H> + Send + Sync + '
 
 use super::{
     config::CollectionConfig,
-    store::{CollectionKind, FieldKind, FieldSpec, Port, Store, StoreSpec},
+    store::{CollectionKind, FieldKind, FieldSpec, Port, Store, StoreRole, StoreSpec},
     when::When,
 };
 use crate::{id::UniqueId, network::Network};
@@ -222,10 +275,10 @@ pub(super) fn open<K: CollectionKind>(
     network: &Network,
     id: UniqueId,
     config: CollectionConfig,
-    observer: bool,
+    role: StoreRole,
 ) -> Port<K> {
     let fields = [FieldSpec { name: "", kind: FieldKind::of::<K>() }];
     let (version, migrations) = (config.version, &config.migrations[..]);
     let spec = StoreSpec { kind: &K::name(), id, version, fields: &fields, migrations };
-    Port::new(Store::open(network, &spec, &config, observer), 0)
+    Port::new(Store::open(network, &spec, &config, role), 0)
 }

@@ -25,6 +25,7 @@
 
 mod cell;
 mod changes;
+mod client;
 mod collection;
 mod command;
 mod config;
@@ -66,7 +67,7 @@ pub use self::{
         field,
     },
     handle::{Handle, online},
-    store::{MigratedFields, Part},
+    store::{MigratedFields, Part, StoreRole},
 };
 
 #[expect(deprecated)]
@@ -74,6 +75,7 @@ pub use self::config::SyncConfig;
 pub use self::{
     cell::{Cell, CellChange, CellCommand, CellReader, CellState, CellTx, CellWriter},
     changes::{Change, Changes, Lagged},
+    client::{CollectionClient, ConnectStruct, Writes},
     command::Command,
     config::CollectionConfig,
     define::{

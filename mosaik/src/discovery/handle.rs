@@ -382,6 +382,11 @@ impl Discovery {
         self.shared().indexes().function_peers(function).with_local(self.record_watch())
     }
 
+    /// Like [`Self::group_peers`], with this node.
+    pub(crate) fn group_members(&self, group: GroupId) -> PeerDeltas {
+        self.group_peers(group).with_local(self.record_watch())
+    }
+
     pub(crate) fn record_watch(&self) -> watch::Receiver<PeerEntry> {
         self.shared().record.subscribe()
     }

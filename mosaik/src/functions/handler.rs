@@ -4,22 +4,21 @@ use std::{fmt, marker::PhantomData, sync::Arc};
 
 use futures::{Stream, StreamExt};
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 
 pub use super::served::Stats;
 use super::{
     CallContext, Function, Functions, Streamed,
     contract::Contract,
-    protocol::{CallResponseKind, Response, prefix},
+    protocol::Response,
     registry::FunctionRegistry,
     report::FunctionProfile,
-    served::{FunctionOutput, ServedFunction},
+    served::{FunctionOutput, ServedFunction, encode_response},
 };
 use crate::{
     discovery::{self, Discovery, PeerInfo},
     id::FunctionId,
     schema::{
-        self, EncodeError, Sent, encode_sent,
+        EncodeError, Sent, encode_sent,
         sealed::{self, ZoneLabel},
     },
     tickets::{self, TicketValidator, ZoneRef},
@@ -123,10 +122,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Res, E>> + Send + 'static,
     {
-        self.run(serve, |response, zone| {
-            sealed::within(zone, || CallResponseKind::Done.with(&response))
-                .map(FunctionOutput::Response)
-        })
+        self.run(serve, encode_response)
     }
 
     /// Serves a [`Function`] value, under its type's id unless another was set.
@@ -163,39 +159,15 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     {
         let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
-        let (serve, types) = (Arc::new(serve), Res::schema());
         let service = Arc::new(ServedFunction {
-            id,
-            name,
             intent: self.contract.intent(),
-            types: types.fingerprint(),
-            layout_id: prefix(&types.layout_id()),
             profile: FunctionProfile::of::<Req, Res, E>(zone, self.max_concurrent),
-            serve: Box::new(move |request, context| {
-                let serve = serve.clone();
-                Box::pin(async move {
-                    let decoded = sealed::within(zone, || schema::decode(&request));
-                    // It may hold the packets that it came in.
-                    drop(request);
-                    let request = decoded.map_err(|_| CloseReason::ProtocolViolation)?;
-                    let served = match serve(request, context).await {
-                        Ok(response) => encode(response, zone),
-                        Err(error) => {
-                            sealed::within(zone, || CallResponseKind::Failed.with(&error))
-                                .map(FunctionOutput::Response)
-                        }
-                    };
-                    served.map_err(|_| CloseReason::HandlerFailure)
-                })
-            }),
             require: self.contract.require,
             validators: self.contract.of_callers,
             permits: self
                 .max_concurrent
                 .map(|calls| Semaphore::new(calls.min(Semaphore::MAX_PERMITS))),
-            stats: Stats::default(),
-            encoded_types: std::sync::OnceLock::new(),
-            closing: CancellationToken::new(),
+            ..ServedFunction::new::<Req, Res, E, _, _, _>(id, name, zone, serve, encode)
         });
         let inner = &self.functions.0;
         if !inner.registry.insert(service.clone()) {

@@ -41,9 +41,11 @@ mod registry;
 pub(crate) mod report;
 mod served;
 pub mod status;
+mod unlisted;
 
 use std::{fmt, sync::Arc};
 
+pub(crate) use self::unlisted::{HandlerPool, PeerCaller, UnlistedHandler, UnlistedOptions};
 pub use self::{
     caller::{Caller, Responses},
     config::{Config, ConfigBuilder, ConfigBuilderError},

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -21,6 +21,7 @@ use super::{
     meter::RejectedCallsMeter,
     protocol::{ARRIVAL, CallHeader, CallResponseKind, HEAD_BYTES, MAX_BYTES, prefix},
     served::{CallStatsGuard, FunctionOutput, ServedFunction},
+    unlisted::LazyFunction,
 };
 use crate::{
     discovery::{
@@ -48,6 +49,7 @@ pub(super) struct FunctionRegistry {
     discovery: Discovery,
     /// By the first bytes of their ids.
     services: Mutex<BTreeMap<u64, Arc<ServedFunction>>>,
+    unlisted: Mutex<BTreeMap<u64, Weak<LazyFunction>>>,
     budget: RequestBudget,
     pub(super) rejected: Arc<RejectedCallsMeter>,
     ids: SpanIds,
@@ -65,7 +67,8 @@ struct AdmittedCall {
     length: usize,
     has_same_types: bool,
     unusable: Option<u64>,
-    work: WorkGuard,
+    /// `None` for an unlisted function, which does not delay a shutdown.
+    work: Option<WorkGuard>,
 }
 
 impl FunctionRegistry {
@@ -78,6 +81,7 @@ impl FunctionRegistry {
         Self {
             discovery,
             services: Mutex::default(),
+            unlisted: Mutex::default(),
             budget: RequestBudget::new(),
             rejected,
             ids,
@@ -108,6 +112,12 @@ impl FunctionRegistry {
             all.insert(prefix, service);
         }
         is_free
+    }
+
+    pub(super) fn insert_unlisted(&self, id: &FunctionId, function: &Arc<LazyFunction>) {
+        let mut all = self.unlisted.lock();
+        all.retain(|_, function| function.strong_count() > 0);
+        all.insert(prefix(id), Arc::downgrade(function));
     }
 
     pub(super) fn remove(&self, id: &FunctionId) {
@@ -231,11 +241,19 @@ impl FunctionRegistry {
             decode_message(head).map_err(|_| CloseReason::ProtocolViolation)?;
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BYTES);
         let length = length.ok_or(CloseReason::ProtocolViolation)?;
-        let work = self.shutdown.admit().ok_or(CloseReason::FunctionNotFound)?;
+        let unlisted = self.unlisted.lock().get(&function).and_then(Weak::upgrade);
+        let admit = || self.shutdown.admit().ok_or(CloseReason::FunctionNotFound);
+        let work = unlisted.is_none().then(admit).transpose()?;
         let known = self.discovery.catalog().get(caller).cloned();
         let caller = known.ok_or(CloseReason::UnknownPeer)?;
-        let service =
-            self.services.lock().get(&function).cloned().ok_or(CloseReason::FunctionNotFound)?;
+        let service = match unlisted {
+            Some(function) => Some(LazyFunction::force(&function).clone()),
+            None => self.services.lock().get(&function).cloned(),
+        };
+        let service = service.ok_or(CloseReason::FunctionNotFound)?;
+        if length > service.max_request_bytes {
+            return Err(CloseReason::ProtocolViolation);
+        }
         let until = self.authorize(&caller, &service)?;
         let has_same_types = service.has_types(types);
         let left = LONGEST.min(Duration::from_millis(wait_ms));

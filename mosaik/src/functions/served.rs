@@ -18,13 +18,16 @@ use tokio_util::sync::CancellationToken;
 use super::{
     CallContext,
     contract::Validators,
-    protocol::{ARRIVAL, CallResponseKind, MAX_BYTES, digest, prefix},
+    protocol::{ARRIVAL, CallResponseKind, MAX_BYTES, Response, digest, prefix},
     report::FunctionProfile,
 };
 use crate::{
     eligibility::Require,
     id::FunctionId,
-    schema::Fingerprint,
+    schema::{
+        self, EncodeError, Fingerprint, Sent,
+        sealed::{self, ZoneLabel},
+    },
     system::tasks::{panic_text, timeout, timeout_at},
     telemetry::{self, Metered, Sample},
     transport::{CloseReason, Exchange, MessageSender, RequestError},
@@ -40,6 +43,13 @@ pub(super) enum FunctionOutput {
     /// A message with its [`CallResponseKind`].
     Response(Bytes),
     Stream(BoxStream<'static, Result<Bytes, CloseReason>>),
+}
+
+pub(super) fn encode_response<T: Sent>(
+    response: T,
+    zone: Option<&'static ZoneLabel>,
+) -> Result<FunctionOutput, EncodeError> {
+    sealed::within(zone, || CallResponseKind::Done.with(&response)).map(FunctionOutput::Response)
 }
 
 /// A function that is served.
@@ -60,6 +70,7 @@ pub(super) struct ServedFunction {
     pub(super) validators: Validators,
     /// Permits for concurrent calls; `None` if unlimited.
     pub(super) permits: Option<Semaphore>,
+    pub(super) max_request_bytes: usize,
     pub(super) stats: Stats,
     /// Cancelled when the handler is dropped.
     pub(super) closing: CancellationToken,
@@ -103,6 +114,57 @@ impl Stats {
 }
 
 impl ServedFunction {
+    /// Creates a function that any peer may call.
+    pub(super) fn new<Req, Res, E, F, Fut, T>(
+        id: FunctionId,
+        name: Arc<str>,
+        zone: Option<&'static ZoneLabel>,
+        serve: F,
+        encode: fn(T, Option<&'static ZoneLabel>) -> Result<FunctionOutput, EncodeError>,
+    ) -> Self
+    where
+        Req: Sent + Send,
+        Res: Response<Req, E>,
+        E: Sent + Send,
+        T: Send + 'static,
+        F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<T, E>> + Send + 'static,
+    {
+        let (serve, types) = (Arc::new(serve), Res::schema());
+        Self {
+            id,
+            name,
+            intent: None,
+            types: types.fingerprint(),
+            layout_id: prefix(&types.layout_id()),
+            profile: FunctionProfile::of::<Req, Res, E>(zone, None),
+            serve: Box::new(move |request, context| {
+                let serve = serve.clone();
+                Box::pin(async move {
+                    let decoded = sealed::within(zone, || schema::decode(&request));
+                    // It may hold the packets that it came in.
+                    drop(request);
+                    let request = decoded.map_err(|_| CloseReason::ProtocolViolation)?;
+                    let served = match serve(request, context).await {
+                        Ok(response) => encode(response, zone),
+                        Err(error) => {
+                            sealed::within(zone, || CallResponseKind::Failed.with(&error))
+                                .map(FunctionOutput::Response)
+                        }
+                    };
+                    served.map_err(|_| CloseReason::HandlerFailure)
+                })
+            }),
+            require: Vec::new(),
+            validators: Vec::new(),
+            permits: None,
+            max_request_bytes: MAX_BYTES,
+            stats: Stats::default(),
+            encoded_types: OnceLock::new(),
+            closing: CancellationToken::new(),
+        }
+    }
+
     /// Returns true if any peer may call.
     pub(super) fn is_open(&self) -> bool {
         self.require.is_empty() && self.validators.is_empty()

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, sync::Arc};
 
 use super::{
-    Groups,
+    Client, Groups,
     config::{
         ConsensusConfig, ConsensusConfigBuilderError, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY,
         GroupConfig, OnRivals, Quorum, Storage,
@@ -12,13 +12,13 @@ use super::{
     group::Group,
     health::FailureCause,
     key::GroupKey,
-    machine::{NoOp, StateMachine, machine_formats},
+    machine::{LeadershipPreference, NoOp, StateMachine, machine_formats},
     outage::Title,
     report::GroupProfile,
 };
 use crate::{
-    id::GroupId,
-    schema::checked_schema_of,
+    id::{GroupId, UniqueId},
+    schema::{checked_schema_of, schema_of},
     tickets::{self, TicketValidator, ZoneRef},
 };
 
@@ -57,6 +57,7 @@ struct GroupOptions {
     expected_founders: Option<usize>,
     snapshot_every: u64,
     validators: Vec<Arc<dyn TicketValidator>>,
+    client_validators: Vec<Arc<dyn TicketValidator>>,
     zone: Option<ZoneRef>,
     holds_readiness: bool,
     upgrade: Option<Upgrade>,
@@ -116,6 +117,11 @@ pub enum JoinError {
         "a migration must lead to a higher version: raise `version` above that of the previous machine"
     )]
     Migration,
+    /// The state machine has an outbox, and the group is elastic.
+    #[error(
+        "an outbox needs a strict group, since a replay would renumber its items: set a strict quorum"
+    )]
+    ElasticOutbox,
     /// The group cannot be kept on disk, or its stored state does not fit the state machine.
     #[error(transparent)]
     Storage(#[from] super::StorageError),
@@ -142,6 +148,7 @@ impl<'g> GroupBuilder<'g> {
             expected_founders: None,
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
             validators: Vec::new(),
+            client_validators: Vec::new(),
             zone: None,
             holds_readiness: true,
             upgrade: None,
@@ -155,6 +162,82 @@ impl<'g> GroupBuilder<'g> {
     pub fn with_state_machine<SM: StateMachine>(self, machine: SM) -> GroupBuilder<'g, SM> {
         let Self { groups, key, options, .. } = self;
         GroupBuilder { groups, key, options, machine }
+    }
+
+    /// Returns a client for a machine of which there is no value. `schema` is `None` for the default one.
+    /// With `ticketed`, the client lacks the key of that group.
+    pub(super) fn connect<M: StateMachine>(
+        self,
+        signature: UniqueId,
+        version: u32,
+        schema: Option<UniqueId>,
+        ticketed: Option<GroupId>,
+    ) -> Client<M> {
+        let schema =
+            schema.unwrap_or_else(|| schema_of::<(M::Command, M::Response)>().fingerprint());
+        let groups = self.groups;
+        // A client stores nothing.
+        let builder = self.with_storage(Storage::Memory);
+        let config =
+            builder.into_config::<M>(signature, version, schema, LeadershipPreference::Normal);
+        let key = ticketed.is_none().then_some(config.key);
+        Client::new(groups.client(GroupConfig { id: ticketed.unwrap_or(config.id), ..config }, key))
+    }
+
+    fn into_config<M: StateMachine>(
+        self,
+        signature: UniqueId,
+        version: u32,
+        schema: UniqueId,
+        preference: LeadershipPreference,
+    ) -> GroupConfig {
+        let Self { groups, mut key, mut options, .. } = self;
+        let operator_key = key;
+        let zone = options.zone.or_else(M::__zone).map(|zone| groups.zones().enter(&zone));
+        if let Some(zone) = &zone {
+            key = key.in_zone(&zone.digest());
+            options.validators.extend(zone.validators());
+            if !options.client_validators.is_empty() {
+                options.client_validators.extend(zone.validators());
+            }
+        }
+        let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
+        let id = key.group_id(&signature);
+        GroupConfig {
+            title: Title {
+                name: format!("group {name}").into(),
+                intent: signature.intent_in(&name),
+                voters: "voters",
+            },
+            profile: GroupProfile {
+                kind: "group".into(),
+                operator_key,
+                columns: Arc::default(),
+                schemas: || {
+                    let command = ("command", checked_schema_of::<M::Command>());
+                    let response = ("response", checked_schema_of::<M::Response>());
+                    let state = M::__state_schema().map(|schema| ("state", schema));
+                    [command, response].into_iter().chain(state).collect()
+                },
+            },
+            id,
+            key,
+            consensus: options.consensus,
+            quorum: options.quorum,
+            on_rivals: options.on_rivals,
+            storage: groups.storage_of(options.storage, zone.is_some()),
+            max_voters: options.max_voters,
+            expected_founders: options.expected_founders,
+            snapshot_every: options.snapshot_every,
+            validators: options.validators,
+            client_validators: options.client_validators,
+            preference,
+            schema,
+            formats: Arc::new(machine_formats::<M>(version, schema)),
+            upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
+            holds_readiness: options.holds_readiness,
+            zone: zone.map(|zone| zone.label()),
+        }
     }
 
     /// Joins a group that only elects a leader.
@@ -250,6 +333,13 @@ impl<M> GroupBuilder<'_, M> {
         self
     }
 
+    /// Admits [clients](Client) without the key, if they have a ticket that this validator accepts. With
+    /// several validators, they must pass each, and those of the group's trust zone.
+    pub fn admit_clients(mut self, validator: impl TicketValidator) -> Self {
+        self.options.client_validators.push(tickets::required(validator));
+        self
+    }
+
     /// Puts the group into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of
     /// a [defined](crate::Network::zones) one. The group is then separate from groups with the same
     /// key outside the zone, and admits only members that pass the zone's validators.
@@ -276,7 +366,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     #[must_use]
     pub fn join(self) -> Group<M> {
         let (groups, config, machine) = self.into_parts();
-        let checked = check(&config).and_then(|()| check_types::<M>());
+        let checked = check(&config).and_then(|()| check_types::<M>(&config));
         match checked.and_then(|()| groups.join(config.clone(), machine.clone())) {
             Ok(group) => group,
             Err(error) => {
@@ -294,58 +384,39 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     pub fn try_join(self) -> Result<Group<M>, JoinError> {
         let (groups, config, machine) = self.into_parts();
         check(&config)?;
-        check_types::<M>()?;
+        check_types::<M>(&config)?;
         groups.join(config, machine)
+    }
+
+    /// Returns a [client](Client) of the group instead of joining it. The state machine only names the
+    /// group and its types. Give the client the quorum, tickets and zone that the members have.
+    #[must_use]
+    pub fn client(self) -> Client<M> {
+        self.into_client(None)
+    }
+
+    /// Like [`client`](Self::client) for the group with this id, which must
+    /// [admit clients](Self::admit_clients) by their tickets. The builder's key is not used.
+    #[must_use]
+    pub fn client_by_ticket(self, group: GroupId) -> Client<M> {
+        self.into_client(Some(group))
+    }
+
+    fn into_client(self, ticketed: Option<GroupId>) -> Client<M> {
+        let Self { groups, key, options, machine } = self;
+        let builder = GroupBuilder { groups, key, options, machine: () };
+        builder.connect(machine.signature(), machine.version(), Some(machine.schema()), ticketed)
     }
 
     fn into_parts<'g>(self) -> (&'g Groups, GroupConfig, M)
     where
         Self: 'g,
     {
-        let Self { groups, mut key, mut options, machine } = self;
-        let operator_key = key;
-        let zone = options.zone.or_else(M::__zone).map(|zone| groups.zones().enter(&zone));
-        if let Some(zone) = &zone {
-            key = key.in_zone(&zone.digest());
-            options.validators.extend(zone.validators());
-        }
-        let signature = machine.signature();
-        let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
-        let id = key.group_id(&signature);
-        let config = GroupConfig {
-            title: Title {
-                name: format!("group {name}").into(),
-                intent: signature.intent_in(&name),
-                voters: "voters",
-            },
-            profile: GroupProfile {
-                kind: "group".into(),
-                operator_key,
-                columns: Arc::default(),
-                schemas: || {
-                    let command = ("command", checked_schema_of::<M::Command>());
-                    let response = ("response", checked_schema_of::<M::Response>());
-                    let state = M::__state_schema().map(|schema| ("state", schema));
-                    [command, response].into_iter().chain(state).collect()
-                },
-            },
-            id,
-            key,
-            consensus: options.consensus,
-            quorum: options.quorum,
-            on_rivals: options.on_rivals,
-            storage: groups.storage_of(options.storage, zone.is_some()),
-            max_voters: options.max_voters,
-            expected_founders: options.expected_founders,
-            snapshot_every: options.snapshot_every,
-            validators: options.validators,
-            preference: machine.leadership_preference(),
-            schema: machine.schema(),
-            formats: Arc::new(machine_formats::<M>(machine.version(), machine.schema())),
-            upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
-            holds_readiness: options.holds_readiness,
-            zone: zone.map(|zone| zone.label()),
-        };
+        let Self { groups, key, options, machine } = self;
+        let (signature, preference) = (machine.signature(), machine.leadership_preference());
+        let builder = GroupBuilder { groups, key, options, machine: () };
+        let config =
+            builder.into_config::<M>(signature, machine.version(), machine.schema(), preference);
         (groups, config, machine)
     }
 }
@@ -386,8 +457,12 @@ fn check_expected_founders(config: &GroupConfig, expected: usize) -> Result<(), 
     }
 }
 
-/// Checks that the command, response and state types decode to the values that were encoded.
-fn check_types<M: StateMachine>() -> Result<(), JoinError> {
+/// Checks that the command, response and state types decode to the values that were encoded, and that
+/// the quorum suits the machine.
+fn check_types<M: StateMachine>(config: &GroupConfig) -> Result<(), JoinError> {
+    if config.quorum == Quorum::Elastic && !M::__outboxes().is_empty() {
+        return Err(JoinError::ElasticOutbox);
+    }
     let messages = [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>()];
     match messages.into_iter().chain(M::__state_schema()).find_map(|it| it.fault().map(Into::into))
     {

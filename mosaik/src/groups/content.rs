@@ -116,6 +116,10 @@ pub(crate) trait CollectionContent: Send + Sync {
     /// it is called on a thread that may block.
     fn command(&self, write: &RowWrite) -> Result<RowCommand, String>;
 
+    /// Runs a command of one field on a copy of the state. Returns the version and the response, or `None`
+    /// if it is refused. It may visit every entry.
+    fn evaluate(&self, member: &super::MemberState, command: &[u8]) -> Option<(Index, Bytes)>;
+
     /// Returns a cursor over the changes after a version.
     fn changes_after(&self, version: Index) -> ChangeCursor;
 

@@ -81,6 +81,14 @@ pub enum CommandError<M: StateMachine> {
     #[error("{1}")]
     #[debug("NotYet({_1})")]
     NotYet(Vec<M::Command>, NotYet),
+    /// This [client](super::Client) has types that the group no longer takes. Nothing was applied.
+    #[error("this program is too old for the group: {1}")]
+    #[debug("Outdated({_1:?})")]
+    Outdated(Vec<M::Command>, String),
+    /// The [key](super::OnceKey) of the command was refused. Nothing was applied.
+    #[error("{1}")]
+    #[debug("Once({_1:?})")]
+    Once(Vec<M::Command>, OnceError),
     /// The state machine could not decode the command: it changed nothing on any member. The
     /// members run different versions of it.
     #[error("the command at {index} was not understood")]
@@ -101,7 +109,25 @@ pub enum CommandError<M: StateMachine> {
     },
 }
 
-/// Commands need not be `Debug`: only the reason is shown.
+/// The reason why a command with a [key](super::OnceKey) was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum OnceError {
+    /// The group keeps the key for another command, or for other arguments.
+    #[error(
+        "the key was used with another command or other arguments; give each request its own key"
+    )]
+    KeyReused,
+    /// The group holds 1,000,000 keys, or 256 MiB of their commands and responses.
+    #[error(
+        "the group has no capacity for another key; try again later, or keep keys for a shorter time"
+    )]
+    Full,
+    /// Each side of a split would apply the command.
+    #[error("`once` needs a strict group; declare a quorum, such as `quorum = 3`")]
+    Elastic,
+}
+
 /// An error from a query. A query changes nothing, so it is always safe to retry.
 #[derive(derive_more::Debug, Error)]
 #[non_exhaustive]
@@ -114,14 +140,17 @@ pub enum QueryError<M: StateMachine> {
     /// member has left, or the network has shut down.
     #[error("the group has ended on this node")]
     GroupTerminated,
-    /// The query could not be encoded. Currently never returned, because queries run on the local
-    /// member.
+    /// A [client](super::Client) could not encode the query.
     #[error("the query could not be encoded: {1}")]
     #[debug("Encoding({_1:?})")]
     Encoding(M::Query, EncodeError),
+    /// No member can answer this query of a [client](super::Client): their version lacks it, it panics,
+    /// or its result does not fit the client's type.
+    #[error("no member can answer the query: {1}")]
+    #[debug("Unanswerable({_1:?})")]
+    Unanswerable(M::Query, String),
 }
 
-/// Queries need not be `Debug`: only the reason is shown.
 /// An error from an operator's request to a group.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]

@@ -1,11 +1,12 @@
 //! The decoders of groups.
 
-use super::{bonds, raft, state, storage, worker};
+use super::{bonds, clients, raft, state, storage, worker};
 use crate::test_hooks::decoder::Decoder;
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let parts = [
         bonds::fuzzing::decoders(),
+        clients::fuzzing::decoders(),
         raft::fuzzing::decoders(),
         state::fuzzing::decoders(),
         storage::fuzzing::decoders(),

@@ -14,10 +14,13 @@ use tokio_util::sync::DropGuard;
 
 pub use self::operate::FencingToken;
 pub(crate) use self::{
+    commands::CommandSender,
     member_state::{
         LeaderStatus, MemberState, MemberStateParts, Operation, OperationRequest, TypedMember,
     },
+    queries::strong,
     raw::{CallAbort, InvalidCall, StartedCall},
+    sync::SyncFuture,
 };
 use super::{
     bonds::Bonds,
@@ -62,7 +65,7 @@ impl<M: StateMachine> Group<M> {
         &self.0.shared
     }
 
-    pub(super) fn core(&self) -> &Arc<MemberState> {
+    pub(crate) fn core(&self) -> &Arc<MemberState> {
         self.0.shared.core()
     }
 

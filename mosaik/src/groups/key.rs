@@ -5,7 +5,7 @@ use std::{fmt, io, path::Path};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    id::{Digest, GroupId, UniqueId},
+    id::{Digest, GroupId, PeerId, UniqueId},
     system::{random::Random, text},
     tickets::TicketValidator,
 };
@@ -104,6 +104,25 @@ impl From<&Digest> for GroupKey {
 impl<T: TicketValidator + ?Sized> From<&T> for GroupKey {
     fn from(validator: &T) -> Self {
         Self(validator.signature())
+    }
+}
+
+/// Shows that a peer knows a group's key. It names both ends of the connection, whose ids are proven, so
+/// its receiver cannot present it elsewhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyProof([u8; 32]);
+
+impl KeyProof {
+    /// `context` names the role of the peer that gives the proof.
+    pub(crate) fn new(context: &str, key: &GroupKey, outsider: &PeerId, member: &PeerId) -> Self {
+        let mut hasher = blake3::Hasher::new_derive_key(context);
+        hasher.update(key.secret().as_bytes());
+        Self(hasher.update(outsider.as_bytes()).update(member.as_bytes()).finalize().into())
+    }
+
+    /// Compares in constant time.
+    pub(crate) fn equals(&self, other: &Self) -> bool {
+        blake3::Hash::from(self.0) == blake3::Hash::from(other.0)
     }
 }
 

@@ -22,6 +22,8 @@ pub(crate) struct MemberCounters {
     elections: AtomicU64,
     leader_changes: AtomicU64,
     snapshots: AtomicU64,
+    /// The number of keys that the state keeps for `once`.
+    keys: AtomicU64,
     /// The membership changes that this member made as the leader, by reason.
     memberships: Reasons,
     /// The last known leader.
@@ -32,6 +34,10 @@ impl MemberCounters {
     /// Counts a membership change that this member made as the leader.
     pub(crate) fn member_changed(&self, reason: MembershipReason) {
         self.memberships.count(reason.label());
+    }
+
+    pub(crate) fn set_keys(&self, keys: usize) {
+        self.keys.store(keys as u64, Ordering::Relaxed);
     }
 
     /// Counts a snapshot that this member begins to install.
@@ -91,6 +97,7 @@ impl Metered for Meter {
             (&telemetry::GROUP_LEADER, u64::from(seen.leader == Some(core.local()))),
             (&telemetry::GROUP_LAG, lag.unwrap_or(0)),
             (&telemetry::GROUP_COMMITTED, core.applied().index().0),
+            (&telemetry::GROUP_ONCE_KEYS, counts.keys.load(Ordering::Relaxed)),
             (&telemetry::GROUP_VOTERS, voters),
             (&telemetry::GROUP_NON_VOTERS, learners),
             (&telemetry::GROUP_SIZE, voters + learners),
@@ -98,9 +105,10 @@ impl Metered for Meter {
         ] {
             sample.of(group, metric, value);
         }
-        // Only collections have content.
         if let Some(content) = core.content() {
             content.sample(sample);
+        }
+        if core.config().is_collection() {
             let snapshots = counts.snapshots.load(Ordering::Relaxed);
             sample.of(group, &telemetry::COLLECTION_SYNCS, snapshots);
         }

@@ -14,6 +14,7 @@ pub(crate) mod backup;
 mod bonds;
 mod builder;
 mod calls;
+pub(crate) mod clients;
 mod committed;
 mod config;
 pub(crate) mod content;
@@ -29,6 +30,7 @@ mod group;
 mod health;
 mod index;
 mod key;
+mod link;
 mod log_end;
 mod machine;
 pub(crate) mod majority;
@@ -36,6 +38,7 @@ mod member;
 mod meter;
 mod namesakes;
 mod outage;
+mod outbox;
 mod raft;
 mod redundancy;
 mod registry;
@@ -46,6 +49,7 @@ mod state;
 mod storage;
 #[cfg(test)]
 mod tests;
+pub(crate) mod timers;
 pub(crate) mod typed;
 mod when;
 mod worker;
@@ -59,23 +63,26 @@ pub use self::{
     backup::BackupError,
     bonds::{Bond, Bonds},
     builder::{GroupBuilder, JoinError},
-    calls::Pending,
+    calls::{OnceKey, Pending},
+    clients::Client,
     committed::{Committed, CommittedMany, QueryResultAt},
     config::{
         Config, ConfigBuilder, ConfigBuilderError, ConsensusConfig, ConsensusConfigBuilder,
         ConsensusConfigBuilderError, Consistency, GroupConfig, OnRivals, Quorum, Storage,
     },
-    error::{CommandError, Error, OperateError, QueryError},
+    error::{CommandError, Error, OnceError, OperateError, QueryError},
     event::{GroupEvent, LeaveReason, MembershipReason},
     format::{HoldReason, NotYet, Upgrade, UpgradeHold, UpgradeStatus},
     group::{FencingToken, Group},
     health::{FailureCause, GroupFailure},
     index::{Cursor, Index, IndexRange, Term},
     key::GroupKey,
+    link::{ClientOf, Connect, GroupLink, WithKey},
     machine::{
         ApplyContext, Command, LeadershipPreference, Migration, NoOp, Query, QueryResult, Response,
         StateMachine, StateMachineMessage, decode_state, digest_state, encode_state,
     },
+    outbox::{Delivery, Offset, Outbox, OutboxError, OutboxHandle, Subscription},
     replay::{ChangedCommand, DropReason, DroppedCalls},
     storage::StorageError,
     when::{CursorWatcher, Position, When},
@@ -88,6 +95,7 @@ pub(crate) use self::{
     },
     divergence::compare_states,
     group::{CallAbort, InvalidCall, MemberState, Operation},
+    key::KeyProof,
     machine::{
         EarlierVersion, ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink,
         machine_formats,
@@ -101,6 +109,7 @@ pub(crate) use self::{
 };
 use crate::{
     discovery::Discovery,
+    functions::Functions,
     id::{NetworkId, PeerId},
     lifecycle::{Readiness, Shutdown},
     system::{clock::Clock, random::Random, tasks::Tasks},
@@ -116,6 +125,7 @@ pub(crate) struct GroupsParts {
     /// Must not be listening yet, because the bond handlers are still to be registered.
     pub(crate) transport: Transport,
     pub(crate) discovery: Discovery,
+    pub(crate) functions: Functions,
     /// Cancelled before the connections are closed.
     pub(crate) tasks: Tasks,
     pub(crate) clock: Clock,
@@ -209,6 +219,15 @@ impl Groups {
     ) -> Result<Arc<H>, JoinError> {
         builder::check(&config)?;
         self.0.join_with(config, begin)
+    }
+
+    /// Returns this node's client of a group. Without a key, it relies on its tickets.
+    pub(crate) fn client(
+        &self,
+        config: GroupConfig,
+        key: Option<GroupKey>,
+    ) -> Arc<clients::ClientHandle> {
+        self.0.client(config, key)
     }
 
     /// Creates a handle, by `begin`, to an already terminated member. Used when joining fails.

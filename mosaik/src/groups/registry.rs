@@ -14,20 +14,25 @@ use super::{
     GroupsParts, LeadershipPreference, Storage,
     bonds::{BondRegistry, BondRegistryParts, Mismatch},
     builder::JoinError,
+    clients::{self, ClientAccess, ClientHandle},
     config::{Config, GroupConfig},
     grid::TickGrid,
     group::{Group, MemberHandle, MemberState, MemberStateParts, OperationRequest, TypedMember},
     health::{FailureCause, MemberHealth},
+    key::GroupKey,
     machine::{ErasedMachine, MachineHost, StateMachine},
-    namesakes,
+    namesakes, outbox,
     state::Replica,
     storage::{DiskStore, StorageError, StoredMember},
+    timers::{TimerSchedule, run_on_leader},
     worker::{self, WorkerParts, WorkerSuccession},
 };
 use crate::{
     discovery::{Discovery, PeerEntry},
-    id::{GroupId, NetworkId, PeerId},
+    functions::Functions,
+    id::{GroupId, NetworkId, PeerId, UniqueId},
     lifecycle::{Readiness, Shutdown},
+    schema,
     system::{clock::Clock, random::Random, spans, tasks::Tasks},
     telemetry::Meters,
     tickets::Zones,
@@ -45,6 +50,8 @@ pub(crate) struct NewMemberParts {
     pub(crate) core: Arc<MemberState>,
     /// Makes the member leave when it is dropped with the handle.
     pub(crate) leave: DropGuard,
+    /// `None` for a member that has ended already.
+    pub(crate) clients: Option<Arc<ClientAccess>>,
 }
 
 /// The registry's entry for a group, kept until its member has stopped, or after a failure until its
@@ -72,6 +79,9 @@ impl JoinedGroup {
 #[debug("Registry({} groups)", groups.lock().len())]
 pub(super) struct Registry {
     groups: Mutex<HashMap<GroupId, JoinedGroup>>,
+    /// By a digest of the settings in which clients must be equal to share a session.
+    clients: Mutex<HashMap<UniqueId, Weak<ClientHandle>>>,
+    functions: Functions,
     bonds: BondRegistry,
     discovery: Discovery,
     tasks: Tasks,
@@ -106,6 +116,8 @@ impl Registry {
         });
         Self {
             groups: Mutex::default(),
+            clients: Mutex::default(),
+            functions: parts.functions,
             bonds,
             discovery,
             tasks,
@@ -189,7 +201,7 @@ impl Registry {
         config: GroupConfig,
         machine: M,
     ) -> Result<Group<M>, JoinError> {
-        let handle = self.join_with(config, |NewMemberParts { core, leave }| {
+        let handle = self.join_with(config, |NewMemberParts { core, leave, clients }| {
             let start = Arc::new(machine);
             let published = MachineHost::begin(start.clone()).published();
             let state = published.clone();
@@ -198,6 +210,9 @@ impl Registry {
                 Box::new(MachineHost::again(start.clone(), state.clone()).in_zone(zone))
             });
             let shared = Arc::new(TypedMember::new(core, published));
+            if let Some(access) = clients {
+                start_services(&shared, &access);
+            }
             (MemberHandle { shared, _leave: leave }, factory)
         })?;
         Ok(Group::new(handle))
@@ -300,7 +315,9 @@ impl Registry {
         if let Some(store) = &self.store {
             core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
         }
-        let begun = NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard() };
+        let clients = Some(clients::serve(&core, &self.functions));
+        let begun =
+            NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard(), clients };
         let (handle, make_machine) = begin(begun);
         let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
         let replica_factory = move || {
@@ -341,10 +358,15 @@ impl Registry {
         cause: FailureCause,
         machine: M,
     ) -> Group<M> {
-        Group::new(Arc::new(self.ended_with(config, cause, |NewMemberParts { core, leave }| {
-            let shared = Arc::new(TypedMember::new(core, MachineHost::new(machine).published()));
-            MemberHandle { shared, _leave: leave }
-        })))
+        Group::new(Arc::new(self.ended_with(
+            config,
+            cause,
+            |NewMemberParts { core, leave, .. }| {
+                let shared =
+                    Arc::new(TypedMember::new(core, MachineHost::new(machine).published()));
+                MemberHandle { shared, _leave: leave }
+            },
+        )))
     }
 
     /// Like `ended`, for any type of handle.
@@ -362,6 +384,33 @@ impl Registry {
         groups.retain(|_, joined| joined.is_kept());
         groups.entry(core.config().id).or_insert(failed);
         drop(groups);
-        begin(NewMemberParts { core, leave: CancellationToken::new().drop_guard() })
+        begin(NewMemberParts { core, leave: CancellationToken::new().drop_guard(), clients: None })
+    }
+
+    pub(super) fn client(&self, config: GroupConfig, key: Option<GroupKey>) -> Arc<ClientHandle> {
+        let agreement =
+            schema::encode(&(worker::agreement(&config), config.formats.own.id(), key.is_some()));
+        let id = config.id.derive(agreement.unwrap_or_default());
+        let mut clients = self.clients.lock();
+        clients.retain(|_, client| client.strong_count() > 0);
+        clients.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let tasks = self.tasks.for_group(&config.id).child();
+            let (core, _) =
+                self.new_member(GroupConfig { holds_readiness: false, ..config }, tasks);
+            let client = Arc::new(clients::start(core, &self.functions, key));
+            clients.insert(id, Arc::downgrade(&client));
+            client
+        })
+    }
+}
+
+/// Serves a state machine's queries and outboxes, and runs its timers.
+fn start_services<M: StateMachine>(member: &Arc<TypedMember<M>>, access: &Arc<ClientAccess>) {
+    let (core, state) = (member.core().clone(), member.published().clone());
+    clients::serve_queries(access, member);
+    outbox::start(&core, &state, access);
+    if !M::__timers().is_empty() {
+        let new_schedule = move || TimerSchedule::new(core.clone(), state.clone());
+        run_on_leader(member.core(), "groups.timers", new_schedule);
     }
 }

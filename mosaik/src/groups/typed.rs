@@ -4,15 +4,24 @@
 use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
+pub use chrono::{DateTime, Utc};
+use futures::future::Either;
 
 pub use super::{
+    builder::GroupBuilder,
+    calls::OnceKey,
     config::{Consistency, OnRivals, Quorum, Storage},
     error::{CommandError, QueryError},
     format::Upgrade,
     group::Group,
+    health::GroupFailure,
     key::GroupKey,
+    link::GroupLink,
     machine::{ApplyContext, Migration, StateMachine, decode_state, digest_state, encode_state},
+    outbox::{Keep, OutboxField, OutboxHandle, OutboxType},
+    timers::{Timer, TimerDue},
 };
+use super::{group::CommandSender, link::GroupRoute};
 pub use crate::util::watching::Watching;
 use crate::{
     id::{Digest, UniqueId},
@@ -26,7 +35,7 @@ use crate::{
     note = "put `#[mosaik::group_state(\"some.name\", quorum = 3)]` above the definition of \
             `{Self}` as well"
 )]
-pub trait GroupStateStruct: Sized {
+pub trait GroupStateStruct: Sized + 'static {
     /// The name of the state machine.
     const INTENT: &'static str;
     /// The id that the name is hashed to.
@@ -48,6 +57,12 @@ pub trait GroupStateStruct: Sized {
     const __COMPATIBLE_WITH: Option<u32> = None;
     /// The `on_upgrade` of the attribute.
     const __ON_UPGRADE: Option<fn(&mut Self)> = None;
+
+    /// The fields with `#[outbox]`.
+    const __OUTBOXES: &'static [OutboxField<Self>] = &[];
+
+    /// Sets the options of the attribute.
+    fn __declare(builder: GroupBuilder<'_>) -> GroupBuilder<'_>;
 
     /// For [`StateMachine::rebuild`].
     fn __rebuild(_: &Self) -> Option<Box<dyn std::any::Any>> {
@@ -80,6 +95,12 @@ pub trait GroupStateImplBlock: StateMachine {
 
     /// Wraps a joined group in the generated handle.
     fn open(group: Group<Self>) -> Self::Handle;
+
+    /// The same handle over any link.
+    type HandleOver<L: GroupLink<Machine = Self>>;
+
+    /// Wraps a link in the generated handle.
+    fn __over<L: GroupLink<Machine = Self>>(link: L) -> Self::HandleOver<L>;
 }
 
 /// Returns the migration of `migrate = convert`.
@@ -103,13 +124,28 @@ pub fn rebuild<C: 'static>(restated: Option<Box<dyn std::any::Any>>) -> Option<V
     restated?.downcast().ok().map(|commands| *commands)
 }
 
+/// Returns true if the leader has logged this command for a timer, and no caller has.
+pub fn is_timer(ctx: &ApplyContext) -> bool {
+    ctx.is_timer()
+}
+
+/// Like [`is_timer`], if the timer's deadline has come.
+pub fn is_due(ctx: &ApplyContext, deadline: impl FnOnce() -> Option<DateTime<Utc>>) -> bool {
+    ctx.is_timer() && deadline().is_some_and(|deadline| deadline <= ctx.timestamp())
+}
+
+/// Returns the handle of the outbox at this position in [`StateMachine::__outboxes`].
+pub fn outbox<L: GroupLink, O: OutboxType>(link: &L, position: usize) -> OutboxHandle<O::Item> {
+    OutboxHandle::new(link.__route().0, &L::Machine::__outboxes()[position])
+}
+
 /// Executes a command. `reply` extracts its response from the enum of all responses.
 pub fn command<M: StateMachine, R: 'static>(
-    group: &Group<M>,
+    (route, key): (GroupRoute<M>, Option<&OnceKey>),
     command: M::Command,
     reply: fn(M::Response) -> Option<R>,
 ) -> impl Future<Output = Result<R, CommandError<M>>> + Send + Sync + 'static + use<M, R> {
-    let committed = group.execute(command);
+    let committed = CommandSender::<M>::new(route.core().clone()).execute(command, key);
     async move {
         let committed = committed.await?;
         let index = committed.index();
@@ -117,15 +153,26 @@ pub fn command<M: StateMachine, R: 'static>(
     }
 }
 
-/// Runs a linearizable query. `extract` extracts its result from the enum of all results.
+/// Runs a linearizable query. `answer` extracts its result from the enum of all results.
 pub fn query<M: StateMachine, R: 'static>(
-    group: &Group<M>,
+    (route, _): (GroupRoute<M>, Option<&OnceKey>),
     query: M::Query,
     answer: fn(M::QueryResult) -> Option<R>,
 ) -> impl Future<Output = Result<R, QueryError<M>>> + Send + Sync + 'static + use<M, R> {
-    let found = group.query(query, Consistency::Strong);
-    async move {
-        let result = found.await?.into();
-        Ok(answer(result).expect("a generated machine answers each query by its own variant"))
+    match route {
+        GroupRoute::Member(group) => {
+            let found = group.query(query, Consistency::Strong);
+            Either::Left(async move {
+                let result = found.await?.into();
+                Ok(answer(result)
+                    .expect("a generated machine answers each query by its own variant"))
+            })
+        }
+        GroupRoute::Client(client) => {
+            let found = client.query(query.clone());
+            let mismatch =
+                || QueryError::Unanswerable(query, "the result is of another query".into());
+            Either::Right(async move { answer(found.await?).ok_or_else(mismatch) })
+        }
     }
 }

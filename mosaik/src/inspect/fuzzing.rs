@@ -7,7 +7,7 @@ use iroh::SecretKey;
 
 use super::{
     CallerReport, DeclaredTypes, InspectRefusal, NodeHealthReport, NodeReport, Schema,
-    protocol::{GroupOperation, InspectRequest, InspectResponse, KeyProof},
+    protocol::{GroupOperation, InspectRequest, InspectResponse, operator_proof},
     report::ReportExtension,
 };
 use crate::{
@@ -25,7 +25,7 @@ type Sample = (Option<u8>, BTreeMap<String, Result<i64, [u8; 16]>>, Vec<f32>);
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let (id, peer) = (UniqueId::from("prices"), SecretKey::from_bytes(&[1; 32]).public());
-    let (proof, cell) = (KeyProof::new(&GroupKey::new(id), &peer, &peer), Bytes::from("cell"));
+    let (proof, cell) = (operator_proof(&GroupKey::new(id), &peer, &peer), Bytes::from("cell"));
     let filter =
         RowFilter { field: Some(1), key: Some(cell.clone()), is_key_a_position: false, limit: 10 };
     let requests = [

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{DeclaredTypes, InspectRefusal, NodeReport, report::ReportExtension};
 use crate::{
-    groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter},
+    groups::{EncodedChange, EncodedField, GroupChange, GroupKey, KeyProof, RowFilter},
     id::{GroupId, PeerId, StreamId, UniqueId},
     schema::{self, Schema, declaration::SchemaChoice},
     transport::{self, CloseReason, decode_opening},
@@ -178,20 +178,7 @@ impl InspectResponse {
     }
 }
 
-/// Shows that an operator knows a group's key. It names both ends of the connection, whose ids are
-/// proven, so its receiver cannot present it elsewhere.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KeyProof([u8; 32]);
-
-impl KeyProof {
-    pub(super) fn new(key: &GroupKey, operator: &PeerId, member: &PeerId) -> Self {
-        let mut hasher = blake3::Hasher::new_derive_key("mosaik 2026-12 operator");
-        hasher.update(key.secret().as_bytes());
-        Self(hasher.update(operator.as_bytes()).update(member.as_bytes()).finalize().into())
-    }
-
-    /// Compares in constant time.
-    pub(super) fn equals(&self, other: &Self) -> bool {
-        blake3::Hash::from(self.0) == blake3::Hash::from(other.0)
-    }
+/// Returns the proof that an operator knows a group's key.
+pub(super) fn operator_proof(key: &GroupKey, operator: &PeerId, member: &PeerId) -> KeyProof {
+    KeyProof::new("mosaik 2026-12 operator", key, operator, member)
 }

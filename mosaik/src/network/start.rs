@@ -148,6 +148,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         transport: transport.clone(),
         discovery: discovery.clone(),
         tasks: upper_tasks.clone(),
+        functions: functions.clone(),
         clock,
         random: random.clone(),
         config: groups_config,

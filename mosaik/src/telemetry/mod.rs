@@ -202,6 +202,10 @@ metrics! {
         "Groups that this node takes part in";
     GROUP_FAILED: Gauge "mosaik.groups.failed" Count GroupAndReason
         "1 for a group that has ended on this node: `stored_types`, `stored_version`, `damaged`, `storage`, `declaration` or `panicked`";
+    GROUP_ONCE_KEYS: Gauge "mosaik.groups.once.keys" Count Group
+        "Keys that the group keeps for `once`; new ones are refused at 1,000,000";
+    GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
+        "Items that the slowest named subscriber of the group's outboxes has not marked done";
     GROUP_BONDS: Gauge "mosaik.groups.bonds.active" Count Group
         "Other members that this one is connected with";
     GROUP_BYTES_SENT: Counter "mosaik.groups.bonds.bytes.sent" Bytes Group

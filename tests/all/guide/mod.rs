@@ -87,6 +87,7 @@ fn each_example_is_a_part_of_a_test() {
         let sources = match name.as_str() {
             "getting-started" => vec!["examples/getting-started.rs"],
             "readme" => vec!["examples/hello.rs", test.as_str()],
+            "services" => vec!["examples/auction/service.rs"],
             "tracing" => vec!["examples/traced.rs", test.as_str()],
             _ => vec![test.as_str()],
         };

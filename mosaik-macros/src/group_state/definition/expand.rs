@@ -1,10 +1,10 @@
 //! Writes a group's state out: the type as it was, its name, and how to join.
 
 use proc_macro2::{Span, TokenStream};
-use quote::quote;
-use syn::{Generics, Ident, parse_quote};
+use quote::{format_ident, quote, quote_spanned};
+use syn::{Generics, Ident, parse_quote, spanned::Spanned};
 
-use super::{super::options::Quorum, model::Model};
+use super::{super::options::Quorum, model::Model, outbox::OutboxField};
 use crate::generics::{folded, travelling};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
@@ -12,7 +12,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let rest = model.sound.then(|| {
         let generics = bounded(model);
         let (state, join) = (state_impl(model, &generics), join(model, &generics));
-        quote!(#state #join)
+        let outboxes = outbox_methods(model, &generics);
+        quote!(#state #join #outboxes)
     });
     quote!(#item #rest)
 }
@@ -39,7 +40,8 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let (zone, migrate) = (model.settings.zone.iter(), model.settings.migrate.iter());
     let (lowest, on_upgrade) =
         (model.settings.compatible_with.iter(), model.settings.on_upgrade.iter());
-    let hook = local("hook");
+    let [hook, builder] = ["hook", "builder"].map(local);
+    let outboxes = outbox_fields(model);
     quote! {
         #[automatically_derived]
         #[allow(deprecated)]
@@ -56,6 +58,12 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
                 let #hook: fn(&mut Self) = #on_upgrade;
                 #private::core::option::Option::Some(#hook)
             };)*
+
+            #outboxes
+
+            fn __declare(#builder: #private::groups::GroupBuilder<'_>) -> #private::groups::GroupBuilder<'_> {
+                Self::__mosaik_declare(#builder)
+            }
 
             #(fn __declared_zone() -> #private::core::option::Option<#private::ZoneRef> {
                 #private::core::option::Option::Some(#private::core::convert::Into::into(#zone))
@@ -96,18 +104,69 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     }
 }
 
+fn outbox_fields(model: &Model) -> Option<TokenStream> {
+    let (private, state) = (model.krate.private(), local("state"));
+    let fields = model.outboxes.iter().map(|OutboxField { ident, ty, names, keep, .. }| {
+        // The compiler reports a field of another type here.
+        let erase = quote_spanned!(ty.span()=> <#ty as #private::groups::OutboxType>);
+        quote! {
+            #private::groups::OutboxField {
+                names: &[#(#names),*],
+                keep: &[#(#private::groups::Keep::#keep),*],
+                get: |#state| #erase::erase(&#state.#ident),
+                get_mut: |#state| #erase::erase_mut(&mut #state.#ident),
+            }
+        }
+    });
+    (!model.outboxes.is_empty())
+        .then(|| quote!(const __OUTBOXES: &'static [#private::groups::OutboxField<Self>] = &[#(#fields),*];))
+}
+
+/// Adds a method for each outbox to the handle, which the other half defines.
+fn outbox_methods(model: &Model, generics: &Generics) -> Option<TokenStream> {
+    let (private, input) = (model.krate.private(), &model.item.input);
+    let (name, vis, handle) = (&input.ident, &input.vis, format_ident!("{}Handle", input.ident));
+    let (_, types, _) = generics.split_for_impl();
+    let mut linked = generics.clone();
+    linked.params.push(parse_quote!(__L: #private::groups::GroupLink<Machine = #name #types>));
+    let (impl_generics, _, bounds) = linked.split_for_impl();
+    let methods = model.outboxes.iter().enumerate().map(|(position, outbox)| {
+        let OutboxField { ident, ty, docs, .. } = outbox;
+        quote! {
+            #(#docs)*
+            #[must_use]
+            #vis fn #ident(&self) -> #private::groups::OutboxHandle<<#ty as #private::groups::OutboxType>::Item> {
+                #private::groups::outbox::<__L, #ty>(self, #position)
+            }
+        }
+    });
+    (!model.outboxes.is_empty()).then(|| {
+        quote! {
+            #[automatically_derived]
+            #[allow(dead_code, deprecated, missing_docs, private_bounds, private_interfaces, unreachable_pub, clippy::all, clippy::pedantic)]
+            impl #impl_generics #handle<#name #types, __L> #bounds {
+                #(#methods)*
+            }
+        }
+    })
+}
+
 /// The constructors. `for<'lazy>` keeps a bound that some states do not meet from being checked
 /// before any call; the other one is checked, so that a missing half is reported in its place.
 fn join(model: &Model, generics: &Generics) -> TokenStream {
     let (private, vis) = (model.krate.private(), &model.item.input.vis);
     let name = &model.item.input.ident;
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
-    let [network, key, initial] = ["network", "key", "initial"].map(local);
+    let [network, key, initial, builder] = ["network", "key", "initial", "builder"].map(local);
     let settings = settings(model);
     quote! {
         #[automatically_derived]
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
         impl #impl_generics #name #type_generics #bounds {
+            fn __mosaik_declare(#builder: #private::groups::GroupBuilder<'_>) -> #private::groups::GroupBuilder<'_> {
+                #builder #settings
+            }
+
             /// Joins the group of this state, and begins with its default if there is none yet.
             ///
             /// Members are those nodes of the network that hold the same key. The member stops
@@ -139,7 +198,9 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
                 Self: #private::groups::GroupStateImplBlock,
             {
                 <Self as #private::groups::GroupStateImplBlock>::open(
-                    #network.groups().with_key(#key).with_state_machine(#initial) #settings .join(),
+                    Self::__mosaik_declare(#network.groups().with_key(#key))
+                        .with_state_machine(#initial)
+                        .join(),
                 )
             }
         }
@@ -164,7 +225,7 @@ fn settings(model: &Model) -> TokenStream {
         Quorum::Unknown => None,
     };
     let (storage, ready) = (settings.storage.iter(), settings.ready.iter());
-    let upgrade = settings.upgrade.iter();
+    let (upgrade, clients) = (settings.upgrade.iter(), &settings.clients);
     let expected_founders = settings.expected_founders.iter();
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
@@ -176,6 +237,7 @@ fn settings(model: &Model) -> TokenStream {
         #(.with_consensus_config(#consensus))*
         #(.snapshot_every(#snapshot_every))*
         #(.require_ticket(#require_ticket))*
+        #(.admit_clients(#clients))*
         #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
         #(.with_readiness(#ready))*
     }

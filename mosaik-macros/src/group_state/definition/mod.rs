@@ -2,6 +2,7 @@
 
 mod expand;
 mod model;
+mod outbox;
 mod parse;
 
 use proc_macro2::TokenStream;

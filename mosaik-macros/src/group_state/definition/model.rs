@@ -1,6 +1,10 @@
 //! The validated form of a group's state type: checks and naming.
 
-use super::{super::options::Settings, parse::Input};
+use super::{
+    super::options::Settings,
+    outbox::{self, OutboxField},
+    parse::Input,
+};
 use crate::{
     crate_path::CratePath, errors::Errors, intent::Intent, serde_attrs::Derives,
     type_item::TypeItem,
@@ -13,11 +17,13 @@ pub(super) struct Model {
     pub(super) derives: Derives,
     pub(super) intent: Intent,
     pub(super) settings: Settings,
+    pub(super) outboxes: Vec<OutboxField>,
     /// False after a structural error, when the impls would only add noise.
     pub(super) sound: bool,
 }
 
-pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
+pub(super) fn model(mut input: Input, errors: &mut Errors) -> Model {
+    let outboxes = outbox::take(&mut input.item, &input.settings, errors);
     let item = &input.item.input;
     for lifetime in item.generics.lifetimes() {
         errors.at(
@@ -33,5 +39,6 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         krate: input.krate,
         item: input.item,
         settings: input.settings,
+        outboxes,
     }
 }

@@ -5,6 +5,7 @@ mod expand;
 mod model;
 mod names;
 mod parse;
+mod timer;
 mod travel;
 
 use proc_macro2::TokenStream;

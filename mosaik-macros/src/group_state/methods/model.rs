@@ -1,14 +1,16 @@
 //! Classifies the methods of a group as commands, queries or local.
 
+use quote::format_ident;
 use syn::{
     Attribute, FnArg, GenericParam, Generics, Ident, Pat, PatType, Path, Receiver, ReturnType,
-    Signature, Type, Visibility, ext::IdentExt, parse_quote, spanned::Spanned,
+    Signature, Token, Type, Visibility, ext::IdentExt, parse_quote, spanned::Spanned,
 };
 
 use super::{
     attrs::{cfgs, lints, named, take_argument_docs},
     names,
     parse::{Function, ImplBlock, Item},
+    timer::{self, TimerDue},
     travel::Travels,
 };
 use crate::{crate_path::CratePath, errors::Errors, variant::variant};
@@ -34,7 +36,7 @@ impl Model {
     }
 }
 
-/// A method that others can call.
+/// A method that others can call, or a timer.
 pub(super) struct Method {
     pub(super) kind: Kind,
     pub(super) cfgs: Vec<Attribute>,
@@ -47,6 +49,8 @@ pub(super) struct Method {
     /// True if it takes the context.
     pub(super) context: bool,
     pub(super) output: Type,
+    /// Set for a method that only the group calls, with the `self` that its deadline refers to.
+    pub(super) timer: Option<(TimerDue, Token![self])>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -139,11 +143,16 @@ impl Reader<'_> {
     fn function(&self, function: &mut Function, errors: &mut Errors) -> Option<Method> {
         let docs = take_argument_docs(&mut function.sig);
         self.check_name(&function.sig, errors);
-        if is_private(&function.vis) {
+        let before = errors.count();
+        let timer = timer::take(&mut function.attrs, errors);
+        if timer.is_some() {
+            check_timer(function, errors);
+        }
+        if errors.count() > before || timer.is_none() && is_private(&function.vis) {
             return None;
         }
-        let kind = kind(function.sig.receiver()?, errors)?;
-        let before = errors.count();
+        let receiver = function.sig.receiver()?;
+        let (kind, timer) = (kind(receiver, errors)?, timer.zip(Some(receiver.self_token)));
         check_signature(&function.sig, kind, errors);
         let (arguments, context) = self.arguments(&function.sig, docs, kind, errors);
         let output = match &function.sig.output {
@@ -156,6 +165,7 @@ impl Reader<'_> {
         if errors.count() > before {
             return None;
         }
+        let variant = variant(&function.sig.ident, "Method");
         let method = Method {
             kind,
             cfgs: cfgs(&function.attrs),
@@ -163,10 +173,11 @@ impl Reader<'_> {
             lints: lints(&function.attrs),
             vis: function.vis.clone(),
             name: function.sig.ident.clone(),
-            variant: variant(&function.sig.ident, "Method"),
+            variant: if timer.is_some() { format_ident!("__Timer{variant}") } else { variant },
             arguments,
             context,
             output,
+            timer,
         };
         if kind == Kind::Query {
             // The attribute forces them to be public; whether results are used is the caller's.
@@ -214,6 +225,21 @@ impl Reader<'_> {
             });
         }
         (arguments, context)
+    }
+}
+
+fn check_timer(Function { vis, sig, .. }: &Function, errors: &mut Errors) {
+    if !is_private(vis) {
+        errors.at(vis, "only the group calls a timer: remove `pub`");
+    }
+    let is_mutable =
+        |it: &Receiver| matches!(&*it.ty, Type::Reference(it) if it.mutability.is_some());
+    let is_argument = |input: &FnArg| matches!(input, FnArg::Typed(it) if !is_context(&it.ty));
+    if !sig.receiver().is_some_and(is_mutable) || sig.inputs.iter().any(is_argument) {
+        errors.at(&sig.ident, "a timer takes `&mut self`, and at most an `&ApplyContext` besides");
+    }
+    if let ReturnType::Type(_, ty) = &sig.output {
+        errors.at(ty, "a timer has no caller to return a value to: remove its return type");
     }
 }
 

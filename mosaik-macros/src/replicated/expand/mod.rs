@@ -1,5 +1,6 @@
 //! Writes a replicated struct out: the plain value, the two handles, what a transaction sees.
 
+mod client;
 mod command;
 
 use proc_macro2::{Span, TokenStream};
@@ -15,9 +16,9 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     }
     let (state, open) = (state(model), open(model));
     let (writer, reader, tx) = (writer(model), reader(model), transaction(model));
-    let command = command::expand(model);
+    let (command, client) = (command::expand(model), client::expand(model));
     let lockable = lockable_impl(model);
-    quote!(#state #open #writer #reader #tx #command #lockable)
+    quote!(#state #open #writer #reader #tx #command #client #lockable)
 }
 
 fn lockable_impl(model: &Model) -> TokenStream {
@@ -49,8 +50,7 @@ fn state(model: &Model) -> TokenStream {
 fn open(model: &Model) -> TokenStream {
     let Model { vis, name, writer, reader, .. } = model;
     let private = model.krate.private();
-    let [network, observer, open, snapshot] =
-        ["network", "observer", "open", "snapshot"].map(local);
+    let [network, role, open, snapshot] = ["network", "role", "open", "snapshot"].map(local);
     let id = model.intent.id_tokens(&model.krate);
     let version = model.settings.version.as_ref().map_or_else(|| quote!(0), |n| quote!(#n));
     let config = config(model);
@@ -85,7 +85,7 @@ fn open(model: &Model) -> TokenStream {
             /// it; on one node all handles share one replica.
             #[must_use]
             #vis fn writer(#network: &#private::Network) -> #writer {
-                let #open = Self::__mosaik_open(#network, false);
+                let #open = Self::__mosaik_open(#network, #private::collections::StoreRole::Writer);
                 #writer { #writers __mosaik: #open }
             }
 
@@ -93,20 +93,20 @@ fn open(model: &Model) -> TokenStream {
             /// there are writers.
             #[must_use]
             #vis fn reader(#network: &#private::Network) -> #reader {
-                let #open = Self::__mosaik_open(#network, true);
+                let #open = Self::__mosaik_open(#network, #private::collections::StoreRole::Reader);
                 #reader { #readers __mosaik: #open }
             }
 
             fn __mosaik_open(
                 #network: &#private::Network,
-                #observer: #private::bool,
+                #role: #private::collections::StoreRole,
             ) -> #private::collections::Replicated {
                 #private::collections::Replicated::open(
                     #network,
                     #id,
                     &<Self as #private::collections::ReplicatedStruct>::declaration(),
                     &#config,
-                    #observer,
+                    #role,
                 )
             }
         }
@@ -147,7 +147,8 @@ fn config(model: &Model) -> TokenStream {
     let expected_founders = settings.expected_founders.iter();
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
-    let (zone, storage) = (settings.zone.iter(), settings.storage.iter());
+    let (zone, storage, clients) =
+        (settings.zone.iter(), settings.storage.iter(), &settings.clients);
     let (ready, upgrade) = (settings.ready.iter(), settings.upgrade.iter());
     let (member_timeout, name) =
         (settings.member_timeout.iter(), model.intent.text_tokens(&model.krate));
@@ -160,6 +161,7 @@ fn config(model: &Model) -> TokenStream {
             #(.with_consensus_config(#consensus))*
             #(.snapshot_every(#snapshot_every))*
             #(.require_ticket(#require_ticket))*
+            #(.admit_clients(#clients))*
             #(.zone(#zone))*
             #(.with_member_timeout(#member_timeout))*
             #(.with_readiness(#ready))*

@@ -2,21 +2,25 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use tokio::sync::watch;
 
 use super::{
+    kind::CommandOrigin,
     root::{PublishedStore, Root},
     rows::RowInput,
     spec::FieldSpec,
 };
 use crate::{
+    collections::wire::CommandReader,
     collections::wire::{put_bytes, put_number},
+    groups::MemberState,
     groups::{
         ChangeCursor, CollectionContent, EncodedField, FieldReport, Index, RowFilter,
         content::{RowCommand, RowWrite},
     },
     id::GroupId,
+    schema::sealed,
     schema::{declaration::Declarations, evolution::Fidelity},
 };
 
@@ -35,6 +39,19 @@ fn shown_value(root: &Root, field: u32, stored: &[u8]) -> Option<BytesMut> {
 }
 
 impl CollectionContent for StoreRows {
+    fn evaluate(&self, member: &MemberState, command: &[u8]) -> Option<(Index, Bytes)> {
+        let (root, mut input, mut response) =
+            (self.published.root(), CommandReader(command), BytesMut::new());
+        let mut copy = root.fields.get(input.index().ok()?)?.trial();
+        let at = CommandOrigin {
+            index: root.version().0,
+            time_us: member.now_us(),
+            caller: member.local(),
+        };
+        sealed::within(member.config().zone, || copy.step(input, &at, &mut response)).ok()?;
+        Some((root.version(), response.freeze()))
+    }
+
     fn fields(&self, group: GroupId, declarations: &mut Declarations) -> Vec<FieldReport> {
         let root = self.published.root();
         let fields = self.fields.iter().zip(&root.fields).map(|(field, state)| {

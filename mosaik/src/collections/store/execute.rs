@@ -6,13 +6,13 @@ use bytes::BytesMut;
 
 use super::{
     kind::CollectionKind,
-    member::Store,
+    member::{Store, StoreOwner},
     port::{self, Port},
     transaction::{self, DONE, RecordedStep},
 };
 use crate::{
     collections::{command::Command, version::Version, writing::Writing},
-    groups::Kind,
+    groups::{Kind, OnceKey},
     schema::{EncodeError, Sent, check_sent},
 };
 
@@ -30,8 +30,8 @@ impl Store {
         let (field, inner) = part(&command);
         let encode = || port::encode(field, |out| inner.put(out, self.life));
         let encoded = self.within_zone(encode);
-        let checked = check_sent(&command).and(encoded);
-        self.write(command, checked)
+        let checked = check_sent(&command).and(self.check_owner(inner, None)).and(encoded);
+        self.write(command, checked, None)
     }
 
     /// Executes commands atomically, as a transaction without reads.
@@ -39,12 +39,31 @@ impl Store {
         self: &Arc<Self>,
         commands: Vec<C>,
         part: fn(&C) -> Part<'_>,
+        key: Option<&OnceKey>,
     ) -> Writing<Version, Vec<C>> {
-        let steps = commands.iter().map(|command| self.record(part(command))).collect();
-        self.submit_atomically(commands, steps)
+        let steps = commands.iter().map(|command| self.record(part(command), key)).collect();
+        self.submit_atomically(commands, steps, key)
     }
 
-    fn record(&self, (field, inner): Part<'_>) -> Result<RecordedStep, EncodeError> {
+    /// Refuses `insert_while_member`, whose encoding names this run of the node, from a client or with a key.
+    fn check_owner(&self, command: &dyn Command, key: Option<&OnceKey>) -> Result<(), EncodeError> {
+        let encode = |life| {
+            let mut out = BytesMut::new();
+            self.within_zone(|| command.put(&mut out, life)).map(|()| out.len())
+        };
+        let is_member = matches!(self.owner, StoreOwner::Member { .. });
+        if is_member && key.is_none() || encode(0)? == encode(u64::MAX)? {
+            return Ok(());
+        }
+        Err(EncodeError::Unreadable("`InsertWhileMember` is for members, and takes no key".into()))
+    }
+
+    fn record(
+        &self,
+        (field, inner): Part<'_>,
+        key: Option<&OnceKey>,
+    ) -> Result<RecordedStep, EncodeError> {
+        self.check_owner(inner, key)?;
         let mut command = BytesMut::new();
         self.within_zone(|| inner.put(&mut command, self.life))?;
         Ok(RecordedStep { field, command, seen: None })
@@ -54,6 +73,7 @@ impl Store {
         self: &Arc<Self>,
         commands: Vec<C>,
         steps: Result<Vec<RecordedStep>, EncodeError>,
+        key: Option<&OnceKey>,
     ) -> Writing<Version, Vec<C>> {
         let encoded = commands.iter().try_for_each(check_sent).and(steps);
         let encoded = encoded.map(|steps| transaction::encode(self.fields, true, false, &steps));
@@ -61,7 +81,7 @@ impl Store {
         if commands.is_empty() {
             return Writing::ready(Ok(Version(self.published.load().version())));
         }
-        self.write(commands, encoded)
+        self.write(commands, encoded, key)
     }
 }
 
@@ -90,7 +110,7 @@ impl<K: CollectionKind> Port<K> {
         };
         let step = RecordedStep { field, command, seen: Some(seen) };
         let command = transaction::encode(store.fields, true, down.is_some(), &[step]);
-        store.call(value, Ok(command), Kind::Response, |_, version, reply, value| {
+        store.call(value, Ok(command), None, Kind::Response, |_, version, reply, value| {
             if reply.as_bytes() == [DONE] {
                 Ok(version)
             } else {
@@ -105,7 +125,8 @@ impl<K: CollectionKind> Port<K> {
         commands: Vec<C>,
     ) -> Writing<Version, Vec<C>> {
         let (store, field) = (self.store(), self.field());
-        let steps = commands.iter().map(|command| store.record((field, command))).collect();
-        store.submit_atomically(commands, steps)
+        let steps =
+            commands.iter().map(|command| store.record((field, command), self.key())).collect();
+        store.submit_atomically(commands, steps, self.key())
     }
 }

@@ -5,8 +5,8 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use bytes::{Bytes, BytesMut};
-use tokio::time::{Instant, sleep};
+use bytes::BytesMut;
+use tokio::time::Instant;
 
 use super::{
     expiry::{Owner, put_owner},
@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     collections::wire::put_number,
-    groups::{CallOutcome, EncodedCall, Kind as CallKind, MemberState},
+    groups::{
+        CallOutcome, MemberState,
+        timers::{RETRY_PAUSE, Schedule},
+    },
 };
 
 /// The minimum member timeout, in heartbeat intervals. A node counts as silent only after missing
@@ -26,9 +29,8 @@ const HEARTBEATS: u32 = 4;
 const LEFT: Duration = Duration::from_secs(1);
 /// The interval between liveness checks of the nodes that own entries.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
-/// The delay before the leader retries a removal command that failed.
-const RETRY_DELAY: Duration = Duration::from_millis(5);
 
+#[derive(Clone)]
 pub(super) struct ExpiryTask {
     pub(super) core: Arc<MemberState>,
     pub(super) published: Arc<PublishedStore>,
@@ -37,70 +39,37 @@ pub(super) struct ExpiryTask {
     pub(super) fields: u64,
     /// The time a node may be silent before its entries are removed.
     pub(super) member_timeout: Duration,
+    /// The time at which this leader last knew each owner to be alive.
+    pub(super) last_seen: HashMap<Owner, Instant>,
+}
+
+impl Schedule for ExpiryTask {
+    async fn run_due(&mut self) -> Option<Duration> {
+        let (deadline, owners) = {
+            let root = self.published.load();
+            let owners: Vec<Owner> =
+                root.expiries().flat_map(|expiries| expiries.owners()).collect();
+            (root.next_deadline(), owners)
+        };
+        if let Some(gone) = self.first_gone(&owners) {
+            tracing::debug!(peer = %gone.peer.fmt_short(), "removing the entries of a peer that left, restarted or timed out");
+            return Some(self.command(GONE, |out| put_owner(out, &gone)).await);
+        }
+        let due = deadline.map(|at| Duration::from_micros(at.saturating_sub(self.core.now_us())));
+        if due.is_some_and(|due| due.is_zero()) {
+            return Some(self.command(EXPIRE, |_| {}).await);
+        }
+        due.into_iter().chain((!owners.is_empty()).then_some(LIVENESS_INTERVAL)).min()
+    }
+
+    async fn changed(&mut self) {
+        self.published.expiries_changed().await;
+    }
 }
 
 impl ExpiryTask {
-    /// Runs until the member ends.
-    pub(super) async fn run(self) {
-        let mut seen = self.core.leader_status().subscribe();
-        let local = self.core.local();
-        let leads = |leader, online| online && leader == Some(local);
-        loop {
-            if seen.wait_for(|seen| leads(seen.leader, seen.online)).await.is_err() {
-                return;
-            }
-            let lost = async {
-                let lost = seen.wait_for(|seen| !leads(seen.leader, seen.online)).await;
-                lost.map(|_| ()).is_err()
-            };
-            tokio::select! {
-                ended = lost => if ended { return },
-                () = self.lead() => {}
-            }
-        }
-    }
-
-    /// Expires entries for as long as this member is the leader.
-    async fn lead(&self) {
-        let mut last_seen = HashMap::new();
-        loop {
-            let changed = self.published.expiries_changed();
-            let (deadline, owners) = {
-                let root = self.published.load();
-                let owners: Vec<Owner> =
-                    root.expiries().flat_map(|expiries| expiries.owners()).collect();
-                (root.next_deadline(), owners)
-            };
-            if let Some(gone) = self.first_gone(&owners, &mut last_seen) {
-                tracing::debug!(peer = %gone.peer.fmt_short(), "removing the entries of a peer that left, restarted or timed out");
-                self.command(GONE, |out| put_owner(out, &gone)).await;
-                continue;
-            }
-            let due = deadline.map(|deadline| self.left_until(deadline));
-            if due.is_some_and(|due| due.is_zero()) {
-                self.command(EXPIRE, |_| {}).await;
-                continue;
-            }
-            let liveness_check = (!owners.is_empty()).then_some(LIVENESS_INTERVAL);
-            let pause = due.into_iter().chain(liveness_check).min();
-            tokio::select! {
-                () = changed => {}
-                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-            }
-        }
-    }
-
-    fn left_until(&self, deadline_us: u64) -> Duration {
-        let now = self.core.discovery().date().timestamp_micros();
-        Duration::from_micros(deadline_us.saturating_sub(u64::try_from(now).unwrap_or(0)))
-    }
-
-    fn first_gone(
-        &self,
-        owners: &[Owner],
-        last_seen: &mut HashMap<Owner, Instant>,
-    ) -> Option<Owner> {
-        last_seen.retain(|owner, _| owners.contains(owner));
+    fn first_gone(&mut self, owners: &[Owner]) -> Option<Owner> {
+        self.last_seen.retain(|owner, _| owners.contains(owner));
         if owners.is_empty() {
             return None;
         }
@@ -123,7 +92,7 @@ impl ExpiryTask {
             }
             let of = progress.iter().filter(|other| other.member.is_of(&owner.peer));
             let age = of.filter_map(|other| other.acknowledged).min();
-            let last = last_seen.entry(*owner).or_insert(now);
+            let last = self.last_seen.entry(*owner).or_insert(now);
             if let Some(at) = age.and_then(|age| now.checked_sub(age)) {
                 *last = (*last).max(at);
             }
@@ -135,27 +104,14 @@ impl ExpiryTask {
         })
     }
 
-    /// Submits a store-wide command, and pauses if it fails.
-    async fn command(&self, number: u64, rest: impl FnOnce(&mut BytesMut)) {
+    /// Submits a store-wide command. Returns the pause before the next.
+    async fn command(&self, number: u64, rest: impl FnOnce(&mut BytesMut)) -> Duration {
         let mut command = BytesMut::new();
         put_number(&mut command, self.fields + number);
         rest(&mut command);
-        if !self.call(command.freeze()).await {
-            sleep(RETRY_DELAY).await;
-        }
-    }
-
-    async fn call(&self, command: Bytes) -> bool {
-        let Ok(submitted) = self.core.submit(EncodedCall::One(command), CallKind::Execute) else {
-            return false;
-        };
-        match self.core.outcome_of(submitted, CallKind::Execute).await {
-            Ok((_, CallOutcome::Applied { .. })) => true,
-            Ok((id, CallOutcome::Timeout)) => {
-                self.core.queue().forget(id);
-                false
-            }
-            Ok(_) | Err(_) => false,
+        match self.core.execute_encoded(command.freeze()).await {
+            Some(CallOutcome::Applied { .. }) => Duration::ZERO,
+            _ => RETRY_PAUSE,
         }
     }
 }

@@ -144,11 +144,8 @@ impl StoreMachine {
     }
 
     fn apply_one(&mut self, command: &[u8], ctx: &ApplyContext) -> Result<(), WriteRefusal> {
-        let mut at = CommandOrigin {
-            index: ctx.index().0,
-            time_us: u64::try_from(ctx.timestamp().timestamp_micros()).unwrap_or(0),
-            caller: ctx.caller(),
-        };
+        let mut at =
+            CommandOrigin { index: ctx.index().0, time_us: ctx.time_us(), caller: ctx.caller() };
         self.response.clear();
         self.note.clear();
         let Some(first) = ctx.first_execution() else {

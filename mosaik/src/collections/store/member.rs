@@ -14,13 +14,19 @@ use tokio_util::sync::DropGuard;
 use super::{root::PublishedStore, translator::StoreTranslator};
 use crate::{
     collections::{events::CollectionEvents, when::When},
-    groups::MemberState,
+    groups::{MemberState, clients::ClientHandle},
     id::GroupId,
     schema::sealed,
     util::sync::Mutex,
 };
 
-/// A member, shared by all handles of a collection on this node.
+/// Ends a store's member or client when it is dropped.
+pub(super) enum StoreOwner {
+    Member { _leave: DropGuard },
+    Client(Arc<ClientHandle>),
+}
+
+/// A member, shared by all handles of a collection on this node. Or a client, whose state stays empty.
 pub(crate) struct Store {
     pub(super) core: Arc<MemberState>,
     pub(super) published: Arc<PublishedStore>,
@@ -35,8 +41,7 @@ pub(crate) struct Store {
     pub(super) has_taken: Box<[AtomicBool]>,
     /// The state that the handles of each field share, while one exists.
     pub(super) shared: Box<[Mutex<Option<Weak<dyn Any + Send + Sync>>>]>,
-    /// The member leaves when it is dropped.
-    pub(super) _leave: DropGuard,
+    pub(super) owner: StoreOwner,
 }
 
 impl Store {

@@ -69,6 +69,7 @@ pub use self::{
     jobs::WorkCounts,
     kind::{CollectionKind, CommandContext},
     migration::MigratedFields,
+    open::StoreRole,
     port::Port,
     rows::RowChange,
     transacting::Transaction,

@@ -3,6 +3,7 @@
 use std::{
     any::TypeId,
     borrow::Cow,
+    collections::HashMap,
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
@@ -13,7 +14,7 @@ use super::{
     expiry_task::ExpiryTask,
     format::{declared_formats, fingerprint},
     machine::StoreMachine,
-    member::Store,
+    member::{Store, StoreOwner},
     meter::StoreMeter,
     migration::StoreMigration,
     spec::{FieldKind, FieldSpec},
@@ -24,6 +25,7 @@ use crate::{
         FailureCause, GroupConfig, GroupKey, GroupProfile, Groups, LeadershipPreference,
         MachineFactory, NewMemberParts, Title, format::DeclaredFormats,
     },
+    groups::{MemberState, timers::run_on_leader},
     id::UniqueId,
     network::Network,
     schema::sealed::ZoneLabel,
@@ -31,6 +33,17 @@ use crate::{
 };
 
 const KEY_CONTEXT: &str = "mosaik 2026 collection";
+
+/// The way in which a node takes part in a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreRole {
+    /// A member that may vote.
+    Writer,
+    /// A member that only follows the log.
+    Reader,
+    /// No member: it asks one.
+    Client,
+}
 
 /// The identity and fields of a store.
 pub(crate) struct StoreSpec<'a> {
@@ -69,6 +82,10 @@ impl StoreSpec<'_> {
         }
     }
 
+    fn field_kinds(&self) -> Vec<FieldKind> {
+        self.fields.iter().map(|field| field.kind).collect()
+    }
+
     fn kinds(&self) -> Vec<TypeId> {
         self.fields.iter().map(|field| (field.kind.kind)()).collect()
     }
@@ -83,10 +100,14 @@ impl StoreSpec<'_> {
     fn config(&self, config: &CollectionConfig, groups: &Groups, observer: bool) -> GroupConfig {
         let signature = UniqueId::hash_str("mosaik collection").derive(self.kind);
         let (mut key, mut validators) = (self.key(), config.validators.clone());
+        let mut client_validators = config.client_validators.clone();
         let zone = config.zone.as_ref().map(|zone| groups.zones().enter(zone));
         if let Some(zone) = &zone {
             key = key.in_zone(&zone.digest());
             validators.extend(zone.validators());
+            if !client_validators.is_empty() {
+                client_validators.extend(zone.validators());
+            }
         }
         let zone = zone.map(|zone| zone.label());
         let preference = match observer {
@@ -104,6 +125,7 @@ impl StoreSpec<'_> {
             expected_founders: config.expected_founders,
             snapshot_every: config.snapshot_every,
             validators,
+            client_validators,
             zone,
             preference,
             schema: fingerprint(self.fields),
@@ -127,17 +149,23 @@ fn life(network: &Network) -> u64 {
 }
 
 impl Store {
-    /// Joins a collection's group, or returns another handle to this node's existing member. If the
-    /// node cannot join, logs the error and returns a store that has already ended.
+    /// Joins a collection's group, or returns another handle to this node's existing member or client.
+    /// If the node cannot join, logs the error and returns a store that has already ended.
     pub(crate) fn open(
         network: &Network,
         spec: &StoreSpec<'_>,
         config: &CollectionConfig,
-        observer: bool,
+        role: StoreRole,
     ) -> Arc<Self> {
         let (checked, member_timeout) = (config.check(), config.member_timeout);
+        let (observer, life) = (role == StoreRole::Reader, life(network));
         let config = spec.config(config, network.groups(), observer);
-        let life = life(network);
+        if role == StoreRole::Client {
+            let key = config.key;
+            let client = network.groups().client(config, Some(key));
+            let core = client.connection.core.clone();
+            return Arc::new(Self::new(spec, life, core, StoreOwner::Client(client)));
+        }
         let create = |parts: NewMemberParts, tasks: Tasks| {
             Self::create(spec, life, member_timeout, parts, tasks)
         };
@@ -177,9 +205,9 @@ impl Store {
         parts: NewMemberParts,
         tasks: Tasks,
     ) -> (Self, MachineFactory) {
-        let NewMemberParts { core, leave } = parts;
-        let kinds: Vec<FieldKind> = spec.fields.iter().map(|field| field.kind).collect();
-        let published = Arc::new(FieldKind::publish(&kinds));
+        let NewMemberParts { core, leave, .. } = parts;
+        let store = Self::new(spec, life, core.clone(), StoreOwner::Member { _leave: leave });
+        let (kinds, published) = (spec.field_kinds(), store.published.clone());
         let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
         let visible = published.clone();
         let zone = core.config().zone;
@@ -187,41 +215,32 @@ impl Store {
             let machine = StoreMachine::new(&kinds, visible.clone(), tasks.clone());
             Box::new(machine.in_zone(zone).with_names(names.clone()).hide())
         });
-        let when = When::new(core.clone(), published.clone());
         let expiry_task = ExpiryTask {
             core: core.clone(),
             published: published.clone(),
             me: Owner { peer: core.local(), life },
             fields: spec.fields.len() as u64,
             member_timeout,
+            last_seen: HashMap::new(),
         };
-        core.tasks().spawn("collections.keeper", expiry_task.run());
+        run_on_leader(&core, "collections.keeper", move || expiry_task.clone());
         let group = *core.config().group_id();
         core.set_content(Arc::new(StoreMeter::new(group, published.clone(), spec.fields)));
         core.set_collection(Arc::new(StoreRows {
             fields: spec.fields.to_vec(),
             published: published.clone(),
         }));
-        let fields = spec.fields.len() as u64;
+        (store, factory)
+    }
+
+    fn new(spec: &StoreSpec<'_>, life: u64, core: Arc<MemberState>, owner: StoreOwner) -> Self {
+        let published = Arc::new(FieldKind::publish(&spec.field_kinds()));
+        let (when, fields) = (When::new(core.clone(), published.clone()), spec.fields.len() as u64);
         // Start from the current time, so that numbers exceed those of an earlier handle on this
         // node.
-        let now_us = core.discovery().date().timestamp_micros();
-        let next_assignment = AtomicU64::new(u64::try_from(now_us).unwrap_or(0));
+        let next_assignment = AtomicU64::new(core.now_us());
         let has_taken = spec.fields.iter().map(|_| Default::default()).collect();
         let shared = spec.fields.iter().map(|_| Default::default()).collect();
-        (
-            Self {
-                core,
-                published,
-                when,
-                fields,
-                life,
-                next_assignment,
-                has_taken,
-                shared,
-                _leave: leave,
-            },
-            factory,
-        )
+        Self { core, published, when, fields, life, next_assignment, has_taken, shared, owner }
     }
 }

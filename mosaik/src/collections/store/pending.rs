@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::member::Store;
 use crate::{
-    collections::error::Error,
+    collections::{error::Error, version::Version},
     groups::{
         CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind, MAX_COMMAND_BYTES,
         MemberState, Reply,
@@ -87,7 +87,25 @@ pub(super) fn refused<T>(invalid: InvalidCall, value: T) -> Error<T> {
     match invalid {
         InvalidCall::Encoding(error) => Error::Encoding(value, error),
         InvalidCall::TooLarge(size) => Error::TooLarge { value, size, limit: MAX_COMMAND_BYTES },
+        InvalidCall::Once(error) => Error::Once(value, error),
         InvalidCall::Empty | InvalidCall::TooMany => Error::Refused(value),
+    }
+}
+
+/// Returns the error of a call that has no response.
+pub(super) fn error_of<T>(core: &MemberState, outcome: CallOutcome, value: T) -> Error<T> {
+    match outcome {
+        CallOutcome::Offline => Error::Offline(value),
+        CallOutcome::Timeout => Error::Timeout(value),
+        CallOutcome::NotYet(needs) => Error::NotYet(value, core.formats().not_yet(needs)),
+        CallOutcome::Outdated(reason) => Error::Outdated(value, reason.into()),
+        CallOutcome::KeyRefused { error, .. } => Error::Once(value, error),
+        CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => Error::Refused(value),
+        CallOutcome::Applied { index, .. }
+        | CallOutcome::Lagging { index }
+        | CallOutcome::Undecodable { index }
+        | CallOutcome::Appended { index } => Error::Lagging(Version(index)),
+        CallOutcome::Lost => Error::Lost(value),
     }
 }
 
@@ -106,13 +124,8 @@ fn response_of(
             | CallOutcome::Appended { index },
         )) => Err(StoreCallError::Unknown(index)),
         Ok((_, CallOutcome::Lost)) => Err(StoreCallError::Unknown(Index::zero())),
-        Ok((_, CallOutcome::NotYet(needs))) => {
-            failed(Error::NotYet((), core.formats().not_yet(needs)))
-        }
-        Ok((_, CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. })) => {
-            failed(Error::Refused(()))
-        }
-        Ok((_, CallOutcome::Offline)) | Err(CallAbort::QueueFull) => failed(Error::Offline(())),
+        Ok((_, outcome)) => failed(error_of(&core, outcome, ())),
+        Err(CallAbort::QueueFull) => failed(Error::Offline(())),
         Err(CallAbort::Ended) => failed(Error::NetworkDown),
     }
 }

@@ -6,14 +6,14 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 
 use super::{
     change_buffer::{ChangeBuffer, ChangeLookup},
     kind::CollectionKind,
-    member::Store,
-    pending::{EncodedWrite, PendingCall, refused},
+    member::{Store, StoreOwner},
+    pending::{EncodedWrite, PendingCall, error_of, refused},
 };
 use crate::{
     collections::{
@@ -24,7 +24,9 @@ use crate::{
         wire::put_number,
         writing::{WriteOutcome, Writing},
     },
-    groups::{CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, Reply},
+    groups::{
+        CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, OnceKey, Reply,
+    },
     schema::{EncodeError, check_sent},
 };
 
@@ -43,6 +45,8 @@ pub(super) fn encode(
 pub struct Port<K: CollectionKind> {
     store: Arc<Store>,
     field: u32,
+    /// The key of every write through this port.
+    key: Option<OnceKey>,
     #[debug(skip)]
     kind: PhantomData<fn() -> K>,
     /// Keeps the state alive that the field's handles share, for kinds that need it.
@@ -52,11 +56,19 @@ pub struct Port<K: CollectionKind> {
 
 impl<K: CollectionKind> Port<K> {
     pub(crate) fn new(store: Arc<Store>, field: u32) -> Self {
-        Self { store, field, kind: PhantomData, shared: Arc::default() }
+        Self { store, field, key: None, kind: PhantomData, shared: Arc::default() }
     }
 
     pub(crate) fn store(&self) -> &Arc<Store> {
         &self.store
+    }
+
+    pub(crate) fn with_key(&self, key: OnceKey) -> Self {
+        Self { key: Some(key), ..self.clone() }
+    }
+
+    pub(super) fn key(&self) -> Option<&OnceKey> {
+        self.key.as_ref()
     }
 
     /// Returns the field number.
@@ -117,7 +129,7 @@ impl<K: CollectionKind> Port<K> {
     /// `value` to the caller.
     pub(crate) fn write<T: Value>(&self, value: T, command: EncodedWrite) -> Writing<Version, T> {
         let checked = check_sent(&value).and(command);
-        self.store.write(value, checked)
+        self.store.write(value, checked, self.key())
     }
 
     /// Like `write`, and also decodes the response.
@@ -127,12 +139,18 @@ impl<K: CollectionKind> Port<K> {
         command: EncodedWrite,
     ) -> Writing<(Version, A), T> {
         let checked = check_sent(&value).and(command);
-        self.store.call(value, checked, CallKind::Response, |store, version, reply, value| {
-            // This should not fail: a response arrives in this node's own types.
-            let response =
-                store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
-            Ok((version, response))
-        })
+        self.store.call(
+            value,
+            checked,
+            self.key(),
+            CallKind::Response,
+            |store, version, reply, value| {
+                // This should not fail: a response arrives in this node's own types.
+                let response =
+                    store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
+                Ok((version, response))
+            },
+        )
     }
 
     /// Like `write`, for a command that responds with whether it had an effect. `unchanged` makes the
@@ -144,24 +162,41 @@ impl<K: CollectionKind> Port<K> {
         unchanged: fn(T) -> Error<T>,
     ) -> Writing<Version, T> {
         let checked = check_sent(&value).and(command);
-        self.store.call(value, checked, CallKind::Response, move |_, version, reply, value| {
-            match reply.decode() {
+        self.store.call(
+            value,
+            checked,
+            self.key(),
+            CallKind::Response,
+            move |_, version, reply, value| match reply.decode() {
                 Ok(true) => Ok(version),
                 Ok(false) => Err(unchanged(value)),
                 Err(_) => Err(Error::Refused(value)),
-            }
-        })
+            },
+        )
     }
 }
 
 impl Store {
+    /// On a client: has a member run a command on a copy of its state, and returns the response.
+    pub(crate) async fn read_remote(&self, command: EncodedWrite) -> Result<Bytes, Error<()>> {
+        let command = command.map_err(|error| Error::Encoding((), error))?;
+        let StoreOwner::Client(client) = &self.owner else { return Err(Error::NetworkDown) };
+        let response =
+            self.core.tasks().until_cancelled(client.connection.read_collection(command));
+        response
+            .await
+            .ok_or(Error::NetworkDown)?
+            .map_err(|outcome| error_of(&self.core, outcome, ()))
+    }
+
     /// Submits an encoded command that includes its field number, and ignores its response.
     pub(crate) fn write<T: Clone + Send + Sync + 'static>(
         self: &Arc<Self>,
         value: T,
         command: EncodedWrite,
+        key: Option<&OnceKey>,
     ) -> Writing<Version, T> {
-        self.call(value, command, CallKind::Execute, |_, version, _, _| Ok(version))
+        self.call(value, command, key, CallKind::Execute, |_, version, _, _| Ok(version))
     }
 
     /// Submits an encoded command that includes its field number. `finish` reads its response.
@@ -169,11 +204,12 @@ impl Store {
         self: &Arc<Self>,
         value: T,
         command: EncodedWrite,
+        key: Option<&OnceKey>,
         kind: CallKind,
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> Writing<R, T> {
         let submitted = match command {
-            Ok(command) => self.core.submit(EncodedCall::One(command), kind),
+            Ok(command) => self.core.submit_once(EncodedCall::One(command), key, kind),
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
         // The future of a write keeps the collection open.
@@ -205,20 +241,8 @@ impl Store {
                     async move { self.outcome(call.resume(kind).await, kind, value, finish) };
                 return (Err(timeout), Some(Writing::new(rest)));
             }
-            Ok((_, CallOutcome::Offline)) | Err(CallAbort::QueueFull) => Error::Offline(value),
-            Ok((_, CallOutcome::NotYet(needs))) => {
-                Error::NotYet(value, self.core.formats().not_yet(needs))
-            }
-            Ok((_, CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. })) => {
-                Error::Refused(value)
-            }
-            Ok((
-                _,
-                CallOutcome::Lagging { index }
-                | CallOutcome::Undecodable { index }
-                | CallOutcome::Appended { index },
-            )) => Error::Lagging(Version(index)),
-            Ok((_, CallOutcome::Lost)) => Error::Lost(value),
+            Ok((_, outcome)) => error_of(&self.core, outcome, value),
+            Err(CallAbort::QueueFull) => Error::Offline(value),
             Err(CallAbort::Ended) => Error::NetworkDown,
         };
         (Err(error), None)
@@ -227,7 +251,11 @@ impl Store {
 
 impl<K: CollectionKind> Clone for Port<K> {
     fn clone(&self) -> Self {
-        Self { shared: self.shared.clone(), ..Self::new(self.store.clone(), self.field) }
+        Self {
+            shared: self.shared.clone(),
+            key: self.key.clone(),
+            ..Self::new(self.store.clone(), self.field)
+        }
     }
 }
 

@@ -17,7 +17,6 @@ use crate::{
         contract::Contract,
         meter::CallerMeter,
         protocol::{Response, prefix},
-        report::FunctionProfile,
         status::{HandlerConditions, When},
     },
     id::FunctionId,
@@ -175,19 +174,14 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let meter = Arc::new(CallerMeter::new(id, intent));
         inner.telemetry.add(meter.clone());
         let core = CallerState {
-            id,
-            name,
-            profile: FunctionProfile::of::<Req, Res, E>(zone, None),
             types,
             layout_id: prefix(&schema.as_ref().map_or(types, |schema| schema.layout_id())),
             schema,
-            functions: self.functions.clone(),
-            candidates: known,
             call_timeout: self.call_timeout,
             is_idempotent: self.is_idempotent,
             validators: of_handlers,
-            zone,
             meter,
+            ..CallerState::new::<Req, Res, E>(self.functions, id, name, zone, known)
         };
         Caller { core: Arc::new(core), when, types: PhantomData }
     }

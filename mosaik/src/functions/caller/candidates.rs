@@ -33,8 +33,8 @@ const UNKNOWN: Duration = Duration::from_secs(1);
 
 /// A peer that serves the function and satisfies the caller's conditions.
 #[derive(Clone, Debug)]
-pub(super) struct HandlerCandidate {
-    pub(super) entry: PeerEntry,
+pub(in crate::functions) struct HandlerCandidate {
+    pub(in crate::functions) entry: PeerEntry,
     /// The peer's rank by preferences; lower is better.
     rank: usize,
     /// False for this node while it is only the last of several choices.
@@ -108,7 +108,7 @@ impl HandlerCandidate {
 /// Chooses the next handler: one that is not avoided, has the best tags, and has about the lowest
 /// expected latency. Among several it takes the better of two random draws, which spreads the load
 /// without knowing what other callers have sent.
-pub(super) fn choose<'a>(
+pub(in crate::functions) fn choose<'a>(
     candidates: impl Iterator<Item = &'a HandlerCandidate> + Clone,
     random: &Random,
 ) -> Option<&'a HandlerCandidate> {
@@ -129,26 +129,26 @@ pub(super) fn choose<'a>(
 }
 
 /// A caller's requirements and preferences for handlers.
-pub(super) struct HandlerRequirements {
-    pub(super) name: Arc<str>,
-    pub(super) require: Vec<Require>,
-    pub(super) validators: Validators,
-    pub(super) preferences: Preferences,
+pub(in crate::functions) struct HandlerRequirements {
+    pub(in crate::functions) name: Arc<str>,
+    pub(in crate::functions) require: Vec<Require>,
+    pub(in crate::functions) validators: Validators,
+    pub(in crate::functions) preferences: Preferences,
 }
 
 /// Keeps the list of those that serve a function and satisfy a caller's conditions.
-pub(super) struct HandlerTracker {
-    pub(super) conditions: HandlerRequirements,
-    pub(super) discovery: Discovery,
-    pub(super) tasks: Tasks,
-    pub(super) deltas: PeerDeltas,
-    pub(super) roster: Roster,
-    pub(super) candidates: watch::Sender<Vec<HandlerCandidate>>,
+pub(in crate::functions) struct HandlerTracker {
+    pub(in crate::functions) conditions: HandlerRequirements,
+    pub(in crate::functions) discovery: Discovery,
+    pub(in crate::functions) tasks: Tasks,
+    pub(in crate::functions) deltas: PeerDeltas,
+    pub(in crate::functions) roster: Roster,
+    pub(in crate::functions) candidates: watch::Sender<Vec<HandlerCandidate>>,
 }
 
 impl HandlerTracker {
     /// Runs until the caller has gone.
-    pub(super) async fn run(mut self) {
+    pub(in crate::functions) async fn run(mut self) {
         let mut serving: BTreeMap<PeerId, PeerEntry> = BTreeMap::new();
         let mut granted: BTreeMap<PeerId, Expiration> = BTreeMap::new();
         loop {

@@ -32,7 +32,7 @@ impl Functions {
         }
         let builder = Builder::<(), (), ()>::new(self, Some(function.declaration.id));
         let caller = builder.build_with(function.fingerprint, None);
-        let (call, response) = caller.core.call(request, timeout).await?;
+        let (call, response) = caller.core.call(request, None, timeout).await?;
         let value = match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
                 let beginning = Responses::<(), ()>::of(call);

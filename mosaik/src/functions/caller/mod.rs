@@ -15,7 +15,12 @@ use tokio::time::Instant;
 
 use self::resolution::ResponseDecoder;
 pub use self::{builder::Builder, responses::Responses};
-pub(super) use self::{mismatch::MismatchLog, resolution::ResolutionCache, search::CallerState};
+pub(super) use self::{
+    candidates::{HandlerCandidate, HandlerRequirements, HandlerTracker, choose},
+    mismatch::MismatchLog,
+    resolution::ResolutionCache,
+    search::CallerState,
+};
 use super::{
     CallError, Streamed,
     error::Failure,
@@ -61,14 +66,7 @@ impl<Req: Sent, Res: Sent, E: Sent> Caller<Req, Res, E> {
         request: Req,
         timeout: Duration,
     ) -> Result<Res, CallError<E>> {
-        let (call, response) = self.core.call(self.core.encode(&request)?, timeout).await?;
-        call.exchange.conclude();
-        match CallResponseKind::split(&response) {
-            Some((CallResponseKind::Done, value)) => {
-                call.decoder.decode(CallResponseKind::Done, value).map_err(CallError::Decode)
-            }
-            other => Err(call.decoder.error_of(other)),
-        }
+        self.core.call_typed(request, None, timeout).await
     }
 }
 
@@ -80,7 +78,7 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
     /// See [`CallError`].
     pub async fn stream(&self, request: Req) -> Result<Responses<T, E>, CallError<E>> {
         let (begun, timeout) = (Instant::now(), self.core.call_timeout);
-        let (call, response) = self.core.call(self.core.encode(&request)?, timeout).await?;
+        let (call, response) = self.core.call(self.core.encode(&request)?, None, timeout).await?;
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
                 let left = timeout.saturating_sub(begun.elapsed());
@@ -103,6 +101,22 @@ impl CallerState {
     pub(super) fn handlers(&self) -> Vec<PeerId> {
         let candidates = self.candidates.borrow();
         candidates.iter().filter(|it| it.is_listed).map(|it| *it.entry.id()).collect()
+    }
+
+    pub(super) async fn call_typed<Req: Sent, Res: Sent, E: Sent>(
+        &self,
+        request: Req,
+        only: Option<PeerId>,
+        timeout: Duration,
+    ) -> Result<Res, CallError<E>> {
+        let (call, response) = self.call(self.encode(&request)?, only, timeout).await?;
+        call.exchange.conclude();
+        match CallResponseKind::split(&response) {
+            Some((CallResponseKind::Done, value)) => {
+                call.decoder.decode(CallResponseKind::Done, value).map_err(CallError::Decode)
+            }
+            other => Err(call.decoder.error_of(other)),
+        }
     }
 
     fn encode<Req: Sent, E>(&self, request: &Req) -> Result<Bytes, CallError<E>> {

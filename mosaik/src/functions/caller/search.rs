@@ -22,7 +22,7 @@ use crate::{
         contract::Validators,
         error::Failure,
         meter::CallerMeter,
-        protocol::{CallHeader, CallResponseKind, MAX_BYTES, prefix},
+        protocol::{CallHeader, CallResponseKind, MAX_BYTES, Response, prefix},
         report::FunctionProfile,
     },
     id::{FunctionId, PeerId},
@@ -81,6 +81,8 @@ pub(super) struct OpenCall {
 /// The attempts of one call so far.
 #[derive(Default)]
 struct Search {
+    /// The peer at which the call makes its one attempt, if the caller has chosen it.
+    only: Option<PeerId>,
     /// The peers tried in this round.
     attempted: Vec<PeerId>,
     /// The number of those at which the call is not to be tried again.
@@ -130,15 +132,41 @@ impl From<HandlerSkipReason> for Failure {
 }
 
 impl CallerState {
+    pub(in crate::functions) fn new<Req, Res: Response<Req, E>, E>(
+        functions: &Functions,
+        id: FunctionId,
+        name: Arc<str>,
+        zone: Option<&'static ZoneLabel>,
+        candidates: watch::Receiver<Vec<HandlerCandidate>>,
+    ) -> Self {
+        let schema = Res::schema();
+        Self {
+            id,
+            name,
+            profile: FunctionProfile::of::<Req, Res, E>(zone, None),
+            types: schema.fingerprint(),
+            layout_id: prefix(&schema.layout_id()),
+            schema: Some(schema),
+            functions: functions.clone(),
+            candidates,
+            call_timeout: functions.0.config.call_timeout,
+            is_idempotent: false,
+            validators: Vec::new(),
+            zone,
+            meter: Arc::new(CallerMeter::new(id, None)),
+        }
+    }
+
     /// Runs a call. Returns it with the first message of its response.
     pub(super) async fn call(
         &self,
         request: Bytes,
+        only: Option<PeerId>,
         time: Duration,
     ) -> Result<(OpenCall, Bytes), Failure> {
         let deadline = Instant::now() + time.min(LONGEST_CALL);
         let span = spans::call(&self.name, self.functions.0.tasks.ids());
-        let mut search = Search { trace: trace::context_for(&span), ..Search::default() };
+        let mut search = Search { only, trace: trace::context_for(&span), ..Search::default() };
         let found = timeout_at(deadline, self.find(&mut search, &request, deadline));
         let ended = self.functions.0.tasks.token();
         let found = ended.run_until_cancelled(found).instrument(span.clone()).await;
@@ -184,10 +212,15 @@ impl CallerState {
             let (next, is_last) = {
                 let known = candidates.borrow_and_update();
                 let fresh = known.iter().filter(|it| !search.attempted.contains(it.entry.id()));
+                let fresh =
+                    fresh.filter(|it| search.only.is_none_or(|only| only == *it.entry.id()));
                 let is_last = fresh.clone().count() <= 1;
                 (choose(fresh, &self.functions.0.random).cloned(), is_last)
             };
             let Some(candidate) = next else {
+                if search.only.is_some() {
+                    return Err(search.missed.take().map_or(Failure::Unavailable, Failure::from));
+                }
                 let is_hopeless = search.hopeless > 0 && search.hopeless == search.attempted.len();
                 if let Some(why) = search.missed.take_if(|_| is_hopeless) {
                     return Err(why.into());

@@ -41,7 +41,8 @@ pub(super) struct BackupFile {
 pub(super) enum BackupContent {
     /// As in version 1: the machine's own encoding of its state, after the command of this index.
     State(Index),
-    /// As in version 2: a snapshot and the entries after it, from a program without the machine's code.
+    /// As in version 2: a snapshot and the entries after it. It comes from a program without the
+    /// machine's code, or from a group with keys of calls or periodic timers, which the snapshot holds.
     Log,
 }
 
@@ -70,7 +71,6 @@ impl BackupFile {
     }
 
     /// Returns the body for [`BackupContent::Log`].
-    #[cfg(any(test, feature = "cli"))]
     pub(super) fn encode_log(snapshot: Option<&[u8]>, entries: &[(Term, LogPayload)]) -> Bytes {
         let mut body = Vec::new();
         let entries = entries.iter().map(|(term, entry)| (term.0, &entry.0[..]));

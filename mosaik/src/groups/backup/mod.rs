@@ -21,7 +21,7 @@ use super::{
     format::{Format, FormatBinding},
     raft::{RaftNode, SNAPSHOT_LIMIT, transmission_limit},
     replay::apply_log,
-    state::{self, Replica, StartState},
+    state::{self, Replica, ServiceState, StartState},
     worker::{catch_up, log_backup_part},
 };
 
@@ -91,13 +91,16 @@ impl MemberState {
             self.tasks().until_cancelled(encoded).await.ok_or(BackupError::GroupTerminated)??;
         let snapshot = snapshot
             .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))?;
-        let (index, version, state) = state::machine_state(&snapshot)
+        let (index, version, state, has_services) = state::machine_state(&snapshot)
             .map_err(|error| BackupError::State(error.to_string()))?;
         // Without a quorum, the state may still wait for its migration.
         let base = self.formats().log().map(|log| log.base);
         let format = self.format_of(&snapshot, version, base).ok_or(BackupError::Offline)?;
-        let (machine, content, body) =
-            (format.machine, BackupContent::State(index), limited(state)?);
+        let (content, body) = match has_services {
+            true => (BackupContent::Log, BackupFile::encode_log(Some(&snapshot), &[])),
+            false => (BackupContent::State(index), state),
+        };
+        let (machine, body) = (format.machine, limited(body)?);
         Ok((index, BackupFile { machine, format: Some(format), content, body }.encode().await))
     }
 
@@ -112,33 +115,39 @@ impl MemberState {
         state::logged_format(snapshot).or_else(|| unlogged.find(|it| it.version() == version))
     }
 
-    /// Returns the index of a backup's last command, and its state in the format `to`. It runs the
+    /// Returns the index of a backup's last command, and its state and that of its services in the format `to`. It runs the
     /// user's code, and may block.
     fn convert(
         &self,
         BackupFile { content, body, .. }: BackupFile,
         mut format: Arc<Format>,
         to: &FormatBinding,
-    ) -> Result<(Index, Bytes), BackupError> {
+    ) -> Result<(Index, Bytes, ServiceState), BackupError> {
         let replica = || {
             Ok::<_, BackupError>(self.replica_factory.get().ok_or(BackupError::GroupTerminated)?())
         };
-        let (index, state) = match content {
-            BackupContent::State(index) => (index, body),
+        let (index, state, mut services) = match content {
+            BackupContent::State(index) => (index, body, ServiceState::default()),
             BackupContent::Log => {
-                let (index, state);
-                (index, format, state) = state_after(replica()?.with_base(format), body)?;
-                (index, state)
+                let applied = state_after(replica()?.with_base(format), body)?;
+                let state = applied.machine().encode().map_err(|error| log_error(&error))?;
+                format = applied.format().clone();
+                (applied.applied().index(), state, applied.services())
             }
         };
         let declared = &self.config().formats;
-        let own = declared.own.id();
-        if declared.own.has_hook && to.agreed.id() == own && format.id() != own {
-            let state = replica()?.upgrade_state(&format, &state);
-            return Ok((index, limited(state.map_err(|it| BackupError::State(it.to_string()))?)?));
+        if format.id() != to.agreed.id() {
+            services.keys =
+                services.keys.translate(declared.command_translation(&to.agreed, &format).as_ref());
         }
-        let from = declared.bind(&format).expect("the format has been checked or applied");
-        Ok((index, limited(declared.convert_state(state, &from, to).map_err(BackupError::State)?)?))
+        let own = declared.own.id();
+        let state = if declared.own.has_hook && to.agreed.id() == own && format.id() != own {
+            replica()?.upgrade_state(&format, &state).map_err(|error| error.to_string())
+        } else {
+            let from = declared.bind(&format).expect("the format has been checked or applied");
+            declared.convert_state(state, &from, to)
+        };
+        Ok((index, limited(state.map_err(BackupError::State)?)?, services))
     }
 
     /// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
@@ -153,9 +162,9 @@ impl MemberState {
         let node = node.ok_or(BackupError::GroupTerminated)??;
         let (log, member) = (self.formats().log().ok_or(BackupError::Offline)?, self.clone());
         let prepared = self.tasks().blocking("groups.restore", move || {
-            let (index, state) = member.convert(file, format, &log.binding)?;
+            let backup = member.convert(file, format, &log.binding)?;
             let version = log.binding.agreed.version();
-            Ok::<_, BackupError>(StartState::of_backup(state, version, index, log.generation))
+            Ok::<_, BackupError>(StartState::of_backup(backup, version, log.generation))
         });
         let backup = prepared.await.ok_or(BackupError::GroupTerminated)??;
         let restored = self.tasks().until_cancelled(self.replicate(&node, &backup, progress)).await;
@@ -170,6 +179,9 @@ impl MemberState {
     ) -> Result<(), BackupError> {
         if !self.origin().is_new() {
             return Err(BackupError::NotNew);
+        }
+        if backup.has_services() {
+            self.formats().use_services().map_err(|it| BackupError::State(it.to_string()))?;
         }
         let applied = async {
             let (mut last, mut sent) = (Index::zero(), 0);
@@ -221,16 +233,15 @@ impl MemberState {
     }
 }
 
-/// Applies the log of a backup. Returns the index of its last command, and the state's format and
-/// bytes.
-fn state_after(replica: Replica, log: Bytes) -> Result<(Index, Arc<Format>, Bytes), BackupError> {
+/// Applies the log of a backup.
+fn state_after(replica: Replica, log: Bytes) -> Result<state::FrozenReplica, BackupError> {
     let malformed = BackupError::Damaged("its log is malformed");
     let (snapshot, entries) = BackupFile::decode_log(log).ok_or(malformed)?;
-    let failed =
-        |error: &dyn Display| BackupError::State(format!("its log cannot be applied: {error}"));
-    let applied = apply_log(replica, snapshot.as_deref(), &entries).map_err(|it| failed(&it))?;
-    let state = applied.machine().encode().map_err(|it| failed(&it))?;
-    Ok((applied.applied().index(), applied.format().clone(), state))
+    apply_log(replica, snapshot.as_deref(), &entries).map_err(|error| log_error(&error))
+}
+
+fn log_error(error: &dyn Display) -> BackupError {
+    BackupError::State(format!("its log cannot be applied: {error}"))
 }
 
 fn limited(state: Bytes) -> Result<Bytes, BackupError> {

@@ -326,7 +326,7 @@ impl BondHandshake {
         }
         if mismatch.is_of_format() && ours.formats.is_some() && theirs.formats.is_none() {
             let advice = "that node runs an earlier release of mosaik, which cannot follow a change of \
-                types: upgrade mosaik first, with unchanged types";
+                types, clients or `once`: upgrade mosaik first, with unchanged types";
             mismatch.detail =
                 Some(mismatch.detail.map_or(advice.into(), |it| format!("{it}; {advice}")));
         }

@@ -4,12 +4,13 @@ use bytes::Bytes;
 
 use crate::groups::{
     config::MAX_COMMAND_BYTES,
+    error::OnceError,
     format::Translation,
     index::Index,
     machine::Reply,
-    state::{EncodedRun, RunBuilder, SessionId, call_bytes, trace_bytes},
+    state::{CallKey, EncodedRun, RunBuilder, SessionId, call_bytes, trace_bytes},
 };
-use crate::schema::evolution::{ConvertError, Fidelity};
+use crate::schema::evolution::Fidelity;
 
 /// The commands of one call, each encoded: applied together, or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub(crate) enum EncodedCall {
     Many(Vec<Bytes>),
     /// A call and its encoded trace context. Boxed, so that other calls are no larger for it.
     Traced(Box<(Self, Bytes)>),
+    /// A call that the group applies once for this key.
+    Keyed(Box<(Self, CallKey)>),
 }
 
 impl EncodedCall {
@@ -34,11 +37,24 @@ impl EncodedCall {
             Self::One(command) => std::slice::from_ref(command),
             Self::Many(commands) => commands,
             Self::Traced(traced) => traced.0.commands(),
+            Self::Keyed(keyed) => keyed.0.commands(),
+        }
+    }
+
+    pub(super) fn has_key(&self) -> bool {
+        match self {
+            Self::Traced(traced) => traced.0.has_key(),
+            call => matches!(call, Self::Keyed(_)),
         }
     }
 
     /// Converts the call to the agreed format. The error names what that lacks.
     pub(super) fn translate(&self, down: &Translation) -> Result<Self, Box<str>> {
+        match self {
+            Self::Traced(it) => return Ok(it.0.translate(down)?.with_trace(it.1.clone())),
+            Self::Keyed(it) => return Ok(Self::Keyed(Box::new((it.0.translate(down)?, it.1)))),
+            Self::One(_) | Self::Many(_) => {}
+        }
         let fidelity = Fidelity::Lossless;
         #[cfg(any(test, feature = "faults"))]
         let fidelity = {
@@ -46,19 +62,8 @@ impl EncodedCall {
             if is_present(Fault::DropsNewFields) { Fidelity::Lossy } else { fidelity }
         };
         let call =
-            Self::Many(down.sent_commands(self.commands(), fidelity).map_err(
-                |error| match error {
-                    ConvertError::Exceeds(limit) => limit.to_string(),
-                    ConvertError::Malformed(error) => {
-                        format!("a value that is not converted ({error})")
-                    }
-                },
-            )?);
-        match self {
-            _ if call.bytes() > MAX_COMMAND_BYTES => Err("a shorter encoding".into()),
-            Self::Traced(traced) => Ok(call.with_trace(traced.1.clone())),
-            _ => Ok(call),
-        }
+            Self::Many(down.sent_commands(self.commands(), fidelity).map_err(|it| it.needs())?);
+        if call.bytes() > MAX_COMMAND_BYTES { Err("a shorter encoding".into()) } else { Ok(call) }
     }
 
     /// Returns a call that takes as many indices, and that every machine rejects.
@@ -73,6 +78,10 @@ impl EncodedCall {
             Self::Traced(traced) => {
                 traced.0.add_to(run);
                 run.trace_last(&traced.1);
+            }
+            Self::Keyed(keyed) => {
+                keyed.0.add_to(run);
+                run.key_last(&keyed.1);
             }
         }
     }
@@ -90,6 +99,7 @@ impl EncodedCall {
             Self::One(command) => call_bytes(count, [command.len()].into_iter()),
             Self::Many(commands) => call_bytes(count, commands.iter().map(Bytes::len)),
             Self::Traced(traced) => traced.0.bytes() + trace_bytes(&traced.1),
+            Self::Keyed(keyed) => keyed.0.bytes(),
         }
     }
 }
@@ -132,6 +142,10 @@ pub(crate) enum CallOutcome {
     Panicked { index: Index, message: Box<str> },
     /// Not sent, because it needs this part of a format that is not agreed yet.
     NotYet(Box<str>),
+    /// Not applied, because this client's types are too old, for this reason.
+    Outdated(Box<str>),
+    /// Committed, and refused for its key.
+    KeyRefused { index: Index, error: OnceError },
     /// Timed out before it was sent, and will not be applied.
     Offline,
     /// Timed out after it was sent, and may still be applied.

@@ -7,15 +7,17 @@
 //! it was sent.
 
 mod call;
+mod once;
+mod outcomes;
 mod pending;
 mod queue;
 mod table;
 #[cfg(test)]
 mod tests;
 
-pub use self::pending::Pending;
 pub(crate) use self::{
     call::{CallOutcome, EncodedCall, Kind},
-    queue::{Queue, SubmittedCall, Waiter},
-    table::{CallNotifications, CallTable},
+    outcomes::ClientOutcomes,
+    queue::{Queue, SubmittedCall},
 };
+pub use self::{once::OnceKey, pending::Pending};

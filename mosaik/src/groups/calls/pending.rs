@@ -1,9 +1,7 @@
 //! The handle to a command that timed out.
 
-use std::sync::Arc;
-
 use crate::groups::{
-    committed::CommittedMany, error::CommandError, group::TypedMember, machine::StateMachine,
+    committed::CommittedMany, error::CommandError, group::CommandSender, machine::StateMachine,
 };
 
 /// A command that timed out and may still be applied. See [`CommandError::Timeout`].
@@ -12,7 +10,7 @@ use crate::groups::{
 #[derive(derive_more::Debug)]
 pub struct Pending<M: StateMachine> {
     #[debug(skip)]
-    pub(crate) shared: Arc<TypedMember<M>>,
+    pub(crate) sender: CommandSender<M>,
     pub(crate) id: u64,
     /// The number of commands in the call.
     #[debug(skip)]
@@ -33,14 +31,14 @@ impl<M: StateMachine> Pending<M> {
     /// [`CommandError::Lost`] if the group has forgotten this node's client session meanwhile.
     pub async fn retry(mut self) -> Result<CommittedMany<M::Response>, CommandError<M>> {
         self.kept = false;
-        self.shared.clone().resume(self.id, self.count).await
+        self.sender.clone().resume(self.id, self.count).await
     }
 }
 
 impl<M: StateMachine> Drop for Pending<M> {
     fn drop(&mut self) {
         if self.kept {
-            self.shared.core().queue().forget(self.id);
+            self.sender.core().queue().forget(self.id);
         }
     }
 }

@@ -174,6 +174,11 @@ impl Queue {
         Some(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
 
+    /// Returns true if no call is outstanding.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.calls.lock().len() == 0
+    }
+
     /// Returns true if the group has ended on this node.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Relaxed)
@@ -213,6 +218,10 @@ impl Queue {
             self.update(|_, notifications| *notifications = refused);
         }
         batch
+    }
+
+    pub(crate) fn set_refuses_keys(&self, refuses: bool) {
+        self.calls.lock().set_refuses_keys(refuses);
     }
 
     pub(crate) fn rewind(&self) {

@@ -7,9 +7,10 @@ use tokio::time::Instant;
 
 use super::call::{Batch, CallOutcome, EncodedCall, Kind};
 use crate::groups::{
-    format::Translation,
+    error::OnceError,
+    format::{SERVICES, Translation},
     index::Index,
-    state::{RunBuilder, SessionId},
+    state::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, RunBuilder, SessionId},
 };
 
 #[derive(Debug)]
@@ -61,6 +62,8 @@ pub(crate) struct CallTable<W> {
     kept_outcomes: HashMap<u64, CallOutcome>,
     /// The generation of the agreed format, and the way to it from this node's own.
     format: (u8, Option<Translation>),
+    /// True while a member of an earlier release is bonded, which cannot read a key.
+    refuses_keys: bool,
     /// The calls that [`CallTable::take`] has refused.
     refused: CallNotifications<W>,
 }
@@ -78,6 +81,7 @@ impl<W> Default for CallTable<W> {
             deadlines: VecDeque::new(),
             kept_outcomes: HashMap::new(),
             format: (0, None),
+            refuses_keys: false,
             refused: Vec::new(),
         }
     }
@@ -195,6 +199,19 @@ impl<W> CallTable<W> {
         self.lose(notifications)
     }
 
+    /// Ends the session, and completes all calls with `outcome`. None of them may have been applied.
+    pub(crate) fn refuse_all(
+        &mut self,
+        outcome: &CallOutcome,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        self.close();
+        self.bytes = 0;
+        for held in std::mem::take(&mut self.unsent) {
+            held.complete(outcome.clone(), notifications, &mut self.kept_outcomes);
+        }
+    }
+
     /// Returns true if a call that was sent in this session is outstanding.
     pub(crate) fn is_under_way(&self) -> bool {
         !self.sent.is_empty()
@@ -216,8 +233,12 @@ impl<W> CallTable<W> {
         self.rewind();
     }
 
+    pub(crate) fn set_refuses_keys(&mut self, refuses: bool) {
+        self.refuses_keys = refuses;
+    }
+
     /// Returns the commands of an outstanding call, in this node's own format.
-    pub(crate) fn commands(&self, number: u64) -> Option<&[Bytes]> {
+    fn commands(&self, number: u64) -> Option<&[Bytes]> {
         Some(self.sent[self.position(number)?].call.commands())
     }
 
@@ -257,8 +278,9 @@ impl<W> CallTable<W> {
     /// there is none.
     fn promote(&mut self) -> bool {
         while let Some(held) = self.unsent.pop_front() {
-            let Some(needs) = self.format.1.as_ref().and_then(|it| held.call.translate(it).err())
-            else {
+            let lacking = || self.format.1.as_ref().and_then(|it| held.call.translate(it).err());
+            let is_held = self.refuses_keys && held.call.has_key();
+            let Some(needs) = is_held.then(|| SERVICES.into()).or_else(lacking) else {
                 self.sent.push_back(OutstandingCall { was_sent: true, ..held });
                 return true;
             };
@@ -306,6 +328,54 @@ impl<W> CallTable<W> {
         }
     }
 
+    /// Acts on an outcome of this session. `last` is the index of the last applied command.
+    pub(crate) fn resolve(
+        &mut self,
+        ApplyOutcome { sequence, index, kind, .. }: ApplyOutcome,
+        last: Index,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        use ApplyOutcomeKind::*;
+        let refused = |error| CallOutcome::KeyRefused { index, error };
+        let resolved = match kind {
+            Executed(response) | Repeated(response) => match response {
+                MachineResponse::Applied(reply) => CallOutcome::Applied { index, reply },
+                MachineResponse::Unencodable => CallOutcome::Undecodable { index },
+                MachineResponse::Undecodable => CallOutcome::Rejected { index },
+                MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
+                MachineResponse::KeyReused => refused(OnceError::KeyReused),
+                MachineResponse::KeysFull => refused(OnceError::Full),
+            },
+            Gap { expected } => return self.rewind_to(expected),
+            Forgotten => CallOutcome::Lagging { index: last },
+            // After `Closed` the incarnation has ended, and the calls are sent again in the next.
+            Closed | Opened | UnknownSession => return,
+        };
+        self.complete(sequence, resolved, notifications);
+    }
+
+    /// Converts a response to this node's own format. `up` returns `None` if there is no way to it.
+    pub(crate) fn translate_outcome(
+        &self,
+        outcome: &mut ApplyOutcome,
+        up: impl FnOnce() -> Option<Option<Translation>>,
+    ) {
+        let (ApplyOutcomeKind::Executed(response) | ApplyOutcomeKind::Repeated(response)) =
+            &mut outcome.kind
+        else {
+            return;
+        };
+        let MachineResponse::Applied(reply) = response else { return };
+        let translated = match up() {
+            Some(None) => return,
+            Some(Some(up)) => {
+                self.commands(outcome.sequence).and_then(|it| up.reply(it, reply.as_bytes()).ok())
+            }
+            None => None,
+        };
+        *response = translated.map_or(MachineResponse::Unencodable, MachineResponse::Applied);
+    }
+
     /// Completes the call with this sequence number. Calls are applied in order, so earlier calls
     /// that are still outstanding complete as `Lagging` at this call's index.
     pub(crate) fn complete(
@@ -321,8 +391,10 @@ impl<W> CallTable<W> {
             | CallOutcome::Rejected { index }
             | CallOutcome::Appended { index }
             | CallOutcome::Panicked { index, .. }
+            | CallOutcome::KeyRefused { index, .. }
             | CallOutcome::Lagging { index } => *index,
             CallOutcome::NotYet(_)
+            | CallOutcome::Outdated(_)
             | CallOutcome::Offline
             | CallOutcome::Timeout
             | CallOutcome::Lost => Index::zero(),

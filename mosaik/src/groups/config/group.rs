@@ -44,6 +44,8 @@ pub struct GroupConfig {
     pub(crate) expected_founders: Option<usize>,
     pub(crate) snapshot_every: u64,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
+    /// The validators of clients without the key; empty if there are no such clients.
+    pub(crate) client_validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) preference: LeadershipPreference,
     /// The fingerprint of the commands and responses, which a release without formats compares.
     pub(crate) schema: UniqueId,

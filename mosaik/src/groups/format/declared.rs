@@ -234,6 +234,15 @@ impl DeclaredFormats {
         (self.translate)(reader, writer).map(Some).map_err(FormatRefusal::Unreadable)
     }
 
+    /// Like [`Self::translation`] between different formats; `None` unless commands mean the same in both.
+    pub(crate) fn command_translation(
+        &self,
+        reader: &Format,
+        writer: &Format,
+    ) -> Option<Translation> {
+        self.translation(reader, writer).ok()?.filter(|_| Self::shares_commands(reader, writer))
+    }
+
     /// Returns true if the formats differ, and `reader` holds all of `writer`.
     pub(crate) fn holds(&self, reader: &Format, writer: &Format) -> bool {
         let translation = self.translation(reader, writer).ok().flatten();

@@ -5,12 +5,16 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    DeclaredFormats, Format, FormatBinding, FormatId, FormatRefusal, Upgrade, UpgradeHold,
+    DeclaredFormats, Format, FormatBinding, FormatId, FormatRefusal, HoldReason, Upgrade,
+    UpgradeHold,
 };
-use crate::util::sync::Mutex;
+use crate::{id::PeerId, util::sync::Mutex};
 
 /// The most formats of peers that are kept. Beyond it one is forgotten, and sent again when needed.
 const MAX_KNOWN: usize = 32;
+
+/// The [`NotYet::needs`] of a call that a member of an earlier release holds back.
+pub(crate) const SERVICES: &str = "a release of mosaik with clients and `once`";
 
 /// The formats of a member, as it announces them in its handshake and its status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +110,10 @@ struct MemberFormatsState {
     has_failed_trial: bool,
     /// The reason why this program cannot follow its log.
     refusal: Option<String>,
+    /// The bonded peers that run a release without formats and services.
+    earlier_releases: Vec<PeerId>,
+    /// True if the log has, or is about to get, an entry that those cannot read.
+    has_services: bool,
 }
 
 impl MemberFormats {
@@ -146,7 +154,34 @@ impl MemberFormats {
 
     /// Returns true unless the log is one that a release without formats can share.
     pub(crate) fn has_evolved(&self) -> bool {
-        self.log().is_some_and(|log| log.generation > 0 || log.binding.up.is_some())
+        let MemberFormatsState { log, has_services, .. } = &*self.state.lock();
+        *has_services
+            || log.as_ref().is_some_and(|(log, _)| log.generation > 0 || log.binding.up.is_some())
+    }
+
+    pub(crate) fn set_earlier_releases(&self, peers: Vec<PeerId>) {
+        self.state.lock().earlier_releases = peers;
+    }
+
+    /// Records that the log has an entry for a client, a key or a timer.
+    pub(crate) fn set_has_services(&self) {
+        self.state.lock().has_services = true;
+    }
+
+    /// Returns true if a member of an earlier release is bonded, which could not read such an entry.
+    pub(crate) fn holds_services(&self) -> bool {
+        let state = self.state.lock();
+        !state.has_services && !state.earlier_releases.is_empty()
+    }
+
+    /// At a serving member: allows such an entry unless it is held. From then on, earlier releases are
+    /// refused.
+    pub(crate) fn use_services(&self) -> Result<(), NotYet> {
+        let mut state = self.state.lock();
+        state.has_services |= state.earlier_releases.is_empty();
+        let is_allowed = state.has_services;
+        drop(state);
+        is_allowed.then_some(()).ok_or_else(|| self.not_yet(SERVICES.into()))
     }
 
     pub(crate) fn is_upgraded(&self) -> bool {
@@ -210,7 +245,13 @@ impl MemberFormats {
     }
 
     pub(crate) fn not_yet(&self, needs: Box<str>) -> NotYet {
-        NotYet { needs: needs.into(), holds: self.holds() }
+        let earlier = self.state.lock().earlier_releases.clone();
+        let hold = |peer| UpgradeHold { peer, reason: HoldReason::EarlierRelease };
+        let holds = match &*needs == SERVICES && !earlier.is_empty() {
+            true => earlier.into_iter().map(hold).collect(),
+            false => self.holds(),
+        };
+        NotYet { needs: needs.into(), holds }
     }
 
     pub(crate) fn status(&self) -> Option<UpgradeStatus> {

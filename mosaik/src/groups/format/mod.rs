@@ -10,7 +10,7 @@ mod translate;
 
 pub(crate) use declared::{DeclaredFormats, FormatBinding, FormatRefusal};
 pub(crate) use description::{Format, FormatId, FormatPart, MAX_FORMAT_BYTES};
-pub(crate) use member::{FormatClaim, LogFormats, MemberFormats};
+pub(crate) use member::{FormatClaim, LogFormats, MemberFormats, SERVICES};
 pub use member::{NotYet, UpgradeStatus};
 pub use switch::{HoldReason, Upgrade, UpgradeHold};
 pub(crate) use switch::{SwitchDecision, SwitchView};

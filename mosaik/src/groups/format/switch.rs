@@ -56,6 +56,8 @@ pub enum HoldReason {
     LostMembers,
     /// Its migration or `on_upgrade` has failed on a copy of a state in memory.
     MigrationFails,
+    /// It runs a release of mosaik without [clients and `once`](crate::guide::services).
+    EarlierRelease,
 }
 
 impl HoldReason {
@@ -72,6 +74,7 @@ impl HoldReason {
             Self::ByHand => "upgrades by hand",
             Self::LostMembers => "waits for the members that were lost",
             Self::MigrationFails => "has a migration that fails",
+            Self::EarlierRelease => "runs an earlier release",
         }
     }
 }

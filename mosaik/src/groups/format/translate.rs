@@ -8,13 +8,14 @@ use super::Format;
 use crate::{
     groups::{
         machine::{Reply, split_responses},
+        outbox::command::OutboxCommand,
         replay::{RecordedCall, RecordedResponse},
         state::{CallsReader, encode_commands},
     },
     schema::{
         DecodeError,
         evolution::{
-            Conversion, ConvertError, Fidelity, Incompatibility, ReadLimit, ReadLimitKind,
+            Conversion, ConvertError, Fidelity, Incompatibility, Layout, ReadLimit, ReadLimitKind,
         },
         varint,
     },
@@ -174,8 +175,9 @@ fn with_reply<'a>(
 /// The roles of the layouts of a state machine.
 const ROLES: [&str; 3] = ["command", "response", "state"];
 
-/// Translates a `#[group_state]`, whose commands, responses and state are serde types.
-struct MachineTranslator([Conversion; 3]);
+/// Translates a `#[group_state]`, whose commands, responses and state are serde types. It also has the
+/// layout of the reader's state.
+struct MachineTranslator([Conversion; 3], Arc<Layout>);
 
 /// The [`Translate`] of state machines.
 pub(crate) fn translate_machine(
@@ -190,15 +192,29 @@ pub(crate) fn translate_machine(
         );
         verdict.map_err(|it| RoleIncompatibility(ROLES[at].into(), Box::new(it)))
     };
-    Ok(Translation(Arc::new(MachineTranslator([conversion(0)?, conversion(1)?, conversion(2)?]))))
+    let conversions = [conversion(0)?, conversion(1)?, conversion(2)?];
+    let state = Arc::clone(&reader.parts[0].layouts[2]);
+    Ok(Translation(Arc::new(MachineTranslator(conversions, state))))
 }
 
 impl Translator for MachineTranslator {
     fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult {
-        self.0[0].convert(command, fidelity, out)
+        match OutboxCommand::decode(command) {
+            None => return self.0[0].convert(command, fidelity, out),
+            Some(it) if self.1.has_field(&it.outbox) => out.extend_from_slice(command),
+            Some(OutboxCommand { outbox, .. }) => {
+                let limit = ReadLimit { path: format!("`{outbox}`"), kind: ReadLimitKind::Field };
+                return Err(ConvertError::Exceeds(Box::new(limit)));
+            }
+        }
+        Ok(())
     }
 
-    fn response(&self, _: &[u8], response: &[u8], out: &mut BytesMut) -> ConvertResult {
+    fn response(&self, command: &[u8], response: &[u8], out: &mut BytesMut) -> ConvertResult {
+        if OutboxCommand::decode(command).is_some() {
+            out.extend_from_slice(response);
+            return Ok(());
+        }
         self.0[1].convert(response, Fidelity::Lossy, out)
     }
 

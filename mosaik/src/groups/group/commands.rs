@@ -1,11 +1,11 @@
 //! Encodes and queues commands, and turns their outcomes into responses or errors.
 
-use std::sync::Arc;
+use std::{marker::PhantomData, sync::Arc};
 
-use super::{CallAbort, Group, InvalidCall, StartedCall, TypedMember};
+use super::{CallAbort, Group, InvalidCall, MemberState, StartedCall};
 use crate::{
     groups::{
-        calls::{CallOutcome, EncodedCall, Kind, Pending},
+        calls::{CallOutcome, EncodedCall, Kind, OnceKey, Pending},
         committed::{Committed, CommittedMany},
         config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
         error::CommandError,
@@ -36,14 +36,24 @@ impl<M: StateMachine> Group<M> {
     + Sync
     + 'static
     + use<M> {
-        let started = self.shared().submit_one(&command, Kind::Execute);
-        let shared = self.shared().clone();
-        async move {
-            let (index, reply) = shared.wait_applied(started, 1, || vec![command]).await?;
-            let response = shared.within_zone(|| reply.decode()).ok().filter(round_trips);
-            let response = response.ok_or(CommandError::Undecodable { index })?;
-            Ok(Committed::new(index, response))
-        }
+        self.sender().execute(command, None)
+    }
+
+    /// Like [`Group::execute`], but the group applies the command once for this [key](OnceKey), and
+    /// returns its first response to every repetition.
+    ///
+    /// # Errors
+    /// [`CommandError::Once`] if the key is refused; for the rest see [`CommandError`].
+    pub fn execute_once<K: Into<OnceKey>>(
+        &self,
+        key: K,
+        command: M::Command,
+    ) -> impl Future<Output = Result<Committed<M::Response>, CommandError<M>>>
+    + Send
+    + Sync
+    + 'static
+    + use<M, K> {
+        self.sender().execute(command, Some(&key.into()))
     }
 
     /// Executes a batch of commands atomically: all in order with nothing in between, or none. A
@@ -63,14 +73,7 @@ impl<M: StateMachine> Group<M> {
     where
         I: IntoIterator<Item = M::Command>,
     {
-        let commands: Vec<M::Command> = commands.into_iter().collect();
-        let started = self.shared().submit_many(&commands, Kind::Execute);
-        let shared = self.shared().clone();
-        async move {
-            let count = commands.len();
-            let (index, reply) = shared.wait_applied(started, count, || commands).await?;
-            shared.decode_many(index, &reply, count)
-        }
+        self.sender().execute_many(commands.into_iter().collect())
     }
 
     /// Submits a command and waits only until the leader has appended it to its log. If that leader
@@ -84,9 +87,9 @@ impl<M: StateMachine> Group<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<Index, CommandError<M>>> + Send + Sync + 'static + use<M> {
-        let started = self.shared().submit_one(&command, Kind::Feed);
-        let shared = self.shared().clone();
-        async move { shared.wait_appended(started, 1, || vec![command]).await }
+        let sender = self.sender();
+        let started = sender.submit_one(&command, None, Kind::Feed);
+        async move { sender.wait_appended(started, 1, || vec![command]).await }
     }
 
     /// Like [`Group::feed`], for an atomic batch with the limits of [`Group::execute_many`].
@@ -102,17 +105,66 @@ impl<M: StateMachine> Group<M> {
         I: IntoIterator<Item = M::Command>,
     {
         let commands: Vec<M::Command> = commands.into_iter().collect();
-        let started = self.shared().submit_many(&commands, Kind::Feed);
-        let shared = self.shared().clone();
+        let sender = self.sender();
+        let started = sender.submit_many(&commands, Kind::Feed);
         async move {
             let count = commands.len();
-            let first = shared.wait_appended(started, count, || commands).await?;
+            let first = sender.wait_appended(started, count, || commands).await?;
             Ok(first..=first + (count as u64).saturating_sub(1))
         }
     }
+
+    fn sender(&self) -> CommandSender<M> {
+        CommandSender::new(self.core().clone())
+    }
 }
 
-impl<M: StateMachine> TypedMember<M> {
+/// Submits the commands of a member or a client.
+pub(crate) struct CommandSender<M>(Arc<MemberState>, PhantomData<fn() -> M>);
+
+impl<M> Clone for CommandSender<M> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone(), PhantomData)
+    }
+}
+
+impl<M: StateMachine> CommandSender<M> {
+    pub(crate) fn new(core: Arc<MemberState>) -> Self {
+        Self(core, PhantomData)
+    }
+
+    pub(crate) fn core(&self) -> &MemberState {
+        &self.0
+    }
+
+    pub(crate) fn execute(
+        self,
+        command: M::Command,
+        key: Option<&OnceKey>,
+    ) -> impl Future<Output = Result<Committed<M::Response>, CommandError<M>>> + Send + Sync + use<M>
+    {
+        let started = self.submit_one(&command, key, Kind::Execute);
+        async move {
+            let (index, reply) = self.wait_applied(started, 1, || vec![command]).await?;
+            let response = self.within_zone(|| reply.decode()).ok().filter(round_trips);
+            let response = response.ok_or(CommandError::Undecodable { index })?;
+            Ok(Committed::new(index, response))
+        }
+    }
+
+    pub(crate) fn execute_many(
+        self,
+        commands: Vec<M::Command>,
+    ) -> impl Future<Output = Result<CommittedMany<M::Response>, CommandError<M>>> + Send + Sync + use<M>
+    {
+        let started = self.submit_many(&commands, Kind::Execute);
+        async move {
+            let count = commands.len();
+            let (index, reply) = self.wait_applied(started, count, || commands).await?;
+            self.decode_many(index, &reply, count)
+        }
+    }
+
     /// Runs an encoding or decoding step in the group's trust zone.
     fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
         sealed::within(self.core().config().zone, run)
@@ -130,10 +182,15 @@ impl<M: StateMachine> TypedMember<M> {
         Ok(CommittedMany::new(index, responses))
     }
 
-    fn submit_one(&self, command: &M::Command, kind: Kind) -> Result<StartedCall, InvalidCall> {
+    fn submit_one(
+        &self,
+        command: &M::Command,
+        key: Option<&OnceKey>,
+        kind: Kind,
+    ) -> Result<StartedCall, InvalidCall> {
         let command = self.within_zone(|| schema::encode_sent(command));
         let command = command.map_err(InvalidCall::Encoding)?;
-        self.core().submit(EncodedCall::One(command), kind)
+        self.core().submit_once(EncodedCall::One(command), key, kind)
     }
 
     fn submit_many(&self, commands: &[M::Command], kind: Kind) -> Result<StartedCall, InvalidCall> {
@@ -156,6 +213,7 @@ impl<M: StateMachine> TypedMember<M> {
             Err(InvalidCall::Encoding(error)) => {
                 return Err(CommandError::Encoding(commands(), error));
             }
+            Err(InvalidCall::Once(error)) => return Err(CommandError::Once(commands(), error)),
             Err(InvalidCall::TooMany) => {
                 return Err(CommandError::TooMany { commands: commands(), limit: MAX_COMMANDS });
             }
@@ -172,7 +230,7 @@ impl<M: StateMachine> TypedMember<M> {
     }
 
     async fn wait_applied(
-        self: &Arc<Self>,
+        &self,
         started: Result<StartedCall, InvalidCall>,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
@@ -185,7 +243,7 @@ impl<M: StateMachine> TypedMember<M> {
     }
 
     async fn wait_appended(
-        self: &Arc<Self>,
+        &self,
         started: Result<StartedCall, InvalidCall>,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
@@ -198,7 +256,7 @@ impl<M: StateMachine> TypedMember<M> {
     }
 
     fn failed(
-        self: &Arc<Self>,
+        &self,
         id: u64,
         outcome: CallOutcome,
         count: usize,
@@ -207,7 +265,7 @@ impl<M: StateMachine> TypedMember<M> {
         match outcome {
             CallOutcome::Offline => CommandError::Offline(commands()),
             CallOutcome::Timeout => {
-                CommandError::Timeout(Pending { shared: self.clone(), id, count, kept: true })
+                CommandError::Timeout(Pending { sender: self.clone(), id, count, kept: true })
             }
             CallOutcome::Lagging { index } => CommandError::Lagging { index },
             CallOutcome::Panicked { index, message } => {
@@ -217,6 +275,8 @@ impl<M: StateMachine> TypedMember<M> {
             CallOutcome::NotYet(needs) => {
                 CommandError::NotYet(commands(), self.core().formats().not_yet(needs))
             }
+            CallOutcome::Outdated(reason) => CommandError::Outdated(commands(), reason.into()),
+            CallOutcome::KeyRefused { error, .. } => CommandError::Once(commands(), error),
             CallOutcome::Lost => CommandError::Lost,
             // `Applied` and `Appended` get here only for the other kind of call; the response is
             // unknown.
@@ -228,7 +288,7 @@ impl<M: StateMachine> TypedMember<M> {
 
     /// Resumes waiting for a call that timed out.
     pub(crate) async fn resume(
-        self: Arc<Self>,
+        self,
         id: u64,
         count: usize,
     ) -> Result<CommittedMany<M::Response>, CommandError<M>> {

@@ -13,10 +13,11 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 use crate::{
     discovery::Discovery,
+    functions::UnlistedHandler,
     groups::{
         StorageError,
         bonds::{BondHandle, BondedPeer},
-        calls::Queue,
+        calls::{ClientOutcomes, Queue},
         config::GroupConfig,
         content::CollectionContent,
         error::OperateError,
@@ -90,7 +91,8 @@ pub(crate) struct MemberStateParts {
     pub(crate) tasks: Tasks,
 }
 
-/// The part of a member's shared state that does not depend on the state machine's type.
+/// The part of a member's shared state that does not depend on the state machine's type. A client has
+/// one too, without a worker or a Raft node.
 #[derive(derive_more::Debug)]
 #[debug("MemberState({:?}, {:?})", config.group_id(), *leader_status.borrow())]
 pub(crate) struct MemberState {
@@ -101,6 +103,9 @@ pub(crate) struct MemberState {
     /// Sorted by peer id.
     bonds: watch::Sender<Arc<Vec<BondedPeer>>>,
     queue: Arc<Queue>,
+    client_outcomes: ClientOutcomes,
+    /// The functions that the member serves to clients.
+    handlers: Mutex<Vec<UnlistedHandler>>,
     /// The client session of this node's calls. The incarnation may not know it yet.
     session: AtomicU64,
     node: ArcSwapOption<RaftNode>,
@@ -147,6 +152,8 @@ impl MemberState {
             discovery,
             bonds: watch::Sender::default(),
             queue: Arc::new(Queue::new()),
+            client_outcomes: ClientOutcomes::default(),
+            handlers: Mutex::default(),
             session: AtomicU64::new(0),
             node: ArcSwapOption::empty(),
             leader_status: watch::Sender::default(),
@@ -226,6 +233,20 @@ impl MemberState {
 
     pub(crate) fn queue(&self) -> &Arc<Queue> {
         &self.queue
+    }
+
+    pub(crate) fn client_outcomes(&self) -> &ClientOutcomes {
+        &self.client_outcomes
+    }
+
+    /// Serves a function until the member ends.
+    pub(crate) fn add_handler(&self, handler: UnlistedHandler) {
+        self.handlers.lock().push(handler);
+    }
+
+    /// Returns this node's time in microseconds since 1970.
+    pub(crate) fn now_us(&self) -> u64 {
+        u64::try_from(self.discovery.date().timestamp_micros()).unwrap_or(0)
     }
 
     pub(crate) fn session(&self) -> SessionId {
@@ -395,6 +416,7 @@ impl MemberState {
         self.health.end(GroupFailure::new(&self.config, cause));
         self.set_node(None);
         self.queue.end();
+        self.handlers.lock().clear();
         self.leader_status.send_replace(LeaderStatus::default());
         self.events.close();
         self.tasks.cancel();

@@ -151,7 +151,7 @@ impl<M: StateMachine> TypedMember<M> {
 
 /// Runs a query once the local state includes all previously acknowledged commands. Returns `None`
 /// if that takes longer than `query_timeout`.
-async fn strong<M: StateMachine>(
+pub(crate) async fn strong<M: StateMachine>(
     shared: Arc<TypedMember<M>>,
     query: M::Query,
 ) -> Option<QueryResultAt<M>> {

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::MemberState;
 use crate::{
     groups::{
-        calls::{CallOutcome, EncodedCall, Kind, SubmittedCall},
-        config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
+        calls::{CallOutcome, EncodedCall, Kind, OnceKey, SubmittedCall},
+        config::{MAX_COMMAND_BYTES, MAX_COMMANDS, Quorum},
+        error::OnceError,
     },
     schema::EncodeError,
     trace::TraceContext,
@@ -24,6 +27,7 @@ pub(crate) enum InvalidCall {
     TooMany,
     TooLarge(usize),
     Encoding(EncodeError),
+    Once(OnceError),
 }
 
 /// The reason why a call ended without an outcome.
@@ -55,6 +59,32 @@ impl MemberState {
             Ok(submitted) => StartedCall::Queued(submitted),
             Err(call) => StartedCall::Waiting(call),
         })
+    }
+
+    /// Like [`Self::submit`], for a call that may have a key.
+    pub(crate) fn submit_once(
+        &self,
+        call: EncodedCall,
+        key: Option<&OnceKey>,
+        kind: Kind,
+    ) -> Result<StartedCall, InvalidCall> {
+        let Some(key) = key else { return self.submit(call, kind) };
+        let key = key.logged().map_err(InvalidCall::Encoding)?;
+        if self.config().quorum == Quorum::Elastic {
+            return Err(InvalidCall::Once(OnceError::Elastic));
+        }
+        self.submit(EncodedCall::Keyed(Box::new((call, key))), kind)
+    }
+
+    /// Executes one of the runtime's own commands, which may be repeated. After a timeout its outcome is
+    /// discarded.
+    pub(crate) async fn execute_encoded(&self, command: Bytes) -> Option<CallOutcome> {
+        let started = self.submit(EncodedCall::One(command), Kind::Response).ok()?;
+        let (id, outcome) = self.outcome_of(started, Kind::Response).await.ok()?;
+        if outcome == CallOutcome::Timeout {
+            self.queue().forget(id);
+        }
+        Some(outcome)
     }
 
     /// Waits for the outcome of a call. Also returns the call's id, for resuming after a timeout.

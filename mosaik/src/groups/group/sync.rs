@@ -12,10 +12,10 @@ use crate::util::sync::Mutex;
 /// Makes any `Send` future `Sync`. Polling needs a mutable reference, so the lock is never taken.
 #[derive(derive_more::Debug)]
 #[debug("SyncFuture {{ .. }}")]
-pub(super) struct SyncFuture<T>(Mutex<BoxFuture<'static, T>>);
+pub(crate) struct SyncFuture<T>(Mutex<BoxFuture<'static, T>>);
 
 impl<T> SyncFuture<T> {
-    pub(super) fn new(future: impl Future<Output = T> + Send + 'static) -> Self {
+    pub(crate) fn new(future: impl Future<Output = T> + Send + 'static) -> Self {
         Self(Mutex::new(Box::pin(future)))
     }
 }

@@ -42,6 +42,7 @@ pub struct ApplyContext {
     first: Option<Arc<FirstExecution>>,
     version: u32,
     is_upgraded: bool,
+    is_timer: bool,
 }
 
 /// The first execution of a call that is being replayed.
@@ -72,13 +73,14 @@ impl ApplyContext {
             first: None,
             version: 0,
             is_upgraded: true,
+            is_timer: false,
         }
     }
 
     /// Starts a log entry whose `commands` commands follow `before`. `time_us` is the leader's
     /// timestamp.
     pub(crate) fn begin(&mut self, before: Cursor, term: Term, commands: u32, time_us: u64) {
-        (self.before, self.first) = (before, None);
+        (self.before, self.first, self.is_timer) = (before, None, false);
         self.index = before.index().next();
         self.log = Cursor(term, before.index() + commands);
         self.time = date(time_us);
@@ -92,6 +94,20 @@ impl ApplyContext {
     /// Sets the caller of the following commands.
     pub(crate) fn set_caller(&mut self, caller: PeerId) {
         self.caller = caller;
+    }
+
+    /// Marks the command of this log entry as a timer's.
+    pub(crate) fn set_timer(&mut self) {
+        (self.caller, self.is_timer) = (unknown_caller(), true);
+    }
+
+    pub(crate) const fn is_timer(&self) -> bool {
+        self.is_timer
+    }
+
+    /// Returns [`Self::timestamp`] in microseconds since 1970.
+    pub(crate) fn time_us(&self) -> u64 {
+        u64::try_from(self.time.timestamp_micros()).unwrap_or(0)
     }
 
     pub(crate) fn set_first_execution(&mut self, first: Option<FirstExecution>) {
@@ -152,7 +168,7 @@ impl ApplyContext {
         self.time
     }
 
-    /// The peer that submitted the command.
+    /// The peer that submitted the command: a member or a client. For a timer it is a placeholder.
     pub const fn caller(&self) -> PeerId {
         self.caller
     }

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     groups::{
         index::Index,
+        outbox,
         state::{CallReader, CallsReader, MachineResponse},
     },
     id::Digest,
@@ -214,8 +215,16 @@ fn apply_call<M: StateMachine>(
         return apply_many(machine, call, ctx, (scratch, zone));
     }
     let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
-    let command = call.next().and_then(decode);
-    let response = command.map(|command| machine.apply(command, ctx));
+    let command = call.next();
+    if let Some(response) = command.and_then(|command| outbox::apply(machine, command, ctx)) {
+        ctx.advance();
+        // Plain data cannot fail to be encoded.
+        return MachineResponse::Applied(Reply::new(
+            &schema::encode(&response).unwrap_or_default(),
+        ));
+    }
+    let apply = |command| outbox::with_time(machine, ctx, |machine| machine.apply(command, ctx));
+    let response = command.and_then(decode).map(apply);
     let encode = |response| sealed::within(zone, || schema::encode_into(&response, scratch));
     let encoded = response.map(encode);
     // Advances last, so a panic in decoding, applying or encoding is attributed to this command.
@@ -238,7 +247,8 @@ fn apply_many<M: StateMachine>(
     // The batch is applied only if all its commands decode.
     let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
     let commands: Option<Vec<M::Command>> = call.map(decode).collect();
-    let response = match commands.map(|commands| machine.apply_batch(commands, ctx)) {
+    let apply = |commands| outbox::with_time(machine, ctx, |it| it.apply_batch(commands, ctx));
+    let response = match commands.map(apply) {
         None => MachineResponse::Undecodable,
         Some(responses) if responses.len() != count as usize => MachineResponse::Unencodable,
         Some(responses) => sealed::within(zone, || encode_all(&responses, scratch)),
@@ -369,6 +379,6 @@ impl<M> Drop for MachineHost<M> {
 }
 
 /// Runs user code, and returns the panic message as the error if it panics.
-pub(super) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+pub(crate) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).map_err(|panic| panic_text(&*panic).to_owned())
 }

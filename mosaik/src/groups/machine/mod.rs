@@ -22,13 +22,14 @@ pub use context::ApplyContext;
 pub(crate) use context::{FirstExecution, unknown_caller};
 pub use encoding::{decode_state, digest_state, encode_state};
 pub(crate) use erased::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink};
-pub(crate) use host::{MachineHost, PublishedState};
+pub(crate) use host::{MachineHost, PublishedState, guarded};
 pub use migration::Migration;
 pub(crate) use migration::{EarlierVersion, machine_formats, migrate};
 pub use noop::NoOp;
 pub use preference::LeadershipPreference;
 pub(crate) use reply::{Reply, split_responses};
 
+use super::{outbox::OutboxField, timers::Timer};
 use crate::{
     id::{Digest, UniqueId},
     schema::{DecodeError, EncodeError, Schema, schema_of},
@@ -228,6 +229,18 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     #[doc(hidden)]
     fn __on_upgrade() -> Option<fn(&mut Self)> {
         None
+    }
+
+    /// Returns the methods with `#[timer]`.
+    #[doc(hidden)]
+    fn __timers() -> Vec<Timer<Self>> {
+        Vec::new()
+    }
+
+    /// Returns the fields with `#[outbox]`.
+    #[doc(hidden)]
+    fn __outboxes() -> &'static [OutboxField<Self>] {
+        &[]
     }
 
     /// Returns the snapshot schema of a state that is a serde type, for `#[group_state]`.

@@ -31,7 +31,10 @@ impl<'a> From<&'a MachineResponse> for RecordedResponse<'a> {
         match response {
             MachineResponse::Applied(reply) => Self::Applied(reply.as_bytes()),
             MachineResponse::Unencodable => Self::Unencodable,
-            MachineResponse::Undecodable | MachineResponse::Panicked(_) => Self::Refused,
+            MachineResponse::Undecodable
+            | MachineResponse::Panicked(_)
+            | MachineResponse::KeyReused
+            | MachineResponse::KeysFull => Self::Refused,
         }
     }
 }

@@ -28,4 +28,6 @@ pub(crate) enum Control {
     Migrate { version: u32 },
     /// Like `Checkpoint`, for members with different types: they compare in the agreed format.
     MixedCheckpoint,
+    /// Opens a session for a node that calls the group without being a member.
+    OpenClientSession { session: SessionId, peer: PeerId },
 }

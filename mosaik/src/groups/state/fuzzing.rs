@@ -181,6 +181,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let traced = traced_run(1, &[&[Line::Write(1)], &[Line::Write(2)]], &[&[], &trace()]);
     let mixed = [traced.clone(), run(3, &[&[Line::Write(3)]])];
     items_decoder.samples.push(LogPayload::of_runs(3, &mixed).0.to_vec());
+    items_decoder.samples.extend(service_items().iter().map(|item| item.0.to_vec()));
     let runs = Decoder::new("groups/run", |bytes| {
         let run = EncodedRun::parse(Bytes::copy_from_slice(bytes));
         let traces = run.as_ref().and_then(EncodedRun::view).map(|run| run.traces);
@@ -199,11 +200,24 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         restored
     });
     let mut replica = replica();
-    for item in items() {
+    for item in items().into_iter().chain(service_items()) {
         let _ = replica.apply(Term(1), &item, &mut Vec::new());
         snapshots.samples.extend(replica.freeze().encode().map(|bytes| bytes.to_vec()));
     }
     vec![items_decoder, summaries, runs, snapshots]
+}
+
+/// Returns entries of a client, a key and a timer.
+pub(super) fn service_items() -> [LogPayload; 3] {
+    let (session, command) = (SessionId(99), schema::encode(&Line::Write(9)).unwrap_or_default());
+    let mut keyed = RunBuilder::new(session, 1, 1);
+    keyed.push(&command);
+    keyed.key_last(&super::CallKey { digest: [7; 16], keep_us: 1000 });
+    [
+        LogPayload::control(10, &Control::OpenClientSession { session, peer: peer() }),
+        LogPayload::of_runs(11, &[keyed.finish()]),
+        LogPayload::timer(12, &command, 0, Some(super::TimerPeriod { timer: 7, start_us: 10 })),
+    ]
 }
 
 /// Returns a replica that has applied [`items`].

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     control::Control,
-    run::{EncodedRun, Runs},
+    run::{CallsReader, EncodedRun, Runs, encode_call},
+    services::TimerPeriod,
     start::{MAX_INDICES, StartPart, join_generation, split_generation},
 };
 use crate::{
@@ -23,15 +24,17 @@ const BACKUP: u8 = 3;
 /// The number of skipped indices (7 bytes, little-endian), the generation, and a batch.
 const REPLAY: u8 = 4;
 const SWITCH: u8 = 5;
+/// The generation and an optional period, in postcard, and a call of one command.
+const TIMER: u8 = 6;
 /// The size of the header: the kind, the number of commands and the time.
 const HEAD_BYTES: usize = 1 + 4 + 8;
 
 /// The payload of one log entry, encoded once by the leader.
 ///
 /// Encoded as: the kind (1 byte), the number of commands (4 bytes, little-endian; 0 for all kinds
-/// but calls), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
+/// without commands), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
 /// body. The body is a sequence of callers' runs, a [`Control`], a part of a whole state, a
-/// [`ReplayBatch`], or the [`Format`] to switch to.
+/// [`ReplayBatch`], the [`Format`] to switch to, or a timer's command.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[debug("{self}")]
 pub(crate) struct LogPayload(pub(crate) Bytes);
@@ -46,6 +49,8 @@ pub(crate) enum DecodedPayload<'a> {
     /// A batch, and the generation of its format.
     Replay(ReplayBatch, u8),
     Switch(Arc<Format>),
+    /// A command that has no caller, and the generation of its format.
+    Timer(CallsReader<'a>, u8, Option<TimerPeriod>),
 }
 
 impl LogPayload {
@@ -83,6 +88,21 @@ impl LogPayload {
 
     pub(crate) fn switch(time_us: u64, to: &Format) -> Self {
         Self::part(SWITCH, time_us, &to.encode())
+    }
+
+    pub(crate) fn timer(
+        time_us: u64,
+        command: &[u8],
+        generation: u8,
+        period: Option<TimerPeriod>,
+    ) -> Self {
+        let mut out = BytesMut::new();
+        head(&mut out, TIMER, 1, time_us);
+        // Encoding plain numbers cannot fail.
+        let encoded = schema::encode_into(&(generation, period), &mut out);
+        debug_assert_eq!(encoded, Ok(()));
+        out.extend_from_slice(&encode_call(command));
+        Self(out.freeze())
     }
 
     /// Encodes a batch of a generation for a log that has reached `index`; `None` if it is malformed.
@@ -165,6 +185,11 @@ impl LogPayload {
                 let batch: ReplayBatch = schema::decode(body.get(8..)?).ok()?;
                 (batch.count_commands()? == self.commands())
                     .then_some(DecodedPayload::Replay(batch, body[7]))
+            }
+            TIMER if self.commands() == 1 => {
+                let ((generation, period), call) = schema::take(body).ok()?;
+                let call = CallsReader::one(call).filter(|call| call.count_commands() == 1)?;
+                Some(DecodedPayload::Timer(call, generation, period))
             }
             SWITCH if self.commands() == 0 => Format::decode(body).map(DecodedPayload::Switch),
             BACKUP if self.commands() == 0 => StartPart::parse(body).map(DecodedPayload::Backup),

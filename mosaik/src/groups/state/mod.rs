@@ -1,18 +1,20 @@
 //! The replicated state of a group: the state machine, the client sessions and the applied index.
 
+mod annotations;
 mod control;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod item;
+mod keys;
 mod outcome;
 mod replica;
 mod run;
+mod services;
 mod session;
 mod session_id;
 mod snapshot;
 mod start;
 mod switches;
-mod traces;
 mod versions;
 
 #[cfg(test)]
@@ -20,17 +22,19 @@ mod properties;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use annotations::{AnnotationReader, trace_bytes};
 pub(crate) use control::Control;
 #[cfg(test)]
 pub(crate) use item::DecodedPayload;
 pub(crate) use item::LogPayload;
+pub(crate) use keys::CallKey;
 pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
 pub(crate) use replica::{Replica, ReplicaFactory};
 pub(crate) use run::{
     CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes, encode_call,
     encode_commands,
 };
+pub(crate) use services::{ServiceState, TimerPeriod};
 pub(crate) use session_id::SessionId;
 pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, logged_format, machine_state};
 pub(crate) use start::StartState;
-pub(crate) use traces::{TracesReader, trace_bytes};

@@ -19,10 +19,24 @@ pub(crate) enum MachineResponse {
     Undecodable,
     /// The machine panicked with this message; the call changed nothing.
     Panicked(Box<str>),
+    /// The call's key belongs to another call; nothing was applied.
+    KeyReused,
+    /// The group has no capacity for the call's key; nothing was applied.
+    KeysFull,
+}
+
+impl MachineResponse {
+    /// Returns the size of the encoded reply.
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::Applied(reply) => reply.as_bytes().len(),
+            _ => 0,
+        }
+    }
 }
 
 /// The outcome of a call, or of several calls that were refused together.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ApplyOutcome {
     pub(crate) session: SessionId,
     /// The call's sequence number; 0 for an outcome of the whole session.
@@ -43,7 +57,8 @@ impl ApplyOutcome {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Clients receive it, so new variants are appended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ApplyOutcomeKind {
     /// The call was processed for the first time.
     Executed(MachineResponse),

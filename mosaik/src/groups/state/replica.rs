@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use self::replace::StateReplacement;
 use super::{
-    Control, FrozenReplica, LogPayload, RestoreError, SessionId, StateOrigin,
+    Control, FrozenReplica, LogPayload, RestoreError, Runs, SessionId, StateOrigin,
     item::DecodedPayload,
     outcome::{ApplyOutcome, ApplyOutcomeKind, Step},
     session::{ClientSessionState, OpenSessionOutcome},
@@ -23,6 +23,7 @@ use crate::{
         index::{Cursor, Index, Term},
         machine::{ApplyContext, ErasedMachine, FrozenMachine},
         member::IncarnationId,
+        outbox::command::OutboxCommand,
     },
     id::{GroupId, NetworkId, PeerId},
     schema::sealed::ZoneLabel,
@@ -154,8 +155,8 @@ impl Replica {
         self.machine.start()
     }
 
-    /// Restricts the reported outcomes to this session; other sessions' callers wait on other
-    /// members. Until this is called, all outcomes are reported.
+    /// Restricts the reported outcomes to this session and those of clients; other sessions' callers
+    /// wait on other members. Until this is called, all outcomes are reported.
     pub(crate) fn report_to(&mut self, session: SessionId) {
         self.listening = Some(session);
     }
@@ -188,13 +189,22 @@ impl Replica {
         );
         let step = match item.content() {
             Some(DecodedPayload::Commands(runs)) => {
-                self.begin_commands();
+                self.begin_commands(runs);
+                if let Some(services) = &mut self.status.services {
+                    services.keys.expire(self.status.time_us, commands);
+                }
                 let earlier = out.len();
                 if let Err(panicked) = trace::hide_current(|| self.apply_runs(runs, out)) {
                     out.truncate(earlier);
                     return Step::Rebuild(panicked);
                 }
                 Step::Done
+            }
+            Some(DecodedPayload::Timer(call, generation, period)) => {
+                match trace::hide_current(|| self.apply_timer(call, generation, period)) {
+                    Ok(()) => Step::Done,
+                    Err(panicked) => return Step::Rebuild(panicked),
+                }
             }
             Some(DecodedPayload::Control(control)) => self.control(control, out),
             Some(DecodedPayload::Start(part)) => self.take_start(part),
@@ -228,8 +238,17 @@ impl Replica {
         refusal.map(|it| self.replacement = Some(StateReplacement::Refused(it))).is_some()
     }
 
-    /// Ends the time in which a backup may be restored.
-    fn begin_commands(&mut self) {
+    /// Ends the time in which a backup may be restored, unless only subscribers call.
+    fn begin_commands(&mut self, runs: Runs<'_>) {
+        let mut commands = runs.flat_map(|run| run.calls).flatten();
+        if !self.status.origin.has_commands
+            && commands.any(|it| OutboxCommand::decode(it).is_none())
+        {
+            self.end_restoring();
+        }
+    }
+
+    fn end_restoring(&mut self) {
         if !std::mem::replace(&mut self.status.origin.has_commands, true) {
             self.assembly = StartStateAssembler::default();
         }
@@ -249,6 +268,7 @@ impl Replica {
 
     fn reports_to(&self, session: SessionId) -> bool {
         self.listening.is_none_or(|listening| listening == session)
+            || self.status.sessions.open.get(&session).is_some_and(|it| it.is_client)
     }
 
     fn control(&mut self, control: Control, out: &mut Vec<ApplyOutcome>) -> Step {
@@ -267,6 +287,10 @@ impl Replica {
                 if self.reports_to(session) {
                     out.push(ApplyOutcome::new(session, 0, now, kind));
                 }
+            }
+            Control::OpenClientSession { session, peer } => {
+                self.status.services.get_or_insert_default();
+                self.status.sessions.open_client(session, peer, now);
             }
             Control::EndSessions { peer } => {
                 let ended = self.status.sessions.end_all(peer);
@@ -402,9 +426,14 @@ impl Replica {
         self.refused
     }
 
-    /// All open sessions.
+    /// Returns the number of keys; `None` while a release without services can read the log.
+    pub(crate) fn key_count(&self) -> Option<usize> {
+        self.status.services.as_ref().map(|services| services.keys.len())
+    }
+
+    /// The open sessions of members.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = (SessionId, SessionStatus)> + '_ {
-        self.status.sessions.open.iter().map(|(id, session)| (*id, SessionStatus::of(session)))
+        self.status.sessions.of_class(false).map(|(id, session)| (*id, SessionStatus::of(session)))
     }
 }
 

@@ -3,8 +3,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
+    annotations::{AnnotationBuilder, AnnotationReader},
+    keys::CallKey,
     session_id::SessionId,
-    traces::{TracesBuilder, TracesReader},
 };
 use crate::{groups::config::MAX_COMMANDS, schema::varint};
 
@@ -12,6 +13,8 @@ use crate::{groups::config::MAX_COMMANDS, schema::varint};
 const HEAD_BYTES: usize = 8 + 8 + 8 + 4;
 /// The bit in a run's number of calls which says that trace contexts follow the calls.
 const HAS_TRACES: u32 = 1 << 31;
+/// The bit which says that keys follow the calls and their trace contexts.
+const HAS_KEYS: u32 = 1 << 23;
 /// The seven bits from this one up, in a run's number of calls, hold the generation of its format.
 const GENERATION_SHIFT: u32 = 24;
 
@@ -20,13 +23,15 @@ const GENERATION_SHIFT: u32 = 24;
 /// Encoded as: the session, the sequence number of the first call, the lowest number that has not
 /// been answered (8 bytes each, little-endian), the number of calls (4 bytes, little-endian), and
 /// for each call the number of its commands, then length and content of each (varints). With
-/// [`HAS_TRACES`], the calls' [trace contexts](super::traces) follow.
+/// [`HAS_TRACES`], the calls' [trace contexts](super::annotations) follow, and then with
+/// [`HAS_KEYS`] their keys.
 #[derive(Debug)]
 pub(crate) struct RunBuilder {
     out: BytesMut,
     calls: u32,
     commands: u32,
-    traces: TracesBuilder,
+    traces: AnnotationBuilder,
+    keys: AnnotationBuilder,
     generation: u8,
 }
 
@@ -39,7 +44,8 @@ impl RunBuilder {
         out.put_u64_le(first);
         out.put_u64_le(lowest_outstanding);
         out.put_u32_le(0);
-        Self { out, calls: 0, commands: 0, traces: TracesBuilder::default(), generation: 0 }
+        let (traces, keys) = Default::default();
+        Self { out, calls: 0, commands: 0, traces, keys, generation: 0 }
     }
 
     /// Sets the generation of the format in which the commands are encoded.
@@ -69,6 +75,13 @@ impl RunBuilder {
         }
     }
 
+    /// Gives the last call its key.
+    pub(crate) fn key_last(&mut self, key: &CallKey) {
+        if let Some(last) = self.calls.checked_sub(1) {
+            self.keys.set(last, &key.encode());
+        }
+    }
+
     fn call(&mut self, commands: u32) {
         self.calls += 1;
         self.commands += commands;
@@ -83,9 +96,11 @@ impl RunBuilder {
 
     pub(crate) fn finish(mut self) -> EncodedRun {
         let mut calls = self.calls | u32::from(self.generation) << GENERATION_SHIFT;
-        if let Some(traces) = self.traces.finish(self.calls) {
-            self.out.extend_from_slice(&traces);
-            calls |= HAS_TRACES;
+        for (annotations, flag) in [(self.traces, HAS_TRACES), (self.keys, HAS_KEYS)] {
+            if let Some(annotations) = annotations.finish(self.calls) {
+                self.out.extend_from_slice(&annotations);
+                calls |= flag;
+            }
         }
         self.out[HEAD_BYTES - 4..HEAD_BYTES].copy_from_slice(&calls.to_le_bytes());
         EncodedRun { commands: self.commands, bytes: self.out.freeze() }
@@ -118,6 +133,10 @@ impl EncodedRun {
         self.commands
     }
 
+    pub(crate) fn has_keys(&self) -> bool {
+        Runs::new(&self.bytes).head().is_some_and(|(_, [_, keyed])| keyed > 0)
+    }
+
     /// Returns the run's session, sequence numbers and calls.
     pub(crate) fn view(&self) -> Option<Run<'_>> {
         Runs::new(&self.bytes).next()
@@ -138,7 +157,8 @@ pub(crate) struct Run<'a> {
     pub(crate) lowest_outstanding: u64,
     pub(crate) generation: u8,
     pub(crate) calls: CallsReader<'a>,
-    pub(crate) traces: TracesReader<'a>,
+    pub(crate) traces: AnnotationReader<'a>,
+    pub(crate) keys: AnnotationReader<'a>,
 }
 
 /// An iterator over the calls of a run.
@@ -171,7 +191,7 @@ impl<'a> Runs<'a> {
     pub(super) fn count_commands(mut self) -> Option<u32> {
         let mut commands = 0_u32;
         while !self.rest.is_empty() {
-            let (run, traced) = self.head()?;
+            let (run, [traced, keyed]) = self.head()?;
             let mut calls = run.calls;
             if calls.left == 0 {
                 return None;
@@ -182,28 +202,30 @@ impl<'a> Runs<'a> {
                 let call = calls.next().filter(|call| call.left > 0)?;
                 commands = commands.checked_add(call.left)?;
             }
-            (_, self.rest) = TracesReader::split(calls.rest, traced)?;
+            let (_, rest) = AnnotationReader::split(calls.rest, traced)?;
+            (_, self.rest) = AnnotationReader::split(rest, keyed)?;
         }
         Some(commands)
     }
 
-    /// Returns the next run without its trace contexts, and the number of those.
-    fn head(&self) -> Option<(Run<'a>, u32)> {
+    /// Returns the next run without its annotations, and the numbers of its trace contexts and keys.
+    fn head(&self) -> Option<(Run<'a>, [u32; 2])> {
         let (session, rest) = self.rest.split_first_chunk()?;
         let (first, rest) = rest.split_first_chunk()?;
         let (lowest, rest) = rest.split_first_chunk()?;
         let (calls, rest) = rest.split_first_chunk()?;
         let calls = u32::from_le_bytes(*calls);
-        let left = calls & ((1 << GENERATION_SHIFT) - 1);
+        let left = calls & (HAS_KEYS - 1);
         let run = Run {
             session: SessionId(u64::from_le_bytes(*session)),
             first: u64::from_le_bytes(*first),
             lowest_outstanding: u64::from_le_bytes(*lowest),
             generation: ((calls & !HAS_TRACES) >> GENERATION_SHIFT) as u8,
             calls: CallsReader { rest, left },
-            traces: TracesReader::default(),
+            traces: AnnotationReader::default(),
+            keys: AnnotationReader::default(),
         };
-        Some((run, if calls & HAS_TRACES == 0 { 0 } else { left }))
+        Some((run, [HAS_TRACES, HAS_KEYS].map(|flag| if calls & flag == 0 { 0 } else { left })))
     }
 }
 
@@ -211,10 +233,12 @@ impl<'a> Iterator for Runs<'a> {
     type Item = Run<'a>;
 
     fn next(&mut self) -> Option<Run<'a>> {
-        let (mut run, traced) = self.head()?;
+        let (mut run, [traced, keyed]) = self.head()?;
         let mut calls = run.calls;
         calls.by_ref().for_each(drop);
-        (run.traces, self.rest) = TracesReader::split(calls.rest, traced)?;
+        let rest;
+        (run.traces, rest) = AnnotationReader::split(calls.rest, traced)?;
+        (run.keys, self.rest) = AnnotationReader::split(rest, keyed)?;
         Some(run)
     }
 }

@@ -17,8 +17,15 @@ use crate::{
 pub(super) const MAX_RESPONSES: usize = 4096;
 /// The most bytes of responses kept for one session. Beyond it, the oldest are dropped.
 pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
-/// The most sessions of a group. Beyond it, the least recently used one ends.
+/// The most sessions of members. Beyond it, the least recently used one ends.
 pub(super) const MAX_SESSIONS: usize = 256;
+/// The same for clients, which open theirs again.
+pub(super) const MAX_CLIENT_SESSIONS: usize = 4096;
+/// The same for the clients of one node.
+const MAX_SESSIONS_OF_CLIENT: usize = 16;
+/// The most bytes of responses in the sessions of clients that have more than their equal share of
+/// it. Beyond it, the least recently used ones lose their responses.
+const MAX_CLIENT_BYTES: usize = 256 * 1024 * 1024;
 /// The most ended sessions that are remembered, so that an entry proposed twice does not reopen
 /// one. Beyond it, the oldest is forgotten.
 pub(super) const MAX_ENDED: usize = 1024;
@@ -34,6 +41,8 @@ pub(super) struct ClientSessionState {
     bytes: usize,
     /// The index at which the session was last used.
     pub(super) used: Index,
+    /// True if the peer calls as a client, and not as a member.
+    pub(super) is_client: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,18 +60,11 @@ impl CachedResponse {
         };
         Self { index: self.index, response }
     }
-
-    fn len(&self) -> usize {
-        match &self.response {
-            MachineResponse::Applied(reply) => reply.as_bytes().len(),
-            _ => 0,
-        }
-    }
 }
 
 impl ClientSessionState {
     pub(super) fn new(peer: PeerId, lowest: u64, used: Index) -> Self {
-        Self { peer, lowest, kept: VecDeque::new(), bytes: 0, used }
+        Self { peer, lowest, kept: VecDeque::new(), bytes: 0, used, is_client: false }
     }
 
     /// Returns the next expected sequence number.
@@ -73,7 +75,7 @@ impl ClientSessionState {
     /// Stores the response to the next call, and drops the oldest responses beyond the limits.
     pub(super) fn keep(&mut self, index: Index, response: MachineResponse) {
         let kept = CachedResponse { index, response };
-        self.bytes += kept.len();
+        self.bytes += kept.response.len();
         self.kept.push_back(kept);
         while self.kept.len() > MAX_RESPONSES || self.bytes > MAX_RESPONSE_BYTES {
             self.drop_first();
@@ -90,13 +92,13 @@ impl ClientSessionState {
     /// Skips to this sequence number, if calls before it are missing.
     pub(super) fn continue_at(&mut self, next: u64) {
         if self.next() != next {
-            *self = Self::new(self.peer, next, self.used);
+            *self = Self { is_client: self.is_client, ..Self::new(self.peer, next, self.used) };
         }
     }
 
     fn drop_first(&mut self) {
         if let Some(kept) = self.kept.pop_front() {
-            self.bytes -= kept.len();
+            self.bytes -= kept.response.len();
             self.lowest += 1;
         }
     }
@@ -120,28 +122,75 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// Opens a session, and ends the peer's other sessions, whose processes are gone.
+    /// Opens a member's session, and ends the member's other sessions, whose processes are gone.
     pub(super) fn open(&mut self, id: SessionId, peer: PeerId, now: Index) -> OpenSessionOutcome {
-        if let Some(session) = self.open.get_mut(&id) {
-            if session.peer != peer {
-                return OpenSessionOutcome::Foreign;
+        self.reopen(id, peer, now).unwrap_or_else(|| {
+            let mut ended = self.end_all(peer);
+            ended.extend(self.end_idlest(MAX_SESSIONS, |it| !it.is_client));
+            self.open.insert(id, ClientSessionState::new(peer, 1, now));
+            OpenSessionOutcome::Open { ended }
+        })
+    }
+
+    pub(super) fn open_client(&mut self, id: SessionId, peer: PeerId, now: Index) {
+        if self.reopen(id, peer, now).is_none() {
+            self.end_idlest(MAX_SESSIONS_OF_CLIENT, |it| it.is_client && it.peer == peer);
+            self.end_idlest(MAX_CLIENT_SESSIONS, |it| it.is_client);
+            let session = ClientSessionState::new(peer, 1, now);
+            self.open.insert(id, ClientSessionState { is_client: true, ..session });
+        }
+    }
+
+    /// Returns the outcome of opening a session that is known already.
+    fn reopen(&mut self, id: SessionId, peer: PeerId, now: Index) -> Option<OpenSessionOutcome> {
+        match self.open.get_mut(&id) {
+            Some(session) if session.peer != peer => Some(OpenSessionOutcome::Foreign),
+            Some(session) => {
+                session.used = now;
+                Some(OpenSessionOutcome::Open { ended: Vec::new() })
             }
-            session.used = now;
-            return OpenSessionOutcome::Open { ended: Vec::new() };
+            None => self.ended.contains(&id).then_some(OpenSessionOutcome::Ended),
         }
-        if self.ended.contains(&id) {
-            return OpenSessionOutcome::Ended;
+    }
+
+    /// Ends the least recently used of the selected sessions, if there are `limit` of them.
+    fn end_idlest(
+        &mut self,
+        limit: usize,
+        selects: impl Fn(&ClientSessionState) -> bool,
+    ) -> Option<SessionId> {
+        let selected = || self.open.iter().filter(|(_, session)| selects(session));
+        selected().nth(limit - 1)?;
+        let idlest = *selected().min_by_key(|(id, session)| (session.used, **id))?.0;
+        self.end(idlest);
+        Some(idlest)
+    }
+
+    /// Keeps the responses of all clients within their limit, after this session has got new ones.
+    pub(super) fn limit_client_bytes(&mut self, id: SessionId) {
+        let is_large = |it: &ClientSessionState| {
+            it.is_client && it.bytes > MAX_CLIENT_BYTES / MAX_CLIENT_SESSIONS
+        };
+        if !self.open.get(&id).is_some_and(is_large) {
+            return;
         }
-        let mut ended = self.end_all(peer);
-        if self.open.len() >= MAX_SESSIONS {
-            let silent = self.open.iter().min_by_key(|(id, session)| (session.used, **id));
-            if let Some(id) = silent.map(|(id, _)| *id) {
-                self.end(id);
-                ended.push(id);
+        let mut large: Vec<_> = self.open.values_mut().filter(|it| is_large(it)).collect();
+        large.sort_by_key(|session| std::cmp::Reverse(session.used));
+        let mut bytes = 0;
+        for session in large {
+            bytes += session.bytes;
+            if bytes > MAX_CLIENT_BYTES {
+                session.release(u64::MAX);
             }
         }
-        self.open.insert(id, ClientSessionState::new(peer, 1, now));
-        OpenSessionOutcome::Open { ended }
+    }
+
+    /// Returns the sessions of members, or those of clients.
+    pub(super) fn of_class(
+        &self,
+        is_client: bool,
+    ) -> impl Iterator<Item = (&SessionId, &ClientSessionState)> {
+        self.open.iter().filter(move |(_, session)| session.is_client == is_client)
     }
 
     /// Opens a session that comes from another incarnation, even if it has ended in this one.
@@ -155,19 +204,20 @@ impl Sessions {
 
     /// Like [`Self::resume`], for a session whose process may be gone. It displaces no other session.
     pub(super) fn adopt(&mut self, id: SessionId, peer: PeerId, next: u64, now: Index) {
-        if self.open.len() < MAX_SESSIONS
-            && !self.open.contains_key(&id)
+        if !self.open.contains_key(&id)
+            && self.of_class(false).count() < MAX_SESSIONS
             && !self.ended.contains(&id)
-            && self.open.values().all(|session| session.peer != peer)
+            && self.of_class(false).all(|(_, session)| session.peer != peer)
         {
             self.open.insert(id, ClientSessionState::new(peer, next, now));
         }
     }
 
-    /// Ends the sessions of a peer, and returns their ids.
+    /// Ends the sessions of a member, and returns their ids.
     pub(super) fn end_all(&mut self, peer: PeerId) -> Vec<SessionId> {
         let of_peer = |(_, session): &(&SessionId, &ClientSessionState)| session.peer == peer;
-        let ending: Vec<SessionId> = self.open.iter().filter(of_peer).map(|(id, _)| *id).collect();
+        let ending: Vec<SessionId> =
+            self.of_class(false).filter(of_peer).map(|(id, _)| *id).collect();
         ending.iter().for_each(|id| self.end(*id));
         ending
     }
@@ -248,6 +298,36 @@ mod tests {
         assert_eq!(sessions.open.keys().copied().collect::<Vec<_>>(), [b, c]);
         assert_eq!(sessions.end_all(peer(1)), [b]);
         assert_eq!(sessions.open(b, peer(1), Index(3)), OpenSessionOutcome::Ended);
+    }
+
+    #[test]
+    fn clients_displace_only_clients() {
+        let mut sessions = Sessions::default();
+        sessions.open(SessionId(0), peer(0), Index(0));
+        let peers: Vec<_> = (0..=255).map(peer).collect();
+        for n in 1..=MAX_CLIENT_SESSIONS as u64 {
+            sessions.open_client(SessionId(n), peers[n as usize % 256], Index(n));
+        }
+        assert!(sessions.ended.is_empty());
+        sessions.open_client(SessionId(9000), peers[5], Index(9000));
+        let another = iroh::SecretKey::from_bytes(blake3::hash(b"another").as_bytes()).public();
+        sessions.open_client(SessionId(9001), another, Index(9000));
+        assert_eq!(sessions.ended, [SessionId(5), SessionId(1)]);
+        assert_eq!(sessions.end_all(peer(0)), [SessionId(0)]);
+    }
+
+    #[test]
+    fn idle_clients_lose_large_responses_first() {
+        let mut sessions = Sessions::default();
+        let large = reply(MAX_RESPONSE_BYTES);
+        for n in 0..=(MAX_CLIENT_BYTES / MAX_RESPONSE_BYTES) as u8 {
+            let id = SessionId(n.into());
+            sessions.open_client(id, peer(n), Index(n.into()));
+            sessions.open.get_mut(&id).unwrap().keep(Index(1), large.clone());
+            sessions.limit_client_bytes(id);
+        }
+        let lost = sessions.open.iter().filter(|(_, session)| session.kept.is_empty());
+        assert_eq!(lost.map(|(id, it)| (id.0, it.next())).collect::<Vec<_>>(), [(0, 2)]);
     }
 
     #[test]

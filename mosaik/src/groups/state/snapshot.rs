@@ -1,7 +1,7 @@
 //! The snapshot format of a replica.
 //!
-//! Encoded as: the layout's version (1 byte), after a switch the latest formats, the header, the call
-//! history, and the machine's own encoding. All but that follow their length (8 bytes, little-endian). The Raft
+//! Encoded as: the layout's version (1 byte), after a switch the latest formats, the state of the
+//! services if there is one, the header, the call history, and the machine's own encoding. All but that follow their length (8 bytes, little-endian). The Raft
 //! layer checks the bytes for corruption.
 
 use std::{collections::VecDeque, sync::Arc};
@@ -10,8 +10,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    services::ServiceState,
     session::{
-        CachedResponse, ClientSessionState, MAX_ENDED, MAX_RESPONSES, MAX_SESSIONS, Sessions,
+        CachedResponse, ClientSessionState, MAX_CLIENT_SESSIONS, MAX_ENDED, MAX_RESPONSES,
+        MAX_SESSIONS, Sessions,
     },
     session_id::SessionId,
     switches::FormatSwitches,
@@ -33,6 +35,8 @@ use crate::{
 const VERSION: u8 = 4;
 /// The version after a switch of formats, which it has before the header.
 const WITH_FORMATS: u8 = 5;
+/// The version with the formats, which are empty before a switch, and then the state of the services.
+const WITH_SERVICES: u8 = 6;
 /// The version in disk format 1, which has no call history.
 const WITHOUT_HISTORY: u8 = 3;
 
@@ -104,6 +108,7 @@ pub(super) struct ReplicaStatus {
     /// In a snapshot: the version of the machine's state.
     pub(super) version: u32,
     pub(super) switches: FormatSwitches,
+    pub(super) services: Option<ServiceState>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -129,22 +134,22 @@ struct SessionRecord {
     kept: Vec<CachedResponse>,
 }
 
-impl ReplicaStatus {
-    fn encode(&self) -> Result<Bytes, EncodeError> {
-        self.encode_with(CachedResponse::clone)
-    }
+/// Selects the part of a response that is encoded.
+type KeptResponse = fn(&CachedResponse) -> CachedResponse;
 
-    fn encode_with(
-        &self,
-        kept: impl Fn(&CachedResponse) -> CachedResponse,
-    ) -> Result<Bytes, EncodeError> {
-        let session = |(id, session): (&SessionId, &ClientSessionState)| SessionRecord {
+impl ReplicaStatus {
+    fn session_records(&self, of_clients: bool, kept: KeptResponse) -> Vec<SessionRecord> {
+        let record = |(id, session): (&SessionId, &ClientSessionState)| SessionRecord {
             id: *id,
             peer: session.peer,
             lowest: session.lowest,
             used: session.used,
-            kept: session.kept.iter().map(&kept).collect(),
+            kept: session.kept.iter().map(kept).collect(),
         };
+        self.sessions.of_class(of_clients).map(record).collect()
+    }
+
+    fn encode_header(&self, kept: KeptResponse) -> Result<Bytes, EncodeError> {
         schema::encode(&ReplicaHeader {
             applied: self.applied,
             time_us: self.time_us,
@@ -154,24 +159,33 @@ impl ReplicaStatus {
             began: self.began,
             origin: self.origin,
             version: self.version,
-            sessions: self.sessions.open.iter().map(session).collect(),
+            sessions: self.session_records(false, kept),
             ended: self.sessions.ended.iter().copied().collect(),
         })
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let head: ReplicaHeader = schema::decode(bytes).ok()?;
-        let fits = head.sessions.len() <= MAX_SESSIONS && head.ended.len() <= MAX_ENDED;
+    /// `services` is empty if the snapshot has none.
+    fn decode(head: &[u8], services: &[u8]) -> Option<Self> {
+        let head: ReplicaHeader = schema::decode(head).ok()?;
+        let (clients, services): (Vec<SessionRecord>, _) = match services {
+            [] => (Vec::new(), None),
+            bytes => schema::decode(bytes).map(|(clients, state)| (clients, Some(state))).ok()?,
+        };
+        let fits = head.sessions.len() <= MAX_SESSIONS
+            && clients.len() <= MAX_CLIENT_SESSIONS
+            && head.ended.len() <= MAX_ENDED;
         if !fits {
             return None;
         }
         let mut sessions = Sessions { ended: VecDeque::from(head.ended), ..Sessions::default() };
-        for record in head.sessions {
+        let members = head.sessions.into_iter().map(|record| (record, false));
+        for (record, is_client) in members.chain(clients.into_iter().map(|it| (it, true))) {
             let in_order = record.lowest > 0 && record.lowest < u64::MAX - MAX_RESPONSES as u64;
             if record.kept.len() > MAX_RESPONSES || !in_order {
                 return None;
             }
             let mut session = ClientSessionState::new(record.peer, record.lowest, record.used);
+            session.is_client = is_client;
             record.kept.into_iter().for_each(|kept| session.keep(kept.index, kept.response));
             sessions.open.insert(record.id, session);
         }
@@ -187,6 +201,7 @@ impl ReplicaStatus {
             history: CallHistory::default(),
             switches: FormatSwitches::default(),
             sessions,
+            services,
         })
     }
 }
@@ -209,6 +224,10 @@ impl FrozenReplica {
 
     pub(crate) fn history(&self) -> &CallHistory {
         &self.status.history
+    }
+
+    pub(crate) fn services(&self) -> ServiceState {
+        self.status.services.clone().unwrap_or_default()
     }
 
     pub(crate) fn machine(&self) -> &dyn FrozenMachine {
@@ -251,18 +270,22 @@ impl FrozenReplica {
     }
 
     fn encode_with(&self, status: &ReplicaStatus) -> Result<Bytes, EncodeError> {
-        let head = status.encode()?;
-        let mut out = BytesMut::with_capacity(1 + 8 + head.len());
-        if status.switches.generation == 0 {
-            out.put_u8(VERSION);
-        } else {
-            let formats = status.switches.encode();
-            out.put_u8(WITH_FORMATS);
-            out.put_u64_le(formats.len() as u64);
-            out.extend_from_slice(&formats);
+        let mut out = BytesMut::new();
+        let has_switched = status.switches.generation > 0;
+        let formats = if has_switched { status.switches.encode() } else { Bytes::new() };
+        let (version, sections) = match &status.services {
+            Some(services) => {
+                let clients = status.session_records(true, CachedResponse::clone);
+                (WITH_SERVICES, vec![formats, schema::encode(&(clients, services))?])
+            }
+            None if has_switched => (WITH_FORMATS, vec![formats]),
+            None => (VERSION, Vec::new()),
+        };
+        out.put_u8(version);
+        for section in sections.into_iter().chain([status.encode_header(CachedResponse::clone)?]) {
+            out.put_u64_le(section.len() as u64);
+            out.extend_from_slice(&section);
         }
-        out.put_u64_le(head.len() as u64);
-        out.extend_from_slice(&head);
         out.put_u64_le(0);
         let start = out.len();
         status.history.encode(&mut out)?;
@@ -284,15 +307,22 @@ impl FrozenReplica {
     /// It covers the presence of kept responses but not their content, since each member would
     /// encode a hash map in one in a different order.
     pub(crate) fn digest(&self) -> Result<Digest, EncodeError> {
-        let head = Digest::hash(&self.status.encode_with(CachedResponse::without_reply)?);
+        let mut head = Digest::hash(&self.status.encode_header(CachedResponse::without_reply)?);
+        if let Some(ServiceState { keys, periods }) = &self.status.services {
+            let clients = self.status.session_records(true, CachedResponse::without_reply);
+            head =
+                head.derive(Digest::hash(&schema::encode(&(clients, keys.expiries(), periods))?));
+        }
         Ok(head.derive(self.machine.digest()?))
     }
 }
 
-/// Returns the index of a snapshot's last command, and the machine's version and bytes.
-pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes), RestoreError> {
+/// Returns the index of a snapshot's last command, the machine's version and bytes, and whether the
+/// snapshot holds keys of calls or periods of timers.
+pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes, bool), RestoreError> {
     split(snapshot).map(|(status, machine)| {
-        (status.applied.index(), status.version, snapshot.slice_ref(machine))
+        let has_services = status.services.is_some_and(|services| !services.is_empty());
+        (status.applied.index(), status.version, snapshot.slice_ref(machine), has_services)
     })
 }
 
@@ -307,9 +337,10 @@ fn split_switches(bytes: &[u8]) -> Result<(u8, FormatSwitches, &[u8]), RestoreEr
         (&version @ (VERSION | WITHOUT_HISTORY), rest) => {
             Ok((version, FormatSwitches::default(), rest))
         }
-        (&WITH_FORMATS, rest) => section(rest)
-            .and_then(|(formats, rest)| {
-                Some((WITH_FORMATS, FormatSwitches::decode(formats)?, rest))
+        (&version @ (WITH_FORMATS | WITH_SERVICES), rest) => section(rest)
+            .and_then(|(formats, rest)| match formats {
+                [] if version == WITH_SERVICES => Some((version, FormatSwitches::default(), rest)),
+                formats => Some((version, FormatSwitches::decode(formats)?, rest)),
             })
             .ok_or(RestoreError::Malformed),
         (version, _) => Err(RestoreError::Version(*version)),
@@ -319,8 +350,10 @@ fn split_switches(bytes: &[u8]) -> Result<(u8, FormatSwitches, &[u8]), RestoreEr
 /// Splits a snapshot into the decoded status and the machine's bytes.
 pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
     let (version, switches, rest) = split_switches(bytes)?;
+    let services = if version == WITH_SERVICES { section(rest) } else { Some((&[][..], rest)) };
+    let (services, rest) = services.ok_or(RestoreError::Malformed)?;
     let (head, rest) = section(rest).ok_or(RestoreError::Malformed)?;
-    let mut status = ReplicaStatus::decode(head).ok_or(RestoreError::Malformed)?;
+    let mut status = ReplicaStatus::decode(head, services).ok_or(RestoreError::Malformed)?;
     status.switches = switches;
     if version == WITHOUT_HISTORY {
         status.history = CallHistory::unknown(status.applied.index(), status.time_us);

@@ -2,11 +2,11 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::LogPayload;
+use super::{LogPayload, ServiceState};
 use crate::{
     groups::{index::Index, machine::FrozenMachine},
     id::Digest,
-    schema::EncodeError,
+    schema::{self, EncodeError},
 };
 
 /// The most bytes of the start state in one log entry; the rest go in further entries.
@@ -19,6 +19,9 @@ const MAX_PARTS: u32 = 4096;
 const HEAD_BYTES: usize = 32 + 4 + 4 + 4 + 8;
 /// A part that claims more indices is malformed, so that it cannot exhaust them.
 pub(super) const MAX_INDICES: u64 = 1 << 48;
+
+/// The bit above the generation which says that the state of the services precedes the machine's.
+const HAS_SERVICES: u8 = 0x80;
 
 /// Puts the generation of a format into the highest byte of a number of indices.
 pub(super) fn join_generation(indices: u64, generation: u8) -> u64 {
@@ -39,6 +42,7 @@ pub(crate) struct StartState {
     /// The number of indices that the last part consumes, so that none in a backup is used again.
     indices: u64,
     generation: u8,
+    has_services: bool,
 }
 
 impl StartState {
@@ -46,12 +50,33 @@ impl StartState {
     pub(crate) fn of(machine: &dyn FrozenMachine) -> Result<Self, EncodeError> {
         let bytes = machine.encode()?;
         let digest = machine.digest().unwrap_or_else(|_| Digest::hash(&bytes));
-        Ok(Self { digest, bytes, version: 0, indices: 0, generation: 0 })
+        Ok(Self { digest, bytes, version: 0, indices: 0, generation: 0, has_services: false })
     }
 
     /// Hashes the state of a backup whose last command is `index`. Call it on a blocking thread.
-    pub(crate) fn of_backup(bytes: Bytes, version: u32, index: Index, generation: u8) -> Self {
-        Self { digest: Digest::hash(&bytes), bytes, version, indices: index.next().0, generation }
+    pub(crate) fn of_backup(
+        (index, state, services): (Index, Bytes, ServiceState),
+        version: u32,
+        generation: u8,
+    ) -> Self {
+        let (has_services, indices) = (!services.is_empty(), index.next().0);
+        // Plain data cannot fail to be encoded.
+        let with_services =
+            || [schema::encode(&services).unwrap_or_default(), state.clone()].concat();
+        let bytes = if has_services { with_services().into() } else { state };
+        Self { digest: Digest::hash(&bytes), bytes, version, indices, generation, has_services }
+    }
+
+    pub(crate) fn has_services(&self) -> bool {
+        self.has_services
+    }
+
+    /// Returns the state of a backup's services, if it has one, and the machine's state.
+    pub(super) fn split(&self) -> Option<(Option<ServiceState>, &[u8])> {
+        match self.has_services {
+            true => schema::take(&self.bytes).ok().map(|(services, state)| (Some(services), state)),
+            false => Some((None, &self.bytes)),
+        }
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -81,8 +106,9 @@ impl StartState {
             body.put_u32_le(number);
             body.put_u32_le(parts);
             body.put_u32_le(self.version);
+            let flag = if self.has_services { HAS_SERVICES } else { 0 };
             let indices = if number + 1 == parts { self.indices } else { 0 };
-            body.put_u64_le(join_generation(indices, self.generation));
+            body.put_u64_le(join_generation(indices, self.generation | flag));
             body.put_slice(part);
             body.freeze()
         })
@@ -98,6 +124,7 @@ pub(crate) struct StartPart<'a> {
     version: u32,
     pub(super) indices: u64,
     pub(super) generation: u8,
+    has_services: bool,
     bytes: &'a [u8],
 }
 
@@ -108,12 +135,23 @@ impl<'a> StartPart<'a> {
         let (number, parts) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
         let (version, indices) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u64_le().ok()?);
         let (indices, generation) = split_generation(indices);
+        let (generation, has_services) =
+            (generation & !HAS_SERVICES, generation & HAS_SERVICES != 0);
         let is_possible = number < parts
             && parts <= MAX_PARTS
             && bytes.len() <= PART_BYTES
             && indices <= MAX_INDICES;
         let digest = Digest::from_bytes(*digest);
-        is_possible.then_some(Self { digest, number, parts, version, indices, generation, bytes })
+        is_possible.then_some(Self {
+            digest,
+            number,
+            parts,
+            version,
+            indices,
+            generation,
+            has_services,
+            bytes,
+        })
     }
 }
 
@@ -148,6 +186,7 @@ impl StartStateAssembler {
             version: part.version,
             indices: part.indices,
             generation: part.generation,
+            has_services: part.has_services,
         })
     }
 

@@ -7,9 +7,8 @@ use tokio::sync::{mpsc, watch};
 
 use crate::{
     groups::{
-        calls::{CallNotifications, CallOutcome, CallTable, Waiter},
         event::GroupEvent,
-        format::{FormatBinding, LogFormats},
+        format::{FormatBinding, LogFormats, Translation},
         group::MemberState,
         index::{Cursor, Index, Term},
         machine::MachinePanic,
@@ -17,8 +16,8 @@ use crate::{
         raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
         replay::Lineage,
         state::{
-            self, ApplyOutcome, ApplyOutcomeKind, LogPayload, MachineResponse, Replica,
-            RestoreError, SessionId, Step,
+            self, ApplyOutcome, ApplyOutcomeKind, LogPayload, Replica, RestoreError, SessionId,
+            Step,
         },
         worker::messages::CheckpointId,
     },
@@ -116,6 +115,10 @@ impl ReplicaApplier {
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn publish_state(&mut self) {
         self.replica.publish();
+        if let Some(keys) = self.replica.key_count() {
+            self.core.formats().set_has_services();
+            self.core.counts().set_keys(keys);
+        }
         if self.is_revealed {
             self.publish_format();
             self.core.set_origin(self.replica.origin());
@@ -153,6 +156,8 @@ impl ReplicaApplier {
         let base = formats.log().filter(|_| generation > 0).map_or(agreed.clone(), |log| log.base);
         formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
         self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));
+        // A switch takes no index, but may change the state, and so a timer's deadline.
+        self.core.applied_watch().send_modify(|_| ());
         if before.as_ref().is_some_and(|it| it.agreed.id() == agreed.id()) {
             return;
         }
@@ -177,27 +182,13 @@ impl ReplicaApplier {
         StateError(text)
     }
 
-    /// Converts the response to one of this node's calls to the node's own format.
-    fn translate_outcome(&self, calls: &CallTable<Waiter>, outcome: &mut ApplyOutcome) {
-        let (ApplyOutcomeKind::Executed(response) | ApplyOutcomeKind::Repeated(response)) =
-            &mut outcome.kind
-        else {
-            return;
-        };
-        let MachineResponse::Applied(reply) = response else { return };
+    /// Returns the way from the format of the response at this index to the node's own, if there is one.
+    fn translation_at(&self, index: Index) -> Option<Option<Translation>> {
         let (declared, (binding, _)) = (&self.core.config().formats, self.replica.binding());
-        let up = match self.replica.format_at(outcome.index) {
-            Some(format) if Arc::ptr_eq(format, &binding.agreed) => Some(binding.up.clone()),
-            format => format.and_then(|format| declared.translation(&declared.own, format).ok()),
-        };
-        let translated = match up {
-            Some(None) => return,
-            Some(Some(up)) => {
-                calls.commands(outcome.sequence).and_then(|it| up.reply(it, reply.as_bytes()).ok())
-            }
-            None => None,
-        };
-        *response = translated.map_or(MachineResponse::Unencodable, MachineResponse::Applied);
+        match self.replica.format_at(index)? {
+            format if Arc::ptr_eq(format, &binding.agreed) => Some(binding.up.clone()),
+            format => declared.translation(&declared.own, format).ok(),
+        }
     }
 
     /// Publishes the open client sessions. Among log entries, only controls and replays change them.
@@ -216,6 +207,7 @@ impl ReplicaApplier {
             return;
         }
         let session = self.session;
+        self.core.client_outcomes().deliver(&self.out, |index| self.replica.format_at(index));
         let opened = |outcome: &ApplyOutcome| {
             outcome.session == session && outcome.kind == ApplyOutcomeKind::Opened
         };
@@ -231,8 +223,9 @@ impl ReplicaApplier {
                 if outcome.kind == ApplyOutcomeKind::UnknownSession {
                     lost = Some(lost.unwrap_or(0) + calls.lose(notifications));
                 } else if lost.is_none() {
-                    self.translate_outcome(calls, &mut outcome);
-                    resolve_call(calls, outcome, last, notifications);
+                    let index = outcome.index;
+                    calls.translate_outcome(&mut outcome, || self.translation_at(index));
+                    calls.resolve(outcome, last, notifications);
                 }
             }
             lost
@@ -257,34 +250,6 @@ impl ReplicaApplier {
         // Wakes the proposer to request the session, for which unsent calls wait.
         self.core.queue().rewind();
     }
-}
-
-/// Applies an outcome to this node's calls. `last` is the index of the last applied command.
-fn resolve_call(
-    calls: &mut CallTable<Waiter>,
-    outcome: ApplyOutcome,
-    last: Index,
-    notifications: &mut CallNotifications<Waiter>,
-) {
-    let ApplyOutcome { sequence, index, kind, .. } = outcome;
-    let response = match kind {
-        ApplyOutcomeKind::Executed(response) | ApplyOutcomeKind::Repeated(response) => response,
-        ApplyOutcomeKind::Gap { expected } => return calls.rewind_to(expected),
-        ApplyOutcomeKind::Forgotten => {
-            return calls.complete(sequence, CallOutcome::Lagging { index: last }, notifications);
-        }
-        // After `Closed` the incarnation has ended, and the calls are sent again in the next.
-        ApplyOutcomeKind::Closed | ApplyOutcomeKind::Opened | ApplyOutcomeKind::UnknownSession => {
-            return;
-        }
-    };
-    let resolved = match response {
-        MachineResponse::Applied(reply) => CallOutcome::Applied { index, reply },
-        MachineResponse::Unencodable => CallOutcome::Undecodable { index },
-        MachineResponse::Undecodable => CallOutcome::Rejected { index },
-        MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
-    };
-    calls.complete(sequence, resolved, notifications);
 }
 
 impl ReplicatedState for ReplicaApplier {

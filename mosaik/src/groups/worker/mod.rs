@@ -84,8 +84,9 @@ use self::{
     upgrades::{UpgradeStep, Upgrades},
 };
 pub(crate) use self::{
-    proposer::log_backup_part,
+    proposer::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls, log_backup_part},
     reads::{ReadBarrier, catch_up},
+    service::{UncommittedLimit, fits},
     spec::agreement,
     supervisor::{WorkerParts, WorkerSuccession, run},
 };

@@ -31,10 +31,10 @@ use crate::{
 const MAX_UNCOMMITTED: usize = 4;
 /// The most calls in one log entry or forwarded request. Further calls go into the next; the leader
 /// refuses a request with more.
-pub(super) const MAX_CALLS: u64 = 4096;
+pub(crate) const MAX_CALLS: u64 = 4096;
 /// The most bytes of calls in one log entry. Further calls go into the next; a larger call gets an
 /// entry of its own.
-const MAX_ENTRY_BYTES: usize = 1024 * 1024;
+pub(crate) const MAX_ENTRY_BYTES: usize = 1024 * 1024;
 /// The pause after a refusal.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// The time after which a client session is requested again; half a lease if that is longer.
@@ -64,7 +64,7 @@ pub(super) struct Proposer {
 impl Proposer {
     /// Runs until it is cancelled.
     pub(super) async fn run(self) {
-        let running = async { tokio::join!(self.follow_leaders(), self.expire_calls()) };
+        let running = async { tokio::join!(self.follow_leaders(), expire_calls(&self.core)) };
         if let Err(panic) = AssertUnwindSafe(running).catch_unwind().await {
             // Without this task no call would be sent, or time out.
             self.core.end(FailureCause::Panicked);
@@ -158,6 +158,9 @@ impl Proposer {
             while uncommitted.len() < MAX_UNCOMMITTED
                 && let Some(batch) = queue.take(MAX_CALLS, MAX_ENTRY_BYTES)
             {
+                if batch.run.has_keys() {
+                    self.core.formats().use_services().ok()?;
+                }
                 let payload =
                     LogPayload::of_runs(now_us(&self.clock), std::slice::from_ref(&batch.run));
                 let mut proposal = node.propose(payload).await.ok()?;
@@ -192,19 +195,17 @@ impl Proposer {
             queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
         }
     }
+}
 
-    /// Completes the calls that have timed out.
-    async fn expire_calls(&self) {
-        let queue = self.core.queue();
-        loop {
-            sleep_until(queue.next_expiry().await).await;
-            // While the group is offline, no call counts as committed.
-            let node = self.core.node().filter(|_| self.core.leader_status().borrow().online);
-            let committed = node.map_or(Index::zero(), |node| node.committed().index());
-            queue.update(|calls, notifications| {
-                calls.expire(Instant::now(), committed, notifications)
-            });
-        }
+/// Completes the calls that have timed out. It runs until it is cancelled.
+pub(crate) async fn expire_calls(core: &MemberState) {
+    let queue = core.queue();
+    loop {
+        sleep_until(queue.next_expiry().await).await;
+        // While the group is offline, no call counts as committed.
+        let node = core.node().filter(|_| core.leader_status().borrow().online);
+        let committed = node.map_or(Index::zero(), |node| node.committed().index());
+        queue.update(|calls, notifications| calls.expire(Instant::now(), committed, notifications));
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 use super::{
     WorkerTaskReport,
@@ -20,23 +20,39 @@ use crate::{
         member::{IncarnationId, MemberId},
         raft::RaftNode,
         replay::ReplayBatch,
-        state::{CallReader, Control, EncodedRun, LogPayload, trace_bytes},
+        state::{CallKey, CallReader, Control, EncodedRun, LogPayload, trace_bytes},
     },
     system::clock::Clock,
 };
 
-/// The most uncommitted log entries with calls of other members; further requests wait.
+/// The most uncommitted log entries with calls of other members, and the same for clients; further
+/// requests wait.
 const MAX_UNCOMMITTED: usize = 128;
 /// An entry counts once more towards `MAX_UNCOMMITTED` for each multiple of this size, which bounds
 /// the uncommitted bytes at 64 MiB.
 const PERMIT_BYTES: usize = 512 * 1024;
+
+/// Limits the log entries that a leader holds for other nodes.
+#[derive(Debug)]
+pub(crate) struct UncommittedLimit(Arc<Semaphore>);
+
+impl UncommittedLimit {
+    pub(crate) fn new() -> Self {
+        Self(Arc::new(Semaphore::new(MAX_UNCOMMITTED)))
+    }
+
+    pub(crate) async fn reserve(&self, payload: &LogPayload) -> Option<OwnedSemaphorePermit> {
+        let permits = u32::try_from(1 + payload.0.len() / PERMIT_BYTES).ok()?;
+        self.0.clone().acquire_many_owned(permits).await.ok()
+    }
+}
 
 struct MemberService {
     core: Arc<MemberState>,
     clock: Clock,
     sessions: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
-    uncommitted: Arc<Semaphore>,
+    uncommitted: UncommittedLimit,
     /// Has one permit, so that a batch which several members send is logged once.
     replaying: Arc<Semaphore>,
 }
@@ -47,7 +63,7 @@ pub(super) fn handler(
     sessions: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
 ) -> RequestHandler {
-    let uncommitted = Arc::new(Semaphore::new(MAX_UNCOMMITTED));
+    let uncommitted = UncommittedLimit::new();
     let replaying = Arc::new(Semaphore::new(1));
     let service = Arc::new(MemberService { core, clock, sessions, worker, uncommitted, replaying });
     Box::new(move |from, request| service.clone().respond(from, request).boxed())
@@ -73,6 +89,9 @@ impl MemberService {
             }
             MemberRequest::Forward(run) => {
                 let run = EncodedRun::parse(run).filter(fits)?;
+                if run.has_keys() && self.core.leader_status().borrow().is_serving {
+                    self.core.formats().use_services().ok()?;
+                }
                 node.requested_by(from);
                 (Some(run.view()?.session), LogPayload::of_runs(now_us, &[run]))
             }
@@ -94,8 +113,7 @@ impl MemberService {
         if is_foreign || !self.core.leader_status().borrow().is_serving {
             return None;
         }
-        let permits = u32::try_from(1 + payload.0.len() / PERMIT_BYTES).ok()?;
-        let permits = self.uncommitted.clone().acquire_many_owned(permits).await.ok()?;
+        let permits = self.uncommitted.reserve(&payload).await?;
         let mut proposal = node.propose_holding(payload, permits).await.ok()?;
         Some(encode(&proposal.appended().await.ok()?.index()))
     }
@@ -141,11 +159,14 @@ impl MemberService {
 
 /// Returns true if the number and the sizes of the calls are within the limits, which a correct
 /// sender never exceeds.
-fn fits(run: &EncodedRun) -> bool {
+pub(crate) fn fits(run: &EncodedRun) -> bool {
     let Some(mut run) = run.view() else { return false };
     let is_call = |call: CallReader<'_>| {
         let bytes = call.bytes().saturating_add(run.traces.next().map_or(0, trace_bytes));
-        call.count_left() as usize <= MAX_COMMANDS && bytes <= MAX_COMMAND_BYTES
+        let key = run.keys.next().filter(|key| !key.is_empty());
+        call.count_left() as usize <= MAX_COMMANDS
+            && bytes <= MAX_COMMAND_BYTES
+            && key.is_none_or(|key| CallKey::decode(key).is_some())
     };
     run.calls.by_ref().take(MAX_CALLS as usize).all(is_call) && run.calls.next().is_none()
 }

@@ -65,18 +65,17 @@ impl Upgrades {
         if self.failed_until.take_if(|until| *until <= Instant::now()).is_some() {
             cx.core.formats().set_failed_trial(false);
         }
-        let claim = cx.core.formats().claim();
-        if self.published.replace(claim) == Some(claim) {
-            return false;
-        }
-        if cx.core.formats().has_evolved() {
+        let formats = cx.core.formats();
+        let earlier = peers.statuses().keys().filter(|peer| peers.claim(peer).is_none());
+        if formats.has_evolved() {
             // The next handshake refuses them, and says why.
-            let earlier = peers.statuses().keys().filter(|peer| peers.claim(peer).is_none());
-            earlier
-                .filter_map(|it| cx.bonds.get(it))
-                .for_each(|it| it.close(CloseReason::Cancelled));
+            let bonds = earlier.clone().filter_map(|peer| cx.bonds.get(peer));
+            bonds.for_each(|bond| bond.close(CloseReason::Cancelled));
         }
-        true
+        formats.set_earlier_releases(earlier.copied().collect());
+        cx.core.queue().set_refuses_keys(formats.holds_services());
+        let claim = formats.claim();
+        self.published.replace(claim) != Some(claim)
     }
 
     /// Announces an operator's request for the switch, for as long as a call would wait.

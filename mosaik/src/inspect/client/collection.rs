@@ -8,11 +8,12 @@ use serde::Serialize;
 
 use super::Result;
 use crate::{
+    groups::KeyProof,
     groups::{EncodedChange, EncodedField, GroupKey, RowFilter, content::RowWrite},
     id::{GroupId, PeerId, UniqueId},
     inspect::{
         FieldReport, InspectError, InspectRefusal, Inspector,
-        protocol::{GroupOperation, InspectRequest, InspectResponse, KeyProof},
+        protocol::{GroupOperation, InspectRequest, InspectResponse, operator_proof},
     },
     schema::{self, DynamicValue, ValueBudget, varint},
 };
@@ -135,7 +136,7 @@ impl Inspector {
         let field = field.map(|at| at as u32);
         let filter = RowFilter { field, key, is_key_a_position, limit: query.limit };
         let store_id = query.store_id.unwrap_or_else(|| report.declaration.name().into());
-        let proof = KeyProof::new(&GroupKey::new(store_id), &self.0.local(), &member);
+        let proof = operator_proof(&GroupKey::new(store_id), &self.0.local(), &member);
         let inspector = self.clone();
         Ok(CollectionView { inspector, member, group, proof, filter, fields: fields.into() })
     }

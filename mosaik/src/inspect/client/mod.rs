@@ -24,7 +24,7 @@ pub use self::{
 };
 use super::{
     DeclaredTypes, InspectError, InspectRefusal, Inspector, NodeReport,
-    protocol::{InspectRequest, InspectResponse, KeyProof, SINCE, TIMEOUT},
+    protocol::{InspectRequest, InspectResponse, SINCE, TIMEOUT, operator_proof},
 };
 use crate::{
     groups::{GroupChange, GroupKey},
@@ -135,7 +135,7 @@ impl Inspector {
         key: &GroupKey,
         change: GroupChange,
     ) -> Result<()> {
-        let proof = KeyProof::new(key, &self.0.local(), &leader);
+        let proof = operator_proof(key, &self.0.local(), &leader);
         match self.request(leader.into(), InspectRequest::Change { group, proof, change }).await? {
             (InspectResponse::Done, _) => Ok(()),
             _ => Err(InspectError::malformed()),

@@ -13,7 +13,7 @@ use crate::{
     id::{GroupId, PeerId},
     inspect::{
         InspectError, Inspector,
-        protocol::{CHUNK_BYTES, GroupOperation, InspectRequest, InspectResponse, KeyProof},
+        protocol::{CHUNK_BYTES, GroupOperation, InspectRequest, InspectResponse, operator_proof},
     },
     transport::MessageSender,
 };
@@ -124,7 +124,7 @@ impl Inspector {
         key: &GroupKey,
         operation: GroupOperation,
     ) -> InspectRequest {
-        let proof = KeyProof::new(key, &self.0.local(), &member);
+        let proof = operator_proof(key, &self.0.local(), &member);
         InspectRequest::Operate { group, proof, operation }
     }
 

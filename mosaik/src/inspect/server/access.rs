@@ -11,11 +11,12 @@ use crate::{
         credential::{Denial, Expiration},
     },
     eligibility::{Requirements, end_of_access},
+    groups::KeyProof,
     groups::MemberState,
     id::{GroupId, PeerId},
     inspect::{
         InspectRefusal,
-        protocol::{InspectResponse, KeyProof},
+        protocol::{InspectResponse, operator_proof},
     },
 };
 
@@ -86,7 +87,7 @@ impl InspectServer {
     ) -> Result<(Arc<MemberState>, OperatorAccess), InspectRefusal> {
         let member = self.parts.groups.member(group).ok_or(InspectRefusal::NotFound)?;
         let config = member.config();
-        let expected = KeyProof::new(&config.profile.operator_key, &operator, &self.local());
+        let expected = operator_proof(&config.profile.operator_key, &operator, &self.local());
         if operator != self.local() && !proof.equals(&expected) {
             return Err(InspectRefusal::WrongKey);
         }

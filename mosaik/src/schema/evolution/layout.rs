@@ -77,6 +77,12 @@ impl Layout {
         self.id
     }
 
+    /// Returns true if the type is a struct with a field of this name or alias.
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        let Node::Struct { fields, .. } = self.node(self.root) else { return false };
+        fields.iter().flat_map(|field| &field.names).any(|known| known == name)
+    }
+
     pub(super) fn node(&self, id: NodeId) -> &Node {
         &self.nodes[id as usize]
     }

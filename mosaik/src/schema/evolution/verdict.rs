@@ -74,6 +74,16 @@ pub(crate) enum ConvertError {
     Exceeds(Box<ReadLimit>),
 }
 
+impl ConvertError {
+    /// Names what the reader would need for the value.
+    pub(crate) fn needs(&self) -> Box<str> {
+        match self {
+            Self::Exceeds(limit) => limit.to_string().into(),
+            Self::Malformed(error) => format!("a value that is not converted ({error})").into(),
+        }
+    }
+}
+
 impl From<ConvertError> for DecodeError {
     fn from(error: ConvertError) -> Self {
         match error {

@@ -40,7 +40,8 @@ fn request_variant(method: &Method) -> TokenStream {
     let fields = arguments
         .iter()
         .map(|Argument { cfgs, docs, field, ty }| quote!(#(#cfgs)* #(#docs)* #field: #ty));
-    quote!(#(#cfgs)* #(#docs)* #variant { #(#fields,)* })
+    let hidden = method.timer.is_some().then(|| quote!(#[doc(hidden)]));
+    quote!(#(#cfgs)* #(#docs)* #hidden #variant { #(#fields,)* })
 }
 
 /// `Deposit(u64)`

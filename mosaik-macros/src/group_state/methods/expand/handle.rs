@@ -1,8 +1,8 @@
-//! The handle: a `Group` with a method for each command and query.
+//! The handle: a `Group` or a `Client` with a method for each command and query.
 
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote};
-use syn::Ident;
+use syn::{Ident, parse_quote};
 
 use super::{
     super::model::{Argument, Kind, Method, Model},
@@ -22,7 +22,7 @@ fn declaration(model: &Model, names: &Names) -> TokenStream {
     let (handle, state) = (&names.handle, &model.block.self_ty);
     let doc = format!(
         "A handle to the group of [`{name}`]: its commands and queries as methods of the same \
-         names.\n\nIt is also a [`Group`]({krate}::groups::Group), with all of its methods.",
+         names.\n\nIt is also a [`Group`]({krate}::groups::Group), with all of its methods. That of a client is a [`Client`]({krate}::groups::Client) instead.",
         name = model.name,
         krate = model.krate.path().to_token_stream().to_string().replace(' ', ""),
     );
@@ -37,15 +37,23 @@ fn declaration(model: &Model, names: &Names) -> TokenStream {
             unreachable_pub,
             rustdoc::broken_intra_doc_links,
         )]
-        pub struct #handle<__M: #private::groups::StateMachine #default>(#private::groups::Group<__M>);
+        pub struct #handle<
+            __M: #private::groups::StateMachine #default,
+            __L: #private::groups::GroupLink<Machine = __M> = #private::groups::Group<__M>,
+        >(__L);
     }
 }
 
 fn methods(model: &Model, names: &Names) -> TokenStream {
     let (handle, state) = (&names.handle, &model.block.self_ty);
-    let generics = bounded(model);
+    let (private, mut generics) = (model.krate.private(), bounded(model));
+    generics.params.push(parse_quote!(__L: #private::groups::GroupLink<Machine = #state>));
     let (impl_generics, _, bounds) = generics.split_for_impl();
-    let methods = model.methods.iter().map(|method| self::method(model, names, method));
+    let methods = model
+        .methods
+        .iter()
+        .filter(|method| method.timer.is_none())
+        .map(|method| self::method(model, names, method));
     quote! {
         #[automatically_derived]
         #[allow(
@@ -60,7 +68,7 @@ fn methods(model: &Model, names: &Names) -> TokenStream {
             clippy::all,
             clippy::pedantic,
         )]
-        impl #impl_generics #handle<#state> #bounds {
+        impl #impl_generics #handle<#state, __L> #bounds {
             #(#methods)*
         }
     }
@@ -91,7 +99,7 @@ fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
             Output = #private::core::result::Result<#output, #private::groups::#error<#state>>,
         > + #private::core::marker::Send + #private::core::marker::Sync + 'static {
             #private::groups::#call(
-                &self.0,
+                #private::groups::GroupLink::__route(&self.0),
                 #question::#variant { #(#fields,)* },
                 |#value| match #value {
                     #result::#variant(#value) => #private::core::option::Option::Some(#value),
@@ -107,6 +115,7 @@ fn impls(model: &Model, names: &Names) -> TokenStream {
     let (handle, state) = (&names.handle, &model.block.self_ty);
     let generics = bounded(model);
     let (impl_generics, _, bounds) = generics.split_for_impl();
+    let any = quote!(__M: #private::groups::StateMachine, __L: #private::groups::GroupLink<Machine = __M>);
     quote! {
         #[automatically_derived]
         impl #impl_generics #private::groups::GroupStateImplBlock for #state #bounds {
@@ -115,11 +124,17 @@ fn impls(model: &Model, names: &Names) -> TokenStream {
             fn open(group: #private::groups::Group<Self>) -> Self::Handle {
                 #handle(group)
             }
+
+            type HandleOver<__L: #private::groups::GroupLink<Machine = Self>> = #handle<Self, __L>;
+
+            fn __over<__L: #private::groups::GroupLink<Machine = Self>>(link: __L) -> Self::HandleOver<__L> {
+                #handle(link)
+            }
         }
 
         #[automatically_derived]
-        impl<__M: #private::groups::StateMachine> #private::core::ops::Deref for #handle<__M> {
-            type Target = #private::groups::Group<__M>;
+        impl<#any> #private::core::ops::Deref for #handle<__M, __L> {
+            type Target = __L;
 
             fn deref(&self) -> &Self::Target {
                 &self.0
@@ -136,14 +151,14 @@ fn impls(model: &Model, names: &Names) -> TokenStream {
         }
 
         #[automatically_derived]
-        impl<__M: #private::groups::StateMachine> #private::core::clone::Clone for #handle<__M> {
+        impl<#any> #private::core::clone::Clone for #handle<__M, __L> {
             fn clone(&self) -> Self {
                 Self(#private::core::clone::Clone::clone(&self.0))
             }
         }
 
         #[automatically_derived]
-        impl<__M: #private::groups::StateMachine> #private::core::fmt::Debug for #handle<__M> {
+        impl<#any> #private::core::fmt::Debug for #handle<__M, __L> {
             fn fmt(
                 &self,
                 f: &mut #private::core::fmt::Formatter<'_>,

@@ -6,6 +6,7 @@ use syn::{Ident, ext::IdentExt};
 
 use super::{
     super::model::{Argument, Kind, Method, Model},
+    super::timer::TimerDue,
     Names, bounded,
 };
 
@@ -26,7 +27,10 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
         quote!(#(#cfgs)* #name)
     });
     let other_half = quote!(<Self as #private::groups::GroupStateStruct>);
+    let (deadlines, timers) = timers(model, names).unzip();
     quote! {
+        #deadlines
+
         #[automatically_derived]
         #[allow(deprecated, unreachable_code, unused_variables, clippy::all, clippy::pedantic)]
         impl #impl_generics #private::groups::StateMachine for #state #bounds {
@@ -105,6 +109,12 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
                 <Self as #private::groups::GroupStateStruct>::__ON_UPGRADE
             }
 
+            #timers
+
+            fn __outboxes() -> &'static [#private::groups::OutboxField<Self>] {
+                #other_half::__OUTBOXES
+            }
+
             fn __state_schema() -> #private::core::option::Option<
                 #private::std::sync::Arc<#private::Schema>,
             > {
@@ -112,6 +122,54 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
             }
         }
     }
+}
+
+/// Returns the functions that evaluate the timers' deadlines, and the list of the timers.
+fn timers(model: &Model, names: &Names) -> Option<(TokenStream, TokenStream)> {
+    let (private, state, command) = (model.krate.private(), &model.block.self_ty, &names.command);
+    let (mut deadlines, mut timers) = (Vec::new(), Vec::new());
+    for Method { cfgs, name, variant, timer, .. } in &model.methods {
+        let due = match timer {
+            None => continue,
+            Some((TimerDue::At(at), this)) => {
+                let deadline = deadline(name);
+                deadlines.push(quote! {
+                    #(#cfgs)*
+                    fn #deadline(&#this) -> #private::core::option::Option<
+                        #private::groups::DateTime<#private::groups::Utc>,
+                    > {
+                        #at
+                    }
+                });
+                quote!(At(Self::#deadline))
+            }
+            Some((TimerDue::Every(period), _)) => {
+                let millis = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
+                quote!(Every(#private::core::time::Duration::from_millis(#millis)))
+            }
+        };
+        let name = name.unraw().to_string();
+        timers.push(quote! {
+            #(#cfgs)*
+            #private::groups::Timer {
+                name: #name,
+                command: #command::#variant {},
+                due: #private::groups::TimerDue::#due,
+            }
+        });
+    }
+    let (impl_generics, _, bounds) = model.generics().split_for_impl();
+    let list = quote! {
+        fn __timers() -> #private::std::vec::Vec<#private::groups::Timer<Self>> {
+            #private::std::vec::Vec::from([#(#timers),*])
+        }
+    };
+    (!timers.is_empty())
+        .then(|| (quote!(impl #impl_generics #state #bounds { #(#deadlines)* }), list))
+}
+
+fn deadline(timer: &Ident) -> Ident {
+    format_ident!("__mosaik_deadline_of_{}", timer.unraw())
 }
 
 /// `match asked { LedgerCommand::Deposit { amount: amount_ } => LedgerReply::Deposit(…), … }`
@@ -127,11 +185,22 @@ fn calls(model: &Model, names: &Names, kind: Kind, asked: &Ident, context: &Iden
             let value = value(field);
             quote!(#(#cfgs)* #value)
         });
-        let context = method.context.then_some(context);
+        let (private, passed) = (model.krate.private(), method.context.then_some(context));
+        let call = quote!(self.#name(#(#values,)* #passed));
+        let call = match &method.timer {
+            None => call,
+            Some((TimerDue::At(_), _)) => {
+                let deadline = deadline(name);
+                quote!(if #private::groups::is_due(#context, || self.#deadline()) { #call })
+            }
+            Some((TimerDue::Every(_), _)) => {
+                quote!(if #private::groups::is_timer(#context) { #call })
+            }
+        };
         quote! {
             #(#cfgs)*
             #question::#variant { #(#fields,)* } => {
-                #result::#variant(self.#name(#(#values,)* #context))
+                #result::#variant(#call)
             }
         }
     });

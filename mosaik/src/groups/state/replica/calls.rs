@@ -1,4 +1,4 @@
-//! Applies callers' runs, each call once.
+//! Applies callers' runs, each call once, and the commands of timers.
 
 use tracing::span::EnteredSpan;
 
@@ -9,8 +9,8 @@ use crate::{
         machine::MachinePanic,
         replay::RecordedCall,
         state::{
-            ApplyOutcome, ApplyOutcomeKind, CallsReader, MachineResponse, Run, Runs, SessionId,
-            TracesReader, snapshot::ReplicaStatus,
+            AnnotationReader, ApplyOutcome, ApplyOutcomeKind, CallKey, CallsReader,
+            MachineResponse, Run, Runs, SessionId, TimerPeriod, snapshot::ReplicaStatus,
         },
     },
     system::spans::{self, SpanIds},
@@ -40,16 +40,18 @@ impl Replica {
         let Self {
             status: ReplicaStatus { sessions, history, time_us, switches, .. }, ctx, ..
         } = self;
-        let Run { session: id, first, lowest_outstanding, generation, mut calls, mut traces } = run;
+        let Run {
+            session: id,
+            first,
+            lowest_outstanding,
+            generation,
+            mut calls,
+            mut traces,
+            mut keys,
+        } = run;
         let Some(session) = sessions.open.get_mut(&id) else {
-            if is_reported {
-                out.push(ApplyOutcome::new(
-                    id,
-                    first,
-                    Index::zero(),
-                    ApplyOutcomeKind::UnknownSession,
-                ));
-            }
+            // It may be a client's.
+            out.push(ApplyOutcome::new(id, first, Index::zero(), ApplyOutcomeKind::UnknownSession));
             ctx.skip(calls.count_commands());
             return Ok(());
         };
@@ -67,6 +69,7 @@ impl Replica {
         for sequence in first..due {
             let Some(call) = calls.next() else { break };
             traces.next();
+            keys.next();
             if is_reported {
                 let (index, kind) = session.repeat(sequence);
                 out.push(ApplyOutcome::new(id, sequence, index, kind));
@@ -91,7 +94,9 @@ impl Replica {
             history.include((id, session.peer), due..due + count, commands, *time_us);
         }
         history.confirm(id, session.lowest);
-        self.apply_calls(id, calls, traces, out)
+        self.apply_calls(id, calls, (traces, keys), out)?;
+        self.status.sessions.limit_client_bytes(id);
+        Ok(())
     }
 
     /// Applies the next calls of an open session.
@@ -99,13 +104,13 @@ impl Replica {
         &mut self,
         id: SessionId,
         mut calls: CallsReader<'_>,
-        mut traces: TracesReader<'_>,
+        (mut traces, mut keys): (AnnotationReader<'_>, AnnotationReader<'_>),
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), MachinePanic> {
         let (is_reported, mut recorded) =
             (self.reports_to(id), (self.replay_limit > 0).then_some(calls));
         let Self { machine, status, panics, ctx, refused, replay_limit, span_ids, .. } = self;
-        let ReplicaStatus { sessions, history, time_us, .. } = status;
+        let ReplicaStatus { sessions, history, time_us, services, .. } = status;
         let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
         ctx.set_caller(session.peer);
         let is_traced = !traces.is_empty() && spans::may_be_enabled();
@@ -133,20 +138,53 @@ impl Replica {
             }
             session.keep(index, response);
         };
-        if span_ids.is_none() && panics.range(ctx.index()..).next().is_none() {
+        if span_ids.is_none() && keys.is_empty() && panics.range(ctx.index()..).next().is_none() {
             return machine.apply(calls, ctx, &mut keep);
         }
         while let Some(call) = calls.split_first() {
             let _span = span_ids.and_then(|ids| enter_span(&ids, ctx.index(), traces.next()?));
-            let commands = call.count_commands();
-            if let Some((_, message)) = panics.range(ctx.index()..ctx.index() + commands).next() {
-                keep(ctx.index(), MachineResponse::Panicked(message.clone()), &[]);
+            let (commands, key) = (call.count_commands(), keys.next().and_then(CallKey::decode));
+            let encoded = { call }.next_encoded().unwrap_or_default();
+            let mut keyed = key.map(|key| (key, &mut services.get_or_insert_default().keys));
+            let panic = panics.range(ctx.index()..ctx.index() + commands).next();
+            let settled =
+                panic.map(|(_, it)| MachineResponse::Panicked(it.clone())).or_else(|| {
+                    let (key, table) = keyed.as_ref()?;
+                    table.check(key, encoded, &machine.binding().agreed, *time_us)
+                });
+            if let Some(response) = settled {
+                keep(ctx.index(), response, &[]);
                 ctx.skip(commands);
-            } else {
-                machine.apply(call, ctx, &mut keep)?;
+                continue;
             }
+            machine.apply(call, ctx, &mut |index, response, note| {
+                if let Some((key, table)) = &mut keyed {
+                    table.record(key, encoded, &response, *time_us);
+                }
+                keep(index, response, note);
+            })?;
         }
         Ok(())
+    }
+
+    /// Applies a timer's command. It is neither replayed nor keeps a backup from being restored, and its
+    /// leader logs it again if it is skipped for its generation.
+    pub(super) fn apply_timer(
+        &mut self,
+        call: CallsReader<'_>,
+        generation: u8,
+        period: Option<TimerPeriod>,
+    ) -> Result<(), MachinePanic> {
+        if !self.status.open || self.is_closed() || generation != self.status.switches.generation {
+            return Ok(());
+        }
+        let services = self.status.services.get_or_insert_default();
+        let is_due = period.is_none_or(|period| services.begin_period(period));
+        if !is_due || self.panics.contains_key(&self.ctx.index()) {
+            return Ok(());
+        }
+        self.ctx.set_timer();
+        self.machine.apply(call, &mut self.ctx, &mut |_, _, _| {})
     }
 
     /// Refuses the calls of a run, because the incarnation has yielded or dissolved.

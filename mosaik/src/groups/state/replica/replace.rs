@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Replica;
 use crate::{
     groups::{
-        format::{DeclaredFormats, Format},
+        format::Format,
         index::Index,
         machine::unknown_caller,
         state::{
@@ -74,16 +74,18 @@ impl Replica {
         Step::Replace
     }
 
-    /// Converts the state and the journal. Returns the previous format.
+    /// Converts the state, the journal and the keys. Returns the previous format.
     fn switch(&mut self, to: &Arc<Format>) -> Result<Arc<Format>, RestoreError> {
         let from = self.machine.binding().agreed.clone();
         self.excess = self.machine.switch(to, self.status.applied.index())?;
-        match self.machine.declared().translation(to, &from) {
-            Ok(Some(translation)) if DeclaredFormats::shares_commands(to, &from) => {
-                self.status.history.translate_journal(&translation);
-            }
+        let translation = self.machine.declared().command_translation(to, &from);
+        match &translation {
+            Some(translation) => self.status.history.translate_journal(translation),
             // The new machine cannot apply the commands of the previous one.
-            _ => self.status.history.shrink_journal(0),
+            None => self.status.history.shrink_journal(0),
+        }
+        if let Some(services) = &mut self.status.services {
+            services.keys = services.keys.translate(translation.as_ref());
         }
         Ok(from)
     }
@@ -118,8 +120,15 @@ impl Replica {
             // A backup that the machine refuses must not stop the group.
             Some(StateReplacement::Backup(backup)) => {
                 let agreed = self.machine.binding().agreed.clone();
-                match self.machine.load(&agreed, &backup.bytes, index) {
-                    Ok(()) => {
+                let loaded =
+                    backup.split().ok_or(RestoreError::Malformed).and_then(|(services, state)| {
+                        self.machine.load(&agreed, state, index).map(|()| services)
+                    });
+                match loaded {
+                    Ok(services) => {
+                        // The periods in which timers have run on the replaced state do not count.
+                        let emptied = self.status.services.as_ref().map(|_| Default::default());
+                        self.status.services = services.or(emptied);
                         self.status.origin.restored = Some(backup.digest());
                         // It counts as a call, or this state would seem to have nothing to lose.
                         let owner = (SessionId::derive(&backup.digest()), unknown_caller());

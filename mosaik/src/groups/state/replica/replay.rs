@@ -84,7 +84,10 @@ impl Replica {
                 if !batch.confirms(&call) {
                     // The caller may still wait for the response, and hand over later.
                     let now = self.index();
-                    self.status.sessions.adopt(call.session, caller, call.sequence, now);
+                    // It may be a client's, which nobody uses again, so it is the first to be displaced.
+                    let used =
+                        if self.status.services.is_some() { Default::default() } else { now };
+                    self.status.sessions.adopt(call.session, caller, call.sequence, used);
                 }
                 let response = self.replay_call(&call, commands, caller)?;
                 report.same += self.compare(&call, caller, &response, &mut report);
@@ -127,7 +130,7 @@ impl Replica {
         caller: PeerId,
     ) -> Result<MachineResponse, MachinePanic> {
         let (index, count) = (self.ctx.index(), commands.count_commands());
-        self.begin_commands();
+        self.end_restoring();
         let mut response = MachineResponse::Undecodable;
         if let Some((_, message)) = self.panics.range(index..index + count).next() {
             (response, self.refused) = (MachineResponse::Panicked(message.clone()), index);

@@ -1,26 +1,26 @@
-//! The trace contexts at the end of a run.
+//! The annotations at the end of a run: its calls' trace contexts, or their keys.
 //!
-//! Encoded as: for each call of the run the length of its context (a varint, 0 for none) and the
-//! context. Only the lengths decide whether a run is valid, so that members agree on the log
-//! whatever they make of a context.
+//! Encoded as: for each call of the run the length of its annotation (a varint, 0 for none) and the
+//! annotation. Only the lengths decide whether a run is valid, so that members agree on the log
+//! whatever they make of a trace context.
 
 use bytes::BufMut;
 
 use crate::{schema::varint, trace::MAX_ENCODED_BYTES};
 
-/// Collects the contexts of a run. It allocates nothing until it gets one.
+/// Collects the annotations of a run. It allocates nothing until it gets one.
 #[derive(Debug, Default)]
-pub(super) struct TracesBuilder {
+pub(super) struct AnnotationBuilder {
     out: Vec<u8>,
     calls: u32,
 }
 
-impl TracesBuilder {
-    /// Sets the context of the call at `position`, which is after those of earlier contexts.
-    pub(super) fn set(&mut self, position: u32, trace: &[u8]) {
+impl AnnotationBuilder {
+    /// Sets the annotation of the call at `position`, which is after those of earlier ones.
+    pub(super) fn set(&mut self, position: u32, annotation: &[u8]) {
         self.pad_to(position);
-        varint::put(&mut self.out, trace.len() as u64);
-        self.out.extend_from_slice(trace);
+        varint::put(&mut self.out, annotation.len() as u64);
+        self.out.extend_from_slice(annotation);
         self.calls += 1;
     }
 
@@ -29,7 +29,7 @@ impl TracesBuilder {
         self.calls = calls;
     }
 
-    /// Returns the contexts of a run of `calls` calls; `None` if no call has one.
+    /// Returns the annotations of a run of `calls` calls; `None` if no call has one.
     pub(super) fn finish(mut self, calls: u32) -> Option<Vec<u8>> {
         (!self.out.is_empty()).then(|| {
             self.pad_to(calls);
@@ -38,17 +38,17 @@ impl TracesBuilder {
     }
 }
 
-/// An iterator over the encoded context of each call, which is empty for a call without one. It
-/// yields nothing for a run without contexts.
+/// An iterator over the annotation of each call, which is empty for a call without one. It
+/// yields nothing for a run without annotations.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct TracesReader<'a>(&'a [u8]);
+pub(crate) struct AnnotationReader<'a>(&'a [u8]);
 
-impl<'a> TracesReader<'a> {
-    /// Splits the contexts of `calls` calls off `bytes`; `None` if one is missing or too long.
+impl<'a> AnnotationReader<'a> {
+    /// Splits the annotations of `calls` calls off `bytes`; `None` if one is missing or too long.
     pub(super) fn split(bytes: &'a [u8], calls: u32) -> Option<(Self, &'a [u8])> {
         let mut end = Self(bytes);
         for _ in 0..calls {
-            end.next().filter(|trace| trace.len() <= MAX_ENCODED_BYTES)?;
+            end.next().filter(|it| it.len() <= MAX_ENCODED_BYTES)?;
         }
         Some((Self(&bytes[..bytes.len() - end.0.len()]), end.0))
     }
@@ -58,18 +58,18 @@ impl<'a> TracesReader<'a> {
     }
 }
 
-impl<'a> Iterator for TracesReader<'a> {
+impl<'a> Iterator for AnnotationReader<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
         let (length, rest) = varint::take_u32(self.0).ok()?;
-        let (trace, rest) = rest.split_at_checked(length as usize)?;
+        let (annotation, rest) = rest.split_at_checked(length as usize)?;
         self.0 = rest;
-        Some(trace)
+        Some(annotation)
     }
 }
 
-/// Returns the bytes that a context adds to the size of its call. An empty one adds none: its byte
+/// Returns the bytes that a trace context adds to the size of its call. An empty one adds none: its byte
 /// is there for the sake of other calls.
 pub(crate) fn trace_bytes(trace: &[u8]) -> usize {
     if trace.is_empty() { 0 } else { varint::len(trace.len() as u64) + trace.len() }

@@ -1,0 +1,155 @@
+//! Functions that no record lists. The members of a group serve them to its clients.
+
+use std::{
+    marker::PhantomData,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
+
+use tokio::sync::watch;
+
+use super::{
+    CallContext, CallError, Functions,
+    caller::{CallerState, HandlerCandidate, HandlerRequirements, HandlerTracker, choose},
+    contract::Validators,
+    served::{ServedFunction, encode_response},
+};
+use crate::{
+    discovery::PeerDeltas,
+    eligibility::{Preferences, Require, Roster},
+    id::{FunctionId, PeerId},
+    schema::{Sent, sealed::ZoneLabel},
+};
+
+/// A function that is set up at its first call, since that traces its types.
+pub(super) type LazyFunction =
+    LazyLock<Arc<ServedFunction>, Box<dyn FnOnce() -> Arc<ServedFunction> + Send>>;
+
+/// The options of an unlisted function.
+pub(crate) struct UnlistedOptions {
+    pub(crate) id: FunctionId,
+    /// Its name in logs.
+    pub(crate) name: Arc<str>,
+    pub(crate) zone: Option<&'static ZoneLabel>,
+    /// Decides who may call, before the request is read.
+    pub(crate) require: Option<Require>,
+    pub(crate) max_request_bytes: usize,
+}
+
+/// Serves an unlisted function until it is dropped, also while the node drains.
+pub(crate) struct UnlistedHandler {
+    _function: Arc<LazyFunction>,
+}
+
+impl Functions {
+    /// Replaces any earlier handler of this id.
+    pub(crate) fn serve_unlisted<Req, Res, E, F, Fut>(
+        &self,
+        options: UnlistedOptions,
+        serve: F,
+    ) -> UnlistedHandler
+    where
+        Req: Sent + Send,
+        Res: Sent + Send,
+        E: Sent + Send,
+        F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Res, E>> + Send + 'static,
+    {
+        let UnlistedOptions { id, name, zone, require, max_request_bytes } = options;
+        let function = Arc::new(LazyFunction::new(Box::new(move || {
+            let function =
+                ServedFunction::new::<Req, Res, E, _, _, _>(id, name, zone, serve, encode_response);
+            let require = Vec::from_iter(require);
+            Arc::new(ServedFunction { require, max_request_bytes, ..function })
+        })));
+        self.0.registry.insert_unlisted(&id, &function);
+        UnlistedHandler { _function: function }
+    }
+
+    /// Tracks the peers of `deltas` that pass the validators.
+    pub(crate) fn handler_pool(
+        &self,
+        name: Arc<str>,
+        deltas: PeerDeltas,
+        validators: Validators,
+        zone: Option<&'static ZoneLabel>,
+    ) -> HandlerPool {
+        let (sender, candidates) = watch::channel(Vec::new());
+        let tracker = HandlerTracker {
+            conditions: HandlerRequirements {
+                name: name.clone(),
+                require: Vec::new(),
+                validators: validators.clone(),
+                preferences: Preferences::default().at(self.0.transport.id()),
+            },
+            discovery: self.0.discovery.clone(),
+            tasks: self.0.tasks.clone(),
+            deltas,
+            roster: Roster::new(name.clone()),
+            candidates: sender,
+        };
+        self.0.tasks.spawn("functions.caller", tracker.run());
+        HandlerPool { functions: self.clone(), name, candidates, validators, zone }
+    }
+}
+
+/// The peers that may serve some unlisted functions, ranked as the handlers of any function are.
+pub(crate) struct HandlerPool {
+    functions: Functions,
+    name: Arc<str>,
+    candidates: watch::Receiver<Vec<HandlerCandidate>>,
+    validators: Validators,
+    zone: Option<&'static ZoneLabel>,
+}
+
+impl HandlerPool {
+    /// Returns the best peer that is not in `skipped`.
+    pub(crate) fn choose(&self, skipped: &[PeerId]) -> Option<PeerId> {
+        let candidates = self.candidates.borrow();
+        let left = candidates.iter().filter(|it| !skipped.contains(it.entry.id()));
+        choose(left, &self.functions.0.random).map(|it| *it.entry.id())
+    }
+
+    /// Resolves when the peers have changed since this call.
+    pub(crate) fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut candidates = self.candidates.clone();
+        candidates.mark_unchanged();
+        async move {
+            if candidates.changed().await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
+    /// Resolves when the peer is not in the pool.
+    pub(crate) async fn lost(&self, peer: PeerId) {
+        let mut candidates = self.candidates.clone();
+        let _ = candidates.wait_for(|all| all.iter().all(|it| *it.entry.id() != peer)).await;
+    }
+
+    pub(crate) fn caller<Req: Sent, Res: Sent, E: Sent>(
+        &self,
+        id: FunctionId,
+    ) -> PeerCaller<Req, Res, E> {
+        let (name, candidates) = (self.name.clone(), self.candidates.clone());
+        let mut core =
+            CallerState::new::<Req, Res, E>(&self.functions, id, name, self.zone, candidates);
+        core.validators.clone_from(&self.validators);
+        PeerCaller(Arc::new(core), PhantomData)
+    }
+}
+
+/// Calls an unlisted function at a peer of a [`HandlerPool`].
+pub(crate) struct PeerCaller<Req, Res, E>(Arc<CallerState>, PhantomData<fn(Req) -> Result<Res, E>>);
+
+impl<Req: Sent, Res: Sent, E: Sent> PeerCaller<Req, Res, E> {
+    /// Makes one attempt.
+    pub(crate) async fn call(
+        &self,
+        peer: PeerId,
+        request: Req,
+        timeout: Duration,
+    ) -> Result<Res, CallError<E>> {
+        self.0.call_typed(request, Some(peer), timeout).await
+    }
+}

@@ -1,0 +1,61 @@
+//! The decoders of the messages between clients and members.
+
+use bytes::Bytes;
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::protocol::{
+    CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, MemberGreeting, ServingStatus,
+};
+use crate::{
+    groups::{
+        GroupKey, KeyProof, Reply,
+        format::DeclaredFormats,
+        index::{Index, Term},
+        member::IncarnationId,
+        outbox::command::{OutboxCommand, OutboxOperation},
+        state::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, SessionId},
+    },
+    schema,
+    test_hooks::decoder::Decoder,
+    transport::decode_message,
+};
+
+pub(crate) fn decoders() -> Vec<Decoder> {
+    let (peer, format) =
+        (iroh::SecretKey::from_bytes(&[7; 32]).public(), DeclaredFormats::unknown().own);
+    let proof = Some(KeyProof::new(CLIENT_PROOF, &GroupKey::from_secret("key"), &peer, &peer));
+    let (incarnation, id) = (IncarnationId::new(7, [7; 16]), format.id());
+    let status = ServingStatus {
+        leader: peer,
+        term: Term(7),
+        incarnation,
+        is_strict: true,
+        generation: 1,
+        format: Some(format.encode()),
+    };
+    let requests = [
+        ClientRequest::Run { incarnation, nonce: 7, run: Bytes::from_static(&[7; 40]) },
+        ClientRequest::Read { format: id, command: Bytes::from_static(&[0, 7]) },
+    ];
+    let applied = ApplyOutcomeKind::Executed(MachineResponse::Applied(Reply::new(&[7; 30])));
+    let outcome = (ApplyOutcome::new(SessionId(7), 1, Index(7), applied), Some(id));
+    let done =
+        OutboxOperation::Done { name: "mailer".into(), holder: 7, offset: Default::default() };
+    vec![
+        messages("groups/client-greeting", &[ClientGreeting { proof, format: Some(id) }]),
+        messages("groups/member-greeting", &[MemberGreeting::Admitted(proof, Some(status))]),
+        messages("groups/client-request", &requests),
+        messages("groups/client-response", &[ClientResponse::Outcomes(Index(7), vec![outcome])]),
+        Decoder::new("groups/outbox-command", |bytes| OutboxCommand::decode(bytes).is_some())
+            .sample(OutboxCommand::encode("sold", done)),
+    ]
+}
+
+fn messages<T: Serialize + DeserializeOwned + 'static>(
+    name: &'static str,
+    samples: &[T],
+) -> Decoder {
+    let mut decoder = Decoder::new(name, |bytes| decode_message::<T>(bytes).is_ok());
+    decoder.samples.extend(samples.iter().flat_map(schema::encode).map(Vec::from));
+    decoder
+}

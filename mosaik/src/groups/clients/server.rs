@@ -1,0 +1,264 @@
+//! A member's side: admits clients, logs their calls and answers their reads.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+use tokio::time::timeout;
+
+use super::protocol::{
+    CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
+    MemberGreeting, QUERIES, ServingStatus, function_id, session_id,
+};
+use crate::{
+    discovery::PeerInfo,
+    eligibility::{Require, Requirements},
+    functions::{CallContext, Functions, UnlistedOptions},
+    groups::{
+        MAX_COMMAND_BYTES, MemberState, Quorum, StateMachine,
+        format::{Format, FormatId},
+        group::{TypedMember, strong},
+        key::KeyProof,
+        member::IncarnationId,
+        raft::RaftNode,
+        state::{ApplyOutcomeKind, Control, EncodedRun, LogPayload, SessionId},
+        worker::{MAX_ENTRY_BYTES, UncommittedLimit, catch_up, fits},
+    },
+    id::PeerId,
+    schema::{self, Sent, evolution::Fidelity},
+    tickets::TicketValidator,
+    transport::decode_message,
+    util::sync::Mutex,
+};
+
+/// The most peers whose proof of the key a member remembers. Beyond it one is forgotten, and greets again.
+const MAX_PROVED: usize = 65_536;
+/// The largest greeting, in bytes.
+const GREETING_BYTES: usize = 1024;
+/// The largest other request, in bytes: the largest call, and as much again as a log entry holds.
+const REQUEST_BYTES: usize = MAX_COMMAND_BYTES + MAX_ENTRY_BYTES;
+/// The size of the replies from which a response is cut short. The client sends the other calls again.
+const REPLY_BYTES: usize = 32 * 1024 * 1024;
+
+/// Decides who may be a client of one member.
+pub(crate) struct ClientAccess {
+    core: Weak<MemberState>,
+    functions: Functions,
+    proved: Mutex<BTreeSet<PeerId>>,
+}
+
+impl ClientAccess {
+    /// A client has the key and the tickets of a member, or else the tickets that the group asks of clients.
+    fn admits(&self, peer: &PeerInfo) -> bool {
+        let Some(core) = self.core.upgrade() else { return false };
+        let passes = |validators: &[Arc<dyn TicketValidator>]| {
+            Requirements::tickets(validators).authorize(peer, None, core.discovery()).is_ok()
+        };
+        let (config, has_proved) = (core.config(), self.proved.lock().contains(peer.id()));
+        has_proved && passes(&config.validators)
+            || !config.client_validators.is_empty() && passes(&config.client_validators)
+    }
+
+    /// Serves a function to clients until the member ends. `serve` returns `None` while the member
+    /// cannot answer.
+    pub(crate) fn serve<Req, Res, F, Fut>(self: &Arc<Self>, name: &str, serve: F)
+    where
+        Req: Sent + Send,
+        Res: Sent + Send,
+        F: Fn(Req, PeerId) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Option<Res>> + Send + 'static,
+    {
+        let access = self.clone();
+        let require: Require = Arc::new(move |peer| access.admits(peer));
+        let access = self.clone();
+        self.add(name, Some(require), REQUEST_BYTES, move |request, context: CallContext| {
+            let (access, client) = (access.clone(), *context.caller().id());
+            let response = serve(request, client);
+            // A ticket may have been revoked while the request waited.
+            async move { response.await.filter(|_| access.admits_id(&client)).ok_or(()) }
+        });
+    }
+
+    fn admits_id(&self, peer: &PeerId) -> bool {
+        let peer = self.core.upgrade().and_then(|core| core.discovery().peer_info(peer));
+        peer.is_some_and(|peer| self.admits(&peer))
+    }
+
+    fn add<Req, Res, F, Fut>(&self, name: &str, require: Option<Require>, bytes: usize, serve: F)
+    where
+        Req: Sent + Send,
+        Res: Sent + Send,
+        F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Res, ()>> + Send + 'static,
+    {
+        let Some(core) = self.core.upgrade() else { return };
+        let config = core.config();
+        let options = UnlistedOptions {
+            id: function_id(&config.id, name),
+            name: config.title.name.clone(),
+            zone: config.zone,
+            require,
+            max_request_bytes: bytes,
+        };
+        core.add_handler(self.functions.serve_unlisted(options, serve));
+    }
+
+    fn greet(&self, client: PeerId, greeting: &[u8]) -> Option<MemberGreeting> {
+        let (core, greeting) = (self.core.upgrade()?, decode_message(greeting).ok()?);
+        let ClientGreeting { proof, format: known } = greeting;
+        let proof_of = |context| KeyProof::new(context, &core.config().key, &client, &core.local());
+        let has_key = proof.is_some_and(|proof| proof.equals(&proof_of(CLIENT_PROOF)));
+        if has_key {
+            let mut proved = self.proved.lock();
+            if proved.len() >= MAX_PROVED {
+                proved.pop_first();
+            }
+            proved.insert(client);
+        }
+        Some(match self.admits_id(&client) {
+            true => MemberGreeting::Admitted(
+                has_key.then(|| proof_of(MEMBER_PROOF)),
+                status(&core, known),
+            ),
+            false => MemberGreeting::Refused,
+        })
+    }
+}
+
+fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> {
+    let (seen, log) = (*core.leader_status().borrow(), core.formats().log()?);
+    let agreed = &log.binding.agreed;
+    Some(ServingStatus {
+        leader: seen.leader.filter(|_| seen.is_serving)?,
+        term: seen.term,
+        incarnation: core.node()?.incarnation(),
+        is_strict: core.config().quorum != Quorum::Elastic,
+        generation: log.generation,
+        format: (known != Some(agreed.id())).then(|| agreed.encode()),
+    })
+}
+
+/// Serves the greetings and the calls of a member's clients.
+pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<ClientAccess> {
+    let (core, functions) = (Arc::downgrade(core), functions.clone());
+    let access = Arc::new(ClientAccess { core: core.clone(), functions, proved: Mutex::default() });
+    let greeter = access.clone();
+    access.add(GREETING, None, GREETING_BYTES, move |greeting: Bytes, context: CallContext| {
+        let response = greeter.greet(*context.caller().id(), &greeting);
+        std::future::ready(response.and_then(|it| schema::encode(&it).ok()).ok_or(()))
+    });
+    let uncommitted = Arc::new(UncommittedLimit::new());
+    access.serve(CALLS, move |request: Bytes, client| {
+        let (core, uncommitted) = (core.upgrade(), uncommitted.clone());
+        async move {
+            let (core, request) = (core?, decode_message(&request).ok()?);
+            schema::encode(&respond(&core, &uncommitted, client, request).await?).ok()
+        }
+    });
+    access
+}
+
+pub(crate) fn serve_queries<M: StateMachine>(
+    access: &Arc<ClientAccess>,
+    member: &Arc<TypedMember<M>>,
+) {
+    let member = Arc::downgrade(member);
+    access.serve(QUERIES, move |query: M::Query, _| {
+        let member = member.upgrade();
+        async move { Some(strong(member?, query).await?.into()) }
+    });
+}
+
+/// Returns `None` for a malformed request, and for a read that the member cannot answer.
+async fn respond(
+    core: &Arc<MemberState>,
+    uncommitted: &UncommittedLimit,
+    client: PeerId,
+    request: ClientRequest,
+) -> Option<ClientResponse> {
+    let (incarnation, nonce, run) = match request {
+        ClientRequest::Read { format, command } => {
+            return Box::pin(read(core, format, command)).await;
+        }
+        ClientRequest::Open { incarnation, nonce } => (incarnation, nonce, None),
+        ClientRequest::Run { incarnation, nonce, run } => (incarnation, nonce, Some(run)),
+    };
+    let Some(node) = leading_node(core, incarnation) else { return Some(ClientResponse::Stale) };
+    if let Err(not_yet) = core.formats().use_services() {
+        return Some(ClientResponse::NotYet(not_yet.holds));
+    }
+    let session = session_id(&client, nonce);
+    let Some(run) = run else {
+        let open = Control::OpenClientSession { session, peer: client };
+        let logged =
+            log(core, &node, uncommitted, session, LogPayload::control(core.now_us(), &open));
+        return Some(logged.await.map_or(ClientResponse::Interrupted, |_| ClientResponse::Opened));
+    };
+    let is_own = |run: &EncodedRun| run.view().is_some_and(|run| run.session == session);
+    let run = EncodedRun::parse(run).filter(fits).filter(is_own)?;
+    let logged = log(core, &node, uncommitted, session, LogPayload::of_runs(core.now_us(), &[run]));
+    Some(logged.await.unwrap_or(ClientResponse::Interrupted))
+}
+
+fn leading_node(core: &MemberState, incarnation: IncarnationId) -> Option<Arc<RaftNode>> {
+    let seen = *core.leader_status().borrow();
+    let leads = seen.is_serving && seen.leader == Some(core.local());
+    core.node().filter(|node| leads && node.incarnation() == incarnation)
+}
+
+/// Commits an entry, and returns the outcomes that the session has got meanwhile.
+async fn log(
+    core: &MemberState,
+    node: &RaftNode,
+    uncommitted: &UncommittedLimit,
+    session: SessionId,
+    payload: LogPayload,
+) -> Option<ClientResponse> {
+    let permits = uncommitted.reserve(&payload).await?;
+    let collector = core.client_outcomes().collect(session);
+    let last = node.propose_holding(payload, permits).await.ok()?.committed().await.ok()?.index();
+    let (mut outcomes, mut bytes) = (Vec::new(), 0);
+    let mut known: Option<(Arc<Format>, FormatId)> = None;
+    for (mut outcome, format) in collector.finish() {
+        if let ApplyOutcomeKind::Executed(reply) | ApplyOutcomeKind::Repeated(reply) = &outcome.kind
+        {
+            bytes += reply.len();
+        }
+        match bytes > REPLY_BYTES {
+            true if !outcomes.is_empty() => break,
+            true => outcome.kind = ApplyOutcomeKind::Forgotten,
+            false => {}
+        }
+        let id = format.map(|format| {
+            known.take_if(|(known, _)| !Arc::ptr_eq(known, &format));
+            known.get_or_insert_with(|| (format.clone(), format.id())).1
+        });
+        outcomes.push((outcome, id));
+    }
+    Some(ClientResponse::Outcomes(last, outcomes))
+}
+
+async fn read(core: &Arc<MemberState>, format: FormatId, command: Bytes) -> Option<ClientResponse> {
+    let content = core.collection()?.clone();
+    let barrier = timeout(core.config().consensus().query_timeout, catch_up(core)).await.ok()??;
+    let binding = core.formats().log()?.binding;
+    if binding.agreed.id() != format || binding.is_partial {
+        return Some(ClientResponse::Stale);
+    }
+    let member = core.clone();
+    let evaluate = move || {
+        let up = binding.up.as_ref().map(|up| up.commands([&command], Fidelity::Lossless));
+        let own = up.map_or(Some(command.clone()), |own| own.ok()?.pop());
+        let Some((index, reply)) = own.and_then(|own| content.evaluate(&member, &own)) else {
+            return Some(ClientResponse::Read(None));
+        };
+        let reply = match &binding.down {
+            Some(down) => Bytes::copy_from_slice(down.reply(&[command], &reply).ok()?.as_bytes()),
+            None => reply,
+        };
+        barrier.covers(&member, index).then_some(ClientResponse::Read(Some(reply)))
+    };
+    core.tasks().blocking("groups.read", evaluate).await?
+}

@@ -1,0 +1,63 @@
+//! The part of a replica that a release without clients, keys and timers cannot read.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::keys::KeyTable;
+
+/// The most periodic timers that a group remembers. Beyond it, the one that ran longest ago is forgotten.
+const MAX_PERIODIC: usize = 1024;
+
+/// It exists from the first log entry that needs it. Its encoding is part of the disk format.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ServiceState {
+    pub(crate) keys: KeyTable,
+    /// For each periodic timer, the start of the last period in which it ran.
+    pub(super) periods: BTreeMap<u64, u64>,
+}
+
+/// One period of a periodic timer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TimerPeriod {
+    /// A hash of the timer's name.
+    pub(crate) timer: u64,
+    /// In microseconds since 1970.
+    pub(crate) start_us: u64,
+}
+
+impl ServiceState {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.len() == 0 && self.periods.is_empty()
+    }
+
+    /// Returns false if the timer has run in this period or a later one.
+    pub(super) fn begin_period(&mut self, TimerPeriod { timer, start_us }: TimerPeriod) -> bool {
+        if self.periods.get(&timer).is_some_and(|last| *last >= start_us) {
+            return false;
+        }
+        self.periods.insert(timer, start_us);
+        if self.periods.len() > MAX_PERIODIC {
+            let oldest = self.periods.iter().min_by_key(|(_, start_us)| **start_us);
+            let oldest = oldest.map(|(timer, _)| *timer);
+            self.periods.retain(|timer, _| Some(*timer) != oldest);
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::groups::state::fuzzing::{peer, service_items};
+
+    #[test]
+    fn log_entries_keep_their_encoding() {
+        let head = |kind, commands, time| [kind, commands, 0, 0, 0, time, 0, 0, 0, 0, 0, 0, 0];
+        let open = [&head(1, 0, 10)[..], &[9, 99], peer().as_bytes()].concat();
+        let (numbers, call) = ([99_u64, 1, 1].map(u64::to_le_bytes).concat(), [1, 2, 0, 9]);
+        let key = [&[24][..], &[7; 16], &1000_u64.to_le_bytes()].concat();
+        let run = [&head(0, 1, 11)[..], &numbers, &[1, 0, 0x80, 0], &call, &key].concat();
+        let timer = [&head(6, 1, 12)[..], &[0, 1, 7, 10], &call].concat();
+        assert_eq!(service_items().map(|item| item.0.to_vec()), [open, run, timer]);
+    }
+}

@@ -1,0 +1,234 @@
+//! Commands that the leader logs when they are due.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use chrono::{DateTime, Utc};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use super::{
+    MemberState, StateMachine,
+    group::LeaderStatus,
+    log_end::LogEndTracker,
+    machine::{PublishedState, guarded},
+    state::{LogPayload, SessionId, TimerPeriod},
+};
+use crate::{
+    id::Digest,
+    schema::{self, evolution::Fidelity, sealed},
+    util::backoff::Backoff,
+};
+
+/// The longest sleep, after which a clock that was set forward is noticed.
+const LONGEST_SLEEP: Duration = Duration::from_secs(60);
+/// The pause after a command could not be logged.
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// The pause after a command has not fitted the agreed format.
+const NOT_YET_PAUSE: Duration = Duration::from_millis(250);
+/// The pauses after a timer has left its deadline due: the first, and the longest, which is logged.
+const STUCK_PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_secs(1)];
+
+/// The due work of one period of leadership.
+pub(crate) trait Schedule: Send {
+    /// Logs what is due. Returns the time until it must run again, if there is one.
+    fn run_due(&mut self) -> impl Future<Output = Option<Duration>> + Send;
+
+    /// Resolves when something else may be due than at the last run.
+    fn changed(&mut self) -> impl Future<Output = ()> + Send;
+}
+
+/// Runs a new schedule whenever this member leads, until it ends.
+pub(crate) fn run_on_leader<S: Schedule>(
+    core: &Arc<MemberState>,
+    task: &'static str,
+    new_schedule: impl Fn() -> S + Send + 'static,
+) {
+    let (mut seen, local) = (core.leader_status().subscribe(), core.local());
+    let leads = move |seen: &LeaderStatus| seen.online && seen.leader == Some(local);
+    core.tasks().spawn(task, async move {
+        while seen.wait_for(leads).await.is_ok() {
+            let mut schedule = new_schedule();
+            let run = async move {
+                loop {
+                    match schedule.run_due().await {
+                        Some(Duration::ZERO) => tokio::task::consume_budget().await,
+                        pause => tokio::select! {
+                            () = schedule.changed() => {}
+                            () = sleep(pause.unwrap_or_default().min(LONGEST_SLEEP)), if pause.is_some() => {}
+                        },
+                    }
+                }
+            };
+            tokio::select! {
+                () = async { drop(seen.wait_for(|seen| !leads(seen)).await) } => {}
+                _ = run => {}
+            }
+        }
+    });
+}
+
+/// Logs a command without a caller, and waits until it is applied here. Returns the time of its entry, or
+/// the pause before the next attempt.
+pub(super) async fn log_timer(
+    core: &MemberState,
+    command: &[u8],
+    period: Option<TimerPeriod>,
+) -> Result<u64, Duration> {
+    let (node, log) = core.node().zip(core.formats().log()).ok_or(RETRY_PAUSE)?;
+    let mut agreed = bytes::BytesMut::new();
+    match &log.binding.down {
+        Some(down) => {
+            down.sent_command(command, Fidelity::Lossless, &mut agreed).or(Err(NOT_YET_PAUSE))?
+        }
+        None => agreed.extend_from_slice(command),
+    }
+    let now_us = core.now_us().max(period.map_or(0, |period| period.start_us));
+    let payload = LogPayload::timer(now_us, &agreed, log.generation, period);
+    node.propose(payload).await.or(Err(RETRY_PAUSE))?.committed().await.or(Err(RETRY_PAUSE))?;
+    let is_applied = core.formats().log().is_some_and(|it| it.generation == log.generation);
+    is_applied.then_some(now_us).ok_or(RETRY_PAUSE)
+}
+
+/// A method with `#[timer]`.
+#[derive(derive_more::Debug)]
+#[debug("Timer({name})")]
+pub struct Timer<M: StateMachine> {
+    /// The method's name.
+    pub name: &'static str,
+    /// The command that runs the method.
+    pub command: M::Command,
+    /// The moments at which it is due.
+    pub due: TimerDue<M>,
+}
+
+/// The argument of `#[timer]`.
+#[derive(Debug)]
+pub enum TimerDue<M> {
+    /// Returns the next deadline.
+    At(fn(&M) -> Option<DateTime<Utc>>),
+    /// The period.
+    Every(Duration),
+}
+
+/// The timers of a state machine, as one leader runs them.
+pub(super) struct TimerSchedule<M: StateMachine> {
+    core: Arc<MemberState>,
+    state: PublishedState<M>,
+    applied: watch::Receiver<LogEndTracker>,
+    timers: Vec<Timer<M>>,
+    /// The start of the last period that this leader has logged, by the timer's name.
+    periods: BTreeMap<&'static str, u64>,
+    /// The backup that was restored when `periods` began.
+    restored: Option<Digest>,
+    /// The timers that must pause: the end of the pause, and the pauses for a deadline that stays due.
+    paused: BTreeMap<&'static str, (Instant, Backoff)>,
+}
+
+impl<M: StateMachine> TimerSchedule<M> {
+    pub(super) fn new(core: Arc<MemberState>, state: PublishedState<M>) -> Self {
+        let (applied, timers) = (core.applied_watch().subscribe(), M::__timers());
+        Self {
+            core,
+            state,
+            applied,
+            timers,
+            periods: BTreeMap::new(),
+            restored: None,
+            paused: BTreeMap::new(),
+        }
+    }
+
+    /// Returns a timer's next deadline, in microseconds since 1970. The error is the message of a panic.
+    fn deadline(&self, timer: &Timer<M>, now_us: u64) -> Result<Option<u64>, String> {
+        Ok(match timer.due {
+            TimerDue::At(at) => guarded(|| self.state.read(|state, _| at(state)))?.map(|at| {
+                // Rounded up, since the command compares it with a time in whole microseconds.
+                let is_between = at.timestamp_subsec_nanos() % 1000 != 0;
+                u64::try_from(at.timestamp_micros()).unwrap_or(0) + u64::from(is_between)
+            }),
+            TimerDue::Every(period) => {
+                let period = u64::try_from(period.as_micros()).unwrap_or(u64::MAX).max(1);
+                let start = now_us - now_us % period;
+                let has_run = self.periods.get(timer.name).is_some_and(|last| *last >= start);
+                Some(if has_run { start.saturating_add(period) } else { start })
+            }
+        })
+    }
+
+    /// Runs a timer if it is due, and returns the time until it may be due next.
+    async fn run(&mut self, position: usize) -> Option<Duration> {
+        let (timer, now_us) = (&self.timers[position], self.core.now_us());
+        let name = timer.name;
+        if let Some((until, _)) = self.paused.get(name).filter(|(until, _)| *until > Instant::now())
+        {
+            return Some(*until - Instant::now());
+        }
+        let due_us = match self.deadline(timer, now_us) {
+            Ok(Some(due_us)) if due_us <= now_us => due_us,
+            Ok(later) => {
+                self.paused.remove(name);
+                return later.map(|due_us| Duration::from_micros(due_us - now_us));
+            }
+            Err(panic) => {
+                return Some(
+                    self.slow_down(name, &format!("has a deadline that panics ({panic})")),
+                );
+            }
+        };
+        let period = matches!(timer.due, TimerDue::Every(_))
+            .then(|| TimerPeriod { timer: SessionId::derive(&name).0, start_us: due_us });
+        // A command without arguments cannot fail to be encoded.
+        let command =
+            sealed::within(self.core.config().zone, || schema::encode(&timer.command)).ok()?;
+        let logged_us = match log_timer(&self.core, &command, period).await {
+            Ok(logged_us) => logged_us,
+            Err(pause) => return Some(pause),
+        };
+        if period.is_some() {
+            self.periods.insert(name, due_us);
+        } else if let Ok(Some(next_us)) = self.deadline(timer, now_us)
+            && (next_us <= due_us || next_us == logged_us)
+        {
+            return Some(self.slow_down(name, "leaves its deadline due"));
+        }
+        self.paused.remove(name);
+        Some(Duration::ZERO)
+    }
+
+    fn slow_down(&mut self, timer: &'static str, cause: &str) -> Duration {
+        let [first, longest] = STUCK_PAUSES;
+        let (until, pauses) =
+            self.paused.entry(timer).or_insert((Instant::now(), Backoff::new(first, longest)));
+        let pause = pauses.pause();
+        if pause < longest && pause * 2 >= longest {
+            let (group, name) = (self.core.config().id.fmt_short(), &self.core.config().title.name);
+            tracing::warn!(%group, timer, "{name} has a timer that {cause}, and now runs it once a second; make the method move its deadline");
+        }
+        *until = Instant::now() + pause;
+        pause
+    }
+}
+
+impl<M: StateMachine> Schedule for TimerSchedule<M> {
+    async fn run_due(&mut self) -> Option<Duration> {
+        self.applied.mark_unchanged();
+        let restored = self.core.origin().restored;
+        if std::mem::replace(&mut self.restored, restored) != restored {
+            self.periods.clear();
+        }
+        let mut next = None;
+        for position in 0..self.timers.len() {
+            let due =
+                self.run(position).await.map(|pause| Instant::now() + pause.min(LONGEST_SLEEP));
+            next = next.into_iter().chain(due).min();
+        }
+        next.map(|at: Instant| at.saturating_duration_since(Instant::now()))
+    }
+
+    async fn changed(&mut self) {
+        // `core` holds the sender.
+        let _ = self.applied.changed().await;
+    }
+}

@@ -1,0 +1,99 @@
+//! Clients of collections and of replicated structs.
+
+use mosaik::{
+    Network,
+    collections::{CollectionConfig, ConnectStruct, Error, Map, MapCommand, WorkQueue},
+    groups::OnceError,
+};
+
+use super::within;
+
+#[mosaik::replicated("tests.shop", quorum = 1)]
+struct Shop {
+    prices: Map<String, u64>,
+    tags: Set<u8>,
+    sales: Vec<u64>,
+    owner: Cell<String>,
+    founded: Once<u16>,
+    offers: PriorityQueue<u8, String, u64>,
+    jobs: WorkQueue<u8>,
+    visits: u64,
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn client_writes_and_reads_each_kind(nodes: [Network; 2]) {
+    let (writer, shop) = (Shop::writer(&nodes[0]), Shop::client(&nodes[1]));
+    within(shop.online()).await;
+    let tea = || "tea".to_owned();
+
+    let version = shop.prices().insert(tea(), 3).await.unwrap();
+    assert_eq!(writer.prices().get(&tea()), Some(3));
+    assert_eq!(shop.prices().get(&tea()).await, Ok(Some(3)));
+    assert_eq!(shop.prices().contains_key(&"rum".into()).await, Ok(false));
+    assert_eq!(shop.prices().entries().await, Ok(vec![(tea(), 3)]));
+    assert_eq!((shop.prices().len().await, writer.version()), (Ok(1), version));
+
+    shop.tags().extend([4, 5]).await.unwrap();
+    assert!(shop.tags().try_remove(&4).await.unwrap().1);
+    assert_eq!(
+        (shop.tags().contains(&5).await, shop.tags().elements().await),
+        (Ok(true), Ok(vec![5]))
+    );
+
+    shop.sales().extend([1, 2, 3]).await.unwrap();
+    assert_eq!(shop.sales().pop_front_and_get().await.unwrap().1, Some(1));
+    assert_eq!((shop.sales().get(0).await, shop.sales().back().await), (Ok(Some(2)), Ok(Some(3))));
+    assert_eq!((shop.sales().len().await, shop.sales().elements().await), (Ok(2), Ok(vec![2, 3])));
+
+    shop.owner().write(tea()).await.unwrap();
+    shop.visits().write(9).await.unwrap();
+    assert!(shop.founded().try_write(1901).await.unwrap().1);
+    assert_eq!(
+        (shop.owner().get().await, shop.visits().get().await),
+        (Ok(Some(tea())), Ok(Some(9)))
+    );
+    assert_eq!(shop.founded().get().await, Ok(Some(1901)));
+
+    shop.offers().insert(2, tea(), 30).await.unwrap();
+    assert_eq!(
+        (shop.offers().get_min().await, shop.offers().len().await),
+        (Ok(Some((2, tea(), 30))), Ok(1))
+    );
+
+    shop.jobs().push(1).await.unwrap();
+    assert_eq!(shop.jobs().counts().await.unwrap().waiting, 1);
+    assert_eq!(*within(writer.jobs().take()).await.unwrap(), 1);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn write_with_a_key_applies_once(nodes: [Network; 2]) {
+    let (writer, shop) = (Shop::writer(&nodes[0]), Shop::client(&nodes[1]));
+    within(shop.online()).await;
+    let job = shop.jobs().once("job").push(1).await.unwrap();
+    assert_eq!(writer.jobs().once("job").push(1).await, Ok(job));
+    assert_eq!(writer.jobs().once("job").push(2).await, Err(Error::Once(2, OnceError::KeyReused)));
+    assert_eq!(writer.jobs().len(), 1);
+
+    let insert = || vec![ShopCommand::Prices(MapCommand::Insert("tea".into(), 3))];
+    shop.execute_once("price", insert()).await.unwrap();
+    shop.prices().clear().await.unwrap();
+    shop.execute_once("price", insert()).await.unwrap();
+    assert!(writer.prices().is_empty());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn client_is_offline_without_a_writer_and_holds_no_replica(nodes: [Network; 2]) {
+    let client = Map::<u8, u8>::client(&nodes[1], "map");
+    assert_eq!(within(client.insert(1, 2)).await, Err(Error::Offline((1, 2))));
+    assert_eq!(within(client.get(&1)).await, Err(Error::Offline(())));
+    assert!(nodes[1].discovery().me().groups().is_empty());
+    assert_eq!(nodes[1].readiness().reasons(), [""; 0]);
+
+    let writer = Map::<u8, u8>::new_with_config(&nodes[0], "map", CollectionConfig::default());
+    within(client.online()).await;
+    within(client.insert(1, 3)).await.unwrap();
+    assert_eq!(writer.get(&1), Some(3));
+    let owned = client.execute_many(vec![MapCommand::InsertWhileMember(1, 1)]).await;
+    assert!(owned.unwrap_err().to_string().contains("is for members"));
+    assert!(matches!(client.once("a").clear().await, Err(Error::Once((), OnceError::Elastic))));
+}

@@ -1,0 +1,186 @@
+//! Clients, keys and outboxes while the types change.
+
+use futures::StreamExt;
+use mosaik::{
+    Network,
+    collections::{Error, Map},
+    groups::{CommandError, Connect, Offset, QueryError},
+    testing::assert_no_divergence,
+};
+
+use super::{found, key, pass, within};
+
+mod old {
+    use mosaik::groups::Outbox;
+
+    #[mosaik::data]
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct Sale {
+        pub total: u64,
+    }
+
+    #[mosaik::group_state("tests.services.till", quorum = 3)]
+    #[derive(Clone, Default)]
+    pub struct Till {
+        pub total: u64,
+        #[outbox]
+        pub sales: Outbox<Sale>,
+    }
+
+    #[mosaik::group_state]
+    impl Till {
+        pub fn add(&mut self, amount: u64) -> Sale {
+            self.total += amount;
+            self.sales.push(Sale { total: self.total });
+            Sale { total: self.total }
+        }
+
+        pub fn total(&self) -> u64 {
+            self.total
+        }
+    }
+}
+
+mod new {
+    use mosaik::groups::Outbox;
+
+    #[mosaik::data]
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct Sale {
+        pub note: Option<String>,
+        pub total: u64,
+    }
+
+    #[mosaik::group_state("tests.services.till", quorum = 3)]
+    #[derive(Clone, Default)]
+    pub struct Till {
+        #[outbox]
+        pub notes: Outbox<String>,
+        pub total: u64,
+        #[outbox]
+        pub sales: Outbox<Sale>,
+    }
+
+    #[mosaik::group_state]
+    impl Till {
+        pub fn add(&mut self, note: Option<String>, amount: u64) -> Sale {
+            self.total += amount;
+            note.iter().for_each(|note| self.notes.push(note.clone()));
+            self.sales.push(Sale { note: note.clone(), total: self.total });
+            Sale { note, total: self.total }
+        }
+
+        pub fn is_empty(&self) -> bool {
+            self.total == 0
+        }
+
+        pub fn total(&self) -> u64 {
+            self.total
+        }
+    }
+}
+
+mod migrated {
+    #[mosaik::group_state("tests.services.till", quorum = 3, version = 1, migrate = |old: super::old::Till| Till(old.total * 100))]
+    #[derive(Clone, Default)]
+    pub struct Till(u64);
+
+    #[mosaik::group_state]
+    impl Till {
+        pub fn add_cents(&mut self, cents: u64) -> u64 {
+            self.0 += cents;
+            self.0
+        }
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn old_and_new_clients_work_through_a_compatible_change(mut nodes: [Network; 5]) {
+    let _members = found(&nodes, |node| old::Till::join(node, key())).await;
+    let (old, new) = (old::Till::client(&nodes[3], key()), new::Till::client(&nodes[4], key()));
+    let mut old_sales = old.sales().subscribe("old");
+    let mut notes = new.notes().subscribe("new");
+    let note = tokio::spawn(async move { notes.next().await.unwrap().unwrap().done().await });
+    assert_eq!(within(old.once("first").add(1)).await.unwrap().total, 1);
+    assert!(matches!(within(new.is_empty()).await, Err(QueryError::Unanswerable(..))));
+
+    let (mut members, mut total) = (Vec::new(), 1);
+    for node in 0..3 {
+        let refused = within(new.add(Some("a".into()), 1)).await;
+        assert!(matches!(refused, Err(CommandError::NotYet(..))), "{refused:?}");
+        assert_eq!(within(new.add(None, 1)).await.unwrap().total, total + 1);
+        assert_eq!(within(old.add(1)).await.unwrap().total, total + 2);
+        total += 2;
+        assert_eq!(within(new.total()).await.unwrap(), total);
+        assert_eq!(
+            within(old_sales.next()).await.unwrap().unwrap().done().await.unwrap().total,
+            node as u64 + 1
+        );
+        nodes.restart(node).await;
+        members.push(new::Till::join(&nodes[node], key()));
+        pass(15).await;
+        assert_no_divergence(&nodes).await;
+    }
+    within(members[0].when().upgraded()).await;
+    assert_eq!(within(new.add(Some("b".into()), 1)).await.unwrap().total, 8);
+    assert_eq!(within(old.add(1)).await.unwrap().total, 9);
+    assert_eq!(
+        (within(old.total()).await.unwrap(), within(new.is_empty()).await.unwrap()),
+        (9, false)
+    );
+    assert_eq!(within(note).await.unwrap().unwrap(), "b");
+    // The key is compared, and its response read, in either version.
+    assert_eq!(within(new.once("first").add(None, 1)).await.unwrap().total, 1);
+    assert_eq!(within(old.once("first").add(1)).await.unwrap().total, 1);
+
+    let totals = old_sales.take(6).map(|sale| sale.unwrap().total).collect::<Vec<_>>();
+    assert_eq!(within(totals).await, [4, 5, 6, 7, 8, 9]);
+    let noted = within(new.sales().after(Offset::START).skip(7).next()).await.unwrap().unwrap();
+    assert_eq!(noted.note.as_deref(), Some("b"));
+    assert_no_divergence(&nodes).await;
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn migration_outdates_old_clients_and_keeps_the_keys(mut nodes: [Network; 5]) {
+    let _members = found(&nodes, |node| old::Till::join(node, key())).await;
+    let (old, new) =
+        (old::Till::client(&nodes[3], key()), migrated::Till::client(&nodes[4], key()));
+    within(old.once("first").add(1)).await.unwrap();
+    assert!(matches!(within(new.add_cents(1)).await, Err(CommandError::NotYet(..))));
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let _members = found(&nodes, |node| migrated::Till::join(node, key())).await;
+    pass(5).await;
+    let refused = within(old.add(1)).await.unwrap_err().to_string();
+    assert!(refused.contains("too old") && refused.contains("version 1"), "{refused}");
+    let repeated = within(new.once("first").add_cents(100)).await;
+    assert!(matches!(repeated, Err(CommandError::Undecodable { .. })), "{repeated:?}");
+    assert_eq!(within(new.add_cents(1)).await.unwrap(), 101);
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn old_client_of_a_collection_reads_but_cannot_write_after_the_switch(
+    mut nodes: [Network; 3],
+) {
+    let _writer = Map::<u8, old::Sale>::new(&nodes[0], "sales");
+    let old = Map::<u8, old::Sale>::client(&nodes[1], "sales");
+    let new = Map::<u8, new::Sale>::client(&nodes[2], "sales");
+    let noted = || new::Sale { note: Some("a".into()), total: 2 };
+    within(old.online()).await;
+    within(old.insert(1, old::Sale { total: 1 })).await.unwrap();
+    assert!(matches!(within(new.insert(2, noted())).await, Err(Error::NotYet(..))));
+    assert_eq!(within(new.get(&1)).await, Ok(Some(new::Sale { note: None, total: 1 })));
+
+    nodes.restart(0).await;
+    let writer = Map::<u8, new::Sale>::new(&nodes[0], "sales");
+    within(writer.when().upgraded()).await;
+    pass(5).await;
+    within(new.insert(2, noted())).await.unwrap();
+    assert_eq!(within(old.get(&2)).await, Ok(Some(old::Sale { total: 2 })));
+    let refused = within(old.insert(2, old::Sale { total: 3 })).await;
+    assert!(
+        matches!(&refused, Err(Error::Outdated(_, why)) if why.contains("note")),
+        "{refused:?}"
+    );
+}
