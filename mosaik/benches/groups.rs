@@ -24,6 +24,8 @@ async fn main() {
     latencies(&mut figures).await;
     load::all_commands(&mut figures).await;
     load::all_reads(&mut figures).await;
+    #[cfg(feature = "macros")]
+    cluster::services::all(&mut figures).await;
     life::all_online(&mut figures).await;
     life::all_failovers(&mut figures).await;
     life::snapshot(&mut figures).await;

@@ -4,6 +4,8 @@ pub mod heartbeats;
 pub mod idle;
 pub mod life;
 pub mod load;
+#[cfg(feature = "macros")]
+pub mod services;
 
 use std::{
     path::{Path, PathBuf},
