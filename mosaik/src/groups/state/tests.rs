@@ -78,6 +78,7 @@ fn payloads_decode_to_their_content() {
                 assert_eq!((item.commands(), item.time_us()), (4, 3));
             }
             DecodedPayload::Start(part) | DecodedPayload::Backup(part) => panic!("{part:?}"),
+            DecodedPayload::Timer(call, ..) => panic!("{call:?}"),
             DecodedPayload::Switch(format) => panic!("{format}"),
         }
     }

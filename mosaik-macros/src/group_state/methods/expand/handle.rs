@@ -87,6 +87,12 @@ fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
     let parameters =
         arguments.iter().map(|Argument { cfgs, field, ty, .. }| quote!(#(#cfgs)* #field: #ty));
     let fields = arguments.iter().map(|Argument { cfgs, field, .. }| quote!(#(#cfgs)* #field));
+    // Without `&self`, so that the future outlives the handle that `once` returns.
+    let generics = model.generics();
+    let captured = generics
+        .type_params()
+        .map(|it| &it.ident)
+        .chain(generics.const_params().map(|it| &it.ident));
     let value = Ident::new("value", Span::mixed_site());
     quote! {
         #(#cfgs)*
@@ -97,7 +103,7 @@ fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
             #(#parameters,)*
         ) -> impl #private::core::future::Future<
             Output = #private::core::result::Result<#output, #private::groups::#error<#state>>,
-        > + #private::core::marker::Send + #private::core::marker::Sync + 'static {
+        > + #private::core::marker::Send + #private::core::marker::Sync + 'static + use<#(#captured,)* __L> {
             #private::groups::#call(
                 #private::groups::GroupLink::__route(&self.0),
                 #question::#variant { #(#fields,)* },
