@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mosaik::UniqueId;
+use mosaik::PeerId;
 
-use crate::orders::{Fill, Order, OrderId, Outcome, Side};
+use crate::orders::{Action, Fill, Order, OrderId, Outcome, Side};
 
-/// A trader's own books, built from receipts and fills. The auditor receives them as a stream.
+/// A trader's own books, built from outcomes and fills. The auditor receives them as a stream.
 #[mosaik::stream(
     "examples.orderbook.accounts",
     retain = 1,
@@ -14,18 +14,15 @@ use crate::orders::{Fill, Order, OrderId, Outcome, Side};
 )]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
-    pub trader: UniqueId,
-    /// The orders, by number.
-    pub orders: BTreeMap<u64, Entry>,
+    pub trader: PeerId,
+    pub orders: BTreeMap<OrderId, Entry>,
     /// The quantity bought minus the quantity sold.
     pub stock: i64,
     /// The money received minus the money paid.
     pub cash: i128,
-    /// The number of distinct instructions submitted.
+    /// The number of instructions that were executed.
     pub instructions: u64,
-    /// The number of distinct instructions that were resent.
-    pub resent: u64,
-    /// The number of the last fill received.
+    /// The sequence number of the last fill received.
     pub last_fill: u64,
 }
 
@@ -36,41 +33,28 @@ pub struct Entry {
     /// The order as placed.
     pub order: Order,
     pub filled: u64,
-    /// The quantity that was cancelled or refused.
     pub cancelled: u64,
 }
 
 impl Account {
-    pub fn new(trader: UniqueId) -> Self {
-        Self {
-            trader,
-            orders: BTreeMap::new(),
-            stock: 0,
-            cash: 0,
-            instructions: 0,
-            resent: 0,
-            last_fill: 0,
-        }
+    pub fn new(trader: PeerId) -> Self {
+        Self { trader, orders: BTreeMap::new(), stock: 0, cash: 0, instructions: 0, last_fill: 0 }
     }
 
-    pub fn placed(&mut self, number: u64, order: Order) {
-        self.orders.insert(number, Entry { order, filled: 0, cancelled: 0 });
-    }
-
-    /// Records the outcome of placing or cancelling an order.
-    pub fn on_receipt(&mut self, number: u64, outcome: Outcome) {
-        let Some(entry) = self.orders.get_mut(&number) else { return };
-        match outcome {
-            // Fills arrive on their own stream.
-            Outcome::Placed { .. } => {}
-            Outcome::Cancelled { quantity } => entry.cancelled += u64::from(quantity),
-            Outcome::Refused => entry.cancelled += u64::from(entry.order.quantity),
+    /// Records an instruction that the engine has executed.
+    pub fn record(&mut self, action: Action, outcome: Outcome) {
+        self.instructions += 1;
+        if let (Action::Place(order), Outcome::Placed { id, .. }) = (action, outcome) {
+            self.orders.insert(id, Entry { order, filled: 0, cancelled: 0 });
+        } else if let (Action::Cancel(id), Outcome::Cancelled { quantity }) = (action, outcome)
+            && let Some(entry) = self.orders.get_mut(&id)
+        {
+            entry.cancelled += u64::from(quantity);
         }
     }
 
     /// Records a fill. Returns true if it involves this trader.
-    pub fn filled(&mut self, fill: &Fill) -> bool {
-        self.last_fill = fill.number;
+    pub fn record_fill(&mut self, fill: &Fill) -> bool {
         let (quantity, value) = (i64::from(fill.quantity), i128::from(fill.value()));
         let bought = self.count(fill.buy, Side::Buy, fill.quantity);
         if bought {
@@ -87,7 +71,7 @@ impl Account {
 
     /// Adds to an order's filled quantity. Returns false if the order is not this trader's.
     fn count(&mut self, id: OrderId, side: Side, quantity: u32) -> bool {
-        let own = (id.trader == self.trader).then(|| self.orders.get_mut(&id.number)).flatten();
+        let own = self.orders.get_mut(&id);
         let Some(entry) = own.filter(|entry| entry.order.side == side) else { return false };
         entry.filled += u64::from(quantity);
         true

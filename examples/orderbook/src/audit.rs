@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mosaik::UniqueId;
+use mosaik::PeerId;
 
 use crate::{
     account::Account,
@@ -13,8 +13,8 @@ use crate::{
 #[derive(Debug, Clone, Default)]
 pub struct Evidence {
     /// Each trader's own books.
-    pub accounts: BTreeMap<UniqueId, Account>,
-    /// All fills, as they were streamed.
+    pub accounts: BTreeMap<PeerId, Account>,
+    /// All fills, as the outbox delivered them.
     pub fills: Vec<Fill>,
     /// The orders that remain in the book.
     pub open: BTreeMap<OrderId, Order>,
@@ -57,10 +57,6 @@ impl Evidence {
 
     fn check_fills(&self, check: &mut impl FnMut(bool, String)) {
         for (fill, number) in self.fills.iter().zip(1..) {
-            check(
-                fill.number == number,
-                format!("fill {} arrived at position {number}", fill.number),
-            );
             for (id, side) in [(fill.buy, Side::Buy), (fill.sell, Side::Sell)] {
                 let fits = self.order(id).is_some_and(|order| {
                     order.side == side && order.accepts(fill.price) && fill.quantity > 0
@@ -79,12 +75,11 @@ impl Evidence {
         }
         let mut known = BTreeSet::new();
         for account in self.accounts.values() {
-            for (&number, entry) in &account.orders {
-                let id = OrderId { trader: account.trader, number };
-                known.insert(id);
+            for (&id, entry) in &account.orders {
+                check(known.insert(id), format!("two traders have an order {id}"));
                 let filled = filled.get(&id).copied().unwrap_or_default();
                 let open = self.open.get(&id).map_or(0, |order| u64::from(order.quantity));
-                let name = format!("order {number} of {}, to {},", account.trader, entry.order);
+                let name = format!("order {id} of {}, to {},", account.trader, entry.order);
                 check(
                     filled + open + entry.cancelled == u64::from(entry.order.quantity),
                     format!(
@@ -104,7 +99,7 @@ impl Evidence {
 
     /// Returns an order as its trader placed it.
     fn order(&self, id: OrderId) -> Option<Order> {
-        Some(self.accounts.get(&id.trader)?.orders.get(&id.number)?.order)
+        Some(self.accounts.values().find_map(|account| account.orders.get(&id))?.order)
     }
 
     /// Returns the total ordered quantity, broken down by outcome.

@@ -4,21 +4,23 @@ use anyhow::Context;
 use futures::StreamExt;
 use mosaik::{
     Network,
+    groups::{Connect, Offset, Subscription},
     streams::{Consumer, Producer},
 };
 
 use crate::{
     account::Account,
     audit::Evidence,
-    book::{Book, BookReader},
+    book::{Book, BookReader, Edition},
     crowd::ClosingBell,
-    fills::Fills,
+    engine::{self, Engine},
+    orders::Fill,
 };
 
 /// Consumes all fills and the traders' accounts, and reads the book.
 #[derive(Debug)]
 pub struct Auditor {
-    fills: Fills,
+    fills: Subscription<Fill>,
     accounts: Consumer<Account>,
     book: BookReader,
     bell: Producer<ClosingBell>,
@@ -28,7 +30,7 @@ pub struct Auditor {
 impl Auditor {
     pub fn watch(network: &Network) -> Self {
         Self {
-            fills: Fills::subscribe(network),
+            fills: Engine::client(network, engine::key()).fills().after(Offset::START),
             accounts: Account::consumer(network),
             book: Book::reader(network),
             bell: ClosingBell::producer(network),
@@ -45,7 +47,7 @@ impl Auditor {
             }
             tokio::select! {
                 fill = self.fills.next() => {
-                    self.evidence.fills.push(fill.context("the network has ended")?);
+                    self.evidence.fills.push(*fill.context("the network has ended")??);
                 }
                 account = self.accounts.next() => {
                     let account = account.context("the network has ended")?;
@@ -66,26 +68,19 @@ impl Auditor {
         self.book.read(|book: &Book| book.edition.get()).map(|edition| edition.process)
     }
 
-    /// Returns the number of distinct fills received.
+    /// Returns the number of fills received.
     pub fn filled(&self) -> usize {
         self.evidence.fills.len()
-    }
-
-    /// Returns the number of duplicate fills dropped.
-    pub fn repeated(&self) -> u64 {
-        self.fills.repeated()
     }
 
     /// Returns true once `traders` traders have stopped and every party has received all fills.
     pub fn is_settled(&self, traders: usize) -> bool {
         let accounts = &self.evidence.accounts;
         let submitted: u64 = accounts.values().map(|account| account.instructions).sum();
-        let (revision, last_fill) = self
-            .book
-            .read(|book: &Book| (revision(book), book.trades.back().map_or(0, |fill| fill.number)));
+        let Edition { revision, last_fill, .. } = self.book.read(edition);
         accounts.len() == traders
             && revision >= submitted
-            && self.fills.last() >= last_fill
+            && self.filled() as u64 >= last_fill
             && accounts.values().all(|account| account.last_fill >= last_fill)
     }
 
@@ -93,15 +88,14 @@ impl Auditor {
     pub fn evidence(&self) -> Evidence {
         self.book.read(|book: &Book| Evidence {
             open: book.orders.iter().map(|(id, order)| (*id, *order)).collect(),
-            revision: revision(book),
+            revision: edition(book).revision,
             ..self.evidence.clone()
         })
     }
 }
 
-/// Returns the engine revision that the book shows.
-fn revision(book: &Book) -> u64 {
-    book.edition.get().map_or(0, |edition| edition.revision)
+fn edition(book: &Book) -> Edition {
+    book.edition.get().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -9,9 +9,6 @@ use crate::{
     orders::{Fill, Order, OrderId},
 };
 
-/// The number of recent trades in the book.
-const TRADES_SHOWN: u64 = 5;
-
 /// A public view of the engine. The matchers write it, and readers do not vote.
 #[mosaik::replicated("examples.orderbook.book", quorum = 3)]
 #[derive(Debug)]
@@ -33,6 +30,8 @@ pub struct Edition {
     pub token: u64,
     /// The leader's process id.
     pub process: u32,
+    /// The sequence number of the last fill.
+    pub last_fill: u64,
 }
 
 /// The full contents of one edition of the book.
@@ -47,10 +46,11 @@ impl Page {
     /// Captures the engine's state for the leader that holds `token`.
     pub fn of(engine: &Engine, token: FencingToken) -> Self {
         let (revision, token) = (engine.revision(), token.get());
+        let last_fill = engine.fills().end().sequence();
         Self {
-            edition: Edition { revision, token, process: process::id() },
+            edition: Edition { revision, token, process: process::id(), last_fill },
             orders: engine.open().collect(),
-            trades: engine.fills_from((engine.filled() + 1).saturating_sub(TRADES_SHOWN)).collect(),
+            trades: engine.trades().collect(),
         }
     }
 

@@ -9,7 +9,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{
     account::Account,
-    orders::{Action, Order, Side},
+    orders::{Action, Order, Outcome, Side},
     trader::Trader,
 };
 
@@ -25,11 +25,10 @@ const LEFT_OPEN: usize = 8;
 #[derive(Debug, Clone)]
 pub struct ClosingBell;
 
-/// Submits `rate` instructions per second, placing random orders and cancelling old ones. Publishes
-/// its account when the market closes, and returns when the network shuts down.
-pub async fn trade(network: &Network, rate: u32) {
-    let mut trader = Trader::enter(network);
-    trader.market_opens().await;
+/// Submits up to `rate` instructions per second, placing random orders and cancelling old ones.
+/// Publishes its account when the market closes, and again after each later fill.
+pub async fn trade(network: &Network, rate: u32) -> anyhow::Result<()> {
+    let mut trader = Trader::enter(network).await?;
     let accounts = Account::producer(network);
     let mut clock = interval(Duration::from_secs(1) / rate);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -38,18 +37,23 @@ pub async fn trade(network: &Network, rate: u32) {
     let mut placed = VecDeque::new();
     loop {
         tokio::select! {
-            event = trader.next() => if event.is_none() { return },
+            // Fills come first, so that a high rate does not leave them unread.
+            biased;
+            fill = trader.next_fill() => { fill?; }
             Some(ClosingBell) = bell.next() => closed = true,
-            _ = clock.tick(), if !closed && trader.can_submit() => {
+            _ = clock.tick(), if !closed => {
                 if placed.len() < LEFT_OPEN {
-                    placed.push_back(trader.submit(Action::Place(any_order())));
-                } else if let Some(oldest) = placed.pop_front() {
-                    trader.submit(Action::Cancel(oldest));
+                    let outcome = trader.submit(Action::Place(any_order())).await?;
+                    if let Some(Outcome::Placed { id, .. }) = outcome {
+                        placed.push_back(id);
+                    }
+                } else if trader.submit(Action::Cancel(placed[0])).await?.is_some() {
+                    placed.pop_front();
                 }
             }
         }
-        if closed && trader.is_idle() && accounts.send(trader.account().clone()).await.is_err() {
-            return;
+        if closed {
+            accounts.send(trader.account.clone()).await?;
         }
     }
 }

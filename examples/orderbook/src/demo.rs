@@ -15,7 +15,7 @@ use crate::{audit::Sums, auditor::Auditor, market::Market};
 
 const MATCHERS: usize = 3;
 const TRADERS: usize = 3;
-/// The instructions per second of each trader.
+/// The most instructions per second of each trader.
 const RATE: &str = "100";
 /// The demo's base timeout, generous enough for a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -77,18 +77,13 @@ async fn run_scenario(
 
     auditor.until(|auditor| auditor.is_settled(TRADERS)).await?;
     let evidence = auditor.evidence();
-    let resent: u64 = evidence.accounts.values().map(|account| account.resent).sum();
-    timeline.log(format_args!(
-        "All {} instructions have receipts; {resent} were resent. There were {} trades; the new \
-         leader resent {} of them.",
-        evidence.revision,
-        evidence.fills.len(),
-        auditor.repeated(),
-    ));
+    let (executed, fills) = (evidence.revision, evidence.fills.len());
+    timeline
+        .log(format_args!("The engine has executed {executed} instructions and {fills} trades."));
     let Sums { ordered, filled, open, cancelled } = evidence.sums();
     timeline.log(format_args!(
         "Ordered {ordered} = filled {filled} + open {open} + cancelled {cancelled}, according to \
-         the traders, the stream of fills and the book."
+         the traders, the outbox of fills and the book."
     ));
     Ok(evidence.errors())
 }

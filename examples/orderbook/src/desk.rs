@@ -4,43 +4,44 @@ use mosaik::Network;
 use mosaik_examples::{input, screen::Screen};
 
 use crate::{
-    orders::{Action, Instruction, Order, Outcome, Side},
-    trader::{Event, Trader},
+    orders::{Action, Fill, Order, Outcome, Side},
+    trader::Trader,
 };
 
-const HELP: &str = "buy QUANTITY PRICE, sell QUANTITY PRICE, cancel NUMBER, quit";
+const HELP: &str = "buy QUANTITY PRICE, sell QUANTITY PRICE, cancel ID, quit";
 
 /// Submits the orders read from standard input and prints their outcomes. Returns on `quit`, or at
-/// end of input once every instruction has a receipt.
-pub async fn trade(network: &Network) {
+/// end of input.
+pub async fn trade(network: &Network) -> anyhow::Result<()> {
     let screen = Screen::new("order> ".into());
-    let mut trader = Trader::enter(network);
+    screen.print("* waiting for the market, which needs three matchers");
+    let mut trader = Trader::enter(network).await?;
     let mut input = input::lines();
-    let mut open = true;
     screen.print(format!("* {HELP}"));
     screen.prompt();
-    while open || !trader.is_idle() {
+    loop {
         tokio::select! {
-            line = input.recv(), if open && trader.can_submit() => {
+            line = input.recv() => {
                 let Some(line) = line else {
-                    open = false;
                     screen.end_prompt();
-                    continue;
+                    return Ok(());
                 };
                 let words: Vec<&str> = line.split_whitespace().collect();
                 match words[..] {
                     [] => {}
-                    ["quit"] => return,
+                    ["quit"] => return Ok(()),
                     _ => match parse(&words) {
-                        Some(action) => drop(trader.submit(action)),
+                        Some(action) => screen.print(describe(action, trader.submit(action).await?)),
                         None => screen.print(format!("? {HELP}")),
                     },
                 }
                 screen.prompt();
             }
-            event = trader.next() => match event {
-                Some(event) => print_event(&screen, &trader, &event),
-                None => return,
+            fill = trader.next_fill() => if let Some(Fill { quantity, price, .. }) = fill? {
+                let (stock, cash) = (trader.account.stock, trader.account.cash);
+                screen.print(format!(
+                    "* {quantity} traded at {price}: you have {stock} units and {cash} in cash"
+                ));
             },
         }
     }
@@ -54,36 +55,20 @@ fn parse(words: &[&str]) -> Option<Action> {
     match words {
         ["buy", quantity, price] => order(Side::Buy, quantity, price),
         ["sell", quantity, price] => order(Side::Sell, quantity, price),
-        ["cancel", number] => Some(Action::Cancel(number.parse().ok()?)),
+        ["cancel", id] => Some(Action::Cancel(id.parse().ok()?)),
         _ => None,
     }
 }
 
-fn print_event(screen: &Screen, trader: &Trader, event: &Event) {
-    let line = match event {
-        Event::Acknowledged(Instruction { id, action: Action::Place(order) }, outcome) => {
-            match outcome {
-                Outcome::Placed { filled } => {
-                    format!("#{} {order}: {filled} filled immediately", id.number)
-                }
-                _ => format!("#{} {order}: refused", id.number),
-            }
+fn describe(action: Action, outcome: Option<Outcome>) -> String {
+    match (action, outcome) {
+        (Action::Place(order), Some(Outcome::Placed { id, filled })) => {
+            format!("#{id} {order}: {filled} filled immediately")
         }
-        Event::Acknowledged(Instruction { action: Action::Cancel(order), .. }, outcome) => {
-            match outcome {
-                Outcome::Cancelled { quantity } => format!("#{order}: {quantity} cancelled"),
-                _ => format!("#{order}: refused"),
-            }
+        (Action::Cancel(id), Some(Outcome::Cancelled { quantity })) => {
+            format!("#{id}: {quantity} cancelled")
         }
-        Event::Filled(fill) => {
-            let account = trader.account();
-            let (stock, cash) = (account.stock, account.cash);
-            format!(
-                "* {} traded at {}: you have {stock} units and {cash} in cash",
-                fill.quantity, fill.price
-            )
-        }
-        Event::OtherFill => return,
-    };
-    screen.print(line);
+        (_, Some(_)) => "? refused: the quantity and the price must not be zero".into(),
+        (_, None) => "? the market has no leader; nothing was executed".into(),
+    }
 }

@@ -2,11 +2,21 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use mosaik::UniqueId;
-
-use crate::orders::{
-    Action, FILLS_KEPT, Fill, Instruction, Order, OrderId, Outcome, Receipt, Side, WINDOW,
+use mosaik::{
+    PeerId,
+    groups::{ApplyContext, GroupKey, Outbox},
 };
+
+use crate::orders::{Action, Fill, Order, OrderId, Outcome, Side};
+
+/// The number of recent trades in the book.
+const TRADES_SHOWN: usize = 5;
+
+/// Returns the group's key. Any node that knows it can trade or join as a matcher. In production,
+/// keep it secret and admit traders by ticket, with `clients = validator`.
+pub fn key() -> GroupKey {
+    GroupKey::from_secret("examples.orderbook")
+}
 
 /// Three matchers found the group. After that, each command needs two of them to commit.
 #[mosaik::group_state("examples.orderbook.engine", quorum = 3)]
@@ -16,11 +26,11 @@ pub struct Engine {
     sells: BTreeMap<Place, Waiting>,
     /// The queue position of each open order.
     places: BTreeMap<OrderId, (Side, Place)>,
-    /// The most recent receipts of each trader.
-    receipts: BTreeMap<UniqueId, VecDeque<Receipt>>,
-    /// The most recent fills.
-    fills: VecDeque<Fill>,
-    filled: u64,
+    /// The fills, to which traders subscribe.
+    #[outbox(keep = 10_000)]
+    fills: Outbox<Fill>,
+    /// The last [`TRADES_SHOWN`] fills.
+    trades: VecDeque<Fill>,
     revision: u64,
 }
 
@@ -29,42 +39,40 @@ pub struct Engine {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
     rank: u32,
-    arrival: u64,
+    id: OrderId,
 }
 
 /// An open order, with its remaining quantity.
 #[mosaik::data]
 #[derive(Debug, Clone)]
 struct Waiting {
-    id: OrderId,
+    trader: PeerId,
     order: Order,
 }
 
 #[mosaik::group_state]
 impl Engine {
-    /// Executes an instruction exactly once. A duplicate gets the original receipt.
-    ///
-    /// Each trader's instructions execute in sequence. Returns `None` for an instruction whose
-    /// predecessor is missing, and for one older than the trader's last [`WINDOW`] instructions.
-    pub fn submit(&mut self, instruction: Instruction) -> Option<Receipt> {
-        let Instruction { id, action } = instruction;
-        let known = self.receipts.get(&id.trader);
-        let next = known.and_then(VecDeque::back).map_or(1, |last| last.id.number + 1);
-        if id.number != next {
-            return known?.iter().find(|receipt| receipt.id == id).copied();
-        }
+    /// Executes an instruction for the calling trader.
+    pub fn submit(&mut self, action: Action, ctx: &ApplyContext) -> Outcome {
+        self.execute(ctx.caller(), action)
+    }
+}
+
+/// Methods of the local replica. In the block above, the public ones would be calls to the group.
+impl Engine {
+    /// Executes a trader's instruction. An order's id is the revision at which it is placed.
+    pub fn execute(&mut self, trader: PeerId, action: Action) -> Outcome {
         self.revision += 1;
-        let outcome = match action {
-            Action::Place(order) => self.place(id, order),
-            Action::Cancel(number) => self.cancel(OrderId { number, ..id }),
-        };
-        let receipt = Receipt { id, outcome };
-        push(self.receipts.entry(id.trader).or_default(), receipt, WINDOW);
-        Some(receipt)
+        match action {
+            Action::Place(order) => self.place(trader, self.revision, order),
+            Action::Cancel(id) => {
+                Outcome::Cancelled { quantity: self.cancel(trader, id).unwrap_or(0) }
+            }
+        }
     }
 
     /// Matches an order against resting orders, at their prices, and queues the remainder.
-    fn place(&mut self, id: OrderId, mut order: Order) -> Outcome {
+    fn place(&mut self, trader: PeerId, id: OrderId, mut order: Order) -> Outcome {
         if order.quantity == 0 || order.price == 0 {
             return Outcome::Refused;
         }
@@ -77,20 +85,23 @@ impl Engine {
             && order.quantity > 0
             && order.accepts(first.get().order.price)
         {
-            let other = first.get_mut();
+            let (other_id, other) = (first.key().id, first.get_mut());
             let quantity = order.quantity.min(other.order.quantity);
             order.quantity -= quantity;
             other.order.quantity -= quantity;
-            self.filled += 1;
             let (buy, sell) = match order.side {
-                Side::Buy => (id, other.id),
-                Side::Sell => (other.id, id),
+                Side::Buy => (id, other_id),
+                Side::Sell => (other_id, id),
             };
-            let price = other.order.price;
-            let fill = Fill { number: self.filled, buy, sell, quantity, price };
-            push(&mut self.fills, fill, FILLS_KEPT);
+            let fill = Fill { buy, sell, quantity, price: other.order.price };
+            self.fills.push(fill);
+            if self.trades.len() == TRADES_SHOWN {
+                self.trades.pop_front();
+            }
+            self.trades.push_back(fill);
             if other.order.quantity == 0 {
-                self.places.remove(&first.remove().id);
+                first.remove();
+                self.places.remove(&other_id);
             }
         }
         if order.quantity > 0 {
@@ -98,54 +109,45 @@ impl Engine {
                 Side::Buy => u32::MAX - order.price,
                 Side::Sell => order.price,
             };
-            let place = Place { rank, arrival: self.revision };
-            own.insert(place, Waiting { id, order });
+            let place = Place { rank, id };
+            own.insert(place, Waiting { trader, order });
             self.places.insert(id, (order.side, place));
         }
-        Outcome::Placed { filled: wanted - order.quantity }
+        Outcome::Placed { id, filled: wanted - order.quantity }
     }
 
-    fn cancel(&mut self, id: OrderId) -> Outcome {
-        let waiting = self.places.remove(&id).and_then(|(side, place)| match side {
-            Side::Buy => self.buys.remove(&place),
-            Side::Sell => self.sells.remove(&place),
-        });
-        Outcome::Cancelled { quantity: waiting.map_or(0, |waiting| waiting.order.quantity) }
+    /// Removes an open order of this trader, and returns its remaining quantity.
+    fn cancel(&mut self, trader: PeerId, id: OrderId) -> Option<u32> {
+        let (side, place) = *self.places.get(&id)?;
+        let queue = match side {
+            Side::Buy => &mut self.buys,
+            Side::Sell => &mut self.sells,
+        };
+        let (_, waiting) = queue.extract_if(place..=place, |_, it| it.trader == trader).next()?;
+        self.places.remove(&id);
+        Some(waiting.order.quantity)
     }
-}
 
-/// Reads of the local replica. In the block above, these methods would be queries to the group.
-impl Engine {
     /// Returns the number of instructions executed.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Returns the total number of fills.
-    pub fn filled(&self) -> u64 {
-        self.filled
+    /// Returns the outbox of fills.
+    pub fn fills(&self) -> &Outbox<Fill> {
+        &self.fills
     }
 
     /// Returns the open orders, with their remaining quantities.
     pub fn open(&self) -> impl Iterator<Item = (OrderId, Order)> {
-        self.buys.values().chain(self.sells.values()).map(|waiting| (waiting.id, waiting.order))
+        self.buys.iter().chain(&self.sells).map(|(place, waiting)| (place.id, waiting.order))
     }
 
-    /// Returns the retained fills, starting at `number`.
-    pub fn fills_from(&self, number: u64) -> impl Iterator<Item = Fill> {
-        let first = self.fills.front().map_or(0, |fill| fill.number);
-        let skipped = usize::try_from(number.saturating_sub(first)).unwrap_or(usize::MAX);
-        self.fills.iter().skip(skipped).copied()
+    /// Returns the most recent fills, oldest first.
+    pub fn trades(&self) -> impl Iterator<Item = Fill> {
+        self.trades.iter().copied()
     }
-}
-
-/// Appends to a bounded queue, dropping the oldest item if it is full.
-fn push<T>(queue: &mut VecDeque<T>, item: T, most: usize) {
-    if queue.len() >= most {
-        queue.pop_front();
-    }
-    queue.push_back(item);
 }
 
 #[cfg(test)]
-mod tests;
+pub mod tests;

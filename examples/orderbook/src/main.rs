@@ -1,5 +1,5 @@
-//! An exchange without a central server: traders stream limit orders in, three replicated matchers
-//! execute them, and fills stream out.
+//! An exchange without a central server: three replicated matchers execute limit orders, and traders
+//! are their clients.
 //!
 //! ```sh
 //! cargo run -p orderbook                # a market on this machine, and its book
@@ -16,26 +16,16 @@
 //! # How an order is neither lost nor filled twice
 //!
 //! The matching engine (`engine.rs`) is a `#[group_state]`: every matcher holds a copy, and
-//! committed commands survive as long as a majority does. But the leading matcher can be killed
-//! after it has read an order from the stream and before it has committed it. The stream cannot
-//! detect that; only the sender can, by the missing receipt. So:
+//! committed commands survive as long as a majority does. A trader (`trader.rs`) is a client of that
+//! group, so its commands are applied once, also when the leader changes.
 //!
-//! 1. A trader numbers its instructions, and resends those without a receipt (`trader.rs`).
-//! 2. The engine executes each trader's instructions in sequence, exactly once.
-//!    A duplicate gets the original receipt.
+//! The engine pushes fills to an `#[outbox]`. A fill is committed with the order that caused it, and
+//! a subscription has no gap and no repeat, whichever matcher fails. The book (`book.rs`) is a
+//! `#[replicated]` struct that the leader overwrites whenever the engine changes.
 //!
-//! That is sufficient: matchers keep no state outside the engine, and every failure shows up as a
-//! missing receipt.
-//!
-//! Output works the same way. The engine numbers the fills and retains the most recent ones. A new
-//! leader cannot know which of them its predecessor sent, so it sends them all, and consumers drop
-//! the duplicates (`fills.rs`). The book (`book.rs`) is a `#[replicated]` struct that the leader
-//! overwrites whenever the engine changes.
-//!
-//! The parts to copy are `engine.rs` (a plain type, tested without a network), `matcher.rs` and
-//! `trader.rs`. A real exchange would fix two limits. All state is in memory, so losing two of
-//! three matchers at once ends the market, and its traders must restart. And the engine never
-//! forgets a trader.
+//! The parts to copy are `engine.rs` (a plain type, tested without a network) and `trader.rs`. A real
+//! exchange would store the engine on disk. Here all state is in memory, so losing two of three
+//! matchers at once ends the market, and its traders must restart.
 
 mod account;
 mod audit;
@@ -45,7 +35,6 @@ mod crowd;
 mod demo;
 mod desk;
 mod engine;
-mod fills;
 mod market;
 mod matcher;
 mod orders;
@@ -90,7 +79,7 @@ enum Role {
         /// Place orders at random
         #[arg(long)]
         random: bool,
-        /// Instructions per second
+        /// The most instructions per second
         #[arg(long, default_value_t = 5, requires = "random", value_parser = clap::value_parser!(u32).range(1..=1000))]
         rate: u32,
     },
@@ -114,11 +103,9 @@ async fn main(network: Network, args: Args) -> anyhow::Result<ExitCode> {
 
 async fn run_role(network: &Network, role: Option<Role>) -> anyhow::Result<()> {
     match role {
-        Some(Role::Match) => matcher::run(network).await?,
-        Some(Role::Trade { random: true, rate }) => {
-            crowd::trade(network, rate).await;
-        }
-        Some(Role::Trade { .. }) => desk::trade(network).await,
+        Some(Role::Match) => matcher::run(network).await,
+        Some(Role::Trade { random: true, rate }) => crowd::trade(network, rate).await?,
+        Some(Role::Trade { .. }) => desk::trade(network).await?,
         Some(Role::View) => view::show(network).await,
         None => {
             let mut market = Market::new(network, &[]);

@@ -1,26 +1,9 @@
-//! The messages: traders' instructions, their receipts, and fills.
+//! The types that traders and the engine exchange: instructions, their outcomes, and fills.
 
 use std::fmt;
 
-use mosaik::UniqueId;
-
-/// The maximum number of a trader's instructions in flight. The engine retains as many receipts per
-/// trader.
-pub const WINDOW: usize = 64;
-
-/// The number of fills retained for late joiners and for the next leader.
-pub const FILLS_KEPT: usize = 10_000;
-
-/// Identifies an instruction, and the order that it places, by trader and sequence number.
-#[mosaik::data]
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct OrderId {
-    /// Chosen at random on each start. A restarted trader counts from 1 again, so it must not be
-    /// confused with its previous run.
-    pub trader: UniqueId,
-    /// Counted from 1, without gaps.
-    pub number: u64,
-}
+/// Identifies an order. The engine assigns it, and later orders have greater ids.
+pub type OrderId = u64;
 
 /// The side of the book that an order is on.
 #[mosaik::data]
@@ -40,31 +23,14 @@ pub struct Order {
     pub price: u32,
 }
 
-/// A request from a trader to the leading matcher. Traders resend lost instructions, so the stream
-/// never waits for a slow or dead matcher.
-#[mosaik::stream("examples.orderbook.instructions", on_lag = "drop-oldest")]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Instruction {
-    pub id: OrderId,
-    pub action: Action,
-}
-
-/// The operation that an instruction requests.
+/// A trader's instruction to the engine.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// Places an order, which takes the instruction's id.
+    /// Places an order.
     Place(Order),
-    /// Cancels the remainder of the trader's order with this number.
-    Cancel(u64),
-}
-
-/// The leading matcher's response. A trader that misses it resends the instruction.
-#[mosaik::stream("examples.orderbook.receipts", on_lag = "drop-oldest")]
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Receipt {
-    pub id: OrderId,
-    pub outcome: Outcome,
+    /// Cancels the remainder of the trader's order with this id.
+    Cancel(OrderId),
 }
 
 /// The result of an instruction.
@@ -72,19 +38,17 @@ pub struct Receipt {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// This quantity was filled immediately. The remainder rests in the book.
-    Placed { filled: u32 },
-    /// This quantity was cancelled: zero if the order was already filled or does not exist.
+    Placed { id: OrderId, filled: u32 },
+    /// This quantity was cancelled: zero if the order is not open, or is another trader's.
     Cancelled { quantity: u32 },
     /// The order's quantity or price was zero.
     Refused,
 }
 
-/// A trade between two orders, broadcast by the leading matcher.
-#[mosaik::stream("examples.orderbook.fills")]
+/// A trade between two orders.
+#[mosaik::data]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fill {
-    /// Counted from 1, without gaps, by the engine.
-    pub number: u64,
     pub buy: OrderId,
     pub sell: OrderId,
     pub quantity: u32,

@@ -1,148 +1,67 @@
-//! A trader: submits instructions, and resends each until it has a receipt.
+//! A trader: a client of the engine that keeps an account of its own orders.
 
-use std::{collections::BTreeMap, time::Duration};
-
+use anyhow::{Context, Result};
 use futures::StreamExt;
 use mosaik::{
-    Network, UniqueId,
-    streams::{Consumer, Producer},
+    Network,
+    groups::{ClientOf, CommandError, Connect, OutboxError, Subscription},
 };
-use tokio::time::{Instant, sleep_until};
 
 use crate::{
     account::Account,
-    fills::Fills,
-    orders::{Action, Fill, Instruction, OrderId, Outcome, Receipt, WINDOW},
+    engine::{self, Engine, EngineReply},
+    orders::{Action, Fill, Outcome},
 };
-
-/// The time without a receipt after which a trader resends its pending instructions.
-const RESEND_AFTER: Duration = Duration::from_millis(500);
 
 /// A trader's connection to the market.
 #[derive(Debug)]
 pub struct Trader {
-    instructions: Producer<Instruction>,
-    receipts: Consumer<Receipt>,
-    fills: Fills,
-    /// The instructions without a receipt, by number.
-    pending: BTreeMap<u64, Instruction>,
-    /// The time of the last receipt or resend.
-    quiet_since: Instant,
-    /// The number of the last instruction that was resent.
-    last_resent: u64,
-    account: Account,
-}
-
-/// An event that a trader receives from the market.
-#[derive(Debug)]
-pub enum Event {
-    Acknowledged(Instruction, Outcome),
-    /// One of its orders was filled, at least in part.
-    Filled(Fill),
-    /// A trade between other traders.
-    OtherFill,
+    engine: ClientOf<Engine>,
+    fills: Subscription<Fill>,
+    pub account: Account,
 }
 
 impl Trader {
-    pub fn enter(network: &Network) -> Self {
-        Self {
-            instructions: Instruction::producer(network),
-            receipts: Receipt::consumer(network),
-            fills: Fills::subscribe(network),
-            pending: BTreeMap::new(),
-            quiet_since: Instant::now(),
-            last_resent: 0,
-            account: Account::new(UniqueId::random()),
-        }
-    }
-
-    /// Waits until a matcher is subscribed. Instructions may also be submitted before that.
-    pub async fn market_opens(&self) {
-        self.instructions.when().subscribed().await;
-    }
-
-    /// Returns the trader's record of its orders.
-    pub fn account(&self) -> &Account {
-        &self.account
-    }
-
-    /// Returns true if every instruction has a receipt.
-    pub fn is_idle(&self) -> bool {
-        self.pending.is_empty()
-    }
-
-    /// Returns true if another instruction fits into the engine's [`WINDOW`] of receipts.
-    pub fn can_submit(&self) -> bool {
-        let first = self.pending.keys().next().copied();
-        first.is_none_or(|first| self.account.instructions + 1 < first + WINDOW as u64)
-    }
-
-    /// Submits an instruction without waiting, and returns its number.
-    pub fn submit(&mut self, action: Action) -> u64 {
-        if self.pending.is_empty() {
-            self.quiet_since = Instant::now();
-        }
-        self.account.instructions += 1;
-        let number = self.account.instructions;
-        if let Action::Place(order) = action {
-            self.account.placed(number, order);
-        }
-        let instruction =
-            Instruction { id: OrderId { trader: self.account.trader, number }, action };
-        self.pending.insert(number, instruction);
-        self.send(instruction);
-        number
-    }
-
-    /// Sends an instruction. If that fails because there is no leader, it is resent later.
-    fn send(&self, instruction: Instruction) {
-        drop(self.instructions.try_send(instruction));
-    }
-
-    /// Returns the next event, and resends pending instructions while it waits. Returns `None` once
-    /// the network has shut down. Cancel safe.
-    pub async fn next(&mut self) -> Option<Event> {
-        loop {
-            tokio::select! {
-                receipt = self.receipts.next() => {
-                    if let Some(event) = self.on_receipt(receipt?) {
-                        return Some(event);
-                    }
-                }
-                fill = self.fills.next() => {
-                    let fill = fill?;
-                    let own = self.account.filled(&fill);
-                    return Some(if own { Event::Filled(fill) } else { Event::OtherFill });
-                }
-                () = sleep_until(self.quiet_since + RESEND_AFTER), if !self.is_idle() => {
-                    self.resend();
-                }
+    /// Waits for the market to open, and subscribes to the fills from then on.
+    pub async fn enter(network: &Network) -> Result<Self> {
+        let engine = Engine::client(network, engine::key());
+        let end = loop {
+            match engine.fills().end().await {
+                Err(OutboxError::Offline) => {}
+                end => break end?,
             }
-        }
-    }
-
-    /// Resends all pending instructions. The engine deduplicates those that it has executed.
-    fn resend(&mut self) {
-        for (&number, instruction) in &self.pending {
-            self.send(*instruction);
-            if number > self.last_resent {
-                self.last_resent = number;
-                self.account.resent += 1;
-            }
-        }
-        self.quiet_since = Instant::now();
-    }
-
-    /// Handles a receipt, ignoring duplicates and those of other traders.
-    fn on_receipt(&mut self, receipt: Receipt) -> Option<Event> {
-        let own = receipt.id.trader == self.account.trader;
-        let instruction = own.then(|| self.pending.remove(&receipt.id.number)).flatten()?;
-        self.quiet_since = Instant::now();
-        let order = match instruction.action {
-            Action::Place(_) => receipt.id.number,
-            Action::Cancel(order) => order,
         };
-        self.account.on_receipt(order, receipt.outcome);
-        Some(Event::Acknowledged(instruction, receipt.outcome))
+        let account = Account { last_fill: end.sequence(), ..Account::new(network.local().id()) };
+        Ok(Self { fills: engine.fills().after(end), engine, account })
+    }
+
+    /// Executes an instruction, and records its outcome. Returns `None` if the market had no leader,
+    /// in which case nothing was executed. Not cancel safe.
+    ///
+    /// No fill is read meanwhile, so the account has an order's id before any of its fills.
+    pub async fn submit(&mut self, action: Action) -> Result<Option<Outcome>> {
+        let mut result = self.engine.submit(action).await;
+        let outcome = loop {
+            match result {
+                // The command may still be applied, so a new one could place the order twice.
+                Err(CommandError::Timeout(pending)) => {
+                    result = pending.retry().await.map(|done| {
+                        let EngineReply::Submit(outcome) = done[0];
+                        outcome
+                    });
+                }
+                Err(CommandError::Offline(_)) => return Ok(None),
+                result => break result?,
+            }
+        };
+        self.account.record(action, outcome);
+        Ok(Some(outcome))
+    }
+
+    /// Records the market's next fill, and returns it if it involves this trader. Cancel safe.
+    pub async fn next_fill(&mut self) -> Result<Option<Fill>> {
+        let fill = self.fills.next().await.context("the network has ended")??;
+        self.account.last_fill = fill.offset().sequence();
+        Ok(self.account.record_fill(&fill).then_some(*fill))
     }
 }

@@ -1,14 +1,13 @@
 use super::*;
 use crate::{
-    engine::Engine,
-    orders::{Action, Instruction},
+    engine::{Engine, tests::trader},
+    orders::Action,
 };
 
 /// Returns consistent evidence of two traders, with filled, open and cancelled quantities.
 fn honest() -> Evidence {
     let mut engine = Engine::default();
-    let traders = [1, 2].map(|number| UniqueId::from_bytes([number; 32]));
-    let mut accounts = traders.map(Account::new);
+    let mut accounts = [1, 2].map(trader).map(Account::new);
     let order = |side, quantity, price| Action::Place(Order { side, quantity, price });
     let submitted = [
         (0, order(Side::Buy, 10, 100)),
@@ -20,21 +19,11 @@ fn honest() -> Evidence {
     ];
     for (by, action) in submitted {
         let account = &mut accounts[by];
-        account.instructions += 1;
-        let id = OrderId { trader: account.trader, number: account.instructions };
-        let number = match action {
-            Action::Place(order) => {
-                account.placed(id.number, order);
-                id.number
-            }
-            Action::Cancel(number) => number,
-        };
-        let receipt = engine.submit(Instruction { id, action }).unwrap();
-        account.on_receipt(number, receipt.outcome);
+        account.record(action, engine.execute(account.trader, action));
     }
-    let fills: Vec<_> = engine.fills_from(1).collect();
+    let fills: Vec<_> = engine.fills().iter().map(|(_, fill)| *fill).collect();
     for account in &mut accounts {
-        assert!(fills.iter().all(|fill| account.filled(fill)));
+        assert!(fills.iter().all(|fill| account.record_fill(fill)));
     }
     Evidence {
         accounts: accounts.into_iter().map(|account| (account.trader, account)).collect(),
@@ -49,7 +38,11 @@ fn consistent_market_passes_the_audit() {
     let evidence = honest();
     assert_eq!(evidence.errors(), [""; 0]);
     assert_eq!(evidence.sums(), Sums { ordered: 21, filled: 12, open: 3, cancelled: 6 });
-    let accounts: Vec<_> = evidence.accounts.values().map(|a| (a.stock, a.cash)).collect();
+    let accounts: Vec<_> = [1, 2]
+        .map(|by| &evidence.accounts[&trader(by)])
+        .iter()
+        .map(|a| (a.stock, a.cash))
+        .collect();
     assert_eq!(accounts, [(6, -602), (-6, 602)]);
 }
 
@@ -59,7 +52,10 @@ fn audit_detects_each_inconsistency() {
     let frauds: [(&str, Fraud); 9] = [
         ("a fill is missing", |e| e.fills.truncate(1)),
         ("a fill came twice", |e| e.fills.push(e.fills[1])),
-        ("a fill came twice, as a new one", |e| e.fills.push(Fill { number: 3, ..e.fills[1] })),
+        ("an id was assigned twice", |e| {
+            let orders = e.accounts[&trader(1)].orders.clone();
+            e.accounts.insert(trader(3), Account { orders, ..Account::new(trader(3)) });
+        }),
         ("a price is too high", |e| e.fills[0].price = 1_000),
         ("the sides are swapped", |e| e.fills[0].buy = e.fills[0].sell),
         ("an order is missing", |e| e.open.clear()),

@@ -1,10 +1,9 @@
 //! Whole markets, on a simulated network and in virtual time.
 
-use futures::future::join_all;
-use mosaik::groups::GroupKey;
+use futures::future::{join_all, try_join_all};
 
 use super::*;
-use crate::{crowd, engine::Engine, matcher};
+use crate::{crowd, matcher};
 
 const MATCHERS: usize = 3;
 const TRADERS: usize = 2;
@@ -14,16 +13,12 @@ const TRADERS: usize = 2;
 async fn survives(nodes: &[Network], fault: impl AsyncFnOnce(usize, &mut Auditor)) {
     let (matchers, others) = nodes.split_at(MATCHERS);
     let mut auditor = Auditor::watch(&others[TRADERS]);
-    let market = async {
-        tokio::join!(
-            join_all(matchers.iter().map(matcher::run)),
-            join_all(others[..TRADERS].iter().map(|node| crowd::trade(node, 100))),
-        )
-    };
+    let matching = join_all(matchers.iter().map(matcher::run));
+    let trading = try_join_all(others[..TRADERS].iter().map(|node| crowd::trade(node, 100)));
     let audit = async {
         auditor.until(|auditor| auditor.matching().is_some()).await.unwrap();
         trades(&mut auditor, 30).await;
-        let member = Engine::join(&matchers[0], GroupKey::from_secret(matcher::KEY));
+        let member = Engine::join(&matchers[0], engine::key());
         let leader = member.when().leader_elected().await;
         let leading = nodes.iter().position(|node| node.local().id() == leader).unwrap();
         fault(leading, &mut auditor).await;
@@ -33,7 +28,8 @@ async fn survives(nodes: &[Network], fault: impl AsyncFnOnce(usize, &mut Auditor
         assert_eq!(auditor.evidence().errors(), [""; 0]);
     };
     tokio::select! {
-        ended = market => panic!("the market has ended: {ended:?}"),
+        _ = matching => panic!("the matchers have ended"),
+        ended = trading => panic!("a trader has ended: {ended:?}"),
         () = audit => {}
     }
 }

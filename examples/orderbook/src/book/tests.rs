@@ -1,21 +1,16 @@
-use mosaik::{Network, UniqueId, collections::Version};
+use mosaik::{Network, collections::Version};
 
 use super::*;
 use crate::{orders::Side, view};
 
-fn id(number: u64) -> OrderId {
-    OrderId { trader: UniqueId::from_bytes([1; 32]), number }
-}
-
 fn page(edition: (u64, u64), orders: &[(u64, Side, u32, u32)], trades: &[(u32, u32)]) -> Page {
     let (revision, token) = edition;
-    let order = |&(number, side, quantity, price)| (id(number), Order { side, quantity, price });
-    let fill =
-        |(&(quantity, price), number)| Fill { number, buy: id(1), sell: id(2), quantity, price };
+    let order = |&(id, side, quantity, price)| (id, Order { side, quantity, price });
+    let fill = |&(quantity, price)| Fill { buy: 1, sell: 2, quantity, price };
     Page {
-        edition: Edition { revision, token, process: 7 },
+        edition: Edition { revision, token, process: 7, last_fill: 0 },
         orders: orders.iter().map(order).collect(),
-        trades: trades.iter().zip(1..).map(fill).collect(),
+        trades: trades.iter().map(fill).collect(),
     }
 }
 
