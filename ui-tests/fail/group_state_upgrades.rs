@@ -41,3 +41,13 @@ struct Flag;
 impl Flag {}
 
 fn main() {}
+
+#[mosaik::group_state("renamed", quorum = 1)]
+#[derive(Clone)]
+struct Renamed;
+
+#[mosaik::group_state]
+impl Renamed {
+    #[serde(rename = "add")]
+    pub fn deposit(&mut self, #[serde(skip)] _amount: u64) {}
+}

@@ -275,6 +275,29 @@ fn group_gains_commands_and_optional_parameters() {
 }
 
 #[test]
+fn renamed_command_and_parameter_need_aliases() {
+    till!(Renamed [] u32 { pub fn deposit(&mut self, _amount: u32) {} });
+    till!(Aliased [] u32 {
+        #[serde(alias = "add")]
+        pub fn deposit(&mut self, #[serde(alias = "_amount")] _cents: u32, #[serde(default)] _fee: u8) {}
+    });
+    assert_change(&list!([Till]), &list!([Renamed]), Refused("give it `#[serde(alias"));
+    assert_change(&list!([Till]), &list!([Aliased]), ANY_ORDER);
+}
+
+#[test]
+fn verdict_names_what_clients_would_lose() {
+    till!(Narrow [] u32 { pub fn total(&self) -> u32 { 0 } });
+    till!(Text [] u32 { pub fn total(&self) -> String { String::new() } });
+    till!(Silent [] u32 {});
+    let broken = "All queries of clients with the other version fail: in the answer";
+    assert_change(&list!([Narrow]), &list!([Text]), Rolls(broken));
+    assert_change(&list!([Narrow]), &list!([Silent]), Rolls("For old clients, new nodes lack"));
+    let first = Rolls("Replace its clients and readers before that, since they lack the field");
+    assert_change(&plain()[5..6], &noted()[5..6], first);
+}
+
+#[test]
 fn higher_version_needs_compatible_with_or_migrate() {
     till!(Raised [version = 1] u32 { pub fn add(&mut self, _amount: u32) {} });
     till!(Wide [version = 1, compatible_with = 0] u64 { pub fn add(&mut self, _amount: u32) {} });
@@ -505,6 +528,10 @@ group "till"
   state: Till
     struct Till
       total: u32
+  query: TillQuery
+    enum TillQuery
+  answer: TillAnswer
+    enum TillAnswer
 
 stream "all \"forms\""
   id eb20b8444897bdcd72de05185bde25df8f474f1d80084dcaa0a376693486d053

@@ -1,6 +1,11 @@
 //! Attributes of methods and arguments: what goes where else.
 
-use syn::{Attribute, FnArg, Meta, PatType, Signature, Token, parse_quote, punctuated::Punctuated};
+use syn::{
+    Attribute, FnArg, Ident, Lit, Meta, PatType, Signature, Token, parse_quote,
+    punctuated::Punctuated,
+};
+
+use crate::{errors::Errors, serde_attrs::serde_metas, values::literal, variant::variant};
 
 /// Documentation of arguments is not legal on a function; here it goes to the fields.
 pub(super) fn take_argument_docs(sig: &mut Signature) -> Vec<Vec<Attribute>> {
@@ -13,6 +18,41 @@ pub(super) fn take_argument_docs(sig: &mut Signature) -> Vec<Vec<Attribute>> {
         FnArg::Receiver(_) => Vec::new(),
     };
     sig.inputs.iter_mut().map(take).collect()
+}
+
+/// Takes `#[serde(alias)]` off a method, and returns it for the method's variants.
+pub(super) fn take_aliases(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> Vec<Attribute> {
+    let alias = |meta: &Meta| match literal(&meta.require_name_value().ok()?.value)? {
+        Lit::Str(name) if meta.path().is_ident("alias") => name.parse::<Ident>().ok(),
+        _ => None,
+    };
+    let mut aliases = Vec::new();
+    for meta in take_serde(attrs) {
+        match alias(&meta).map(|name| variant(&name, "Method").to_string()) {
+            Some(name) => aliases.push(parse_quote!(#[serde(alias = #name)])),
+            None => errors.at(meta, "a method takes only `#[serde(alias = \"earlier_name\")]`"),
+        }
+    }
+    aliases
+}
+
+/// Takes `#[serde(alias)]` and `#[serde(default)]` off each argument, and returns them for its field.
+pub(super) fn take_argument_serde(sig: &mut Signature, errors: &mut Errors) -> Vec<Vec<Attribute>> {
+    let take = |input: &mut FnArg| {
+        let FnArg::Typed(PatType { attrs, .. }) = input else { return Vec::new() };
+        let is_known = |meta: &Meta| ["alias", "default"].iter().any(|it| meta.path().is_ident(it));
+        let (known, others): (Vec<_>, Vec<_>) = take_serde(attrs).into_iter().partition(is_known);
+        for meta in others {
+            errors.at(meta, "a parameter takes only serde's `alias` and `default`");
+        }
+        known.iter().map(|meta| parse_quote!(#[serde(#meta)])).collect()
+    };
+    sig.inputs.iter_mut().map(take).collect()
+}
+
+fn take_serde(attrs: &mut Vec<Attribute>) -> Vec<Meta> {
+    let taken: Vec<_> = attrs.extract_if(.., |attr| attr.path().is_ident("serde")).collect();
+    serde_metas(&taken).collect()
 }
 
 pub(super) fn named(attrs: &[Attribute], names: &[&str]) -> Vec<Attribute> {

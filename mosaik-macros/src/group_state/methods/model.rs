@@ -7,7 +7,7 @@ use syn::{
 };
 
 use super::{
-    attrs::{cfgs, lints, named, take_argument_docs},
+    attrs::{cfgs, lints, named, take_aliases, take_argument_docs, take_argument_serde},
     names,
     parse::{Function, ImplBlock, Item},
     timer::{self, TimerDue},
@@ -45,6 +45,8 @@ pub(super) struct Method {
     pub(super) vis: Visibility,
     pub(super) name: Ident,
     pub(super) variant: Ident,
+    /// Its earlier names, as attributes of its variants.
+    pub(super) aliases: Vec<Attribute>,
     pub(super) arguments: Vec<Argument>,
     /// True if it takes the context.
     pub(super) context: bool,
@@ -70,7 +72,8 @@ impl Kind {
 
 pub(super) struct Argument {
     pub(super) cfgs: Vec<Attribute>,
-    pub(super) docs: Vec<Attribute>,
+    /// The documentation and the serde attributes of its field.
+    pub(super) attrs: Vec<Attribute>,
     pub(super) field: Ident,
     pub(super) ty: Type,
 }
@@ -141,7 +144,7 @@ struct Reader<'a> {
 impl Reader<'_> {
     /// Reads one function, and takes off it what the compiler would refuse.
     fn function(&self, function: &mut Function, errors: &mut Errors) -> Option<Method> {
-        let docs = take_argument_docs(&mut function.sig);
+        let mut attrs = take_argument_docs(&mut function.sig);
         self.check_name(&function.sig, errors);
         let before = errors.count();
         let timer = timer::take(&mut function.attrs, errors);
@@ -151,10 +154,13 @@ impl Reader<'_> {
         if errors.count() > before || timer.is_none() && is_private(&function.vis) {
             return None;
         }
+        let aliases = take_aliases(&mut function.attrs, errors);
+        let serde = take_argument_serde(&mut function.sig, errors);
+        attrs.iter_mut().zip(serde).for_each(|(attrs, serde)| attrs.extend(serde));
         let receiver = function.sig.receiver()?;
         let (kind, timer) = (kind(receiver, errors)?, timer.zip(Some(receiver.self_token)));
         check_signature(&function.sig, kind, errors);
-        let (arguments, context) = self.arguments(&function.sig, docs, kind, errors);
+        let (arguments, context) = self.arguments(&function.sig, attrs, kind, errors);
         let output = match &function.sig.output {
             ReturnType::Default => parse_quote!(()),
             ReturnType::Type(_, ty) => {
@@ -174,6 +180,7 @@ impl Reader<'_> {
             vis: function.vis.clone(),
             name: function.sig.ident.clone(),
             variant: if timer.is_some() { format_ident!("__Timer{variant}") } else { variant },
+            aliases,
             arguments,
             context,
             output,
@@ -198,7 +205,7 @@ impl Reader<'_> {
     fn arguments(
         &self,
         sig: &Signature,
-        mut docs: Vec<Vec<Attribute>>,
+        mut of_fields: Vec<Vec<Attribute>>,
         kind: Kind,
         errors: &mut Errors,
     ) -> (Vec<Argument>, bool) {
@@ -219,7 +226,7 @@ impl Reader<'_> {
             });
             arguments.push(Argument {
                 cfgs: cfgs(attrs),
-                docs: std::mem::take(&mut docs[at]),
+                attrs: std::mem::take(&mut of_fields[at]),
                 field,
                 ty: travels.outside(ty, errors),
             });

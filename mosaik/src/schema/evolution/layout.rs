@@ -83,6 +83,12 @@ impl Layout {
         fields.iter().flat_map(|field| &field.names).any(|known| known == name)
     }
 
+    /// Returns the name and the aliases of each variant, if the type is an enum.
+    pub(crate) fn variant_names(&self) -> Vec<Vec<String>> {
+        let Node::Enum { variants, .. } = self.node(self.root) else { return Vec::new() };
+        variants.iter().map(|variant| variant.names.clone()).collect()
+    }
+
     pub(super) fn node(&self, id: NodeId) -> &Node {
         &self.nodes[id as usize]
     }

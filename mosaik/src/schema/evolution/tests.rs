@@ -46,6 +46,8 @@ types! {
     #[serde(deny_unknown_fields)]
     struct Closed { id: u16, kind: Kind }
     struct Nested<T> { first: Option<T>, all: Vec<T>, named: BTreeMap<String, T>, pair: (T, bool), next: Option<Box<Self>> }
+    struct Wrapped<T>(Single<T>, BTreeSet<u8>);
+    struct Single<T>(T);
 
     enum Kind { Idle, Moving { speed: u8 }, Named(String) }
     enum Reordered { Named(String), Moving { speed: u32, load: Option<i8> }, Idle }
@@ -94,6 +96,10 @@ fn generate(layout: &Layout, id: NodeId, rng: &mut StdRng, out: &mut BytesMut) {
             out.put_u8(count);
             vec![*inner; count.into()]
         }
+        Node::Set(inner) => {
+            out.put_u8(count & 1);
+            vec![*inner; usize::from(count & 1)]
+        }
         Node::Map(key, value) => {
             out.put_u8(count);
             [*key, *value].repeat(count.into())
@@ -118,6 +124,14 @@ fn with_old_names(json: &Value) -> Value {
     serde_json::from_str(&text).unwrap()
 }
 
+/// JSON refuses an unknown variant with content even where there is an `other`.
+fn with_other_variant(json: &Value) -> Value {
+    let mut json = json.clone();
+    let is_unknown = |kind: &&mut Value| kind.get("Moving").or(kind.get("Pair")).is_some();
+    json.get_mut("kind").filter(is_unknown).into_iter().for_each(|kind| *kind = "Unknown".into());
+    json
+}
+
 /// Returns the number of values that were compared, or `None` if the pair is refused.
 fn compare(reader: &Version, writer: &Version, rng: &mut StdRng) -> Option<usize> {
     let conversion = reader.layout.can_read(&writer.layout).ok()?;
@@ -128,12 +142,11 @@ fn compare(reader: &Version, writer: &Version, rng: &mut StdRng) -> Option<usize
         let json = (writer.to_json)(&value).unwrap();
         let converted = conversion.convert(&value, Fidelity::Lossy, &mut out);
         let read = converted.ok().map(|()| (reader.to_json)(&out).unwrap());
-        let expected = [json.clone(), with_old_names(&json)].map(reader.through_json);
-        // JSON refuses an unknown variant with content even where there is an `other`.
-        let is_other = read.as_ref().is_some_and(|it| it.to_string().contains("Unknown"));
+        let old = with_old_names(&json);
+        let expected = [json.clone(), with_other_variant(&old), old].map(reader.through_json);
         let is_right = match &read {
-            Some(_) => expected.contains(&read) || is_other && expected == [None, None],
-            None => expected == [None, None],
+            Some(_) => expected.contains(&read),
+            None => expected == [None, None, None],
         };
         assert!(is_right, "{json} was read as {read:?}, and not as {expected:?}");
         assert!(read.is_some() || !conversion.limits().is_empty());
@@ -160,7 +173,8 @@ fn each_pair_reads_as_through_json_or_is_refused() {
     let versions = versions![
         Base, Base<Reordered>, Base<Extended>, Base<Aliased>, Base<Open>, Base<Kind, u8>,
         Base<Kind, i8>, Base<Kind, i32>, Base<Kind, u64>, Optional, Defaulted, Required, Renamed,
-        Replaced, Closed, Nested<Base>, Nested<Defaulted>, Nested<Base<Extended, u64>>
+        Replaced, Closed, Nested<Base>, Nested<Defaulted>, Nested<Base<Extended, u64>>,
+        Wrapped<Base>, Wrapped<Optional>, Wrapped<Base<Reordered, u32>>
     ];
     let rng = &mut StdRng::seed_from_u64(1);
     let pairs = versions.iter().flat_map(|reader| versions.iter().map(move |it| (reader, it)));

@@ -36,18 +36,18 @@ fn of_kind(
 
 /// `Deposit { account: String, amount: u64 }`
 fn request_variant(method: &Method) -> TokenStream {
-    let Method { cfgs, docs, variant, arguments, .. } = method;
+    let Method { cfgs, docs, aliases, variant, arguments, .. } = method;
     let fields = arguments
         .iter()
-        .map(|Argument { cfgs, docs, field, ty }| quote!(#(#cfgs)* #(#docs)* #field: #ty));
+        .map(|Argument { cfgs, attrs, field, ty }| quote!(#(#cfgs)* #(#attrs)* #field: #ty));
     let hidden = method.timer.is_some().then(|| quote!(#[doc(hidden)]));
-    quote!(#(#cfgs)* #(#docs)* #hidden #variant { #(#fields,)* })
+    quote!(#(#cfgs)* #(#docs)* #(#aliases)* #hidden #variant { #(#fields,)* })
 }
 
 /// `Deposit(u64)`
 fn result(method: &Method) -> TokenStream {
-    let Method { cfgs, docs, variant, output, .. } = method;
-    quote!(#(#cfgs)* #(#docs)* #variant(#output))
+    let Method { cfgs, docs, aliases, variant, output, .. } = method;
+    quote!(#(#cfgs)* #(#docs)* #(#aliases)* #variant(#output))
 }
 
 fn item(

@@ -2,7 +2,7 @@
 
 use std::{marker::PhantomData, ops::Deref, sync::Arc};
 
-use super::entry::{LockEntry, LockPart};
+use super::entry::{LockEntry, LockPart, QUERY_ROLES};
 use crate::{
     collections::{Collection, CollectionConfig, ReplicatedStruct, collection_formats, roles_of},
     functions::Response,
@@ -61,9 +61,17 @@ impl<M: GroupStateStruct + StateMachine> Lockable<kind::group> for M {
     fn declaration() -> LockDeclaration {
         // A lock file has no fingerprint of commands and responses.
         let formats = machine_formats::<M>(M::VERSION, UniqueId::zero());
-        LockDeclaration::of_formats(("group", M::INTENT, M::ID), formats, |_| {
-            &["command", "response", "state"]
-        })
+        let mut declaration =
+            LockDeclaration::of_formats(("group", M::INTENT, M::ID), formats, |_| {
+                &["command", "response", "state"]
+            });
+        let schemas = [checked_schema_of::<M::Query>(), checked_schema_of::<M::QueryResult>()];
+        let queries = QUERY_ROLES.iter().zip(schemas);
+        let queries = queries.filter_map(|(role, it)| Some(((*role).into(), it.layout()?.clone())));
+        if let Some(part) = declaration.entry.parts.first_mut() {
+            part.layouts.extend(queries);
+        }
+        declaration
     }
 }
 

@@ -12,6 +12,9 @@ use crate::{
     util::outline::{InvalidLine, Outline},
 };
 
+/// The roles of the types that only a group's clients depend on. They are no part of its format.
+pub(super) const QUERY_ROLES: [&str; 2] = ["query", "answer"];
+
 #[derive(Debug)]
 pub(super) struct LockEntry {
     /// `stream`, `function`, `group`, `struct`, or the kind of a collection.
@@ -47,7 +50,8 @@ impl LockEntry {
     /// Returns the agreed format of a group whose members all have this declaration.
     pub(super) fn format(&self) -> Format {
         let part = |LockPart { name, kind, layouts }: &LockPart| {
-            let layouts = layouts.iter().map(|(_, layout)| Layout::clone(layout).into());
+            let layouts = layouts.iter().filter(|(role, _)| !QUERY_ROLES.contains(&&**role));
+            let layouts = layouts.map(|(_, layout)| Layout::clone(layout).into());
             FormatPart { name: name.clone(), kind: kind.clone(), layouts: layouts.collect() }
         };
         // Without the fingerprint, the formats are compared part by part.

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{LockDeclaration, entry::LockEntry};
+use super::{
+    LockDeclaration,
+    entry::{LockEntry, QUERY_ROLES},
+};
 use crate::{
     groups::{JoinError, format::DeclaredFormats},
     schema::evolution::{Layout, ReadLimitKind},
@@ -22,7 +25,7 @@ pub(super) fn compare(locked: &[LockEntry], today: &[&LockDeclaration]) -> Vec<L
         let verdict = match (find(entry), formats) {
             (None, _) => Ok("it is new".into()),
             (Some(old), _) if old.name == entry.name && old.has_same_types(entry) => continue,
-            (Some(old), Some(formats)) => compare_formats(old, formats),
+            (Some(old), Some(formats)) => compare_formats(old, entry, formats),
             (Some(old), None) => compare_sides(old, entry),
         };
         verdicts.push(titled(entry, verdict));
@@ -49,7 +52,7 @@ fn titled(entry: &LockEntry, verdict: LockVerdict) -> LockVerdict {
 }
 
 /// Compares a group, a collection or a replicated struct.
-fn compare_formats(old: &LockEntry, formats: &DeclaredFormats) -> LockVerdict {
+fn compare_formats(old: &LockEntry, new: &LockEntry, formats: &DeclaredFormats) -> LockVerdict {
     if !formats.has_rising_versions() {
         return Err(JoinError::Migration.to_string());
     }
@@ -58,14 +61,31 @@ fn compare_formats(old: &LockEntry, formats: &DeclaredFormats) -> LockVerdict {
             `migrate` from a declaration with the locked types";
         refusal.describe(NOW, LOCKED).unwrap_or_else(|| unknown.into())
     })?;
-    Ok(match binding.earlier {
-        None => "deploy in any order; it switches once all members have the new types".into(),
-        Some(_) => format!(
+    if binding.earlier.is_some() {
+        return Ok(format!(
             "it migrates from version {} once a majority of the voters is new, and cannot be rolled \
              back after that",
             old.version
-        ),
-    })
+        ));
+    }
+    let mut verdict =
+        "deploy in any order; it switches once all members have the new types".to_owned();
+    if let Some((role, limit)) = binding.down.as_ref().and_then(|down| down.first_limit()) {
+        verdict += &format!(
+            ". Replace its clients and readers before that, since they lack {limit} in the {role}"
+        );
+    }
+    // Only a program with clients depends on the queries, and the file does not know of those.
+    let queries = |entry| layouts(entry).filter(|(role, _)| QUERY_ROLES.contains(&&**role));
+    let check = |members_are_new| check_order(queries(old), queries(new), members_are_new);
+    match (check(true), check(false)) {
+        (Err(reason), _) | (_, Err(reason)) => {
+            verdict += &format!(". All queries of clients with the other version fail: {reason}");
+        }
+        (Ok(Some(limits)), _) => verdict += &format!(". For old clients, {limits}"),
+        (Ok(None), Ok(_)) => {}
+    }
+    Ok(verdict)
 }
 
 /// Compares a stream or a function, for either of its two sides being deployed first.
@@ -78,12 +98,13 @@ fn compare_sides(old: &LockEntry, new: &LockEntry) -> LockVerdict {
         "stream" => ["consumers", "producers"],
         _ => ["handlers", "callers"],
     };
+    let check = |receiver_is_new| check_order(layouts(old), layouts(new), receiver_is_new);
     let order = |side, later, reason: &str| format!("deploy {side} before {later}: {reason}");
     let and_unreadable = |order: String, limits: Option<String>| match limits {
         Some(limits) => format!("{order}. Until all nodes are new, {limits}"),
         None => order,
     };
-    Ok(match (check_order(old, new, true), check_order(old, new, false)) {
+    Ok(match (check(true), check(false)) {
         (Err(reason), Err(_)) => return Err(reason),
         (Ok(limits), Err(reason)) => and_unreadable(order(first, second, &reason), limits),
         (Err(reason), Ok(limits)) => and_unreadable(order(second, first, &reason), limits),
@@ -102,15 +123,15 @@ fn layouts(entry: &LockEntry) -> impl Iterator<Item = &(String, Arc<Layout>)> {
     entry.parts.iter().flat_map(|part| &part.layouts)
 }
 
-/// Checks nodes of which only one side is new: the consumers or handlers if `receiver_is_new`, and
-/// otherwise the producers or callers. Returns a description of the values that do not get through.
-fn check_order(
-    old: &LockEntry,
-    new: &LockEntry,
+/// Checks nodes of which only one side is new: the consumers, handlers or members if `receiver_is_new`,
+/// and otherwise their peers. Returns a description of the values that do not get through.
+fn check_order<'a>(
+    old: impl Iterator<Item = &'a (String, Arc<Layout>)>,
+    new: impl Iterator<Item = &'a (String, Arc<Layout>)>,
     receiver_is_new: bool,
 ) -> Result<Option<String>, String> {
     let mut unreadable = Vec::new();
-    for (at, ((role, old), (_, new))) in layouts(old).zip(layouts(new)).enumerate() {
+    for (at, ((role, old), (_, new))) in old.zip(new).enumerate() {
         // Items and requests come first. Responses and errors travel the other way.
         let reader_is_new = (at == 0) == receiver_is_new;
         let (reader, writer, age) =
