@@ -120,6 +120,10 @@ impl FunctionRegistry {
         all.insert(prefix(id), Arc::downgrade(function));
     }
 
+    pub(super) fn unlisted(&self, prefix: u64) -> Option<Arc<LazyFunction>> {
+        self.unlisted.lock().get(&prefix).and_then(Weak::upgrade)
+    }
+
     pub(super) fn remove(&self, id: &FunctionId) {
         self.services.lock().remove(&prefix(id));
     }
@@ -241,7 +245,7 @@ impl FunctionRegistry {
             decode_message(head).map_err(|_| CloseReason::ProtocolViolation)?;
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BYTES);
         let length = length.ok_or(CloseReason::ProtocolViolation)?;
-        let unlisted = self.unlisted.lock().get(&function).and_then(Weak::upgrade);
+        let unlisted = self.unlisted(function);
         let admit = || self.shutdown.admit().ok_or(CloseReason::FunctionNotFound);
         let work = unlisted.is_none().then(admit).transpose()?;
         let known = self.discovery.catalog().get(caller).cloned();

@@ -6,19 +6,21 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::sync::watch;
 
 use super::{
     CallContext, CallError, Functions,
     caller::{CallerState, HandlerCandidate, HandlerRequirements, HandlerTracker, choose},
     contract::Validators,
+    protocol::prefix,
     served::{ServedFunction, encode_response},
 };
 use crate::{
     discovery::PeerDeltas,
     eligibility::{Preferences, Require, Roster},
     id::{FunctionId, PeerId},
-    schema::{Sent, sealed::ZoneLabel},
+    schema::{Fingerprint, Schema, Sent, sealed::ZoneLabel},
 };
 
 /// A function that is set up at its first call, since that traces its types.
@@ -64,6 +66,17 @@ impl Functions {
         })));
         self.0.registry.insert_unlisted(&id, &function);
         UnlistedHandler { _function: function }
+    }
+
+    /// Returns the fingerprint of a function that this node serves, and the schemas of its request and
+    /// its response.
+    pub(crate) fn unlisted_types(
+        &self,
+        id: &FunctionId,
+    ) -> Option<(Fingerprint, [Arc<Schema>; 2])> {
+        let function = self.0.registry.unlisted(prefix(id))?;
+        let [(_, request), (_, response), _] = (function.profile.schemas)();
+        Some((function.types, [request, response]))
     }
 
     /// Tracks the peers of `deltas` that pass the validators.
@@ -137,6 +150,17 @@ impl HandlerPool {
         core.validators.clone_from(&self.validators);
         PeerCaller(Arc::new(core), PhantomData)
     }
+
+    /// Like [`Self::caller`], for a function with this fingerprint whose types this program lacks.
+    pub(crate) fn encoded_caller(
+        &self,
+        id: FunctionId,
+        types: Fingerprint,
+    ) -> PeerCaller<(), (), ()> {
+        let (name, candidates) = (self.name.clone(), self.candidates.clone());
+        let core = CallerState::new::<(), (), ()>(&self.functions, id, name, self.zone, candidates);
+        PeerCaller(Arc::new(core.with_fingerprint(types)), PhantomData)
+    }
 }
 
 /// Calls an unlisted function at a peer of a [`HandlerPool`].
@@ -151,5 +175,17 @@ impl<Req: Sent, Res: Sent, E: Sent> PeerCaller<Req, Res, E> {
         timeout: Duration,
     ) -> Result<Res, CallError<E>> {
         self.0.call_typed(request, Some(peer), timeout).await
+    }
+}
+
+impl PeerCaller<(), (), ()> {
+    /// Makes one attempt with an encoded request.
+    pub(crate) async fn call_encoded(
+        &self,
+        peer: PeerId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError<()>> {
+        self.0.call_untyped(request, peer, timeout).await
     }
 }

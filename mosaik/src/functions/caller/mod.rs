@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     id::{FunctionId, PeerId},
-    schema::{Sent, sealed},
+    schema::{DecodeError, Fingerprint, Sent, sealed},
     telemetry::Metered,
     transport::{MessageError, RequestError},
 };
@@ -109,14 +109,43 @@ impl CallerState {
         only: Option<PeerId>,
         timeout: Duration,
     ) -> Result<Res, CallError<E>> {
-        let (call, response) = self.call(self.encode(&request)?, only, timeout).await?;
+        let decode =
+            |decoder: &ResponseDecoder, value: &[u8]| decoder.decode(CallResponseKind::Done, value);
+        self.call_with(self.encode(&request)?, only, timeout, decode).await
+    }
+
+    /// Like [`Self::call_typed`], without the types.
+    pub(super) async fn call_untyped(
+        &self,
+        request: Bytes,
+        peer: PeerId,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError<()>> {
+        self.call_with(request, Some(peer), timeout, |_, value| Ok(Bytes::copy_from_slice(value)))
+            .await
+    }
+
+    /// Calls a function that returns one value, which `decode` reads.
+    async fn call_with<Res, E: Sent>(
+        &self,
+        request: Bytes,
+        only: Option<PeerId>,
+        timeout: Duration,
+        decode: fn(&ResponseDecoder, &[u8]) -> Result<Res, DecodeError>,
+    ) -> Result<Res, CallError<E>> {
+        let (call, response) = self.call(request, only, timeout).await?;
         call.exchange.conclude();
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Done, value)) => {
-                call.decoder.decode(CallResponseKind::Done, value).map_err(CallError::Decode)
+                decode(&call.decoder, value).map_err(CallError::Decode)
             }
             other => Err(call.decoder.error_of(other)),
         }
+    }
+
+    /// Makes it call handlers with these types, without converting.
+    pub(super) fn with_fingerprint(self, types: Fingerprint) -> Self {
+        Self { types, layout_id: protocol::prefix(&types), schema: None, ..self }
     }
 
     fn encode<Req: Sent, E>(&self, request: &Req) -> Result<Bytes, CallError<E>> {

@@ -11,7 +11,7 @@ use tracing::Instrument;
 
 use super::{
     candidates::{HandlerCandidate, choose},
-    mismatch::{SAME_VERSION, log_mismatch},
+    mismatch::{EARLIER_RELEASE, SAME_VERSION, log_mismatch},
     resolution::{HandlerVersion, PreparedRequest, ResponseDecoder},
 };
 use crate::{
@@ -359,7 +359,10 @@ impl CallerState {
                         (version, type_exchanges) = (HandlerVersion::Unknown, type_exchanges + 1);
                         continue;
                     }
-                    None => break,
+                    None if has_layouts => break,
+                    None => CallAttemptError::Passed(HandlerSkipReason::OtherTypes(
+                        EARLIER_RELEASE.into(),
+                    )),
                 },
                 Err(RequestError::Open(OpenError::NoCapacity)) => {
                     CallAttemptError::Passed(HandlerSkipReason::Refused(CloseReason::NoCapacity))

@@ -280,3 +280,18 @@ async fn observer_limit_is_separate_and_refusal_gives_the_reason() {
     let voter = dial(&others[193], false);
     assert_eq!(center.up().await.peer(), voter.id);
 }
+
+#[tokio::test(start_paused = true)]
+async fn member_of_an_earlier_release_with_other_types_is_named_as_the_cause() {
+    use crate::groups::format::{DeclaredFormats, MemberFormats};
+
+    let nodes = nodes(&net(1), 2);
+    let formats = MemberFormats::new(Arc::new(DeclaredFormats::unknown()), Default::default());
+    let changed = Agreement { schema: "changed".into(), ..agreement() };
+    let current = GroupSpec { formats: Some(Arc::new(formats)), agreement: changed, ..spec(1) };
+    let (mut current, earlier) = (nodes[0].join(current), nodes[1].join(spec(2)));
+    current.set_peers(&[earlier.id]);
+    earlier.set_peers(&[current.id]);
+    let detail = current.mismatch().await.detail.unwrap();
+    assert!(detail.contains("upgrade mosaik first, with unchanged types"), "{detail}");
+}
