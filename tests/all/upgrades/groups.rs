@@ -2,11 +2,12 @@
 
 use mosaik::{
     Network,
+    collections::Cell,
     groups::{
-        CommandError, Group, GroupEvent, GroupKey, HoldReason, OnRivals, OperateError, Quorum,
-        StateMachine,
+        CommandError, Config, Group, GroupEvent, GroupKey, HoldReason, OnRivals, OperateError,
+        Quorum, StateMachine, Upgrade,
     },
-    testing::Faults,
+    testing::{Faults, simulate},
 };
 
 use super::{let_members_catch_up, within};
@@ -184,7 +185,11 @@ async fn failed_migration_keeps_a_state_in_memory(mut nodes: [Network; 3]) {
     assert_eq!(within(tills[2].add(1)).await.unwrap(), 2);
     let mut holds = broken.iter().flat_map(|till| till.upgrade_status().unwrap().holds);
     assert!(holds.any(|hold| hold.reason == HoldReason::MigrationFails));
-    let corrected = [replace!(nodes[0], migrated), replace!(nodes[1], migrated)];
+    // The member that is still broken holds the switch, however long the next step takes.
+    let first = replace!(nodes[0], migrated);
+    tokio::time::sleep(std::time::Duration::from_secs(90)).await;
+    assert_eq!(within(tills[2].add(0)).await.unwrap(), 2);
+    let corrected = [first, replace!(nodes[1], migrated)];
     assert_eq!(within(corrected[0].add(1)).await.unwrap(), 201);
 }
 
@@ -267,4 +272,60 @@ async fn group_outlasts_a_shorter_one_that_was_founded_in_other_types(nodes: [Ne
     let versions =
         [first.upgrade_status(), twin.upgrade_status()].map(|it| it.map(|it| it.agreed_version));
     assert_eq!((versions, first.failure()), ([Some(0); 2], None));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn renamed_command_and_parameter_are_applied_by_both_versions(mut nodes: [Network; 3]) {
+    #[mosaik::group_state("tests.upgrades", quorum = 3)]
+    #[derive(Clone, Default)]
+    pub struct Till {
+        total: u64,
+    }
+
+    #[mosaik::group_state]
+    impl Till {
+        #[serde(alias = "add")]
+        pub fn deposit(&mut self, #[serde(alias = "amount")] cents: u64) -> u64 {
+            self.total += cents;
+            self.total
+        }
+    }
+
+    let tills = found(&nodes).await;
+    nodes.restart(0).await;
+    let renamed = Till::join(&nodes[0], key());
+    let_members_catch_up().await;
+    assert_eq!(within(renamed.deposit(2)).await.unwrap(), 3);
+    assert_eq!(within(tills[1].add(4)).await.unwrap(), 7);
+}
+
+#[test]
+fn option_of_the_node_holds_the_switch_of_groups_and_collections() {
+    #[mosaik::data]
+    #[derive(Clone)]
+    struct Old(u8);
+    #[mosaik::data]
+    #[derive(Clone)]
+    struct New(u16);
+
+    simulate(1, |sim| async move {
+        let by_hand = Config::builder().with_upgrade(Upgrade::ByHand);
+        let (old, new) = (sim.builder(), sim.builder().with_groups(by_hand));
+        let (old, new) = (old.build().await.unwrap(), new.build().await.unwrap());
+        new.discovery().dial(old.local().addr()).await;
+        let earlier = (elastic::<old::Till>(&old), Cell::<Old>::new(&old, "cell"));
+        within(earlier.1.when().online()).await;
+        let_members_catch_up().await;
+        let (till, cell) = (elastic::<noted::Till>(&new), Cell::<New>::new(&new, "cell"));
+        let_members_catch_up().await;
+        drop(earlier);
+        let_members_catch_up().await;
+        for status in [till.upgrade_status(), cell.upgrade_status()] {
+            let reasons = Vec::from_iter(status.unwrap().holds.into_iter().map(|it| it.reason));
+            assert_eq!(reasons, [HoldReason::ByHand]);
+        }
+        assert!(within(cell.write(New(256))).await.is_err());
+        within(cell.upgrade()).await.unwrap();
+        assert!(within(cell.write(New(256))).await.is_ok());
+    });
 }

@@ -145,7 +145,7 @@ impl SwitchView {
         if target.migrates && votes >= majority(self.voters.len()) {
             holds.clear();
         }
-        let failed = claims().filter(|(_, claim)| claim.has_failed_trial);
+        let failed = newer().filter(|(_, claim)| claim.has_failed_trial);
         holds.extend(
             failed.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::MigrationFails }),
         );

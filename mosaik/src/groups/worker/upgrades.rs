@@ -14,7 +14,9 @@ use super::{
 use crate::{
     groups::{
         MemberState, Storage,
-        format::{Format, FormatBinding, FormatClaim, SwitchDecision, SwitchView, UpgradeHold},
+        format::{
+            Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView, UpgradeHold,
+        },
         formation::FormationStatus,
         index::Term,
         member::IncarnationId,
@@ -28,7 +30,7 @@ use crate::{
 
 /// The pause before a leader repeats a step towards the switch that has had no effect.
 const RETRY: Duration = Duration::from_secs(1);
-/// The pause before a leader tries a migration again that has failed.
+/// The pause before a member tries a migration again that has failed.
 const RETRY_MIGRATION: Duration = Duration::from_secs(30);
 
 /// The step that a leader takes towards a switch.
@@ -52,8 +54,10 @@ pub(super) struct Upgrades {
     voters_before: u8,
     /// Receives whether the switch that is being tried works.
     trial: Option<oneshot::Receiver<bool>>,
-    /// The time until which a failed trial holds the switch.
-    failed_until: Option<Instant>,
+    /// The earliest time of the next trial, after one has failed.
+    next_trial: Option<Instant>,
+    /// True if this member's last trial has worked.
+    has_passed_trial: bool,
 }
 
 impl Upgrades {
@@ -62,9 +66,7 @@ impl Upgrades {
         if self.requested_until.take_if(|until| *until <= Instant::now()).is_some() {
             cx.core.formats().set_requested(false);
         }
-        if self.failed_until.take_if(|until| *until <= Instant::now()).is_some() {
-            cx.core.formats().set_failed_trial(false);
-        }
+        self.next_trial.take_if(|at| *at <= Instant::now());
         let formats = cx.core.formats();
         let earlier = peers.statuses().keys().filter(|peer| peers.claim(peer).is_none());
         if formats.has_evolved() {
@@ -84,9 +86,9 @@ impl Upgrades {
         cx.core.formats().set_requested(true);
     }
 
-    /// Returns the time at which the request or the hold of a failed trial ends.
+    /// Returns the time at which the request ends, or a failed trial is repeated.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.requested_until.into_iter().chain(self.failed_until).min()
+        self.requested_until.into_iter().chain(self.next_trial).min()
     }
 
     pub(super) fn on_left(&mut self, active: &ActiveIncarnation) {
@@ -118,10 +120,17 @@ impl Upgrades {
                 if active.leads() && self.logged != logged {
                     log_holds(cx, &holds);
                 }
+                let has_failed = holds.iter().any(|it| it.reason == HoldReason::MigrationFails);
                 formats.set_holds(holds);
-                // Entries expire by the leader's writes, and an outdated member cannot write.
+                // A member with the same defect would end at the switch, so each finds out for itself.
+                let must_try = has_failed && !self.has_passed_trial && self.next_trial.is_none();
+                if must_try && formats.claim().own != view.agreed {
+                    self.poll_trial(cx, active);
+                    return UpgradeStep::Wait(Some(now + OPENING));
+                }
+                // Timers and expiry are the leader's writes, and an outdated member cannot write.
                 let leaders = view.unchanged_voters();
-                if !flags.outdated || !cx.config().is_collection() || leaders.is_empty() {
+                if !flags.outdated || leaders.is_empty() {
                     return UpgradeStep::Wait(None);
                 }
                 (false, leaders)
@@ -178,9 +187,10 @@ impl Upgrades {
         if result != Err(TryRecvError::Empty) {
             self.trial = None;
         }
-        if result == Ok(false) {
-            self.failed_until = Some(Instant::now() + RETRY_MIGRATION);
-            cx.core.formats().set_failed_trial(true);
+        if let Ok(has_passed) = result {
+            self.has_passed_trial = has_passed;
+            self.next_trial = (!has_passed).then(|| Instant::now() + RETRY_MIGRATION);
+            cx.core.formats().set_failed_trial(!has_passed);
         }
         result == Ok(true)
     }
