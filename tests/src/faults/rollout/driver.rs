@@ -156,9 +156,7 @@ impl<'a> RolloutDriver<'a> {
         self.times.start = self.times.start.max(start.elapsed());
         self.processes.note(&format!("node {node} is ready"))?;
         if self.migrates() && is_new && !was_migrated {
-            // The new nodes of a migration serve once they are a majority.
-            let due = Vec::from_iter(self.new.iter().copied().filter(|_| self.is_migrated()));
-            return due.into_iter().try_for_each(|node| self.start_clients(node));
+            return if self.is_migrated() { self.start_migrated_clients(node) } else { Ok(()) };
         }
         if !self.plan.has_faults {
             // The response is not awaited here, since that would give the node more time than `/readyz`.
@@ -178,6 +176,19 @@ impl<'a> RolloutDriver<'a> {
         } else {
             Ok(())
         }
+    }
+
+    /// Starts the clients of the new nodes, which serve once they are a majority of the voters. A
+    /// node that has returned may be a learner for some seconds, in which the old nodes still serve.
+    fn start_migrated_clients(&mut self, last: usize) -> Result<()> {
+        if !self.plan.has_faults {
+            let all = self.plan.order.len().min(5);
+            self.require(None, |driver| {
+                let ReplicaState { is_upgraded, voters, .. } = driver.state(last)?;
+                Ok(progress(is_upgraded || voters >= all, || format!("{voters} nodes vote")))
+            })?;
+        }
+        self.new.clone().into_iter().try_for_each(|node| self.start_clients(node))
     }
 
     /// Checks that the group has waited for the operator, and asks for its switch.
