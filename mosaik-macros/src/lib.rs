@@ -203,6 +203,9 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `migrate = from_v1` | a function from the previous declaration's plain value to this one |
 /// | `upgrade = "by-hand"` | the switch to compatible newer types waits for an operator; default: the node's `--upgrade` |
 /// | `ready = false` | the node's readiness does not depend on this struct |
+///
+/// A field of the type `Topic<T>` or `Locks<K>` needs a `quorum`. `#[topic(keep = "7d")]` limits a topic's
+/// items, as `#[outbox]` does.
 /// | `crate = ::path` | where a renamed mosaik is found |
 ///
 /// Generates `World::writer` and `World::reader`, and the types `WorldWriter` and `WorldReader`, with

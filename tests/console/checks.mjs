@@ -47,6 +47,7 @@ const GROUP = {
 	...{ id: "ab".repeat(32), name: null, kind: "group", is_collection: false, leader: null, term: 0, committed: 0 },
 	...{ is_online: false, members: [], reported_by: null, status: "unknown", tolerated_failures: null, reasons: {} },
 	upgrade: null,
+	services: null,
 };
 
 /** Opens a page that gets these sections in place of the node's. */
@@ -110,6 +111,16 @@ export const checks = {
 		await page.locator("#panel dd", { hasText: "1 (0123456789) upgrading" }).waitFor();
 		await page.locator("#panel li", { hasText: /^cdcd.* runs other types/ }).waitFor();
 		await page.locator("#panel li", { hasText: /^efef.*: 2 \(9876543210\)/ }).waitFor();
+		await close();
+	},
+
+	async "a group shows its timers, and how far its subscribers are behind"({ browser, fixture }) {
+		const outboxes = [{ name: "sold", len: 12, subscribers: 1, lags: [["<b>mailer", 7]] }];
+		const services = { client_requests: 3, keys: 1, timers: [["close_lots", null]], outboxes };
+		const { page, close } = await openWith(browser, fixture, { groups: [{ ...GROUP, name: "house", services }] });
+		await select(page, "groups", "house");
+		await page.locator("#panel li", { hasText: "Timer close_lots: no deadline" }).waitFor();
+		await page.locator("#panel li", { hasText: "<b>mailer: 7 behind" }).waitFor();
 		await close();
 	},
 

@@ -115,7 +115,7 @@ fn config(declaration: &Declaration) -> TokenStream {
     let private = declaration.krate.private();
     let (require_ticket, zone) = (&declaration.require_ticket, declaration.zone.iter());
     let (ready, upgrade) = (declaration.ready.iter(), declaration.upgrade.iter());
-    let versioned = versioned_config(declaration);
+    let (versioned, keep) = (versioned_config(declaration), &declaration.keep);
     let name = match &declaration.id {
         CollectionId::Named(_, text) => Some(text),
         CollectionId::Expr(_) | CollectionId::Unknown => None,
@@ -125,6 +125,7 @@ fn config(declaration: &Declaration) -> TokenStream {
         #versioned
             #(.require_ticket(#require_ticket))*
             #(.zone(#zone))*
+            #(.keep(#private::groups::Keep::#keep))*
             #(.with_readiness(#ready))*
             #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
             #(.with_name(#name))*

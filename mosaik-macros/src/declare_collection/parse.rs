@@ -6,7 +6,13 @@ use syn::{
     parse::{ParseStream, Parser},
 };
 
-use crate::{crate_path::CratePath, errors::Errors, group_state::options, intent::Id, values};
+use crate::{
+    crate_path::CratePath,
+    errors::Errors,
+    group_state::{definition::outbox::limit, options},
+    intent::Id,
+    values,
+};
 
 const REQUIRE_TICKET: &str = "require_ticket: StaffOnly";
 const MIGRATE: &str = "migrate: Map<u32, u64> => from_v0";
@@ -27,6 +33,8 @@ pub(super) struct Declaration {
     /// The name of the runtime's variant.
     pub(super) upgrade: Option<TokenStream>,
     pub(super) version: Option<Expr>,
+    /// Variants of the runtime's `Keep`.
+    pub(super) keep: Vec<TokenStream>,
     /// The type of each earlier version and its conversion to the next, oldest first.
     pub(super) migrations: Vec<(Type, Expr)>,
 }
@@ -92,6 +100,7 @@ fn head(input: ParseStream) -> Result<Declaration> {
         ready: None,
         upgrade: None,
         version: None,
+        keep: Vec::new(),
         migrations: Vec::new(),
     })
 }
@@ -143,10 +152,12 @@ fn tail(input: ParseStream, declaration: &mut Declaration, errors: &mut Errors) 
             declaration.ready = values::boolean(&value, "ready", errors);
         } else if key == "upgrade" {
             declaration.upgrade = options::upgrade(&value, errors);
+        } else if key == "keep" {
+            declaration.keep.extend(limit(&value, errors));
         } else if key == "version" {
             declaration.version = options::version(&value, errors);
         } else {
-            let known = "require_ticket, zone, ready, upgrade, version, migrate";
+            let known = "require_ticket, zone, ready, keep, upgrade, version, migrate";
             errors.at(&key, format!("unknown option `{key}`; expected: {known}"));
         }
     }

@@ -5,7 +5,7 @@
 //! Neither half sees the other: each implements a trait that the other requires, so that the
 //! compiler, which sees both, reports one that is missing.
 
-mod definition;
+pub(crate) mod definition;
 mod methods;
 pub(crate) mod options;
 #[cfg(test)]

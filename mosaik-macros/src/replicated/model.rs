@@ -3,12 +3,15 @@
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 use syn::{
-    Attribute, Data, Fields, Ident, Meta, Path, Token, Type, Visibility, ext::IdentExt,
+    Attribute, Data, Fields, Ident, ItemStruct, Meta, Path, Token, Type, Visibility, ext::IdentExt,
     punctuated::Punctuated,
 };
 
 use super::parse::{Input, Settings};
-use crate::{crate_path::CratePath, errors::Errors, intent::Intent, variant::variant};
+use crate::{
+    crate_path::CratePath, errors::Errors, group_state::definition::outbox::limits, intent::Intent,
+    variant::variant,
+};
 
 /// The names of the generated types' own methods.
 const TAKEN: &[&str] = &[
@@ -55,6 +58,8 @@ pub(super) struct Field {
     pub(super) vis: Visibility,
     pub(super) docs: Vec<Attribute>,
     pub(super) ty: TokenStream,
+    /// The limits of `#[topic]`, if it has that.
+    pub(super) keep: Option<Vec<TokenStream>>,
 }
 
 pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
@@ -77,13 +82,21 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         tx: format_ident!("{bare}Tx", span = name.span()),
         command: format_ident!("{bare}Command", span = name.span()),
         sound: errors.count() == before,
-        written: item.tokens,
+        written: without_topic(item.tokens),
         krate,
         settings,
         name,
         attributes,
         fields,
     }
+}
+
+/// The compiler would not know the attribute.
+fn without_topic(item: TokenStream) -> TokenStream {
+    let Ok(mut parsed) = syn::parse2::<ItemStruct>(item.clone()) else { return item };
+    let attrs = parsed.fields.iter_mut().map(|field| &mut field.attrs);
+    attrs.for_each(|attrs| attrs.retain(|attr| !attr.path().is_ident("topic")));
+    quote!(#parsed)
 }
 
 fn fields(data: &Data, name: &Ident, krate: &CratePath, errors: &mut Errors) -> Vec<Field> {
@@ -119,7 +132,7 @@ fn read(field: &syn::Field, krate: &CratePath, errors: &mut Errors) -> Option<Fi
             ),
         );
     }
-    let mut docs = Vec::new();
+    let (mut docs, mut keep) = (Vec::new(), None::<Vec<_>>);
     for attribute in &field.attrs {
         if attribute.path().is_ident("doc") {
             docs.push(attribute.clone());
@@ -129,6 +142,8 @@ fn read(field: &syn::Field, krate: &CratePath, errors: &mut Errors) -> Option<Fi
                 "a field of a replicated struct cannot depend on `cfg`: all members must have the \
                  same fields",
             );
+        } else if attribute.path().is_ident("topic") {
+            keep.get_or_insert_default().extend(limits(attribute, "topic", errors));
         } else if attribute.path().is_ident("serde") {
             errors.at(
                 attribute,
@@ -142,6 +157,7 @@ fn read(field: &syn::Field, krate: &CratePath, errors: &mut Errors) -> Option<Fi
         name,
         vis: field.vis.clone(),
         docs,
+        keep,
         ty: collection(&field.ty, krate),
     })
 }

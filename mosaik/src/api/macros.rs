@@ -70,6 +70,7 @@ macro_rules! __declare_collection {
 /// | `require_ticket: validator` | what the tickets of all members must pass; repeatable |
 /// | `zone: "billing"` | the trust zone that it is in |
 /// | `ready: false` | the node's [readiness](crate::network::Readiness) does not depend on it |
+/// | `keep: "7d"` | a limit on the items of a [`Topic`](crate::collections::Topic), as for an outbox; repeatable |
 /// | `upgrade: "by-hand"` | the [switch](crate::guide::upgrading) to compatible newer types waits for an operator |
 /// | `version: 1` | raised by one for each migration; 0 if not given |
 /// | `migrate: Map<u32, u64> => from_v0` | the previous type, and a function from its state to the next; repeatable, oldest first |

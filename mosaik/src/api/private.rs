@@ -19,7 +19,7 @@ pub mod collections {
         CollectionFromDef, CollectionReader, CollectionWriter, ConnectStruct, Error, Map,
         MigratedFields, Once, Part, PriorityQueue, Replicated, ReplicatedStruct, Set, Snapshot,
         StateOf, StoreRole, StructDeclaration, Transaction, TxCore, TxError, Vec, Version, When,
-        Writing, field, online,
+        Writing, field, is_strict, online,
     };
 }
 

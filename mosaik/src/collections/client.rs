@@ -6,14 +6,16 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 
 use super::{
-    Cell, Error, Extending, JobOptions, Key, Map, Once, OrderedKey, PriorityQueue, Set, Value, Vec,
-    Version, WorkCounts, WorkQueue, Writing, cell, once, queue,
+    Cell, Error, Extending, JobOptions, Key, LockError, LockGuard, Locks, Map, Once, OrderedKey,
+    PriorityQueue, Set, Topic, Value, Vec, Version, WorkCounts, WorkQueue, Writing, cell, locks,
+    once, queue,
     store::{CollectionKind, Port},
     table, vec,
     wire::{CommandReader, put_number, put_value},
     work,
 };
 use crate::{
+    groups::{Offset, OutboxError, Subscription},
     network::Network,
     schema::{self, EncodeError},
 };
@@ -310,5 +312,48 @@ impl<T: Value> CollectionClient<WorkQueue<T>> {
         let (waiting, delayed, taken, dead) =
             read(&self.writer().port, work::op::COUNTS, |_| Ok(())).await?;
         Ok(WorkCounts { waiting, delayed, taken, dead })
+    }
+}
+
+impl<T: Value> Writes<Topic<T>> {
+    forward! { Topic;
+        push(item: T) -> Writing<Offset, T>;
+    }
+}
+
+impl<T: Value> CollectionClient<Topic<T>> {
+    forward! { Topic;
+        extend(items: impl IntoIterator<Item = T>) -> Extending<T>;
+        subscribe(name: impl Into<String>) -> Subscription<T>;
+        after(offset: Offset) -> Subscription<T>;
+        end() -> impl Future<Output = Result<Offset, OutboxError>>;
+        unsubscribe(name: impl Into<String>) -> impl Future<Output = Result<(), OutboxError>>;
+    }
+}
+
+impl<K: Key> Writes<Locks<K>> {
+    forward! { Locks;
+        revoke(key: K) -> Writing<bool, K>;
+    }
+}
+
+impl<K: Key> CollectionClient<Locks<K>> {
+    forward! { Locks;
+        lock(key: K) -> impl Future<Output = Result<LockGuard<K>, LockError>>;
+        try_lock(key: K) -> impl Future<Output = Result<Option<LockGuard<K>>, LockError>>;
+    }
+
+    reads! {
+        /// Returns the fencing token of the key's holder, if it has one.
+        token(key: &K) -> Option<u64> = locks::op::TOKEN;
+    }
+
+    /// Like [`Locks::while_holding`].
+    pub async fn while_holding<F: Future>(
+        &self,
+        key: K,
+        work: impl FnOnce(u64) -> F,
+    ) -> Result<F::Output, LockError> {
+        self.writer().while_holding(key, work).await
     }
 }

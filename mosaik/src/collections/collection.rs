@@ -24,7 +24,7 @@ use crate::{
     message = "`{Self}` cannot be a field of a replicated struct",
     label = "neither a collection nor a value that can be replicated",
     note = "a field is a collection (`Map`, `Vec`, `Set`, `Cell`, `Once`, `PriorityQueue`, \
-            `WorkQueue`) or a value with `Clone` and serde's `Serialize` and `Deserialize`, which is kept in a \
+            `WorkQueue`, `Topic`, `Locks`) or a value with `Clone` and serde's `Serialize` and `Deserialize`, which is kept in a \
             `Cell`; `#[mosaik::data]` adds the serde part"
 )]
 pub trait Collection {
@@ -61,6 +61,12 @@ pub struct Field(FieldSpec);
 #[must_use]
 pub const fn field<C: Collection>(name: &'static str) -> Field {
     Field(FieldSpec { name, kind: FieldKind::of::<C::Kind>() })
+}
+
+/// Returns true if a field of this type needs a strict quorum.
+#[must_use]
+pub const fn is_strict<C: Collection>() -> bool {
+    C::Kind::IS_STRICT
 }
 
 /// The plain value of a replicated struct, which its macro implements this for.

@@ -5,11 +5,12 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 use super::{
     collection::{Collection, StateOf},
     store::StoreMigration,
+    topic::TopicField,
 };
 use crate::{
     groups::{
-        ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, OnRivals, Quorum, Storage,
-        Upgrade,
+        ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, Keep, OnRivals, Quorum,
+        Storage, Upgrade,
     },
     tickets::{self, TicketValidator, ZoneRef},
 };
@@ -35,7 +36,7 @@ const MEMBER_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(2)..=Durati
 pub struct CollectionConfig {
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) client_validators: Vec<Arc<dyn TicketValidator>>,
-    pub(crate) quorum: Quorum,
+    pub(crate) quorum: Option<Quorum>,
     pub(super) on_rivals: OnRivals,
     pub(crate) storage: Option<Storage>,
     pub(crate) consensus: ConsensusConfig,
@@ -43,6 +44,8 @@ pub struct CollectionConfig {
     pub(crate) expected_founders: Option<usize>,
     pub(crate) snapshot_every: u64,
     pub(crate) member_timeout: Duration,
+    /// Each with the name of its field.
+    pub(crate) keep: Vec<(&'static str, Keep)>,
     pub(crate) name: Option<Arc<str>>,
     pub(crate) zone: Option<ZoneRef>,
     pub(crate) holds_readiness: bool,
@@ -57,7 +60,7 @@ impl Default for CollectionConfig {
         Self {
             validators: Vec::new(),
             client_validators: Vec::new(),
-            quorum: Quorum::default(),
+            quorum: None,
             on_rivals: OnRivals::Replay,
             storage: None,
             consensus: ConsensusConfig::default(),
@@ -65,6 +68,7 @@ impl Default for CollectionConfig {
             expected_founders: None,
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
             member_timeout: Duration::from_secs(10),
+            keep: Vec::new(),
             name: None,
             zone: None,
             holds_readiness: true,
@@ -100,9 +104,9 @@ impl CollectionConfig {
     }
 
     /// Sets the number of writers needed to commit. Default: [`Quorum::Elastic`], which can work
-    /// with a single writer.
+    /// with a single writer; for a [`Topic`](super::Topic) and for [`Locks`](super::Locks), `Strict(3)`.
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
-        self.quorum = quorum;
+        self.quorum = Some(quorum);
         self
     }
 
@@ -142,14 +146,16 @@ impl CollectionConfig {
     }
 
     /// Sets the number of writes after which a snapshot is taken and the log before it is dropped.
-    /// At least 1; default 20,000.
+    /// With a topic, it waits until the log has half the size of the previous one. At least 1; default
+    /// 20,000.
     pub fn snapshot_every(mut self, writes: u64) -> Self {
         self.snapshot_every = writes.max(1);
         self
     }
 
     /// Sets how long a node may be silent before the entries it wrote with `insert_while_member`
-    /// are removed. From 2 s to an hour; default 10 s.
+    /// are removed. It is also the lease of this node's [locks](super::Locks). From 2 s to an hour; default
+    /// 10 s.
     ///
     /// The leader removes them according to its own setting, so give all writers the same value. It
     /// notices a timeout within half a second. If the silent node was the leader, the timeout
@@ -157,6 +163,20 @@ impl CollectionConfig {
     /// intervals.
     pub const fn with_member_timeout(mut self, silence: Duration) -> Self {
         self.member_timeout = silence;
+        self
+    }
+
+    /// Adds a limit on the items that a [`Topic`](super::Topic) keeps. The leader's limits apply.
+    /// Default: 64 MiB.
+    pub fn keep(mut self, limit: Keep) -> Self {
+        self.keep.push(("", limit));
+        self
+    }
+
+    /// Like [`Self::keep`], for a field of a replicated struct.
+    #[doc(hidden)]
+    pub fn __keep<C: TopicField>(mut self, field: &'static str, limits: &[Keep]) -> Self {
+        self.keep.extend(limits.iter().map(|limit| (field, *limit)));
         self
     }
 

@@ -5,6 +5,7 @@
 use super::{
     cell::{self, CellKind},
     element::Opaque,
+    locks::LockKind,
     map::MapKind,
     once::{self, OnceKind},
     queue,
@@ -14,6 +15,7 @@ use super::{
         EncodingParts, FieldKind, KindEncoding, VALUE,
     },
     table,
+    topic::{self, TopicKind},
     vec::{self, VecKind},
     work::{self, JobOptions, WorkKind},
 };
@@ -29,6 +31,8 @@ pub(super) fn encoding_of(kind: &str) -> Option<&'static KindEncoding> {
         "once" => &ONCE,
         "queue" => &QUEUE,
         "work queue" => &WORK_QUEUE,
+        "topic" => &TOPIC,
+        "locks" => &LOCKS,
         _ => return None,
     })
 }
@@ -39,7 +43,7 @@ pub(crate) fn roles_of(kind: &str) -> &'static [&'static str] {
 }
 
 const NUMBER: EncodingPart = Skip(|input| input.number().map(drop));
-/// A key or a priority, with its length in front.
+/// A key, a priority or the head of a topic, with its length in front.
 const KEY: EncodingPart = Skip(|input| input.bytes().map(drop));
 const OPTIONAL_VALUE: EncodingPart = Optional(&[Value]);
 const VALUES: EncodingParts = &[Repeated(&[Value])];
@@ -53,6 +57,7 @@ const MAP: KindEncoding = {
     use table::op::*;
     KindEncoding {
         roles: &["key", VALUE],
+        overwrites: true,
         arguments: |op| match op & !RETURN_PREVIOUS {
             INSERT | INSERT_FOR | INSERT_WHILE_MEMBER => &[KEY, Value],
             EXTEND => &[Repeated(&[KEY, Value])],
@@ -76,6 +81,7 @@ const MAP: KindEncoding = {
 
 const SET: KindEncoding = KindEncoding {
     roles: &["element"],
+    overwrites: false,
     arguments: |_| &[],
     response: |_| &[],
     note: &[],
@@ -88,6 +94,7 @@ const SET: KindEncoding = KindEncoding {
 const VEC: KindEncoding = {
     use vec::op::*;
     KindEncoding {
+        overwrites: false,
         roles: &[VALUE],
         arguments: |op| match op & !RETURN_PREVIOUS {
             PUSH_BACK | PUSH_FRONT | EXTEND => VALUES,
@@ -111,6 +118,7 @@ const VEC: KindEncoding = {
 const CELL: KindEncoding = {
     use cell::op::*;
     KindEncoding {
+        overwrites: true,
         roles: &[VALUE],
         arguments: |op| match op & !RETURN_PREVIOUS {
             WRITE => &[Value],
@@ -132,6 +140,7 @@ const CELL: KindEncoding = {
 const ONCE: KindEncoding = {
     use once::op::*;
     KindEncoding {
+        overwrites: false,
         arguments: |op| if op & !RETURN_PREVIOUS == WRITE { &[Value] } else { &[] },
         response: |op| match (op & !RETURN_PREVIOUS, op & RETURN_PREVIOUS != 0) {
             (WRITE, true) | (GET, _) => ELEMENT,
@@ -147,6 +156,7 @@ const QUEUE_ENTRIES: EncodingParts = &[Repeated(&[KEY, KEY, Value])];
 const QUEUE: KindEncoding = {
     use queue::op::*;
     KindEncoding {
+        overwrites: true,
         roles: &["priority", "key", VALUE],
         arguments: |op| match op {
             INSERT | EXTEND => QUEUE_ENTRIES,
@@ -177,6 +187,7 @@ const NEW_JOBS: EncodingParts =
 const WORK_QUEUE: KindEncoding = {
     use work::op::*;
     KindEncoding {
+        overwrites: false,
         roles: &[VALUE],
         arguments: |op| if matches!(op, PUSH | EXTEND) { NEW_JOBS } else { &[] },
         response: |op| if op == TAKE { &[Optional(&[NUMBER, NUMBER, Bare(0)])] } else { &[] },
@@ -186,4 +197,23 @@ const WORK_QUEUE: KindEncoding = {
         empty_state: &[0],
         opaque: Some(FieldKind::of::<WorkKind<Opaque>>()),
     }
+};
+
+const TOPIC: KindEncoding = KindEncoding {
+    roles: &[VALUE],
+    overwrites: false,
+    arguments: |op| if op == topic::op::PUSH { VALUES } else { &[] },
+    response: |_| &[],
+    note: &[],
+    entries: &[],
+    state: &[KEY, Repeated(&[NUMBER, Value])],
+    empty_state: &[4, 0, 0, 0, 0],
+    opaque: Some(FieldKind::of::<TopicKind<Opaque>>()),
+};
+
+const LOCKS: KindEncoding = KindEncoding {
+    roles: &["key"],
+    empty_state: &[0],
+    opaque: Some(FieldKind::of::<LockKind<Opaque>>()),
+    ..SET
 };

@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     cell::CellKind,
+    locks::LockKind,
     map::MapKind,
     once::OnceKind,
     queue::QueueKind,
     raw_command::RawCommand,
     set::SetKind,
     store::{self, CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
+    topic::TopicKind,
     vec::VecKind,
     wire::{CommandReader, Malformed},
     work::WorkKind,
@@ -138,6 +140,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             "collections/queue-state",
         ),
         of::<WorkKind<String>>("collections/work-command", "collections/work-state"),
+        of::<TopicKind<String>>("collections/topic-command", "collections/topic-state"),
+        of::<LockKind<String>>("collections/locks-command", "collections/locks-state"),
         of::<QueueKind<i32, String, u16, 2>>(
             "collections/bounded-queue-command",
             "collections/bounded-queue-state",

@@ -9,6 +9,8 @@
 //! | [`Once`] | one value, written once |
 //! | [`PriorityQueue`] | values by key, ordered by priority |
 //! | [`WorkQueue`] | jobs, each held by one worker at a time |
+//! | [`Topic`] | items in order, which subscribers read from an offset |
+//! | [`Locks`] | locks by key, with leases and fencing tokens |
 //!
 //! Open one with [`new`](Map::new) to read and write it, or with [`reader`](Map::reader) to read it
 //! only. `#[mosaik::replicated]` makes a struct of collections whose fields change together.
@@ -38,6 +40,7 @@ mod extend;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handle;
+mod locks;
 mod map;
 mod once;
 mod operate;
@@ -52,6 +55,7 @@ mod store;
 mod table;
 #[cfg(test)]
 mod testing;
+mod topic;
 mod value;
 mod vec;
 mod version;
@@ -64,7 +68,7 @@ mod writing;
 pub use self::{
     collection::{
         Collection, Field, Replicated, ReplicatedStruct, Snapshot, StateOf, StructDeclaration,
-        field,
+        field, is_strict,
     },
     handle::{Handle, online},
     store::{MigratedFields, Part, StoreRole},
@@ -85,6 +89,7 @@ pub use self::{
     error::Error,
     events::{CollectionEvent, CollectionEvents},
     extend::Extending,
+    locks::{LockChange, LockCommand, LockError, LockGuard, LockState, LockTx, Locks},
     map::{
         Map, MapChange, MapCommand, MapEntry, MapIter, MapKeys, MapReader, MapState, MapTx,
         MapValues, MapWriter,
@@ -96,6 +101,7 @@ pub use self::{
     },
     set::{Set, SetChange, SetCommand, SetIter, SetReader, SetState, SetTx, SetWriter},
     store::{Abort, Transaction, TxCore, TxError},
+    topic::{Topic, TopicChange, TopicCommand, TopicState, TopicTx},
     value::{Key, OrderedKey, Value},
     vec::{Vec, VecChange, VecCommand, VecIter, VecReader, VecState, VecTx, VecWriter},
     version::Version,

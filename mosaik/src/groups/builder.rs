@@ -4,11 +4,13 @@ use std::{borrow::Cow, sync::Arc};
 
 use super::{
     Client, Groups,
+    clients::ClientHandle,
     config::{
         ConsensusConfig, ConsensusConfigBuilderError, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY,
         GroupConfig, OnRivals, Quorum, Storage,
     },
     format::Upgrade,
+    format::{DeclaredFormats, Format},
     group::Group,
     health::FailureCause,
     key::GroupKey,
@@ -184,6 +186,15 @@ impl<'g> GroupBuilder<'g> {
         Client::new(groups.client(GroupConfig { id: ticketed.unwrap_or(config.id), ..config }, key))
     }
 
+    /// Starts a client of a group whose types this program lacks. Its calls are in this format.
+    pub(super) fn connect_untyped(self, id: GroupId, format: Arc<Format>) -> Arc<ClientHandle> {
+        let (groups, none) = (self.groups, UniqueId::zero());
+        let config = self.into_config::<NoOp>(none, 0, none, LeadershipPreference::Normal);
+        let title = Title { name: format!("group {}", id.fmt_short()).into(), ..config.title };
+        let formats = Arc::new(DeclaredFormats { own: format, ..DeclaredFormats::unknown() });
+        groups.client(GroupConfig { id, title, formats, ..config }, Some(config.key))
+    }
+
     fn into_config<M: StateMachine>(
         self,
         signature: UniqueId,
@@ -229,6 +240,7 @@ impl<'g> GroupBuilder<'g> {
             max_voters: options.max_voters,
             expected_founders: options.expected_founders,
             snapshot_every: options.snapshot_every,
+            has_outbox: !M::__outboxes().is_empty(),
             validators: options.validators,
             client_validators: options.client_validators,
             preference,
@@ -305,7 +317,8 @@ impl<M> GroupBuilder<'_, M> {
 
     /// Sets the number of commands after which a snapshot is taken and the log before it is
     /// dropped. A snapshot is taken earlier if the log reaches 64 MiB, or this number of entries of
-    /// any kind. At least 1; default 20,000.
+    /// any kind. With an outbox, it waits until the log has half the size of the previous one. At least
+    /// 1; default 20,000.
     pub fn snapshot_every(mut self, commands: u64) -> Self {
         self.options.snapshot_every = commands.max(1);
         self

@@ -1,14 +1,18 @@
 //! The metrics of a group member.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use super::{
     bonds::Traffic,
     event::MembershipReason,
     group::{LeaderStatus, MemberState},
+    outbox::OutboxContent,
 };
 use crate::{
     id::PeerId,
@@ -24,6 +28,10 @@ pub(crate) struct MemberCounters {
     snapshots: AtomicU64,
     /// The number of keys that the state keeps for `once`.
     keys: AtomicU64,
+    client_requests: AtomicU64,
+    timer_runs: AtomicU64,
+    /// The next deadline of each timer, as of the last time that this member led.
+    pub(crate) deadlines: Mutex<BTreeMap<&'static str, Option<u64>>>,
     /// The membership changes that this member made as the leader, by reason.
     memberships: Reasons,
     /// The last known leader.
@@ -38,6 +46,22 @@ impl MemberCounters {
 
     pub(crate) fn set_keys(&self, keys: usize) {
         self.keys.store(keys as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn keys(&self) -> u64 {
+        self.keys.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_client_request(&self) {
+        self.client_requests.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn client_requests(&self) -> u64 {
+        self.client_requests.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_timer_run(&self) {
+        self.timer_runs.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a snapshot that this member begins to install.
@@ -97,13 +121,20 @@ impl Metered for Meter {
             (&telemetry::GROUP_LEADER, u64::from(seen.leader == Some(core.local()))),
             (&telemetry::GROUP_LAG, lag.unwrap_or(0)),
             (&telemetry::GROUP_COMMITTED, core.applied().index().0),
-            (&telemetry::GROUP_ONCE_KEYS, counts.keys.load(Ordering::Relaxed)),
+            (&telemetry::GROUP_ONCE_KEYS, counts.keys()),
+            (&telemetry::GROUP_CLIENT_REQUESTS, counts.client_requests()),
+            (&telemetry::GROUP_TIMER_RUNS, counts.timer_runs.load(Ordering::Relaxed)),
             (&telemetry::GROUP_VOTERS, voters),
             (&telemetry::GROUP_NON_VOTERS, learners),
             (&telemetry::GROUP_SIZE, voters + learners),
             (&telemetry::GROUP_TOLERATED_FAILURES, core.tolerated_failures().unwrap_or(0) as u64),
         ] {
             sample.of(group, metric, value);
+        }
+        let largest_lag =
+            |it: Arc<dyn OutboxContent>| it.report().lags.first().map_or(0, |it| it.1);
+        if let Some(lag) = core.outboxes().into_iter().map(largest_lag).max() {
+            sample.of(group, &telemetry::GROUP_OUTBOX_LAG, lag);
         }
         if let Some(content) = core.content() {
             content.sample(sample);

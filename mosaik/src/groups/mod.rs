@@ -38,7 +38,7 @@ mod member;
 mod meter;
 mod namesakes;
 mod outage;
-mod outbox;
+pub(crate) mod outbox;
 mod raft;
 mod redundancy;
 mod registry;
@@ -82,7 +82,9 @@ pub use self::{
         ApplyContext, Command, LeadershipPreference, Migration, NoOp, Query, QueryResult, Response,
         StateMachine, StateMachineMessage, decode_state, digest_state, encode_state,
     },
-    outbox::{Delivery, Offset, Outbox, OutboxError, OutboxHandle, Subscription},
+    outbox::{
+        Delivery, Keep, Offset, Outbox, OutboxError, OutboxHandle, ParseOffsetError, Subscription,
+    },
     replay::{ChangedCommand, DropReason, DroppedCalls},
     storage::StorageError,
     when::{CursorWatcher, Position, When},

@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
+use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -10,6 +11,7 @@ use super::{
     group::{MemberState, Operation},
     key::GroupKey,
     member::MemberId,
+    outbox::OutboxReport,
     worker::agreement,
 };
 use crate::{
@@ -56,6 +58,23 @@ pub struct MemberReport {
     /// release that does not report it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub upgrade: Option<UpgradeStatus>,
+    /// Its services; `None` if none is in use.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub services: Option<ServicesReport>,
+}
+
+/// The state of the [services](crate::guide::services) of a group, at one member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServicesReport {
+    /// The number of clients' requests that the member has served.
+    pub client_requests: u64,
+    /// The number of keys that the group keeps for `once`.
+    pub keys: u64,
+    /// On the leader: each timer with its next deadline, if it has one.
+    pub timers: Vec<(String, Option<DateTime<Utc>>)>,
+    /// The outboxes or topics.
+    pub outboxes: Vec<OutboxReport>,
 }
 
 /// The health of a member, and of its group as the member sees it.
@@ -183,6 +202,19 @@ impl MemberState {
                 evicted: peers(&mut members.voters.intersection(&self.blocked.load())),
             }),
             upgrade: self.formats().status(),
+            services: Some(self.services(seen.leader == Some(self.local())))
+                .filter(|it| *it != ServicesReport::default()),
+        }
+    }
+
+    fn services(&self, leads: bool) -> ServicesReport {
+        let date = |due_us: u64| DateTime::from_timestamp_micros(i64::try_from(due_us).ok()?);
+        let deadlines = self.counts().deadlines.lock().clone().into_iter().filter(|_| leads);
+        ServicesReport {
+            client_requests: self.counts().client_requests(),
+            keys: self.counts().keys(),
+            timers: deadlines.map(|(name, due_us)| (name.into(), due_us.and_then(date))).collect(),
+            outboxes: self.outboxes().iter().map(|outbox| outbox.report()).collect(),
         }
     }
 }

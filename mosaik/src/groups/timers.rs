@@ -165,7 +165,9 @@ impl<M: StateMachine> TimerSchedule<M> {
         {
             return Some(*until - Instant::now());
         }
-        let due_us = match self.deadline(timer, now_us) {
+        let deadline = self.deadline(timer, now_us);
+        self.core.counts().deadlines.lock().insert(name, deadline.clone().ok().flatten());
+        let due_us = match deadline {
             Ok(Some(due_us)) if due_us <= now_us => due_us,
             Ok(later) => {
                 self.paused.remove(name);
@@ -186,6 +188,7 @@ impl<M: StateMachine> TimerSchedule<M> {
             Ok(logged_us) => logged_us,
             Err(pause) => return Some(pause),
         };
+        self.core.counts().count_timer_run();
         if period.is_some() {
             self.periods.insert(name, due_us);
         } else if let Ok(Some(next_us)) = self.deadline(timer, now_us)

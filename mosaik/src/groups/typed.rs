@@ -136,7 +136,7 @@ pub fn is_due(ctx: &ApplyContext, deadline: impl FnOnce() -> Option<DateTime<Utc
 
 /// Returns the handle of the outbox at this position in [`StateMachine::__outboxes`].
 pub fn outbox<L: GroupLink, O: OutboxType>(link: &L, position: usize) -> OutboxHandle<O::Item> {
-    OutboxHandle::new(link.__route().0, &L::Machine::__outboxes()[position])
+    OutboxHandle::of_field(link.__route().0, &L::Machine::__outboxes()[position])
 }
 
 /// Executes a command. `reply` extracts its response from the enum of all responses.

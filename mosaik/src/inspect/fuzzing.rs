@@ -36,6 +36,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectRequest::Download(Duration::MAX),
         InspectRequest::DescribeExtended(SchemaChoice::None),
         InspectRequest::Types(id),
+        InspectRequest::TapOutbox {
+            group: id,
+            proof,
+            outbox: "sold".into(),
+            after: Some(Default::default()),
+        },
         InspectRequest::Operate {
             group: id,
             proof,
@@ -87,6 +93,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let value = Decoder::new("inspect/value", |bytes| {
         let Ok((schema, value)) = schema::take::<Schema>(bytes) else { return false };
         let Ok(value) = schema.decode(value) else { return false };
+        let _ = schema.encode_variant(0, std::slice::from_ref(&value));
         let _ = (schema.encode(&value), format!("{schema:#} {value}"));
         true
     });

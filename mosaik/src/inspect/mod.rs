@@ -35,7 +35,8 @@ use self::server::InspectServer;
 pub use self::{
     client::{
         BackupProgress, BackupStage, CollectionUpdate, CollectionView, EntryChange, EntryQuery,
-        FieldEntries, LinkSpeed, Pong, TapMode, TappedDatums, VersionedEntries,
+        FieldEntries, GroupCall, LinkSpeed, OutboxItems, Pong, TapMode, TappedDatums,
+        VersionedEntries,
     },
     error::{InspectError, InspectRefusal},
     overview::{
@@ -51,7 +52,8 @@ pub use crate::{
     functions::report::{CallerReport, HandlerReport},
     groups::{
         content::FieldReport,
-        report::{MemberHealthReport, MemberReport},
+        outbox::OutboxReport,
+        report::{MemberHealthReport, MemberReport, ServicesReport},
     },
     schema::{
         DynamicValue, Schema, ShapeError,

@@ -14,7 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{DeclaredTypes, InspectRefusal, NodeReport, report::ReportExtension};
 use crate::{
-    groups::{EncodedChange, EncodedField, GroupChange, GroupKey, KeyProof, RowFilter},
+    groups::{
+        EncodedChange, EncodedField, GroupChange, GroupKey, KeyProof, Offset, RowFilter,
+        clients::CallTypes, outbox::OutboxBatch,
+    },
     id::{GroupId, PeerId, StreamId, UniqueId},
     schema::{self, Schema, declaration::SchemaChoice},
     transport::{self, CloseReason, decode_opening},
@@ -81,6 +84,18 @@ pub(super) enum InspectRequest {
     },
     /// Requests the types of one stream or function, with their layouts.
     Types(UniqueId),
+    /// Requests the types by which a state machine is called.
+    CallTypes {
+        group: GroupId,
+        proof: KeyProof,
+    },
+    /// Gets `Tapped`, and then the items after an offset, or else from now.
+    TapOutbox {
+        group: GroupId,
+        proof: KeyProof,
+        outbox: String,
+        after: Option<Offset>,
+    },
 }
 
 /// A request that may take long. Its first response confirms only that it is admitted.
@@ -131,6 +146,9 @@ pub(super) enum InspectResponse {
         version: u64,
     },
     Types(DeclaredTypes),
+    CallTypes(Box<CallTypes>),
+    /// It comes every few seconds, also without items.
+    OutboxItems(OutboxBatch<Bytes>),
 }
 
 impl InspectRequest {
@@ -143,7 +161,9 @@ impl InspectRequest {
             Self::Describe(_)
             | Self::DescribeExtended(_)
             | Self::Types(_)
+            | Self::CallTypes { .. }
             | Self::Tap { .. }
+            | Self::TapOutbox { .. }
             | Self::Read { .. } => RESPONSE_BYTES,
             Self::Operate { .. } => 2 * CHUNK_BYTES,
             Self::Ping | Self::Change { .. } | Self::Download(_) | Self::Upload => 2 * FILLER.len(),

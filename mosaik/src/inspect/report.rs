@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CallerReport, ConsumerReport, Declaration, HandlerReport, MemberHealthReport, MemberReport,
-    ProducerReport, SubscriptionReport, TypeReport,
+    OutboxReport, ProducerReport, ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
     groups::UpgradeStatus,
@@ -59,25 +59,29 @@ pub(super) struct ReportExtension {
     handler_errors: Vec<u64>,
     #[serde(deserialize_with = "schema::or_default")]
     upgrades: BTreeMap<GroupId, UpgradeStatus>,
+    #[serde(deserialize_with = "schema::or_default")]
+    services: BTreeMap<GroupId, ServicesReport>,
 }
 
 impl ReportExtension {
     pub(super) fn of(report: &NodeReport) -> Self {
         let upgrade = |it: &MemberReport| Some((it.declaration.id, it.upgrade.clone()?));
+        let services = |it: &MemberReport| Some((it.declaration.id, it.services.clone()?));
         Self {
             node: report.health.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
+            services: report.members.iter().filter_map(services).collect(),
         }
     }
 
     pub(super) fn add_to(mut self, mut report: NodeReport) -> NodeReport {
         report.members.iter_mut().zip(self.members).for_each(|(it, new)| it.health = Some(new));
-        report
-            .members
-            .iter_mut()
-            .for_each(|it| it.upgrade = self.upgrades.remove(&it.declaration.id));
+        for member in &mut report.members {
+            member.upgrade = self.upgrades.remove(&member.declaration.id);
+            member.services = self.services.remove(&member.declaration.id);
+        }
         let handlers = report.handlers.iter_mut().zip(self.handler_errors);
         handlers.for_each(|(it, errors)| it.errors = Some(errors));
         NodeReport { health: self.node, ..report }
@@ -116,7 +120,11 @@ impl NodeReport {
         let fields: usize = self.members.iter().map(|it| it.fields.len()).sum();
         let options: usize = self.declarations().map(|it| it.options.len()).sum();
         let subscriptions: usize = self.producers.iter().map(|it| it.subscriptions.len()).sum();
-        schema::encode(&(self, ReportExtension::of(self))).map_or(0, |bytes| 2 * bytes.len())
+        let services = self.members.iter().filter_map(|it| it.services.as_ref());
+        let lags = services.clone().flat_map(|it| &it.outboxes).map(|it| 1 + it.lags.len());
+        let names: usize = lags.chain(services.map(|it| it.timers.len())).sum();
+        names * size_of::<OutboxReport>()
+            + schema::encode(&(self, ReportExtension::of(self))).map_or(0, |bytes| 2 * bytes.len())
             + self.declarations().count() * size_of::<MemberReport>()
             + (self.types().count() + fields + options) * size_of::<TypeReport>()
             + self.health.as_ref().map_or(0, |it| it.unready.len()) * size_of::<String>()

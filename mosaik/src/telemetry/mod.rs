@@ -205,7 +205,11 @@ metrics! {
     GROUP_ONCE_KEYS: Gauge "mosaik.groups.once.keys" Count Group
         "Keys that the group keeps for `once`; new ones are refused at 1,000,000";
     GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
-        "Items that the slowest named subscriber of the group's outboxes has not marked done";
+        "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
+    GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group
+        "Requests of clients that this member has served: batches of commands, queries and reads";
+    GROUP_TIMER_RUNS: Counter "mosaik.groups.timers.runs" Count Group
+        "Timers that this member has run while it led";
     GROUP_BONDS: Gauge "mosaik.groups.bonds.active" Count Group
         "Other members that this one is connected with";
     GROUP_BYTES_SENT: Counter "mosaik.groups.bonds.bytes.sent" Bytes Group
@@ -251,6 +255,10 @@ metrics! {
         "1 if a `Once` was written, else 0";
     PRIORITY_QUEUE_SIZE: Gauge "mosaik.collections.depq.size" Count Group
         "Entries of a priority queue";
+    TOPIC_SIZE: Gauge "mosaik.collections.topic.size" Count Group
+        "Items that a topic keeps";
+    LOCKS_HELD: Gauge "mosaik.collections.locks.held" Count Group
+        "Locks that are held";
     COLLECTION_SYNCS: Counter "mosaik.collections.syncs.started" Count Group
         "Snapshots that a collection's member began to install, from its leader or from its own disk";
     JOBS_WAITING: Gauge "mosaik.collections.jobs.waiting" Count Group

@@ -41,6 +41,14 @@ pub enum Fault {
     SwitchesEarly,
     /// A write loses the fields that the agreed format lacks, instead of being refused.
     DropsNewFields,
+    /// The key of a call is not kept.
+    ForgetsKeys,
+    /// A subscriber that is behind does not get the first of its items.
+    SkipsItems,
+    /// A new leader runs a periodic timer again in the same period.
+    RepeatsPeriods,
+    /// A lock's token is the time in seconds, whatever the last one was.
+    ReusesTokens,
 }
 
 impl Fault {
@@ -71,6 +79,10 @@ impl Fault {
             Self::DropsDamagedBatch => "drops-damaged-batch",
             Self::SwitchesEarly => "switches-early",
             Self::DropsNewFields => "drops-new-fields",
+            Self::ForgetsKeys => "forgets-keys",
+            Self::SkipsItems => "skips-items",
+            Self::RepeatsPeriods => "repeats-periods",
+            Self::ReusesTokens => "reuses-tokens",
         }
     }
 

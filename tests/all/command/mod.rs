@@ -3,6 +3,7 @@
 mod doctor;
 mod operating;
 mod running;
+mod services;
 mod storage;
 mod tickets;
 mod upgrading;

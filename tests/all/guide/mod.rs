@@ -17,6 +17,7 @@ mod networks;
 mod operating;
 mod quorums;
 mod readme;
+mod services;
 mod storage;
 mod streams;
 mod testing;
@@ -87,7 +88,7 @@ fn each_example_is_a_part_of_a_test() {
         let sources = match name.as_str() {
             "getting-started" => vec!["examples/getting-started.rs"],
             "readme" => vec!["examples/hello.rs", test.as_str()],
-            "services" => vec!["examples/auction/service.rs"],
+            "services" => vec!["examples/auction/service.rs", test.as_str()],
             "tracing" => vec!["examples/traced.rs", test.as_str()],
             _ => vec![test.as_str()],
         };

@@ -248,3 +248,13 @@ async fn methods_of_the_user_win(nodes: [Network; 1]) {
     let client = <own_names::Shop as Connect>::client(&nodes[0], key());
     assert_eq!(within(client.once()).await.unwrap(), 1);
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn client_on_the_node_of_each_member_reaches_the_leader(nodes: [Network; 3]) {
+    let _members = journals(&nodes).await;
+    for (node, count) in nodes.iter().zip(1..) {
+        let client = Journal::client(node, key());
+        assert_eq!(within(client.write(7)).await.unwrap(), count);
+        assert_eq!(within(client.lines()).await.unwrap().len(), count);
+    }
+}

@@ -1,17 +1,20 @@
-//! Clients, keys, timers and outboxes.
+//! Clients, keys, timers, outboxes, topics and locks.
 
 mod clients;
 mod collections;
+mod locks;
 mod once;
 mod outbox;
 mod stored;
 mod timers;
+mod topics;
 mod upgrades;
 
 use std::time::Duration;
 
 use mosaik::{
     Network, PeerId,
+    collections::When,
     groups::{ApplyContext, CommandError, Group, GroupKey, Outbox, StateMachine},
 };
 use tokio::time::{sleep, timeout};
@@ -70,6 +73,15 @@ async fn found<M: StateMachine, H: std::ops::Deref<Target = Group<M>>>(
         within(member.when().online()).await;
     }
     members
+}
+
+/// Like [`found`], for a collection or a struct.
+async fn open<H>(nodes: &[Network], open: impl Fn(&Network) -> H, when: fn(&H) -> &When) -> Vec<H> {
+    let writers: Vec<_> = nodes[..3].iter().map(open).collect();
+    for writer in &writers {
+        within(when(writer).online()).await;
+    }
+    writers
 }
 
 async fn journals(nodes: &[Network]) -> Vec<JournalHandle> {

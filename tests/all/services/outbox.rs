@@ -173,6 +173,9 @@ async fn outboxes_are_trimmed_by_age_and_by_size(nodes: [Network; 1]) {
 async fn restored_group_gives_out_no_offset_twice(nodes: [Network; 3]) {
     let members = journals(&nodes).await;
     write(&members[0], 0..2).await;
+    let mut reading = members[0].written().subscribe("early");
+    next(&mut reading).await.done().await.unwrap();
+    within(reading.flush()).await.unwrap();
     let mut backup = Vec::new();
     within(members[0].backup(&mut backup)).await.unwrap();
     write(&members[0], 2..4).await;
@@ -187,4 +190,9 @@ async fn restored_group_gives_out_no_offset_twice(nodes: [Network; 3]) {
     let item =
         next(&mut restored[position(&nodes, restored[0].leader())].written().after(seen)).await;
     assert!(*item == 10 && item.offset() > seen && item.offset().sequence() == 3, "{item:?}");
+    // It continues at the cursor of the backup.
+    for line in [1, 10] {
+        assert_eq!(next(&mut early).await.done().await, Ok(line));
+    }
+    within(early.flush()).await.unwrap();
 }

@@ -3,12 +3,12 @@
 use futures::StreamExt;
 use mosaik::{
     Network,
-    collections::{Error, Map},
+    collections::{Error, Map, Topic},
     groups::{CommandError, Connect, Offset, QueryError},
     testing::assert_no_divergence,
 };
 
-use super::{found, key, pass, within};
+use super::{found, key, open, pass, position, within};
 
 mod old {
     use mosaik::groups::Outbox;
@@ -91,6 +91,10 @@ mod migrated {
             self.0 += cents;
             self.0
         }
+
+        pub fn total(&self) -> u64 {
+            self.0
+        }
     }
 }
 
@@ -147,6 +151,7 @@ async fn migration_outdates_old_clients_and_keeps_the_keys(mut nodes: [Network; 
         (old::Till::client(&nodes[3], key()), migrated::Till::client(&nodes[4], key()));
     within(old.once("first").add(1)).await.unwrap();
     assert!(matches!(within(new.add_cents(1)).await, Err(CommandError::NotYet(..))));
+    assert!(matches!(within(new.total()).await, Err(QueryError::Offline(_))));
     for node in 0..3 {
         nodes.restart(node).await;
     }
@@ -154,13 +159,15 @@ async fn migration_outdates_old_clients_and_keeps_the_keys(mut nodes: [Network; 
     pass(5).await;
     let refused = within(old.add(1)).await.unwrap_err().to_string();
     assert!(refused.contains("too old") && refused.contains("version 1"), "{refused}");
+    // The types of the query are the same, and its unit is not.
+    assert!(matches!(within(old.total()).await, Err(QueryError::Unanswerable(..))));
     let repeated = within(new.once("first").add_cents(100)).await;
     assert!(matches!(repeated, Err(CommandError::Undecodable { .. })), "{repeated:?}");
     assert_eq!(within(new.add_cents(1)).await.unwrap(), 101);
 }
 
 #[mosaik::network_test(sim, disk, seed = 1)]
-async fn old_client_of_a_collection_reads_but_cannot_write_after_the_switch(
+async fn old_client_of_a_collection_reads_but_cannot_overwrite_after_the_switch(
     mut nodes: [Network; 3],
 ) {
     let _writer = Map::<u8, old::Sale>::new(&nodes[0], "sales");
@@ -183,4 +190,75 @@ async fn old_client_of_a_collection_reads_but_cannot_write_after_the_switch(
         matches!(&refused, Err(Error::Outdated(_, why)) if why.contains("note")),
         "{refused:?}"
     );
+    assert_eq!(within(old.remove_and_get(&1)).await.unwrap().1, Some(old::Sale { total: 1 }));
+    assert_eq!(writer.get(&2), Some(noted()));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn topic_keeps_its_offsets_and_serves_old_subscribers_after_the_switch(
+    mut nodes: [Network; 5],
+) {
+    let _writers = open(&nodes, |node| Topic::<old::Sale>::new(node, "sales"), Topic::when).await;
+    let (client, reader) = (
+        Topic::<old::Sale>::client(&nodes[3], "sales"),
+        Topic::<old::Sale>::reader(&nodes[4], "sales"),
+    );
+    let mut subscriptions = [client.subscribe("client"), reader.subscribe("reader")];
+    let first = within(client.push(old::Sale { total: 1 })).await.unwrap();
+    let mut writers = Vec::new();
+    for node in 0..3 {
+        nodes.restart(node).await;
+        writers.push(Topic::<new::Sale>::new(&nodes[node], "sales"));
+        pass(15).await;
+    }
+    within(writers[0].when().upgraded()).await;
+    within(writers[0].push(new::Sale { note: Some("a".into()), total: 2 })).await.unwrap();
+    within(client.push(old::Sale { total: 3 })).await.unwrap();
+    for subscription in &mut subscriptions {
+        for total in 1..=3 {
+            let sale = within(subscription.next()).await.unwrap().unwrap();
+            assert_eq!(sale.offset() == first, total == 1);
+            assert_eq!(sale.done().await, Ok(old::Sale { total }));
+        }
+        within(subscription.flush()).await.unwrap();
+    }
+    assert_no_divergence(&nodes).await;
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 4)]
+async fn timers_run_and_clients_read_while_a_member_waits_for_a_migration(mut nodes: [Network; 4]) {
+    #[mosaik::group_state("tests.services.clock", quorum = 3)]
+    #[derive(Clone, Default)]
+    struct Clock(u64);
+
+    #[mosaik::group_state]
+    impl Clock {
+        pub fn ticks(&self) -> u64 {
+            self.0
+        }
+
+        #[timer(every = "1s")]
+        fn tick(&mut self) {
+            self.0 += 1;
+        }
+    }
+
+    #[mosaik::group_state("tests.services.clock", quorum = 3, version = 1, migrate = |_: Clock| Stopped)]
+    #[derive(Clone, Default)]
+    struct Stopped;
+
+    #[mosaik::group_state]
+    impl Stopped {}
+
+    let clocks = found(&nodes, |node| Clock::join(node, key())).await;
+    nodes.restart(0).await;
+    let _waiting = Stopped::join(&nodes[0], key());
+    pass(15).await;
+    let leader = &clocks[position(&nodes, clocks[1].leader())];
+    within(leader.transfer_to(nodes[0].local().id())).await.unwrap();
+    pass(2).await;
+    let client = Clock::client(&nodes[3], key());
+    let before = within(client.ticks()).await.unwrap();
+    pass(10).await;
+    assert!(within(client.ticks()).await.unwrap() >= before + 9);
 }

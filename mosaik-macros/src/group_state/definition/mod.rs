@@ -2,7 +2,7 @@
 
 mod expand;
 mod model;
-mod outbox;
+pub(crate) mod outbox;
 mod parse;
 
 use proc_macro2::TokenStream;

@@ -16,7 +16,7 @@ use crate::{
 };
 
 const KEEP: &str = "keep = \"64 MiB\"";
-const SPEC: Spec = Spec { attribute: "outbox", intent: false, keys: &[Key::exprs("keep", KEEP)] };
+const KEYS: &[Key] = &[Key::exprs("keep", KEEP)];
 
 pub(super) struct OutboxField {
     pub(super) ident: Ident,
@@ -68,7 +68,7 @@ pub(super) fn take(
         let name = renamed.unwrap_or_else(|| ident.unraw().to_string());
         outboxes.push(OutboxField {
             names: [name].into_iter().chain(serde_texts(field, "alias")).collect(),
-            keep: attrs.iter().flat_map(|attr| limits(attr, errors)).collect(),
+            keep: attrs.iter().flat_map(|attr| limits(attr, "outbox", errors)).collect(),
             docs: field.attrs.iter().filter(|it| it.path().is_ident("doc")).cloned().collect(),
             ty: field.ty.clone(),
             ident,
@@ -101,19 +101,25 @@ fn serde_texts(field: &Field, key: &str) -> impl Iterator<Item = String> {
     })
 }
 
-fn limits(attr: &Attribute, errors: &mut Errors) -> Vec<TokenStream> {
+/// Reads the attribute of this name into variants of the runtime's `Keep`.
+pub(crate) fn limits(
+    attr: &Attribute,
+    attribute: &'static str,
+    errors: &mut Errors,
+) -> Vec<TokenStream> {
     let tokens = match &attr.meta {
         Meta::Path(_) => TokenStream::new(),
         Meta::List(list) => list.tokens.clone(),
         Meta::NameValue(_) => {
-            errors.at(attr, format!("write `#[outbox({KEEP})]`"));
+            errors.at(attr, format!("write `#[{attribute}({KEEP})]`"));
             return Vec::new();
         }
     };
-    Options::read(tokens, &SPEC, errors).exprs("keep").filter_map(|it| limit(it, errors)).collect()
+    let spec = Spec { attribute, intent: false, keys: KEYS };
+    Options::read(tokens, &spec, errors).exprs("keep").filter_map(|it| limit(it, errors)).collect()
 }
 
-fn limit(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {
+pub(crate) fn limit(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {
     let Some(Lit::Str(text)) = literal(expr) else {
         let count = values::count(expr, "keep", "keep = 100_000", errors)?;
         return Some(quote!(Items(#count)));
@@ -122,10 +128,9 @@ fn limit(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {
     let size = [("KiB", 10), ("MiB", 20), ("GiB", 30)].into_iter().find_map(|(unit, shift)| {
         text.strip_suffix(unit)?.trim_end().parse::<u64>().ok()?.checked_mul(1 << shift)
     });
-    let age = values::millis(&text).and_then(|millis| millis.checked_mul(1000));
-    match (size, age) {
+    match (size, values::millis(&text)) {
         (Some(bytes @ 1..), _) => Some(quote!(Bytes(#bytes))),
-        (_, Some(micros @ 1..)) => Some(quote!(Age(#micros))),
+        (_, Some(millis @ 1..)) => Some(quote!(Age(::core::time::Duration::from_millis(#millis)))),
         _ => {
             errors.at(
                 expr,

@@ -4,8 +4,8 @@ mod client;
 mod command;
 
 use proc_macro2::{Span, TokenStream};
-use quote::quote;
-use syn::{Generics, Ident, ext::IdentExt};
+use quote::{quote, quote_spanned};
+use syn::{Generics, Ident, ext::IdentExt, spanned::Spanned};
 
 use super::model::{Field, Model};
 use crate::{group_state::options::Quorum, lockable::lockable};
@@ -17,8 +17,26 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let (state, open) = (state(model), open(model));
     let (writer, reader, tx) = (writer(model), reader(model), transaction(model));
     let (command, client) = (command::expand(model), client::expand(model));
-    let lockable = lockable_impl(model);
-    quote!(#state #open #writer #reader #tx #command #client #lockable)
+    let (lockable, checks) = (lockable_impl(model), quorum_checks(model));
+    quote!(#state #open #writer #reader #tx #command #client #lockable #checks)
+}
+
+/// Refuses a strict kind in an elastic struct. One under another name is refused when it is opened.
+fn quorum_checks(model: &Model) -> TokenStream {
+    let private = model.krate.private();
+    let is_elastic = matches!(model.settings.quorum, Quorum::Elastic { .. });
+    let may_be_strict = |ty: &&TokenStream| {
+        is_elastic && ["Topic", "Locks"].iter().any(|name| ty.to_string().contains(name))
+    };
+    let check = |ty: &TokenStream| {
+        quote_spanned! {ty.span()=>
+            const _: () = #private::core::assert!(
+                !#private::collections::is_strict::<#ty>(),
+                "a topic and locks need a strict struct, since their writes cannot be replayed: write `quorum = 3`",
+            );
+        }
+    };
+    model.fields.iter().map(|field| &field.ty).filter(may_be_strict).map(check).collect()
 }
 
 fn lockable_impl(model: &Model) -> TokenStream {
@@ -152,6 +170,10 @@ fn config(model: &Model) -> TokenStream {
     let (ready, upgrade) = (settings.ready.iter(), settings.upgrade.iter());
     let (member_timeout, name) =
         (settings.member_timeout.iter(), model.intent.text_tokens(&model.krate));
+    let keep = model.fields.iter().filter_map(|Field { name, ty, keep, .. }| {
+        let (name, keep) = (name.unraw().to_string(), keep.as_ref()?);
+        Some(quote!(.__keep::<#ty>(#name, &[#(#private::groups::Keep::#keep),*])))
+    });
     quote! {
         <#private::collections::CollectionConfig as #private::core::default::Default>::default()
             #quorum
@@ -164,6 +186,7 @@ fn config(model: &Model) -> TokenStream {
             #(.admit_clients(#clients))*
             #(.zone(#zone))*
             #(.with_member_timeout(#member_timeout))*
+            #(#keep)*
             #(.with_readiness(#ready))*
             #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
             .with_name(#name)

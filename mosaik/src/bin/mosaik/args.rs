@@ -86,9 +86,10 @@ pub enum Subcommand {
     },
     /// List who produces and consumes each stream, with rate and lag
     Streams,
-    /// Print the items of a stream, without slowing its producers
+    /// Print the items of a stream, a topic or a group's outbox, without slowing anything
     Tap {
         /// Its name, or the first digits of its id
+        #[arg(value_name = "STREAM|GROUP")]
         stream: String,
         /// Tap this producer only
         #[arg(long, value_name = "PEER")]
@@ -99,6 +100,8 @@ pub enum Subcommand {
         /// Subscribe as a consumer: the producer treats it like any other, and goes online for it
         #[arg(long)]
         subscribe: bool,
+        #[command(flatten)]
+        outbox: OutboxArgs,
     },
     /// List groups and collections with version, leader, members and lag; or change one
     Groups {
@@ -149,13 +152,20 @@ pub enum Subcommand {
         /// The first digits of its id, or its label `name`
         peer: String,
     },
-    /// Call a function
+    /// Call a function, or a command or query of a group
     Call {
         /// Its name, or the first digits of its id
+        #[arg(value_name = "FUNCTION|GROUP")]
         function: String,
-        /// Its arguments, each as JSON, @FILE or -; a string needs no quotes
+        /// Its arguments, each as JSON, @FILE or -; a string needs no quotes. For a group, the first
+        /// is the method
         #[arg(allow_negative_numbers = true)]
         arguments: Vec<String>,
+        /// Apply a group's command once for this text, however often it is repeated
+        #[arg(long, value_name = "KEY")]
+        once: Option<String>,
+        #[command(flatten)]
+        keys: KeyArgs,
     },
     /// Verify the data directory of a stopped node, or make backups from it
     #[command(subcommand)]
@@ -219,6 +229,18 @@ pub struct KeyArgs {
     /// collections: the key itself in MOSAIK_GROUP_KEY]
     #[arg(long, value_name = "FILE")]
     pub key_file: Vec<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct OutboxArgs {
+    /// One of a group's outboxes or topics
+    #[arg(long, value_parser = files::name, conflicts_with_all = ["from", "subscribe"])]
+    pub field: Option<String>,
+    /// Begin after this offset of an outbox or topic; 0-0 is before the first item [default: now]
+    #[arg(long, value_name = "OFFSET", conflicts_with_all = ["from", "subscribe"])]
+    pub after: Option<mosaik::groups::Offset>,
+    #[command(flatten)]
+    pub keys: KeyArgs,
 }
 
 #[derive(Debug, clap::Args)]

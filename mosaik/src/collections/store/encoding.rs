@@ -39,6 +39,8 @@ pub(crate) struct KindEncoding {
     pub(crate) roles: &'static [&'static str],
     /// Describes the arguments after an opcode.
     pub(crate) arguments: fn(u8) -> EncodingParts,
+    /// True if a command with a value may replace a stored one.
+    pub(crate) overwrites: bool,
     pub(crate) response: fn(u8) -> EncodingParts,
     pub(crate) note: EncodingParts,
     /// The entries that a state restates.

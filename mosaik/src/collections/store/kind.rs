@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     collections::wire::{CommandReader, Malformed},
-    groups::content::RowCommand,
+    groups::{Keep, MemberState, clients::ClientAccess, content::RowCommand},
     id::PeerId,
     schema::{DecodeError, Schema},
 };
@@ -39,6 +39,9 @@ pub trait CollectionKind: Sized + 'static {
 
     /// The opcodes that remove entries without naming them, and have no response.
     const BULK_REMOVALS: &[u8] = &[];
+
+    /// True if its writes cannot be replayed, so that it needs a strict quorum.
+    const IS_STRICT: bool = false;
 
     /// Returns the name of the kind, which is part of the group id.
     fn name() -> Cow<'static, str>;
@@ -86,17 +89,18 @@ pub trait CollectionKind: Sized + 'static {
 
     /// Appends the entries for [`Self::adopt`].
     fn restate(state: &Self::State, out: &mut BytesMut, part: EntrySink<'_>) {
-        Self::encode_in_parts(state, out, part);
+        if !Self::IS_STRICT {
+            Self::encode_in_parts(state, out, part);
+        }
     }
 
     /// Like [`Self::restate`], for the entries that last while `owner` is a member.
     fn restate_owned(_: &Self::State, _owner: PeerId, _: &mut BytesMut, _: EntrySink<'_>) {}
 
-    /// Adds those of another state's entries that are missing.
-    fn adopt(
-        state: &mut Self::State,
-        step: CommandContext<'_, Self::Event>,
-    ) -> Result<(), Malformed>;
+    /// Adds those of another state's entries that are missing. A strict kind has no other state.
+    fn adopt(_: &mut Self::State, _: CommandContext<'_, Self::Event>) -> Result<(), Malformed> {
+        Err(Malformed)
+    }
 
     /// Returns the number of entries.
     fn len(state: &Self::State) -> usize;
@@ -139,6 +143,22 @@ pub trait CollectionKind: Sized + 'static {
 
     /// Expires the entries of [`Self::expiries`] that the trigger selects.
     fn end(_: &mut Self::State, _: &ExpiryTrigger, _: &mut dyn FnMut(Self::Event)) {}
+
+    /// Starts the tasks of a new member, and the functions that it serves to clients.
+    fn start(_: FieldServices<'_>, _: CurrentState<Self::State>) {}
+}
+
+/// Returns the published state of a field. It does not keep the member alive.
+pub(crate) type CurrentState<S> = Arc<dyn Fn() -> S + Send + Sync>;
+
+/// The arguments of [`CollectionKind::start`].
+#[allow(missing_debug_implementations, reason = "it is taken apart at once")]
+pub struct FieldServices<'a> {
+    pub(crate) core: &'a Arc<MemberState>,
+    pub(crate) access: &'a Arc<ClientAccess>,
+    pub(crate) name: &'static str,
+    pub(crate) number: u32,
+    pub(crate) keep: Vec<Keep>,
 }
 
 /// The input and outputs of a command that is being applied.

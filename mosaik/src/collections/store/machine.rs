@@ -20,7 +20,7 @@ use super::{
     stored_format::StoredFormat,
     transaction,
     translator::StoreTranslator,
-    wire::{ADOPT, EXPIRE, GONE, TRANSACTION, take_field_state},
+    wire::{ADOPT, EXPIRE, GONE, OF_SUBSCRIBER, RELEASE, RENEW, TRANSACTION, take_field_state},
 };
 use crate::{
     collections::{
@@ -337,6 +337,11 @@ impl ErasedMachine for StoreMachine {
         if !version.is_zero() || !self.published.load().version.is_zero() {
             self.begin(version);
         }
+    }
+
+    fn is_background(&self, command: &[u8]) -> bool {
+        let mut input = CommandReader(command);
+        matches!(input.number().and_then(|_| input.byte()), Ok(RENEW | RELEASE | OF_SUBSCRIBER))
     }
 
     fn method_name(&self, command: &[u8]) -> String {

@@ -7,6 +7,7 @@ use std::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use tokio_util::sync::DropGuard;
@@ -14,7 +15,7 @@ use tokio_util::sync::DropGuard;
 use super::{root::PublishedStore, translator::StoreTranslator};
 use crate::{
     collections::{events::CollectionEvents, when::When},
-    groups::{MemberState, clients::ClientHandle},
+    groups::{Keep, MemberState, clients::ClientHandle},
     id::GroupId,
     schema::sealed,
     util::sync::Mutex,
@@ -33,6 +34,12 @@ pub(crate) struct Store {
     pub(super) when: When,
     /// The number of fields.
     pub(super) fields: u64,
+    /// Their names; an empty one for a stand-alone collection.
+    pub(super) names: Box<[&'static str]>,
+    /// The time for which this node may be silent before the group drops what it holds.
+    pub(super) member_timeout: Duration,
+    /// The limits of its topics, each with the name of its field.
+    pub(super) keep: Vec<(&'static str, Keep)>,
     /// This node's start time, by which other members distinguish its restarts.
     pub(super) life: u64,
     /// The number of the next job assignment.
@@ -56,6 +63,18 @@ impl Store {
     /// This node's start time, by which other members distinguish its restarts.
     pub(crate) fn life(&self) -> u64 {
         self.life
+    }
+
+    pub(crate) fn member_timeout(&self) -> Duration {
+        self.member_timeout
+    }
+
+    /// Returns `None` for a member.
+    pub(crate) fn client(&self) -> Option<&Arc<ClientHandle>> {
+        match &self.owner {
+            StoreOwner::Client(client) => Some(client),
+            StoreOwner::Member { .. } => None,
+        }
     }
 
     /// Returns a job assignment number that is unique on this node.

@@ -79,6 +79,8 @@ fn size_metric(kind: &str) -> Option<&'static Metric> {
         "cell" => &telemetry::CELL_SIZE,
         "once" => &telemetry::ONCE_SIZE,
         "queue" => &telemetry::PRIORITY_QUEUE_SIZE,
+        "topic" => &telemetry::TOPIC_SIZE,
+        "locks" => &telemetry::LOCKS_HELD,
         _ => return None,
     })
 }

@@ -52,7 +52,7 @@ pub(crate) use self::{
     encoding::{EncodingPart, EncodingParts, KindEncoding, VALUE},
     expiry::{EntryExpiry, ExpiryIndex, put_owner, take_owner},
     field_formats::{any_encoding, decode_stored},
-    kind::{CommandOrigin, ElementSearch, EntrySink},
+    kind::{CommandOrigin, CurrentState, ElementSearch, EntrySink},
     member::Store,
     migration::StoreMigration,
     open::StoreSpec,
@@ -62,12 +62,13 @@ pub(crate) use self::{
     rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},
     spec::{FieldKind, FieldSpec},
     tx::FieldTx,
+    wire::{OF_SUBSCRIBER, RELEASE, RENEW},
 };
 pub use self::{
     execute::Part,
     expiry::{ExpiryTrigger, Owner},
     jobs::WorkCounts,
-    kind::{CollectionKind, CommandContext},
+    kind::{CollectionKind, CommandContext, FieldServices},
     migration::MigratedFields,
     open::StoreRole,
     port::Port,

@@ -5,7 +5,6 @@ use std::{
     borrow::Cow,
     collections::HashMap,
     sync::{Arc, atomic::AtomicU64},
-    time::Duration,
 };
 
 use super::{
@@ -13,6 +12,7 @@ use super::{
     expiry::Owner,
     expiry_task::ExpiryTask,
     format::{declared_formats, fingerprint},
+    kind::FieldServices,
     machine::StoreMachine,
     member::{Store, StoreOwner},
     meter::StoreMeter,
@@ -23,7 +23,7 @@ use crate::{
     collections::{config::CollectionConfig, when::When},
     groups::{
         FailureCause, GroupConfig, GroupKey, GroupProfile, Groups, LeadershipPreference,
-        MachineFactory, NewMemberParts, Title, format::DeclaredFormats,
+        MachineFactory, NewMemberParts, Quorum, Title, format::DeclaredFormats,
     },
     groups::{MemberState, timers::run_on_leader},
     id::UniqueId,
@@ -33,6 +33,8 @@ use crate::{
 };
 
 const KEY_CONTEXT: &str = "mosaik 2026 collection";
+/// The quorum of a stand-alone collection of a strict kind, unless it is set.
+const STRICT: Quorum = Quorum::Strict(3);
 
 /// The way in which a node takes part in a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +66,31 @@ impl StoreSpec<'_> {
     pub(crate) fn formats(&self, zone: Option<&'static ZoneLabel>) -> DeclaredFormats {
         let earlier = self.migrations.iter().map(|step| step.erase(zone)).collect();
         DeclaredFormats { earlier, ..declared_formats(self.version, self.fields) }
+    }
+
+    fn quorum(&self, config: &CollectionConfig) -> Quorum {
+        let is_strict = matches!(self.fields, [FieldSpec { name: "", kind }] if kind.is_strict);
+        config.quorum.unwrap_or(if is_strict { STRICT } else { Quorum::Elastic })
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &FieldSpec> {
+        self.fields.iter().filter(|field| (field.kind.name)() == "topic")
+    }
+
+    /// Checks that the options suit the kinds of the fields.
+    fn check_options(&self, config: &CollectionConfig) -> Result<(), String> {
+        if let Some(field) = self.fields.iter().find(|field| field.kind.is_strict)
+            && self.quorum(config) == Quorum::Elastic
+        {
+            let kind = (field.kind.name)();
+            return Err(format!(
+                "the kind `{kind}` needs a strict quorum, such as `Quorum::Strict(3)`"
+            ));
+        }
+        match config.keep.iter().all(|(name, _)| self.topics().any(|field| field.name == *name)) {
+            true => config.check(),
+            false => Err("`keep` is only for a topic; remove it".into()),
+        }
     }
 
     /// Checks the migrations, and that the element types decode to what was encoded. A fault is an
@@ -118,12 +145,13 @@ impl StoreSpec<'_> {
             id: key.group_id(&signature),
             key,
             consensus: config.consensus.clone(),
-            quorum: config.quorum,
+            quorum: self.quorum(config),
             on_rivals: config.on_rivals,
             storage: groups.storage_of(config.storage, zone.is_some()),
             max_voters: config.max_voters,
             expected_founders: config.expected_founders,
             snapshot_every: config.snapshot_every,
+            has_outbox: self.topics().next().is_some(),
             validators,
             client_validators,
             zone,
@@ -154,22 +182,20 @@ impl Store {
     pub(crate) fn open(
         network: &Network,
         spec: &StoreSpec<'_>,
-        config: &CollectionConfig,
+        options: &CollectionConfig,
         role: StoreRole,
     ) -> Arc<Self> {
-        let (checked, member_timeout) = (config.check(), config.member_timeout);
         let (observer, life) = (role == StoreRole::Reader, life(network));
-        let config = spec.config(config, network.groups(), observer);
+        let config = spec.config(options, network.groups(), observer);
         if role == StoreRole::Client {
             let key = config.key;
             let client = network.groups().client(config, Some(key));
             let core = client.connection.core.clone();
-            return Arc::new(Self::new(spec, life, core, StoreOwner::Client(client)));
+            return Arc::new(Self::new(spec, options, life, core, StoreOwner::Client(client)));
         }
-        let create = |parts: NewMemberParts, tasks: Tasks| {
-            Self::create(spec, life, member_timeout, parts, tasks)
-        };
-        let checked = checked.and_then(|()| spec.check(observer));
+        let create =
+            |parts: NewMemberParts, tasks: Tasks| Self::create(spec, options, life, parts, tasks);
+        let checked = spec.check_options(options).and_then(|()| spec.check(observer));
         let joined = checked.map_err(FailureCause::Declaration).and_then(|()| {
             Ok(network.groups().join_with(config.clone(), |parts| {
                 let tasks = parts.core.tasks().clone();
@@ -181,6 +207,10 @@ impl Store {
                 "this node has opened it before with other element types".to_owned(),
             ),
             Ok(store) if observer => return store,
+            // The limits of the first would trim what this writer is to keep.
+            Ok(store) if !options.keep.is_empty() && store.keep != options.keep => FailureCause::Declaration(
+                "this node has opened it before with another `keep`; give its readers the same".to_owned(),
+            ),
             Ok(store) if store.core.config().formats.become_writer() => {
                 store.core.enlist();
                 return store;
@@ -200,13 +230,14 @@ impl Store {
 
     fn create(
         spec: &StoreSpec<'_>,
+        options: &CollectionConfig,
         life: u64,
-        member_timeout: Duration,
         parts: NewMemberParts,
         tasks: Tasks,
     ) -> (Self, MachineFactory) {
-        let NewMemberParts { core, leave, .. } = parts;
-        let store = Self::new(spec, life, core.clone(), StoreOwner::Member { _leave: leave });
+        let NewMemberParts { core, leave, clients } = parts;
+        let store =
+            Self::new(spec, options, life, core.clone(), StoreOwner::Member { _leave: leave });
         let (kinds, published) = (spec.field_kinds(), store.published.clone());
         let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
         let visible = published.clone();
@@ -220,7 +251,7 @@ impl Store {
             published: published.clone(),
             me: Owner { peer: core.local(), life },
             fields: spec.fields.len() as u64,
-            member_timeout,
+            member_timeout: options.member_timeout,
             last_seen: HashMap::new(),
         };
         run_on_leader(&core, "collections.keeper", move || expiry_task.clone());
@@ -230,10 +261,22 @@ impl Store {
             fields: spec.fields.to_vec(),
             published: published.clone(),
         }));
+        for (number, FieldSpec { name, kind }) in (0..).zip(spec.fields) {
+            let Some(access) = &clients else { break };
+            let keep =
+                options.keep.iter().filter(|(of, _)| of == name).map(|(_, it)| *it).collect();
+            (kind.start)(FieldServices { core: &core, access, name, number, keep }, &published);
+        }
         (store, factory)
     }
 
-    fn new(spec: &StoreSpec<'_>, life: u64, core: Arc<MemberState>, owner: StoreOwner) -> Self {
+    fn new(
+        spec: &StoreSpec<'_>,
+        options: &CollectionConfig,
+        life: u64,
+        core: Arc<MemberState>,
+        owner: StoreOwner,
+    ) -> Self {
         let published = Arc::new(FieldKind::publish(&spec.field_kinds()));
         let (when, fields) = (When::new(core.clone(), published.clone()), spec.fields.len() as u64);
         // Start from the current time, so that numbers exceed those of an earlier handle on this
@@ -241,6 +284,19 @@ impl Store {
         let next_assignment = AtomicU64::new(core.now_us());
         let has_taken = spec.fields.iter().map(|_| Default::default()).collect();
         let shared = spec.fields.iter().map(|_| Default::default()).collect();
-        Self { core, published, when, fields, life, next_assignment, has_taken, shared, owner }
+        Self {
+            core,
+            published,
+            when,
+            fields,
+            names: spec.fields.iter().map(|field| field.name).collect(),
+            member_timeout: options.member_timeout,
+            keep: options.keep.clone(),
+            life,
+            next_assignment,
+            has_taken,
+            shared,
+            owner,
+        }
     }
 }

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::{
     change_buffer::{ChangeBuffer, ChangeLookup},
     kind::CollectionKind,
-    member::{Store, StoreOwner},
+    member::Store,
     pending::{EncodedWrite, PendingCall, error_of, refused},
 };
 use crate::{
@@ -74,6 +74,11 @@ impl<K: CollectionKind> Port<K> {
     /// Returns the field number.
     pub(crate) fn field(&self) -> u32 {
         self.field
+    }
+
+    /// Returns the field's name, which is empty for a stand-alone collection.
+    pub(crate) fn name(&self) -> &'static str {
+        self.store.names[self.field as usize]
     }
 
     /// Returns the state that all handles of the field share. Each kind must use a single type `S`.
@@ -180,7 +185,7 @@ impl Store {
     /// On a client: has a member run a command on a copy of its state, and returns the response.
     pub(crate) async fn read_remote(&self, command: EncodedWrite) -> Result<Bytes, Error<()>> {
         let command = command.map_err(|error| Error::Encoding((), error))?;
-        let StoreOwner::Client(client) = &self.owner else { return Err(Error::NetworkDown) };
+        let client = self.client().ok_or(Error::NetworkDown)?;
         let response =
             self.core.tasks().until_cancelled(client.connection.read_collection(command));
         response

@@ -9,7 +9,10 @@ use arc_swap::{ArcSwap, Guard};
 use tokio::sync::{Notify, watch};
 
 use super::{
-    change_buffer::ChangeBuffer, expiry::ExpiryIndex, field::FieldState, kind::CollectionKind,
+    change_buffer::ChangeBuffer,
+    expiry::ExpiryIndex,
+    field::FieldState,
+    kind::{CollectionKind, CurrentState},
     translator::StoreTranslator,
 };
 use crate::groups::Index;
@@ -90,6 +93,14 @@ impl PublishedStore {
     /// Returns the current state, which may be held for any time.
     pub(crate) fn root(&self) -> Arc<Root> {
         self.root.load_full()
+    }
+
+    pub(crate) fn current<K: CollectionKind>(
+        self: &Arc<Self>,
+        field: u32,
+    ) -> CurrentState<K::State> {
+        let published = self.clone();
+        Arc::new(move || published.load().state::<K>(field).clone())
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<Index> {

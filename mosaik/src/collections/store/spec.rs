@@ -9,7 +9,7 @@ use std::{
 use super::{
     change_buffer::{ChangeBuffer, ChangeLookup},
     field::{DoubleBufferedField, FieldState, TypedFieldState, WorkingField},
-    kind::CollectionKind,
+    kind::{CollectionKind, FieldServices},
     root::PublishedStore,
     rows::{Columns, RowChange, RowInput},
 };
@@ -40,6 +40,8 @@ pub(crate) struct FieldKind {
     pub(super) name: fn() -> Cow<'static, str>,
     pub(super) kind: fn() -> TypeId,
     pub(super) methods: &'static [&'static str],
+    pub(super) is_strict: bool,
+    pub(super) start: fn(FieldServices<'_>, &Arc<PublishedStore>),
     pub(super) schemas: fn() -> Vec<Arc<Schema>>,
     pub(super) columns: fn() -> Columns,
     pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
@@ -54,6 +56,11 @@ impl FieldKind {
             name: K::name,
             kind: TypeId::of::<K>,
             methods: K::METHODS,
+            is_strict: K::IS_STRICT,
+            start: |services, published| {
+                let current = published.current::<K>(services.number);
+                K::start(services, current);
+            },
             schemas: K::schemas,
             columns: K::columns,
             changes: changes_of::<K>,

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     collections::wire::{CommandReader, Malformed, put_bytes, put_number},
     groups::format::{ConvertResult, Translation, Translator},
-    schema::evolution::{ConvertError, Fidelity, ReadLimit},
+    schema::evolution::{ConvertError, Fidelity, ReadLimit, ReadLimitKind},
 };
 
 /// The role of a whole field in a message.
@@ -215,6 +215,23 @@ impl Translator for StoreTranslator {
             WriterField::Shared(_, field) => Some((&*field.role, field.values().limits().first()?)),
             WriterField::Unknown(_, limit) => Some((STRUCT, limit)),
         })
+    }
+
+    fn erased_by(&self, command: &[u8]) -> Option<&ReadLimit> {
+        let erased = |number: usize, command: &[u8]| {
+            let (field, op) = (self.source(number)?, *command.first()?);
+            let overwrites =
+                field.encoding.overwrites && !(field.encoding.arguments)(op).is_empty();
+            field.values().limits().iter().find(|it| overwrites && it.kind == ReadLimitKind::Field)
+        };
+        let mut input = CommandReader(command);
+        let number = input.index().ok()?;
+        if number as u64 != self.reader.len() as u64 + TRANSACTION {
+            return erased(number, input.0);
+        }
+        input.byte().ok()?;
+        let mut steps = std::iter::from_fn(|| transaction::take_step(&mut input).ok());
+        steps.find_map(|(number, _, command)| erased(number, command))
     }
 
     fn reading_limit(&self) -> Option<(&str, &ReadLimit)> {

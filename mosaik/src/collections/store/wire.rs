@@ -12,6 +12,12 @@ pub(super) const EXPIRE: u64 = 1;
 pub(super) const GONE: u64 = 2;
 pub(super) const ADOPT: u64 = 3;
 
+/// The opcodes that a lock's holder and a subscriber send in the background. No kind uses them for
+/// anything else, since they do not keep a new group from being restored.
+pub(crate) const RENEW: u8 = 0x7d;
+pub(crate) const RELEASE: u8 = 0x7e;
+pub(crate) const OF_SUBSCRIBER: u8 = 0x7f;
+
 /// Reads the state of the next field, which has its length in front (8 bytes, little-endian).
 pub(super) fn take_field_state<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
     let split = input.split_first_chunk().and_then(|(size, rest)| {

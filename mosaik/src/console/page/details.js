@@ -12,7 +12,7 @@ import {
 
 /** @import { Child } from "./dom.js" */
 /** @import { Field } from "./feeds.js" */
-/** @import { Group, Peer, PeerRate, RemoteFunction, Stream, Upgrade } from "./store.js" */
+/** @import { Group, Peer, PeerRate, RemoteFunction, Services, Stream, Upgrade } from "./store.js" */
 
 /** The number of rows that a table in the panel shows at first. */
 const ROWS = 12;
@@ -164,6 +164,7 @@ function groupDetails(group) {
 			["Version", groupVersion(group)],
 		]),
 		...(group.upgrade ? upgradeDetails(group.upgrade) : []),
+		...(group.services ? serviceDetails(group.services) : []),
 		group.is_collection && values(),
 		section("Members", table("Members", byPeer(group.members), ({ peer }) => peer, [
 			{ title: "Peer", cell: ({ peer }) => peerLink(peer) },
@@ -180,6 +181,21 @@ function upgradeDetails({ others, holds }) {
 	return [
 		lines("The switch is held back", byPeer(holds).map(({ peer, text }) => `${peerName(peer)} ${text}`)),
 		lines("Members with another version", versions.map(({ peer, version }) => `${peerName(peer)}: ${versionName(version)}`)),
+	];
+}
+
+/** @param {Services} services */
+function serviceDetails({ client_requests, keys, timers, outboxes }) {
+	return [
+		lines("Services", [
+			`${counted(client_requests, "request", "requests")} of clients at the leader`,
+			`${counted(keys, "key", "keys")} of once`,
+			...timers.map(([name, due]) => `Timer ${name}: ${due === null ? "no deadline" : `due ${due}`}`),
+		]),
+		...outboxes.map(({ name, len, subscribers, lags }) => lines(name ? `Items of ${name}` : "Items", [
+			`${integer(len)} kept, ${counted(subscribers, "subscriber", "subscribers")}`,
+			...lags.map(([subscriber, lag]) => `${subscriber}: ${integer(lag)} behind`),
+		])),
 	];
 }
 

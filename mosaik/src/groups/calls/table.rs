@@ -62,6 +62,8 @@ pub(crate) struct CallTable<W> {
     kept_outcomes: HashMap<u64, CallOutcome>,
     /// The generation of the agreed format, and the way to it from this node's own.
     format: (u8, Option<Translation>),
+    /// For a client: the way back, by which a write that would erase a newer field is found.
+    up: Option<Translation>,
     /// True while a member of an earlier release is bonded, which cannot read a key.
     refuses_keys: bool,
     /// The calls that [`CallTable::take`] has refused.
@@ -81,6 +83,7 @@ impl<W> Default for CallTable<W> {
             deadlines: VecDeque::new(),
             kept_outcomes: HashMap::new(),
             format: (0, None),
+            up: None,
             refuses_keys: false,
             refused: Vec::new(),
         }
@@ -233,6 +236,17 @@ impl<W> CallTable<W> {
         self.rewind();
     }
 
+    /// Refuses the calls that may erase a field which this node's types lack.
+    pub(crate) fn protect_fields_of(&mut self, up: Option<Translation>) {
+        self.up = up;
+    }
+
+    fn outdated(&self, call: &EncodedCall) -> Option<CallOutcome> {
+        let up = self.up.as_ref()?;
+        let erased = call.commands().iter().find_map(|command| up.erased_by(command))?;
+        Some(CallOutcome::Outdated(format!("it lacks {erased}; run types that have it").into()))
+    }
+
     pub(crate) fn set_refuses_keys(&mut self, refuses: bool) {
         self.refuses_keys = refuses;
     }
@@ -259,8 +273,12 @@ impl<W> CallTable<W> {
                 break;
             }
             let call = &self.sent[self.given].call;
-            // A call that has its number fails only in an incarnation with an older format.
-            let translate = |down| call.translate(down).unwrap_or_else(|_| call.undecodable());
+            // A call that has its number fails only if the format has changed since.
+            let translate = |down| {
+                let translated =
+                    call.translate(down).ok().filter(|_| self.outdated(call).is_none());
+                translated.unwrap_or_else(|| call.undecodable())
+            };
             let translated = self.format.1.as_ref().map(translate);
             let call = translated.as_ref().unwrap_or(call);
             bytes += call.bytes();
@@ -280,13 +298,14 @@ impl<W> CallTable<W> {
         while let Some(held) = self.unsent.pop_front() {
             let lacking = || self.format.1.as_ref().and_then(|it| held.call.translate(it).err());
             let is_held = self.refuses_keys && held.call.has_key();
-            let Some(needs) = is_held.then(|| SERVICES.into()).or_else(lacking) else {
+            let not_yet =
+                is_held.then(|| SERVICES.into()).or_else(lacking).map(CallOutcome::NotYet);
+            let Some(refusal) = not_yet.or_else(|| self.outdated(&held.call)) else {
                 self.sent.push_back(OutstandingCall { was_sent: true, ..held });
                 return true;
             };
             self.bytes -= held.call.bytes();
-            let outcome =
-                if held.was_sent { CallOutcome::Lost } else { CallOutcome::NotYet(needs) };
+            let outcome = if held.was_sent { CallOutcome::Lost } else { refusal };
             held.complete(outcome, &mut self.refused, &mut self.kept_outcomes);
         }
         false
@@ -341,7 +360,10 @@ impl<W> CallTable<W> {
             Executed(response) | Repeated(response) => match response {
                 MachineResponse::Applied(reply) => CallOutcome::Applied { index, reply },
                 MachineResponse::Unencodable => CallOutcome::Undecodable { index },
-                MachineResponse::Undecodable => CallOutcome::Rejected { index },
+                MachineResponse::Undecodable => self
+                    .position(sequence)
+                    .and_then(|at| self.outdated(&self.sent[at].call))
+                    .unwrap_or(CallOutcome::Rejected { index }),
                 MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
                 MachineResponse::KeyReused => refused(OnceError::KeyReused),
                 MachineResponse::KeysFull => refused(OnceError::Full),

@@ -47,6 +47,8 @@ pub(crate) enum ClientError {
     Unproved,
     #[error("is elastic, and this client expects a strict quorum; declare it as its members do")]
     NotStrict,
+    #[error("has not migrated to this client's version yet")]
+    NotYet,
     #[error("does not respond: {0}")]
     Unreachable(String),
     /// The member has the request, and could not answer it with any amount of time.
@@ -222,12 +224,30 @@ impl ClientConnection {
         }
     }
 
+    /// Calls a function that the members serve, at any that can answer. See [`Self::read`].
+    pub(crate) async fn call<Req: Sent + Clone, Res: Sent>(
+        &self,
+        caller: &PeerCaller<Req, Res, ()>,
+        request: &Req,
+        limit: Duration,
+    ) -> Result<Res, ReadError> {
+        let attempt = |member: Arc<MemberContact>, limit| async move {
+            // Types that convert may still mean something else on the other side of a migration.
+            match &member.format.refusal {
+                None => Ok(caller.call(member.peer, request.clone(), limit).await?),
+                Some(CallOutcome::Outdated(why)) => Err(ClientError::Unanswerable(why.to_string())),
+                Some(_) => Err(ClientError::NotYet),
+            }
+        };
+        self.read(limit, attempt).await
+    }
+
     /// Runs `attempt` at one member after the other, until one answers. Its first run has the time
     /// `limit`, which doubles whenever it does not suffice. The caller bounds the whole.
-    pub(crate) async fn read<T, Fut>(
+    pub(super) async fn read<T, Fut>(
         &self,
         mut limit: Duration,
-        attempt: impl Fn(PeerId, Duration) -> Fut,
+        attempt: impl Fn(Arc<MemberContact>, Duration) -> Fut,
     ) -> Result<T, ReadError>
     where
         Fut: Future<Output = Result<T, ClientError>>,
@@ -241,14 +261,14 @@ impl ClientConnection {
             let is_fresh = known.is_none();
             let source = match known {
                 Some(source) => Ok(source),
-                None => self.search(unable.clone(), |_| true).await.map(Arc::new),
+                None => self.search(unable.clone(), |it| it.status.can_read).await.map(Arc::new),
             };
             let error = match source {
                 Ok(source) => {
                     self.state.lock().source = Some(source.clone());
                     let started = Instant::now();
                     let result = tokio::select! {
-                        result = attempt(source.peer, limit) => result,
+                        result = attempt(source.clone(), limit) => result,
                         () = self.members.lost(source.peer) => Err(ClientError::NoMembers),
                     };
                     limit =
@@ -297,7 +317,9 @@ impl ClientConnection {
     /// error is the outcome that a write would have.
     pub(crate) async fn read_collection(&self, command: Bytes) -> Result<Bytes, CallOutcome> {
         let limit = self.core.config().consensus().query_timeout;
-        let attempt = |peer, limit| self.try_read_collection(peer, &command, limit);
+        let attempt = |member: Arc<MemberContact>, limit| {
+            self.try_read_collection(member.peer, &command, limit)
+        };
         match timeout(limit, self.read(limit / 2, attempt)).await {
             Ok(Ok(response)) => response,
             Ok(Err(_)) => Err(CallOutcome::Rejected { index: Default::default() }),
@@ -316,7 +338,7 @@ impl ClientConnection {
             Some(format) => format,
             None => self.greet(peer).await?.format,
         };
-        if let Some(refusal) = &format.read_refusal {
+        if let Some(refusal) = &format.refusal {
             return Ok(Err(refusal.clone()));
         }
         let agreed = format.down().map(|down| down.commands([command], Fidelity::Lossless));

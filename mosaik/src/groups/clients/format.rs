@@ -14,31 +14,22 @@ pub(super) struct ClientFormat {
     pub(super) agreed: FormatId,
     /// To the agreed format, and back; `None` if it is the client's own, or if there is no way.
     pub(super) translations: Option<(Translation, Translation)>,
-    /// The outcome of every read, if the client cannot read.
-    pub(super) read_refusal: Option<CallOutcome>,
-    /// The outcome of every write, if the client cannot write.
-    pub(super) write_refusal: Option<CallOutcome>,
+    /// The outcome of every call, if there is no way.
+    pub(super) refusal: Option<CallOutcome>,
 }
 
 impl ClientFormat {
     pub(super) fn new(config: &GroupConfig, agreed: &Arc<Format>) -> Self {
         let (declared, own) = (&config.formats, &config.formats.own);
         let translations = translations(declared, agreed);
-        let read_refusal =
+        let refusal =
             translations.as_ref().err().map(|difference| match own.version() > agreed.version() {
                 true => CallOutcome::NotYet(format!("version {}", own.version()).into()),
                 false => {
                     CallOutcome::Outdated(format!("it works in {agreed}; {difference}").into())
                 }
             });
-        let translations = translations.ok().flatten();
-        // A value that it has read and writes back would lose its new fields.
-        let lacking = translations.as_ref().filter(|_| config.is_collection());
-        let lacking = lacking.and_then(|(_, up)| up.first_limit()).map(|(_, limit)| {
-            CallOutcome::Outdated(format!("it lacks {limit}; run types that have it").into())
-        });
-        let write_refusal = read_refusal.clone().or(lacking);
-        Self { agreed: agreed.id(), translations, read_refusal, write_refusal }
+        Self { agreed: agreed.id(), translations: translations.ok().flatten(), refusal }
     }
 
     pub(super) fn down(&self) -> Option<Translation> {
@@ -51,7 +42,7 @@ impl ClientFormat {
 
     /// Returns true if a call may be refused without being sent, which a switch would change.
     pub(super) fn may_refuse(&self) -> bool {
-        self.write_refusal.is_some() || self.down().is_some_and(|it| it.first_limit().is_some())
+        self.refusal.is_some() || self.down().is_some_and(|it| it.first_limit().is_some())
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
         format::DeclaredFormats,
         index::{Index, Term},
         member::IncarnationId,
-        outbox::command::{OutboxCommand, OutboxOperation},
+        outbox::command::{OutboxAddress, OutboxCommand, OutboxOperation},
         state::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, SessionId},
     },
     schema,
@@ -30,6 +30,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         term: Term(7),
         incarnation,
         is_strict: true,
+        can_read: true,
         generation: 1,
         format: Some(format.encode()),
     };
@@ -47,7 +48,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         messages("groups/client-request", &requests),
         messages("groups/client-response", &[ClientResponse::Outcomes(Index(7), vec![outcome])]),
         Decoder::new("groups/outbox-command", |bytes| OutboxCommand::decode(bytes).is_some())
-            .sample(OutboxCommand::encode("sold", done)),
+            .sample(OutboxAddress::of_field("sold").command(&done)),
     ]
 }
 

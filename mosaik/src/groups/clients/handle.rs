@@ -41,6 +41,10 @@ impl<M: StateMachine> Client<M> {
         &self.handle.connection
     }
 
+    pub(crate) fn handle(&self) -> &Arc<ClientHandle> {
+        &self.handle
+    }
+
     fn sender(&self) -> CommandSender<M> {
         CommandSender::new(self.connection().core.clone())
     }
@@ -118,10 +122,8 @@ impl<M: StateMachine> Client<M> {
         SyncFuture::new(async move {
             let (caller, core) =
                 (queries.get_or_init(|| connection.caller(QUERIES)), &connection.core);
-            let (limit, sent) = (core.config().consensus().query_timeout, &query);
-            let attempt =
-                |peer, limit| async move { Ok(caller.call(peer, sent.clone(), limit).await?) };
-            let read = timeout(limit, connection.read(limit / 2, attempt));
+            let limit = core.config().consensus().query_timeout;
+            let read = timeout(limit, connection.call(caller, &query, limit / 2));
             match core.tasks().until_cancelled(read).await {
                 Some(Ok(Ok(result))) => Ok(result),
                 Some(Ok(Err(ReadError::Encoding(error)))) => {

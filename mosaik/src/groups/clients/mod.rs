@@ -10,20 +10,26 @@
 //! | `connection.rs` | a client's side: finds the leader, or a member to read from |
 //! | `format.rs` | the way between a client's types and the agreed ones |
 //! | `sender.rs` | sends a client's calls, as `worker/proposer.rs` does for a member |
+//! | `poll.rs` | requests that wait for news, on a member or a client |
 //! | `handle.rs` | [`Client`] |
+//! | `untyped.rs` | an operator's calls, whose types a member describes |
 
 mod connection;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handle;
+mod poll;
 pub(super) mod protocol;
 mod sender;
 mod server;
+mod untyped;
 
 pub use self::handle::Client;
 pub(crate) use self::{
     connection::{ClientConnection, ReadError},
+    poll::{Poller, wait_for_news, wait_until_current},
     sender::{ClientHandle, start},
     server::{ClientAccess, serve, serve_queries},
+    untyped::{CallTypes, MethodTypes, UntypedClient},
 };

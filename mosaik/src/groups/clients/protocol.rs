@@ -55,6 +55,8 @@ pub(crate) struct ServingStatus {
     pub(crate) term: Term,
     pub(crate) incarnation: IncarnationId,
     pub(crate) is_strict: bool,
+    /// False while the member waits for a migration, or holds only a part of the agreed format.
+    pub(crate) can_read: bool,
     pub(crate) generation: u8,
     /// The agreed format, unless it is the one that the client knows.
     pub(crate) format: Option<Bytes>,

@@ -114,7 +114,7 @@ impl ClientSender {
             self.end_session();
         }
         // Calls in doubt are sent again in their own format, which yields their outcomes or nothing.
-        match &leader.format.write_refusal {
+        match &leader.format.refusal {
             _ if queue.is_empty() => return Ok(()),
             Some(refusal) if !self.is_in_doubt() => {
                 self.refuse_all(refusal);
@@ -123,7 +123,10 @@ impl ClientSender {
             Some(_) => queue.rewind(),
             None => {
                 let (generation, down) = (leader.status.generation, leader.format.down());
-                queue.update(|calls, _| calls.set_format(generation, down));
+                queue.update(|calls, _| {
+                    calls.set_format(generation, down);
+                    calls.protect_fields_of(leader.format.up());
+                });
                 if self.formats.last().is_none_or(|it| it.agreed != leader.format.agreed) {
                     self.formats.push(leader.format.clone());
                     self.formats.drain(..self.formats.len().saturating_sub(KEPT_FORMATS));

@@ -1,12 +1,12 @@
 //! A member's side: admits clients, logs their calls and answers their reads.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::{Arc, Weak},
 };
 
 use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::protocol::{
     CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
@@ -33,8 +33,10 @@ use crate::{
     util::sync::Mutex,
 };
 
-/// The most peers whose proof of the key a member remembers. Beyond it one is forgotten, and greets again.
-const MAX_PROVED: usize = 65_536;
+/// The most clients whose greeting a member remembers. Beyond it one is forgotten, and greets again.
+const MAX_GREETED: usize = 65_536;
+/// The most reads of a collection that a member evaluates at once, since each may copy all of it.
+const MAX_EVALUATED: usize = 4;
 /// The largest greeting, in bytes.
 const GREETING_BYTES: usize = 1024;
 /// The largest other request, in bytes: the largest call, and as much again as a log entry holds.
@@ -46,19 +48,25 @@ const REPLY_BYTES: usize = 32 * 1024 * 1024;
 pub(crate) struct ClientAccess {
     core: Weak<MemberState>,
     functions: Functions,
-    proved: Mutex<BTreeSet<PeerId>>,
+    /// The clients that have greeted this run, and so know its format, with whether they proved the key.
+    greeted: Mutex<BTreeMap<PeerId, bool>>,
 }
 
 impl ClientAccess {
     /// A client has the key and the tickets of a member, or else the tickets that the group asks of clients.
-    fn admits(&self, peer: &PeerInfo) -> bool {
+    fn passes(&self, peer: &PeerInfo, has_proved: bool) -> bool {
         let Some(core) = self.core.upgrade() else { return false };
         let passes = |validators: &[Arc<dyn TicketValidator>]| {
             Requirements::tickets(validators).authorize(peer, None, core.discovery()).is_ok()
         };
-        let (config, has_proved) = (core.config(), self.proved.lock().contains(peer.id()));
+        let config = core.config();
         has_proved && passes(&config.validators)
             || !config.client_validators.is_empty() && passes(&config.client_validators)
+    }
+
+    fn admits(&self, peer: &PeerInfo) -> bool {
+        let has_proved = self.greeted.lock().get(peer.id()).copied();
+        has_proved.is_some_and(|has_proved| self.passes(peer, has_proved))
     }
 
     /// Serves a function to clients until the member ends. `serve` returns `None` while the member
@@ -75,6 +83,7 @@ impl ClientAccess {
         let access = self.clone();
         self.add(name, Some(require), REQUEST_BYTES, move |request, context: CallContext| {
             let (access, client) = (access.clone(), *context.caller().id());
+            access.core.upgrade().inspect(|core| core.counts().count_client_request());
             let response = serve(request, client);
             // A ticket may have been revoked while the request waited.
             async move { response.await.filter(|_| access.admits_id(&client)).ok_or(()) }
@@ -110,20 +119,20 @@ impl ClientAccess {
         let ClientGreeting { proof, format: known } = greeting;
         let proof_of = |context| KeyProof::new(context, &core.config().key, &client, &core.local());
         let has_key = proof.is_some_and(|proof| proof.equals(&proof_of(CLIENT_PROOF)));
-        if has_key {
-            let mut proved = self.proved.lock();
-            if proved.len() >= MAX_PROVED {
-                proved.pop_first();
-            }
-            proved.insert(client);
+        if !core.discovery().peer_info(&client).is_some_and(|peer| self.passes(&peer, has_key)) {
+            return Some(MemberGreeting::Refused);
         }
-        Some(match self.admits_id(&client) {
-            true => MemberGreeting::Admitted(
-                has_key.then(|| proof_of(MEMBER_PROOF)),
-                status(&core, known),
-            ),
-            false => MemberGreeting::Refused,
-        })
+        let mut greeted = self.greeted.lock();
+        if greeted.len() >= MAX_GREETED {
+            greeted.pop_first();
+        }
+        // One node may have a client with the key and one without.
+        *greeted.entry(client).or_default() |= has_key;
+        drop(greeted);
+        Some(MemberGreeting::Admitted(
+            has_key.then(|| proof_of(MEMBER_PROOF)),
+            status(&core, known),
+        ))
     }
 }
 
@@ -135,6 +144,7 @@ fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> 
         term: seen.term,
         incarnation: core.node()?.incarnation(),
         is_strict: core.config().quorum != Quorum::Elastic,
+        can_read: seen.online && !log.binding.is_partial,
         generation: log.generation,
         format: (known != Some(agreed.id())).then(|| agreed.encode()),
     })
@@ -143,18 +153,19 @@ fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> 
 /// Serves the greetings and the calls of a member's clients.
 pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<ClientAccess> {
     let (core, functions) = (Arc::downgrade(core), functions.clone());
-    let access = Arc::new(ClientAccess { core: core.clone(), functions, proved: Mutex::default() });
+    let access =
+        Arc::new(ClientAccess { core: core.clone(), functions, greeted: Mutex::default() });
     let greeter = access.clone();
     access.add(GREETING, None, GREETING_BYTES, move |greeting: Bytes, context: CallContext| {
         let response = greeter.greet(*context.caller().id(), &greeting);
         std::future::ready(response.and_then(|it| schema::encode(&it).ok()).ok_or(()))
     });
-    let uncommitted = Arc::new(UncommittedLimit::new());
+    let limits = Arc::new((UncommittedLimit::new(), Arc::new(Semaphore::new(MAX_EVALUATED))));
     access.serve(CALLS, move |request: Bytes, client| {
-        let (core, uncommitted) = (core.upgrade(), uncommitted.clone());
+        let (core, limits) = (core.upgrade(), limits.clone());
         async move {
             let (core, request) = (core?, decode_message(&request).ok()?);
-            schema::encode(&respond(&core, &uncommitted, client, request).await?).ok()
+            schema::encode(&respond(&core, &limits, client, request).await?).ok()
         }
     });
     access
@@ -174,13 +185,13 @@ pub(crate) fn serve_queries<M: StateMachine>(
 /// Returns `None` for a malformed request, and for a read that the member cannot answer.
 async fn respond(
     core: &Arc<MemberState>,
-    uncommitted: &UncommittedLimit,
+    (uncommitted, evaluations): &(UncommittedLimit, Arc<Semaphore>),
     client: PeerId,
     request: ClientRequest,
 ) -> Option<ClientResponse> {
     let (incarnation, nonce, run) = match request {
         ClientRequest::Read { format, command } => {
-            return Box::pin(read(core, format, command)).await;
+            return Box::pin(read(core, evaluations, format, command)).await;
         }
         ClientRequest::Open { incarnation, nonce } => (incarnation, nonce, None),
         ClientRequest::Run { incarnation, nonce, run } => (incarnation, nonce, Some(run)),
@@ -240,15 +251,22 @@ async fn log(
     Some(ClientResponse::Outcomes(last, outcomes))
 }
 
-async fn read(core: &Arc<MemberState>, format: FormatId, command: Bytes) -> Option<ClientResponse> {
+async fn read(
+    core: &Arc<MemberState>,
+    evaluations: &Arc<Semaphore>,
+    format: FormatId,
+    command: Bytes,
+) -> Option<ClientResponse> {
     let content = core.collection()?.clone();
     let barrier = timeout(core.config().consensus().query_timeout, catch_up(core)).await.ok()??;
+    let permit = evaluations.clone().acquire_owned().await.ok()?;
     let binding = core.formats().log()?.binding;
     if binding.agreed.id() != format || binding.is_partial {
         return Some(ClientResponse::Stale);
     }
     let member = core.clone();
     let evaluate = move || {
+        let _permit = permit;
         let up = binding.up.as_ref().map(|up| up.commands([&command], Fidelity::Lossless));
         let own = up.map_or(Some(command.clone()), |own| own.ok()?.pop());
         let Some((index, reply)) = own.and_then(|own| content.evaluate(&member, &own)) else {

@@ -43,6 +43,8 @@ pub struct GroupConfig {
     pub(crate) max_voters: usize,
     pub(crate) expected_founders: Option<usize>,
     pub(crate) snapshot_every: u64,
+    /// True if the state has an outbox or a topic.
+    pub(crate) has_outbox: bool,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     /// The validators of clients without the key; empty if there are no such clients.
     pub(crate) client_validators: Vec<Arc<dyn TicketValidator>>,

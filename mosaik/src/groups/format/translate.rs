@@ -52,6 +52,12 @@ pub(crate) trait Translator: Any + Send + Sync {
     /// Returns a part of the writer's format that the reader cannot hold, with its role.
     fn first_limit(&self) -> Option<(&str, &ReadLimit)>;
 
+    /// Returns a field of the writer's format that a command in the reader's format may overwrite
+    /// without knowing it.
+    fn erased_by(&self, _command: &[u8]) -> Option<&ReadLimit> {
+        None
+    }
+
     /// Returns a limit with which the reader cannot even follow the writer's log as an observer.
     fn reading_limit(&self) -> Option<(&str, &ReadLimit)> {
         self.first_limit()

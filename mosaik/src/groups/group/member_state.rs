@@ -29,6 +29,7 @@ use crate::{
         machine::{LeadershipPreference, PublishedState, StateMachine},
         member::MemberId,
         meter::MemberCounters,
+        outbox::OutboxContent,
         raft::RaftNode,
         redundancy::Redundancy,
         replay::ReportId,
@@ -119,6 +120,8 @@ pub(crate) struct MemberState {
     content: OnceLock<Arc<dyn Metered>>,
     /// The entries, if the group is a collection.
     collection: OnceLock<Arc<dyn CollectionContent>>,
+    /// Its outboxes or topics.
+    outboxes: Mutex<Vec<Arc<dyn OutboxContent>>>,
     /// Set when the member starts.
     pub(in crate::groups) replica_factory: OnceLock<ReplicaFactory>,
     operations: mpsc::Sender<OperationRequest>,
@@ -163,6 +166,7 @@ impl MemberState {
             counts: MemberCounters::default(),
             content: OnceLock::new(),
             collection: OnceLock::new(),
+            outboxes: Mutex::default(),
             replica_factory: OnceLock::new(),
             operations,
             leaving: AtomicBool::new(false),
@@ -336,6 +340,14 @@ impl MemberState {
 
     pub(crate) fn collection(&self) -> Option<&Arc<dyn CollectionContent>> {
         self.collection.get()
+    }
+
+    pub(crate) fn add_outbox(&self, outbox: Arc<dyn OutboxContent>) {
+        self.outboxes.lock().push(outbox);
+    }
+
+    pub(crate) fn outboxes(&self) -> Vec<Arc<dyn OutboxContent>> {
+        self.outboxes.lock().clone()
     }
 
     pub(crate) fn counts(&self) -> &MemberCounters {

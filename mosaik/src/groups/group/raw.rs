@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::MemberState;
 use crate::{
@@ -80,11 +81,25 @@ impl MemberState {
     /// discarded.
     pub(crate) async fn execute_encoded(&self, command: Bytes) -> Option<CallOutcome> {
         let started = self.submit(EncodedCall::One(command), Kind::Response).ok()?;
-        let (id, outcome) = self.outcome_of(started, Kind::Response).await.ok()?;
-        if outcome == CallOutcome::Timeout {
-            self.queue().forget(id);
+        self.outcome_within(started, Kind::Response, Duration::ZERO).await.ok()
+    }
+
+    /// Waits for an outcome beyond the group's own timeout, for a caller that cannot repeat its call.
+    /// After `limit` it is discarded.
+    pub(crate) async fn outcome_within(
+        &self,
+        started: StartedCall,
+        kind: Kind,
+        limit: Duration,
+    ) -> Result<CallOutcome, CallAbort> {
+        let since = Instant::now();
+        let (id, mut outcome) = self.outcome_of(started, kind).await?;
+        while outcome == CallOutcome::Timeout && since.elapsed() < limit {
+            let Some(resumed) = self.queue().resume(id, kind, self.limit()) else { break };
+            (_, outcome) = resumed.outcome().await.ok_or(CallAbort::Ended)?;
         }
-        Some(outcome)
+        self.queue().forget(id);
+        Ok(outcome)
     }
 
     /// Waits for the outcome of a call. Also returns the call's id, for resuming after a timeout.

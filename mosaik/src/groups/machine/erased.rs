@@ -9,6 +9,7 @@ use crate::{
     groups::{
         format::{FormatBinding, FormatRefusal, Translation},
         index::Index,
+        outbox::command::OutboxCommand,
         state::{CallsReader, MachineResponse},
     },
     id::{Digest, PeerId},
@@ -73,6 +74,11 @@ pub(crate) trait ErasedMachine: Send + Sync {
 
     /// Returns the name of a command in the report of a replay.
     fn method_name(&self, command: &[u8]) -> String;
+
+    /// Returns true for a command that subscribers and holders of locks send by themselves. It must not depend on the format.
+    fn is_background(&self, command: &[u8]) -> bool {
+        OutboxCommand::decode(command).is_some()
+    }
 
     /// Returns the part of a response that the caller's method returned.
     fn return_value<'a>(&self, response: &'a [u8]) -> &'a [u8] {

@@ -33,7 +33,7 @@ pub enum OutboxOperation {
     Remove {
         name: String,
     },
-    /// Drops the items up to an offset. Only the leader's timer may.
+    /// Drops the items up to an offset. In a state machine, only the leader's timer may.
     Trim {
         until: Offset,
     },
@@ -42,17 +42,33 @@ pub enum OutboxOperation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OutboxResponse {
     Done,
-    Claimed { done: Offset, holder: u64 },
+    Claimed {
+        done: Offset,
+        holder: u64,
+    },
+    /// The name is not taken: it is too long, there are too many, or a later subscription holds it.
     Refused,
+    /// The state lacks this holder's claim, since it was replaced or the name was removed.
+    Unclaimed,
+}
+
+/// The start of the commands on one outbox, which an encoded operation follows.
+#[derive(Clone, Debug)]
+pub(crate) struct OutboxAddress(pub(crate) Bytes);
+
+// Plain data cannot fail to be encoded.
+impl OutboxAddress {
+    /// Addresses a field of a state machine.
+    pub(crate) fn of_field(name: &str) -> Self {
+        Self([PREFIX, &schema::encode(name).unwrap_or_default()].concat().into())
+    }
+
+    pub(crate) fn command(&self, operation: &OutboxOperation) -> Bytes {
+        [self.0.clone(), schema::encode(operation).unwrap_or_default()].concat().into()
+    }
 }
 
 impl OutboxCommand {
-    pub(crate) fn encode(outbox: &str, operation: OutboxOperation) -> Bytes {
-        // Plain data cannot fail to be encoded.
-        let command = schema::encode(&Self { outbox: outbox.into(), operation });
-        [PREFIX, &command.unwrap_or_default()].concat().into()
-    }
-
     /// Returns `None` for any other command, and for a malformed one.
     #[inline]
     pub(crate) fn decode(command: &[u8]) -> Option<Self> {

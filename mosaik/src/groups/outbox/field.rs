@@ -1,35 +1,15 @@
-//! An outbox as a field of a state machine, and the reading of it on a member.
+//! An outbox as a field of a state machine.
 
-use std::{
-    any::Any,
-    sync::{Arc, Weak},
-    time::Duration,
-};
-
-use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use std::{any::Any, sync::Arc};
 
 use super::{
-    Keep, Offset, Outbox,
-    command::{OutboxCommand, OutboxOperation, OutboxResponse},
-    trimming::{OutboxRetention, Trimmer},
+    Keep, Outbox, OutboxSource,
+    command::{OutboxAddress, OutboxCommand, OutboxOperation, OutboxResponse},
 };
-use crate::{
-    groups::{
-        ApplyContext, MemberState, StateMachine, StateMachineMessage, clients::ClientAccess,
-        machine::PublishedState, timers::run_on_leader, worker::catch_up,
-    },
-    id::GroupId,
-    schema::{self, sealed},
-    telemetry::{self, Metered, Sample},
+use crate::groups::{
+    ApplyContext, MemberState, StateMachine, StateMachineMessage, clients::ClientAccess,
+    machine::PublishedState,
 };
-
-/// The time for which a read waits for an item. A client then asks again, and so notices a dead member.
-pub(super) const WAIT: Duration = Duration::from_secs(3);
-/// The most items in one read.
-const BATCH_ITEMS: usize = 4096;
-/// The size from which a client's read takes no further item.
-const BATCH_BYTES: usize = 1024 * 1024;
 
 /// A field with `#[outbox]`.
 #[derive(Debug)]
@@ -77,9 +57,8 @@ pub trait ErasedOutbox: Any {
     fn set_time(&mut self, now_us: u64);
     fn end_command(&mut self, now_us: u64);
     fn apply(&mut self, operation: OutboxOperation, now_us: u64) -> OutboxResponse;
-    fn largest_lag(&self) -> u64;
     /// Serves the outbox to clients, and trims it.
-    fn start(&self, source: OutboxSource, access: &Arc<ClientAccess>);
+    fn start(&self, field: PublishedField, core: &Arc<MemberState>, access: &Arc<ClientAccess>);
 }
 
 #[expect(private_interfaces)]
@@ -96,27 +75,37 @@ impl<T: StateMachineMessage> ErasedOutbox for Outbox<T> {
         Self::apply(self, operation, now_us)
     }
 
-    fn largest_lag(&self) -> u64 {
-        self.lags().map(|(_, lag)| lag).max().unwrap_or(0)
-    }
-
-    fn start(&self, source: OutboxSource, access: &Arc<ClientAccess>) {
-        for name in source.names {
-            let source = source.clone();
-            access.serve(&function_name(name), move |request: OutboxRead, _| {
-                let source = source.clone();
-                async move { source.read::<T>(&request, BATCH_BYTES).await }
-            });
-        }
-        let Some(core) = source.core.upgrade() else { return };
-        run_on_leader(&core.clone(), "groups.outbox", move || {
-            Trimmer::<T>::new(core.clone(), source.clone(), OutboxRetention::new(source.keep))
-        });
+    fn start(&self, field: PublishedField, core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
+        let keep = field.keep;
+        field.source::<T>(core).start(access, keep);
     }
 }
 
-pub(super) fn function_name(outbox: &str) -> String {
-    format!("outbox {outbox}")
+type WithOutbox = dyn Fn(&mut dyn FnMut(&dyn Any)) + Send + Sync;
+
+/// A field of a member's state, without the types of the machine and of the items.
+pub(super) struct PublishedField {
+    names: &'static [&'static str],
+    keep: &'static [Keep],
+    with: Box<WithOutbox>,
+}
+
+impl PublishedField {
+    pub(super) fn new<M: StateMachine>(
+        state: PublishedState<M>,
+        &OutboxField { names, keep, get, .. }: &OutboxField<M>,
+    ) -> Self {
+        Self { names, keep, with: Box::new(move |read| state.read(|it, _| read(get(it)))) }
+    }
+
+    pub(super) fn source<T: StateMachineMessage>(self, core: &Arc<MemberState>) -> OutboxSource<T> {
+        let Self { names, with, .. } = self;
+        OutboxSource::new(core, names, OutboxAddress::of_field(names[0]), move || {
+            let mut current = None;
+            with(&mut |outbox| current = outbox.downcast_ref().cloned());
+            current.expect("the item type comes from the same field")
+        })
+    }
 }
 
 /// Runs `apply` with the time of its command in the machine's outboxes.
@@ -153,117 +142,7 @@ pub(crate) fn start<M: StateMachine>(
     access: &Arc<ClientAccess>,
 ) {
     for field in M::__outboxes() {
-        let source = OutboxSource::new(core, state.clone(), field);
-        state.read(|machine, _| (field.get)(machine).start(source, access));
+        let published = PublishedField::new(state.clone(), field);
+        state.read(|machine, _| (field.get)(machine).start(published, core, access));
     }
-    if !M::__outboxes().is_empty() {
-        core.set_content(Arc::new(OutboxMeter(core.config().id, state.clone())));
-    }
-}
-
-struct OutboxMeter<M>(GroupId, PublishedState<M>);
-
-impl<M: StateMachine> Metered for OutboxMeter<M> {
-    fn sample(&self, sample: &mut Sample) {
-        let lag =
-            |machine: &M, _| M::__outboxes().iter().map(|it| (it.get)(machine).largest_lag()).max();
-        sample.of(self.0, &telemetry::GROUP_OUTBOX_LAG, self.1.read(lag).unwrap_or(0));
-    }
-}
-
-/// A request for the next items. It evolves as the request of any function does.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct OutboxRead {
-    /// `None` asks only for the current end.
-    pub(super) after: Option<Offset>,
-    /// The subscriber's name, and its number as the holder of that.
-    pub(super) holder: Option<(String, u64)>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct OutboxBatch<T> {
-    /// The offset after which the items follow.
-    pub(super) after: Offset,
-    /// The number of trimmed items between the requested offset and that.
-    pub(super) lost: u64,
-    pub(super) items: Vec<(Offset, T)>,
-    pub(super) is_displaced: bool,
-}
-
-type WithOutbox = dyn Fn(&mut dyn FnMut(&dyn Any)) + Send + Sync;
-
-/// A member's copy of one outbox. It does not keep the member alive.
-#[derive(Clone)]
-pub(super) struct OutboxSource {
-    core: Weak<MemberState>,
-    pub(super) names: &'static [&'static str],
-    keep: &'static [Keep],
-    with: Arc<WithOutbox>,
-}
-
-impl OutboxSource {
-    pub(super) fn new<M: StateMachine>(
-        core: &Arc<MemberState>,
-        state: PublishedState<M>,
-        &OutboxField { names, keep, get, .. }: &OutboxField<M>,
-    ) -> Self {
-        let with: Arc<WithOutbox> =
-            Arc::new(move |read| state.read(|machine, _| read(get(machine))));
-        Self { core: Arc::downgrade(core), names, keep, with }
-    }
-
-    /// Reads the outbox while no command is applied.
-    pub(super) fn with<T: Clone + 'static, R>(&self, read: impl Fn(&Outbox<T>) -> R) -> R {
-        let mut result = None;
-        (self.with)(&mut |outbox| result = outbox.downcast_ref().map(&read));
-        result.expect("the item type comes from the same field")
-    }
-
-    /// Waits a while for items. Returns `None` if the member is offline, and so may lack some.
-    pub(super) async fn read<T: StateMachineMessage>(
-        &self,
-        request: &OutboxRead,
-        max_bytes: usize,
-    ) -> Option<OutboxBatch<T>> {
-        let core = self.core.upgrade()?;
-        let Some(after) = request.after else {
-            timeout(WAIT, catch_up(&core)).await.ok()??;
-            let after = self.with(Outbox::<T>::end);
-            return Some(OutboxBatch { after, lost: 0, items: Vec::new(), is_displaced: false });
-        };
-        let is_displaced = |outbox: &Outbox<T>| {
-            request.holder.as_ref().is_some_and(|(name, holder)| outbox.is_displaced(name, *holder))
-        };
-        let (mut applied, mut seen) =
-            (core.applied_watch().subscribe(), core.leader_status().subscribe());
-        let has_news = async {
-            while !self.with(|outbox| outbox.end() > after || is_displaced(outbox)) {
-                tokio::select! {
-                    _ = applied.changed() => {}
-                    _ = seen.wait_for(|seen| !seen.online) => return false,
-                }
-            }
-            true
-        };
-        timeout(WAIT, has_news).await.unwrap_or(true).then_some(())?;
-        let (outbox, mut bytes) = (self.with(Outbox::<T>::clone), 0);
-        let fits = |(_, item): &(Offset, &T)| {
-            let fits = bytes < max_bytes;
-            if max_bytes < usize::MAX {
-                bytes += encoded_len(item);
-            }
-            fits
-        };
-        let items = outbox.after(after).take(BATCH_ITEMS).take_while(fits);
-        Some(OutboxBatch {
-            after: after.max(outbox.trimmed()),
-            lost: outbox.lost_after(after),
-            items: items.map(|(offset, item)| (offset, item.clone())).collect(),
-            is_displaced: is_displaced(&outbox),
-        })
-    }
-}
-
-pub(super) fn encoded_len(item: &impl Serialize) -> usize {
-    sealed::locally(|| schema::encode(item)).map_or(0, |bytes| bytes.len())
 }

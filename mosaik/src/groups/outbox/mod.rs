@@ -4,20 +4,24 @@
 //! |---|---|
 //! | `value.rs` | [`Outbox`], a plain value in the state |
 //! | `command.rs` | the runtime's commands on it, which travel beside the user's |
-//! | `field.rs` | an outbox as a field of a state machine, and reading it on a member |
+//! | `field.rs` | an outbox as a field of a state machine; a topic holds one too |
+//! | `source.rs` | reading it on a member, for subscribers and operators |
 //! | `trimming.rs` | the leader's task that enforces `keep` |
 //! | `subscription.rs` | the handles of members and clients |
 
-pub(super) mod command;
+pub(crate) mod command;
 mod field;
+mod source;
 mod subscription;
 mod trimming;
 mod value;
 
 pub(super) use self::field::{apply, start, with_time};
+pub(crate) use self::source::{OutboxBatch, OutboxContent, OutboxItem, OutboxSource};
 pub use self::{
     field::{OutboxField, OutboxType},
+    source::OutboxReport,
     subscription::{Delivery, OutboxError, OutboxHandle, Subscription},
     trimming::Keep,
-    value::{Offset, Outbox},
+    value::{Offset, Outbox, ParseOffsetError},
 };

@@ -1,6 +1,7 @@
 //! Reading an outbox, on a member or a client.
 
 use std::{
+    any::Any,
     collections::VecDeque,
     ops::Deref,
     pin::Pin,
@@ -9,22 +10,24 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream, stream::BoxStream};
+use futures::{Stream, StreamExt, stream, stream::BoxStream};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
 
 use super::{
-    Offset, OutboxField,
-    command::{OutboxCommand, OutboxOperation, OutboxResponse},
-    field::{OutboxBatch, OutboxRead, OutboxSource, WAIT, function_name},
-    value::MAX_NAME_BYTES,
+    Offset, OutboxField, OutboxItem, OutboxSource,
+    command::{OutboxAddress, OutboxOperation, OutboxResponse},
+    field::PublishedField,
+    source::{OutboxBatch, OutboxRead, function_name},
+    value::{ClaimStatus, MAX_NAME_BYTES},
 };
 use crate::{
     functions::ErrorText,
     groups::{
-        CallOutcome, MemberState, StateMachine, StateMachineMessage, When, clients::ReadError,
+        CallOutcome, MemberState, StateMachine, StateMachineMessage,
+        clients::{ClientHandle, Poller, ReadError},
         link::GroupRoute,
     },
     util::sync::Mutex,
@@ -47,7 +50,7 @@ pub enum OutboxError {
         /// Their number.
         lost: u64,
     },
-    /// A later subscription has taken the name, or the name was removed.
+    /// A later subscription has taken the name.
     #[error("another subscription has taken this subscriber's name")]
     Displaced,
     /// The name is longer than 256 bytes, or the outbox has 1,024 others.
@@ -73,52 +76,45 @@ impl From<OutboxError> for ErrorText {
     }
 }
 
-type BatchResult<T> = Result<OutboxBatch<T>, OutboxError>;
-/// Waits for a batch for as long as the group is offline. It keeps the member or client alive.
-type ReadBatch<T> = dyn Fn(OutboxRead) -> BoxFuture<'static, BatchResult<T>> + Send + Sync;
-
 /// An [`Outbox`](super::Outbox) of a group. The group's handle has a method of the field's name that
 /// returns it. Like that handle, it keeps the member or client alive.
 #[derive(Clone, derive_more::Debug)]
-#[debug("OutboxHandle({name})")]
+#[debug("OutboxHandle({:?})", reads.core)]
 pub struct OutboxHandle<T> {
-    core: Arc<MemberState>,
-    name: &'static str,
-    read: Arc<ReadBatch<T>>,
+    address: OutboxAddress,
+    reads: Arc<Poller<OutboxRead, OutboxBatch<T>>>,
 }
 
 impl<T: StateMachineMessage> OutboxHandle<T> {
-    pub(crate) fn new<M: StateMachine>(route: GroupRoute<M>, field: &OutboxField<M>) -> Self {
+    pub(crate) fn of_field<M: StateMachine>(route: GroupRoute<M>, field: &OutboxField<M>) -> Self {
         let (core, name) = (route.core().clone(), field.names[0]);
-        let read: Arc<ReadBatch<T>> = match route {
+        match route {
             GroupRoute::Member(group) => {
-                let source = OutboxSource::new(&core, group.shared().published().clone(), field);
-                Arc::new(move |request| {
-                    read_local(source.clone(), group.when().clone(), request).boxed()
-                })
+                let published = PublishedField::new(group.shared().published().clone(), field);
+                Self::of_member(published.source::<T>(&core), core, Arc::new(group))
             }
             GroupRoute::Client(client) => {
-                let caller = Arc::new(client.connection().caller(&function_name(name)));
-                Arc::new(move |request| {
-                    let (connection, caller) = (client.connection().clone(), caller.clone());
-                    let read = async move {
-                        let (caller, request) = (&caller, &request);
-                        let attempt = |peer, limit| async move {
-                            Ok(caller.call(peer, request.clone(), limit).await?)
-                        };
-                        let limit = WAIT + connection.core.config().consensus().lease();
-                        connection.read(limit, attempt).await.map_err(|error| match error {
-                            ReadError::Encoding(error) => {
-                                OutboxError::Unreadable(error.to_string())
-                            }
-                            ReadError::Unanswerable(why) => OutboxError::Unreadable(why),
-                        })
-                    };
-                    read.boxed()
-                })
+                Self::of_client(client.handle().clone(), name, OutboxAddress::of_field(name))
             }
+        }
+    }
+
+    /// `owner` is a handle of the member.
+    pub(crate) fn of_member<S: OutboxItem<Value = T>>(
+        source: OutboxSource<S>,
+        core: Arc<MemberState>,
+        owner: Arc<dyn Any + Send + Sync>,
+    ) -> Self {
+        let address = source.address.clone();
+        let read = move |request| {
+            let source = source.clone();
+            async move { source.read(request, usize::MAX).await }
         };
-        Self { core, name, read }
+        Self { address, reads: Arc::new(Poller::local(core, owner, read)) }
+    }
+
+    pub(crate) fn of_client(client: Arc<ClientHandle>, name: &str, address: OutboxAddress) -> Self {
+        Self { address, reads: Arc::new(Poller::remote(client, &function_name(name))) }
     }
 
     /// Subscribes under a name, whose cursor the group keeps: the items begin with the first that was
@@ -140,11 +136,11 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     /// [`OutboxError::Offline`] after `query_timeout`.
     pub async fn end(&self) -> Result<Offset, OutboxError> {
         let read = self.read(OutboxRead { after: None, holder: None });
-        let read = timeout(self.core.config().consensus().query_timeout, read).await;
+        let read = timeout(self.reads.core.config().consensus().query_timeout, read).await;
         Ok(read.or(Err(OutboxError::Offline))??.after)
     }
 
-    /// Removes a name and its cursor.
+    /// Removes a name and its cursor. A subscription that still runs takes it again, as a new one.
     ///
     /// # Errors
     /// [`OutboxError::Offline`] after `forward_timeout`; it may still be removed.
@@ -152,18 +148,23 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         self.execute(OutboxOperation::Remove { name: name.into() }).await.map(drop)
     }
 
-    async fn read(&self, request: OutboxRead) -> BatchResult<T> {
-        let read = self.core.tasks().until_cancelled((self.read)(request));
-        read.await.ok_or(OutboxError::GroupTerminated)?
+    async fn read(&self, request: OutboxRead) -> Result<OutboxBatch<T>, OutboxError> {
+        let read = self.reads.poll(request).await.ok_or(OutboxError::GroupTerminated)?;
+        read.map_err(|error| match error {
+            ReadError::Encoding(error) => OutboxError::Unreadable(error.to_string()),
+            ReadError::Unanswerable(why) => OutboxError::Unreadable(why),
+        })
     }
 
     async fn execute(&self, operation: OutboxOperation) -> Result<OutboxResponse, OutboxError> {
         let lacking = || OutboxError::Unreadable("the group's version lacks it".into());
-        match self.core.execute_encoded(OutboxCommand::encode(self.name, operation)).await {
+        match self.reads.core.execute_encoded(self.address.command(&operation)).await {
             Some(CallOutcome::Applied { reply, .. }) => reply.decode().map_err(|_| lacking()),
             Some(CallOutcome::Rejected { .. }) => Err(lacking()),
             Some(CallOutcome::Outdated(why)) => Err(OutboxError::Unreadable(why.into())),
-            _ if self.core.tasks().token().is_cancelled() => Err(OutboxError::GroupTerminated),
+            _ if self.reads.core.tasks().token().is_cancelled() => {
+                Err(OutboxError::GroupTerminated)
+            }
             _ => Err(OutboxError::Offline),
         }
     }
@@ -186,9 +187,8 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         let reader = OutboxReader {
             outbox: self.clone(),
             position,
-            unclaimed: name,
+            name: name.zip(cursor.clone()),
             holder: None,
-            cursor: cursor.clone(),
             items: VecDeque::new(),
         };
         let items = stream::unfold(Some(reader), |reader| async move {
@@ -197,20 +197,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             let goes_on = matches!(next, Ok(_) | Err(OutboxError::Trimmed { .. }));
             Some((next, goes_on.then_some(reader)))
         });
-        Subscription { items: items.fuse().boxed(), cursor, limit: self.core.limit() }
-    }
-}
-
-async fn read_local<T: StateMachineMessage>(
-    source: OutboxSource,
-    when: When,
-    request: OutboxRead,
-) -> BatchResult<T> {
-    loop {
-        if let Some(batch) = source.read(&request, usize::MAX).await {
-            return Ok(batch);
-        }
-        when.online().or_ended().await.or(Err(OutboxError::GroupTerminated))?;
+        Subscription { items: items.fuse().boxed(), cursor, limit: self.reads.core.limit() }
     }
 }
 
@@ -219,42 +206,52 @@ struct OutboxReader<T> {
     outbox: OutboxHandle<T>,
     /// The offset of the last item that was received.
     position: Offset,
-    /// The subscriber's name until it is claimed, and then `holder` has it.
-    unclaimed: Option<String>,
-    holder: Option<(String, u64)>,
-    cursor: Option<Arc<CursorTracker>>,
+    /// The subscriber's name and its cursor, if it has a name.
+    name: Option<(String, Arc<CursorTracker>)>,
+    /// Its number as the holder of that name; `None` before its claim.
+    holder: Option<u64>,
     items: VecDeque<(Offset, T)>,
 }
 
 impl<T: StateMachineMessage> OutboxReader<T> {
     async fn next(&mut self) -> Result<Delivery<T>, OutboxError> {
-        if let Some((name, cursor)) = self.unclaimed.take().zip(self.cursor.clone()) {
-            self.claim(name, &cursor).await?;
+        let cursor = self.name.as_ref().map(|(_, cursor)| cursor.clone());
+        if self.holder.is_none() {
+            self.claim().await?;
         }
         loop {
             if let Some((offset, item)) = self.items.pop_front() {
-                self.cursor.iter().try_for_each(|cursor| cursor.add(offset))?;
-                return Ok(Delivery { offset, item, cursor: self.cursor.clone() });
+                cursor.iter().try_for_each(|cursor| cursor.add(offset))?;
+                return Ok(Delivery { offset, item, cursor });
             }
-            let request = OutboxRead { after: Some(self.position), holder: self.holder.clone() };
-            let OutboxBatch { after, lost, items, is_displaced } =
-                self.outbox.read(request).await?;
-            if let Some(cursor) = self.cursor.as_ref().filter(|_| is_displaced) {
-                cursor.written.send_modify(|written| *written = Err(OutboxError::Displaced));
-                return Err(OutboxError::Displaced);
+            let holder = self.name.as_ref().map(|(name, _)| name.clone()).zip(self.holder);
+            let request = OutboxRead { after: Some(self.position), holder };
+            let OutboxBatch { after, lost, items, claim } = self.outbox.read(request).await?;
+            match claim.zip(cursor.as_ref()) {
+                Some((ClaimStatus::Displaced, cursor)) => {
+                    cursor.written.send_modify(|written| *written = Err(OutboxError::Displaced));
+                    return Err(OutboxError::Displaced);
+                }
+                // After a restore, the position says nothing about the items that are done.
+                Some((ClaimStatus::Unclaimed, cursor)) => {
+                    cursor.begin(NO_HOLDER);
+                    self.claim().await?;
+                    continue;
+                }
+                Some((ClaimStatus::Held, _)) | None => {}
             }
             self.position = items.last().map_or(after, |(offset, _)| *offset);
             self.items = items.into();
             if lost > 0 {
-                self.cursor
-                    .iter()
-                    .try_for_each(|it| it.add(after).and_then(|()| it.finish(after)))?;
+                cursor.iter().try_for_each(|it| it.add(after).and_then(|()| it.finish(after)))?;
                 return Err(OutboxError::Trimmed { lost });
             }
         }
     }
 
-    async fn claim(&mut self, name: String, cursor: &CursorTracker) -> Result<(), OutboxError> {
+    /// Takes the name, if there is one, and continues at its cursor.
+    async fn claim(&mut self) -> Result<(), OutboxError> {
+        let Some((name, cursor)) = &self.name else { return Ok(()) };
         if name.len() > MAX_NAME_BYTES {
             return Err(OutboxError::NameRefused);
         }
@@ -263,52 +260,76 @@ impl<T: StateMachineMessage> OutboxReader<T> {
         let OutboxResponse::Claimed { done, holder } = claimed.await? else {
             return Err(OutboxError::NameRefused);
         };
-        (self.position, self.holder) = (done, Some((name.clone(), holder)));
-        let (outbox, mut marked, written) =
-            (self.outbox.clone(), cursor.marked.subscribe(), cursor.written.clone());
-        // It writes the last mark even after the subscription is dropped.
-        self.outbox.core.tasks().spawn("groups.cursor", async move {
-            while written.borrow().is_ok() && marked.changed().await.is_ok() {
-                let offset = *marked.borrow_and_update();
-                match outbox
-                    .execute(OutboxOperation::Done { name: name.clone(), holder, offset })
-                    .await
-                {
-                    Ok(OutboxResponse::Refused) => {
-                        drop(written.send_replace(Err(OutboxError::Displaced)))
-                    }
-                    Ok(_) => written.send_modify(|it| *it = it.clone().map(|_| offset)),
-                    Err(OutboxError::Offline) if marked.has_changed().is_ok() => {
-                        marked.mark_changed()
-                    }
-                    Err(error) => drop(written.send_replace(Err(error))),
-                }
-                sleep(WRITE_INTERVAL).await;
-            }
-        });
+        cursor.begin((holder, done));
+        self.position = done;
+        if self.holder.replace(holder).is_none() {
+            let (marked, written) = (cursor.marked.subscribe(), cursor.written.clone());
+            let writer = write_cursor(self.outbox.clone(), name.clone(), marked, written);
+            self.outbox.reads.core.tasks().spawn("groups.cursor", writer);
+        }
         Ok(())
     }
 }
+
+/// Writes each new mark, and the last one even after the subscription is dropped.
+async fn write_cursor<T: StateMachineMessage>(
+    outbox: OutboxHandle<T>,
+    name: String,
+    mut marked: watch::Receiver<CursorMark>,
+    written: watch::Sender<Result<CursorMark, OutboxError>>,
+) {
+    while written.borrow().is_ok() && marked.changed().await.is_ok() {
+        let mark @ (holder, offset) = *marked.borrow_and_update();
+        if mark == NO_HOLDER {
+            continue;
+        }
+        match outbox.execute(OutboxOperation::Done { name: name.clone(), holder, offset }).await {
+            // The reader claims the name again, or has done so.
+            Ok(OutboxResponse::Unclaimed) => {}
+            Ok(OutboxResponse::Refused) if marked.borrow().0 != holder => {}
+            Ok(OutboxResponse::Refused) => drop(written.send_replace(Err(OutboxError::Displaced))),
+            Ok(_) => written.send_modify(|it| *it = it.clone().map(|it| it.max(mark))),
+            Err(OutboxError::Offline) if marked.has_changed().is_ok() => marked.mark_changed(),
+            Err(error) => drop(written.send_replace(Err(error))),
+        }
+        sleep(WRITE_INTERVAL).await;
+    }
+}
+
+/// The number of a name's holder, and the offset up to which all items are done.
+type CursorMark = (u64, Offset);
+/// The mark while a claim is under way, which would refuse the marks of the earlier one.
+const NO_HOLDER: CursorMark = (0, Offset::START);
 
 /// Tracks the items of a named subscription that are done, in any order.
 #[derive(Debug)]
 struct CursorTracker {
     /// The items from the first that is not done, each with whether it is.
     pending: Mutex<VecDeque<(Offset, bool)>>,
-    /// All items up to this one are done.
-    marked: watch::Sender<Offset>,
+    marked: watch::Sender<CursorMark>,
     /// The part of that which the group has, or the reason why it takes no more.
-    written: watch::Sender<Result<Offset, OutboxError>>,
+    written: watch::Sender<Result<CursorMark, OutboxError>>,
 }
 
 impl Default for CursorTracker {
     fn default() -> Self {
-        let (marked, written) = (watch::Sender::default(), watch::Sender::new(Ok(Offset::START)));
-        Self { pending: Mutex::default(), marked, written }
+        let written = watch::Sender::new(Ok(NO_HOLDER));
+        Self { pending: Mutex::default(), marked: watch::Sender::default(), written }
     }
 }
 
 impl CursorTracker {
+    /// Begins at the cursor that a claim has found.
+    fn begin(&self, claimed: CursorMark) {
+        let mut pending = self.pending.lock();
+        pending.clear();
+        self.marked.send_if_modified(|mark| {
+            *mark = claimed;
+            false
+        });
+        self.written.send_modify(|written| *written = written.clone().map(|_| claimed));
+    }
+
     fn add(&self, offset: Offset) -> Result<(), OutboxError> {
         self.written.borrow().clone()?;
         let mut pending = self.pending.lock();
@@ -327,7 +348,7 @@ impl CursorTracker {
         }
         let done = pending.iter().take_while(|(_, is_done)| *is_done).count();
         if let Some((last, _)) = pending.drain(..done).next_back() {
-            self.marked.send_replace(last);
+            self.marked.send_modify(|(_, offset)| *offset = last);
         }
         Ok(())
     }
@@ -356,8 +377,7 @@ impl<T> Subscription<T> {
         let limit = self.limit;
         async move {
             let Some((marked, mut written)) = cursor else { return Ok(()) };
-            let has_ended =
-                written.wait_for(|it| !it.as_ref().is_ok_and(|offset| *offset < marked));
+            let has_ended = written.wait_for(|it| !it.as_ref().is_ok_and(|mark| *mark < marked));
             let written = timeout(limit, has_ended).await.or(Err(OutboxError::Offline))?;
             written.or(Err(OutboxError::GroupTerminated))?.clone().map(drop)
         }

@@ -1,17 +1,13 @@
 //! The leader's task that trims an outbox. It logs an offset, so members with different limits or item
 //! sizes still drop the same items.
 
-use std::{collections::VecDeque, marker::PhantomData, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
 
-use super::{
-    Offset, Outbox,
-    command::{OutboxCommand, OutboxOperation},
-    field::{OutboxSource, encoded_len},
-};
+use super::{Offset, Outbox, OutboxItem, OutboxSource, command::OutboxOperation};
 use crate::groups::{
-    MemberState, StateMachineMessage,
+    MemberState,
     log_end::LogEndTracker,
     timers::{Schedule, log_timer},
 };
@@ -27,21 +23,23 @@ const MEASURED_AT_ONCE: usize = 16_384;
 /// The shortest time between two checks.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// A limit of `#[outbox(keep = ...)]`.
-#[derive(Clone, Copy, Debug)]
+/// A limit on the items that an outbox or a [topic](crate::collections::Topic) keeps. The leader trims
+/// the oldest once it is exceeded by a sixteenth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Keep {
-    /// The encoded size of the items.
+    /// The encoded size of the items, in bytes.
     Bytes(u64),
     /// Their number.
     Items(u64),
-    /// Their age, in microseconds.
-    Age(u64),
+    /// Their age.
+    Age(Duration),
 }
 
 /// Decides which items exceed the limits.
 #[derive(Debug)]
 pub(super) struct OutboxRetention {
-    limits: &'static [Keep],
+    limits: Vec<Keep>,
     /// The sizes of consecutive items from the first that is kept, and their sum.
     sizes: VecDeque<u32>,
     bytes: u64,
@@ -50,25 +48,25 @@ pub(super) struct OutboxRetention {
 }
 
 impl OutboxRetention {
-    pub(super) fn new(limits: &'static [Keep]) -> Self {
-        let limits = if limits.is_empty() { &[DEFAULT] } else { limits };
+    pub(super) fn new(limits: &[Keep]) -> Self {
+        let limits = if limits.is_empty() { vec![DEFAULT] } else { limits.to_vec() };
         Self { limits, sizes: VecDeque::new(), bytes: 0, measured: Offset::START }
     }
 
     /// Measures some of the new items. Returns false if more are left.
-    fn measure<T: StateMachineMessage>(&mut self, outbox: &Outbox<T>) -> bool {
+    fn measure<T: OutboxItem>(&mut self, outbox: &Outbox<T>) -> bool {
         if !self.limits.iter().any(|limit| matches!(limit, Keep::Bytes(_))) {
             return true;
         }
         let kept = outbox.count_until(self.measured);
         if kept > self.sizes.len() || outbox.offset_after(kept) != self.measured {
             // The state was replaced, or trimmed beyond the measured items.
-            *self = Self { measured: outbox.trimmed(), ..Self::new(self.limits) };
+            *self = Self { measured: outbox.trimmed(), ..Self::new(&self.limits) };
         }
         let dropped = self.sizes.drain(..self.sizes.len().saturating_sub(kept));
         self.bytes -= dropped.map(u64::from).sum::<u64>();
         for (offset, item) in outbox.after(self.measured).take(MEASURED_AT_ONCE) {
-            let size = u32::try_from(encoded_len(item) as u64 + ITEM_BYTES).unwrap_or(u32::MAX);
+            let size = u32::try_from(item.encoded_len() as u64 + ITEM_BYTES).unwrap_or(u32::MAX);
             self.sizes.push_back(size);
             (self.bytes, self.measured) = (self.bytes + u64::from(size), offset);
         }
@@ -80,7 +78,7 @@ impl OutboxRetention {
     fn due<T: Clone>(&self, outbox: &Outbox<T>, now_us: u64) -> (Offset, Option<u64>) {
         let (mut until, mut next_us) = (outbox.trimmed(), None);
         let with_slack = |limit: u64| limit.saturating_add(limit / SLACK);
-        for limit in self.limits {
+        for limit in &self.limits {
             match *limit {
                 Keep::Bytes(limit) if self.bytes > with_slack(limit) => {
                     let mut left = self.bytes;
@@ -94,6 +92,7 @@ impl OutboxRetention {
                     until = until.max(outbox.offset_after(outbox.len() - limit as usize));
                 }
                 Keep::Age(age) => {
+                    let age = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
                     // Items that no command has pushed have no time, and go with the first that has one.
                     let Some((oldest, _)) = outbox.after(outbox.last_before(1)).next() else {
                         continue;
@@ -111,29 +110,28 @@ impl OutboxRetention {
     }
 }
 
-pub(super) struct Trimmer<T> {
+pub(super) struct Trimmer<T: Clone> {
     core: Arc<MemberState>,
     applied: watch::Receiver<LogEndTracker>,
-    source: OutboxSource,
+    source: OutboxSource<T>,
     retention: OutboxRetention,
-    item: PhantomData<T>,
 }
 
-impl<T> Trimmer<T> {
+impl<T: Clone> Trimmer<T> {
     pub(super) fn new(
         core: Arc<MemberState>,
-        source: OutboxSource,
+        source: OutboxSource<T>,
         retention: OutboxRetention,
     ) -> Self {
         let applied = core.applied_watch().subscribe();
-        Self { core, applied, source, retention, item: PhantomData }
+        Self { core, applied, source, retention }
     }
 }
 
-impl<T: StateMachineMessage> Schedule for Trimmer<T> {
+impl<T: OutboxItem> Schedule for Trimmer<T> {
     async fn run_due(&mut self) -> Option<Duration> {
         self.applied.mark_unchanged();
-        let outbox = self.source.with(Outbox::<T>::clone);
+        let outbox = (self.source.current)();
         while !self.retention.measure(&outbox) {
             tokio::task::yield_now().await;
         }
@@ -142,7 +140,7 @@ impl<T: StateMachineMessage> Schedule for Trimmer<T> {
         if until == outbox.trimmed() {
             return next_us.map(|at| Duration::from_micros(at.saturating_sub(now_us) + 1));
         }
-        let command = OutboxCommand::encode(self.source.names[0], OutboxOperation::Trim { until });
+        let command = self.source.address.command(&OutboxOperation::Trim { until });
         Some(log_timer(&self.core, &command, None).await.map_or_else(|pause| pause, |_| INTERVAL))
     }
 
@@ -159,7 +157,7 @@ mod tests {
 
     /// Pushes items of 10 bytes, at one a second, and trims as a leader does. Returns the least and the
     /// most items that were kept after the first trim.
-    fn kept_range(limits: &'static [Keep]) -> (usize, usize) {
+    fn kept_range(limits: &[Keep]) -> (usize, usize) {
         let (mut outbox, mut retention) = (Outbox::default(), OutboxRetention::new(limits));
         let mut kept = Vec::new();
         for now_us in (1..=1000).map(|second| second * 1_000_000) {
@@ -177,7 +175,7 @@ mod tests {
     fn outbox_keeps_its_limit_and_at_most_a_sixteenth_more() {
         assert_eq!(kept_range(&[Keep::Items(160)]), (160, 170));
         assert_eq!(kept_range(&[Keep::Bytes(1600)]), (160, 170));
-        assert_eq!(kept_range(&[Keep::Age(160_000_000)]), (161, 171));
+        assert_eq!(kept_range(&[Keep::Age(Duration::from_secs(160))]), (161, 171));
         assert_eq!(kept_range(&[Keep::Bytes(1600), Keep::Items(5)]), (5, 5));
     }
 

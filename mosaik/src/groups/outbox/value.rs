@@ -1,6 +1,6 @@
 //! The outbox as a value: items with offsets, and the cursors of named subscribers.
 
-use std::fmt;
+use std::{cmp::Ordering, fmt, str::FromStr};
 
 use chrono::{DateTime, Utc};
 use imbl::{OrdMap, Vector};
@@ -22,7 +22,7 @@ pub(super) const MAX_NAME_BYTES: usize = 256;
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Offset {
-    pub(super) time_us: u64,
+    pub(crate) time_us: u64,
     pub(super) sequence: u64,
 }
 
@@ -47,6 +47,22 @@ impl Offset {
 impl fmt::Display for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.time_us, self.sequence)
+    }
+}
+
+/// The text is no [`Offset`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("an offset is two numbers with a hyphen between them, such as `1798368000000000-7`")]
+#[non_exhaustive]
+pub struct ParseOffsetError;
+
+impl FromStr for Offset {
+    type Err = ParseOffsetError;
+
+    fn from_str(text: &str) -> Result<Self, ParseOffsetError> {
+        let (time_us, sequence) = text.trim().split_once('-').ok_or(ParseOffsetError)?;
+        let numbers = time_us.parse().ok().zip(sequence.parse().ok());
+        numbers.map(|(time_us, sequence)| Self { time_us, sequence }).ok_or(ParseOffsetError)
     }
 }
 
@@ -82,6 +98,16 @@ struct SubscriberCursor {
     holder: u64,
 }
 
+/// The state of one subscription's claim to a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ClaimStatus {
+    Held,
+    /// A later subscription has taken the name.
+    Displaced,
+    /// The claim is not applied yet, the name was removed, or the state was replaced.
+    Unclaimed,
+}
+
 impl<T: Clone> Default for Outbox<T> {
     fn default() -> Self {
         Self { items: Vector::new(), trimmed: Offset::START, subscribers: OrdMap::new(), now_us: 0 }
@@ -91,7 +117,13 @@ impl<T: Clone> Default for Outbox<T> {
 impl<T: Clone> Outbox<T> {
     /// Appends an item.
     pub fn push(&mut self, item: T) {
-        self.items.push_back((self.now_us.max(self.end().time_us), item));
+        self.push_at(self.now_us, item);
+    }
+
+    pub(crate) fn push_at(&mut self, time_us: u64, item: T) -> Offset {
+        let time_us = time_us.max(self.items.back().map_or(self.trimmed.time_us, |last| last.0));
+        self.items.push_back((time_us, item));
+        Offset { time_us, sequence: self.sequence_at(self.len() - 1) }
     }
 
     /// Returns the offset of the last item that was pushed; [`Offset::START`] before the first.
@@ -113,7 +145,7 @@ impl<T: Clone> Outbox<T> {
     }
 
     /// Iterates over the items that are kept, oldest first.
-    pub fn iter(&self) -> impl Iterator<Item = (Offset, &T)> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (Offset, &T)> {
         self.after(Offset::START)
     }
 
@@ -134,9 +166,17 @@ impl<T: Clone> Outbox<T> {
         Outbox { items, trimmed, subscribers, now_us }
     }
 
+    /// Returns the cursors and the position before the first item, as an outbox of any type.
+    pub(crate) fn without_items<U: Clone>(&self) -> Outbox<U> {
+        Outbox { trimmed: self.trimmed, subscribers: self.subscribers.clone(), ..Outbox::default() }
+    }
+
     fn offset_at(&self, position: usize) -> Offset {
-        let sequence = self.trimmed.sequence.saturating_add(position as u64 + 1);
-        Offset { time_us: self.items[position].0, sequence }
+        Offset { time_us: self.items[position].0, sequence: self.sequence_at(position) }
+    }
+
+    fn sequence_at(&self, position: usize) -> u64 {
+        self.trimmed.sequence.saturating_add(position as u64 + 1)
     }
 
     /// Returns the number of kept items at or before an offset.
@@ -149,11 +189,14 @@ impl<T: Clone> Outbox<T> {
         low
     }
 
-    pub(super) fn after(&self, offset: Offset) -> impl Iterator<Item = (Offset, &T)> {
-        (self.count_until(offset)..self.len()).map(|at| (self.offset_at(at), &self.items[at].1))
+    pub(super) fn after(&self, offset: Offset) -> impl DoubleEndedIterator<Item = (Offset, &T)> {
+        (self.count_until(offset)..self.len()).map(|at| {
+            let (time_us, item) = &self.items[at];
+            (Offset { time_us: *time_us, sequence: self.sequence_at(at) }, item)
+        })
     }
 
-    pub(super) fn trimmed(&self) -> Offset {
+    pub(crate) fn trimmed(&self) -> Offset {
         self.trimmed
     }
 
@@ -174,9 +217,12 @@ impl<T: Clone> Outbox<T> {
         count.checked_sub(1).map_or(self.trimmed, |last| self.offset_at(last))
     }
 
-    /// Returns true if a later subscription has taken the name.
-    pub(super) fn is_displaced(&self, name: &str, holder: u64) -> bool {
-        self.subscribers.get(name).is_some_and(|cursor| cursor.holder > holder)
+    pub(super) fn claim_status(&self, name: &str, holder: u64) -> ClaimStatus {
+        match self.subscribers.get(name).map(|cursor| cursor.holder.cmp(&holder)) {
+            Some(Ordering::Equal) => ClaimStatus::Held,
+            Some(Ordering::Greater) => ClaimStatus::Displaced,
+            Some(Ordering::Less) | None => ClaimStatus::Unclaimed,
+        }
     }
 
     pub(super) fn set_time(&mut self, now_us: u64) {
@@ -190,7 +236,7 @@ impl<T: Clone> Outbox<T> {
         }
     }
 
-    pub(super) fn apply(&mut self, operation: OutboxOperation, now_us: u64) -> OutboxResponse {
+    pub(crate) fn apply(&mut self, operation: OutboxOperation, now_us: u64) -> OutboxResponse {
         match operation {
             OutboxOperation::Claim { name } => {
                 let is_full =
@@ -206,12 +252,13 @@ impl<T: Clone> Outbox<T> {
                 return OutboxResponse::Claimed { done, holder };
             }
             OutboxOperation::Done { name, holder, offset } => {
-                // After a restore, the state may have an earlier holder than the live one.
-                match self.subscribers.get_mut(&name).filter(|cursor| cursor.holder <= holder) {
-                    Some(cursor) => {
-                        *cursor = SubscriberCursor { done: cursor.done.max(offset), holder }
+                match self.claim_status(&name, holder) {
+                    ClaimStatus::Held => {
+                        let cursor = self.subscribers.get_mut(&name);
+                        cursor.into_iter().for_each(|it| it.done = it.done.max(offset));
                     }
-                    None => return OutboxResponse::Refused,
+                    ClaimStatus::Displaced => return OutboxResponse::Refused,
+                    ClaimStatus::Unclaimed => return OutboxResponse::Unclaimed,
                 }
             }
             OutboxOperation::Remove { name } => drop(self.subscribers.remove(&name)),
@@ -262,6 +309,13 @@ mod tests {
     }
 
     #[test]
+    fn offset_is_read_as_it_prints() {
+        let offset = pushed_at(&[10, 20]).end();
+        assert_eq!(offset.to_string().parse(), Ok(offset));
+        assert!(["7", "7-", "-7", "a-7"].iter().all(|text| text.parse::<Offset>().is_err()));
+    }
+
+    #[test]
     fn subscriber_that_is_ahead_of_a_restored_state_gets_the_new_items() {
         let mut restored = pushed_at(&[10, 20]);
         let seen = pushed_at(&[10, 20, 30, 40]).end();
@@ -301,7 +355,10 @@ mod tests {
         let mut outbox = pushed_at(&[10, 20]);
         let (offset, name) = (outbox.offset_after(1), || "mailer".to_owned());
         let [(_, first), (_, second)] = [(); 2].map(|()| claim(&mut outbox, "mailer"));
-        assert_eq!([first, second].map(|it| outbox.is_displaced("mailer", it)), [true, false]);
+        assert_eq!(
+            [first, second, second + 1].map(|it| outbox.claim_status("mailer", it)),
+            [ClaimStatus::Displaced, ClaimStatus::Held, ClaimStatus::Unclaimed]
+        );
         let refused = OutboxOperation::Done { name: name(), holder: first, offset: outbox.end() };
         assert_eq!(outbox.apply(refused, 0), OutboxResponse::Refused);
         outbox.apply(OutboxOperation::Done { name: name(), holder: second, offset }, 0);

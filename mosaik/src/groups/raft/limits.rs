@@ -74,6 +74,9 @@ pub(crate) struct RaftLimits {
     pub(crate) snapshot_every: u64,
     /// After this many bytes of log, a snapshot is made even if `snapshot_every` is not reached.
     pub(crate) snapshot_bytes: usize,
+    /// True if a snapshot also waits until the log has half the size of the previous one. The cost for
+    /// a command then does not grow with the state.
+    pub(crate) spaces_snapshots: bool,
     /// The most entries kept from before a snapshot. A member that needs older ones gets the
     /// snapshot.
     pub(crate) keep_entries: u64,
@@ -100,6 +103,7 @@ impl Default for RaftLimits {
         Self {
             snapshot_every: 20_000,
             snapshot_bytes: 64 << 20,
+            spaces_snapshots: false,
             keep_entries: 2_000,
             keep_bytes: 16 << 20,
             lag_entries: 20_000,

@@ -85,10 +85,11 @@ impl SinceSnapshot {
         self.bytes = self.bytes.saturating_add(content_len(entry));
     }
 
-    fn is_due(&self, limits: &RaftLimits) -> bool {
-        self.commands.max(self.entries) >= limits.snapshot_every
-            || self.bytes >= limits.snapshot_bytes
-            || self.is_replaced
+    /// `last_len` returns the size of the previous snapshot.
+    fn is_due(&self, limits: &RaftLimits, last_len: impl FnOnce() -> usize) -> bool {
+        let is_long = self.commands.max(self.entries) >= limits.snapshot_every
+            || self.bytes >= limits.snapshot_bytes;
+        self.is_replaced || is_long && !(limits.spaces_snapshots && self.bytes < last_len() / 2)
     }
 }
 
@@ -174,7 +175,8 @@ impl Machine {
     }
 
     fn snapshot_if_due(&mut self) {
-        if self.since.is_due(&self.limits) {
+        let last_len = || self.current.get().map_or(0, |last| last.snapshot.bytes.len());
+        if self.since.is_due(&self.limits, last_len) {
             self.begin_snapshot();
         }
     }

@@ -113,6 +113,10 @@ impl KeyTable {
         response: &MachineResponse,
         now_us: u64,
     ) {
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsKeys) {
+            return;
+        }
         if matches!(response, MachineResponse::Applied(_) | MachineResponse::Unencodable) {
             let (expires_us, call) = (now_us.saturating_add(key.keep_us), call.to_vec().into());
             self.insert(key.digest, KeyRecord { expires_us, call, response: response.clone() });

@@ -23,7 +23,6 @@ use crate::{
         index::{Cursor, Index, Term},
         machine::{ApplyContext, ErasedMachine, FrozenMachine},
         member::IncarnationId,
-        outbox::command::OutboxCommand,
     },
     id::{GroupId, NetworkId, PeerId},
     schema::sealed::ZoneLabel,
@@ -238,12 +237,10 @@ impl Replica {
         refusal.map(|it| self.replacement = Some(StateReplacement::Refused(it))).is_some()
     }
 
-    /// Ends the time in which a backup may be restored, unless only subscribers call.
+    /// Ends the time in which a backup may be restored, unless all calls are background ones.
     fn begin_commands(&mut self, runs: Runs<'_>) {
         let mut commands = runs.flat_map(|run| run.calls).flatten();
-        if !self.status.origin.has_commands
-            && commands.any(|it| OutboxCommand::decode(it).is_none())
-        {
+        if !self.status.origin.has_commands && commands.any(|it| !self.machine.is_background(it)) {
             self.end_restoring();
         }
     }

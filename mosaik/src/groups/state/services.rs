@@ -33,6 +33,10 @@ impl ServiceState {
 
     /// Returns false if the timer has run in this period or a later one.
     pub(super) fn begin_period(&mut self, TimerPeriod { timer, start_us }: TimerPeriod) -> bool {
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::RepeatsPeriods) {
+            return true;
+        }
         if self.periods.get(&timer).is_some_and(|last| *last >= start_us) {
             return false;
         }

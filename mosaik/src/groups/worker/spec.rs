@@ -89,7 +89,11 @@ pub(super) fn patience(config: &GroupConfig) -> u32 {
 }
 
 pub(super) fn limits(config: &GroupConfig) -> RaftLimits {
-    RaftLimits { snapshot_every: config.snapshot_every(), ..RaftLimits::default() }
+    RaftLimits {
+        snapshot_every: config.snapshot_every(),
+        spaces_snapshots: config.has_outbox,
+        ..RaftLimits::default()
+    }
 }
 
 pub(super) fn bonds(

@@ -168,7 +168,7 @@ impl CollectionView {
     }
 
     /// Writes an entry to the selected field, and returns the new version. `entry` has a value for
-    /// each column; for a vector or a work queue only the element, which is appended.
+    /// each column; for a vector, a work queue or a topic only the element, which is appended.
     ///
     /// # Errors
     /// [`InspectError::Field`], [`InspectError::Columns`] and [`InspectError::Shape`] if the entry
@@ -177,7 +177,7 @@ impl CollectionView {
     /// [`CollectionView::read`].
     pub async fn put(&self, entry: &[DynamicValue]) -> Result<u64> {
         let (field, report) = self.field()?;
-        let is_appended = matches!(&*report.kind, "vec" | "work queue");
+        let is_appended = matches!(&*report.kind, "vec" | "work queue" | "topic");
         let columns = &report.columns[if is_appended { report.columns.len() - 1 } else { 0 }..];
         if columns.len() != entry.len() {
             return Err(InspectError::Columns(columns.iter().map(|it| it.role.clone()).collect()));

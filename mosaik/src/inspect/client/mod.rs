@@ -3,6 +3,7 @@
 mod collection;
 mod link;
 mod operations;
+mod services;
 mod values;
 
 use std::time::Duration;
@@ -20,6 +21,7 @@ pub use self::{
     },
     link::{LinkSpeed, Pong},
     operations::{BackupProgress, BackupStage},
+    services::{GroupCall, OutboxItems},
     values::{TapMode, TappedDatums},
 };
 use super::{
@@ -221,9 +223,12 @@ async fn request_remote(
     link: Link,
     request: &InspectRequest,
 ) -> Result<(InspectResponse, LaterResponses)> {
-    use InspectRequest::{Download, Operate, Read, Tap};
+    use InspectRequest::{Download, Operate, Read, Tap, TapOutbox};
     let (first, mut exchange) = send(&link, request).await?;
-    if !matches!(request, Tap { .. } | Read { follows: true, .. } | Download(_) | Operate { .. }) {
+    if !matches!(
+        request,
+        Tap { .. } | TapOutbox { .. } | Read { follows: true, .. } | Download(_) | Operate { .. }
+    ) {
         exchange.conclude();
         return Ok((first, stream::empty().boxed()));
     }

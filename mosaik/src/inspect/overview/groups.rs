@@ -12,7 +12,7 @@ use crate::{
     discovery::Catalog,
     groups::majority::majority,
     id::{GroupId, PeerId},
-    inspect::{MemberReport, Survey},
+    inspect::{MemberReport, ServicesReport, Survey},
 };
 
 /// One group or collection, as its leader sees it, or else its most advanced member.
@@ -50,6 +50,8 @@ pub struct GroupOverview {
     pub reasons: BTreeMap<PeerId, String>,
     /// The version in which it works; `None` if [no member knows it](MemberReport::upgrade).
     pub upgrade: Option<UpgradeOverview>,
+    /// Its services; `None` if none is in use.
+    pub services: Option<ServicesReport>,
 }
 
 /// The condition of a group.
@@ -296,6 +298,7 @@ impl<'a> GroupReports<'a> {
             votes: best.map_or(0, |it| it.voters.len()),
             tolerated_failures: best.filter(|_| is_online).map(|it| tolerated(it, &members)),
             upgrade: self.upgrade(&members),
+            services: best.and_then(|it| it.services.clone()),
             members,
             reasons,
         }

@@ -1,4 +1,4 @@
-//! The responses to a tap of a stream, and to a read or a watch of a collection.
+//! The responses to a tap of a stream or an outbox, and to a read or a watch of a collection.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,9 @@ use tokio::time::sleep;
 
 use super::{Feed, InspectServer, access::OperatorAccess};
 use crate::{
-    groups::{ChangeCursor, CollectionContent, EncodedChange, Index, MemberState, RowFilter},
+    groups::{
+        ChangeCursor, CollectionContent, EncodedChange, Index, MemberState, Offset, RowFilter,
+    },
     id::{PeerId, StreamId},
     inspect::{
         InspectRefusal,
@@ -26,6 +28,27 @@ const RESEND_PAUSE: Duration = Duration::from_millis(500);
 /// The last response of a feed whose stream or collection has ended.
 fn gone() -> Feed {
     stream::iter([InspectResponse::Refused(InspectRefusal::NotFound)]).boxed()
+}
+
+pub(super) fn tap_outbox(
+    member: &MemberState,
+    name: &str,
+    after: Option<Offset>,
+) -> Result<(InspectResponse, Feed), InspectRefusal> {
+    if member.config().zone.is_some() {
+        return Err(InspectRefusal::InTrustZone);
+    }
+    let outbox = member.outboxes().into_iter().find(|outbox| outbox.name() == name);
+    let outbox = outbox.ok_or(InspectRefusal::NotFound)?;
+    let first = InspectResponse::Tapped(Some(Box::new((*outbox.schema()).clone())));
+    let batches = stream::unfold((outbox, after), |(outbox, after)| async move {
+        sleep(PAUSE).await;
+        let batch = outbox.read_encoded(after).await?;
+        let after = batch.items.last().map_or(batch.after, |(offset, _)| *offset);
+        Some((InspectResponse::OutboxItems(batch), (outbox, Some(after))))
+    });
+    let offline = InspectRefusal::Failed("the member is offline".into());
+    Ok((first, batches.chain(stream::iter([InspectResponse::Refused(offline)])).boxed()))
 }
 
 impl InspectServer {

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     discovery::Discovery,
     functions::Functions,
-    groups::Groups,
+    groups::{Groups, clients::CallTypes},
     id::PeerId,
     schema::declaration::{Declarations, SchemaChoice},
     streams::Streams,
@@ -116,9 +116,9 @@ impl InspectServer {
             Err(reason) => return exchange.respond(Err(reason), Instant::now()).await,
         };
         let share = match request {
-            InspectRequest::Tap { .. } | InspectRequest::Read { follows: true, .. } => {
-                Some(&self.feeds)
-            }
+            InspectRequest::Tap { .. }
+            | InspectRequest::TapOutbox { .. }
+            | InspectRequest::Read { follows: true, .. } => Some(&self.feeds),
             InspectRequest::Download(_)
             | InspectRequest::Upload
             | InspectRequest::Operate {
@@ -182,6 +182,19 @@ impl InspectServer {
             }
             InspectRequest::Tap { stream, is_sample } => {
                 return self.tap(operator, stream, is_sample).map(|(it, feed)| (it, Some(feed)));
+            }
+            InspectRequest::CallTypes { group, proof } => {
+                let (member, _) = self.open_member(operator, &group, &proof)?;
+                if member.config().zone.is_some() {
+                    return Err(InspectRefusal::InTrustZone);
+                }
+                let types = CallTypes::of(&member, &self.parts.functions);
+                InspectResponse::CallTypes(types.ok_or(InspectRefusal::NotFound)?.into())
+            }
+            InspectRequest::TapOutbox { group, proof, outbox, after } => {
+                let (member, access) = self.open_member(operator, &group, &proof)?;
+                let (first, feed) = feeds::tap_outbox(&member, &outbox, after)?;
+                return Ok((first, Some(access.guard(feed))));
             }
             InspectRequest::Read { group, proof, filter, follows } => {
                 let (member, access) = self.open_member(operator, &group, &proof)?;

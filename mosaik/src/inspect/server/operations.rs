@@ -7,7 +7,7 @@ use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
 use tokio::{
     io::{AsyncReadExt, DuplexStream},
     sync::watch,
-    time::{Instant, timeout},
+    time::timeout,
 };
 
 use super::Feed;
@@ -129,19 +129,12 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
     let command = member.tasks().blocking("inspect.write", encode).await;
     let command = command.ok_or_else(|| failed("its type panics at the value"))?.map_err(failed)?;
     let call = member.submit(EncodedCall::One(command.encoded), Kind::Execute);
-    let started = Instant::now();
-    let (id, mut outcome) =
-        match member.outcome_of(call.map_err(|_| too_large())?, Kind::Execute).await {
-            Ok(resolved) => resolved,
-            Err(CallAbort::QueueFull) => return Err(InspectRefusal::Busy),
-            Err(CallAbort::Ended) => return Err(failed(OperateError::GroupTerminated)),
-        };
-    // An operator cannot safely repeat a write, so it is awaited beyond the group's own timeout.
-    while matches!(outcome, CallOutcome::Timeout) && started.elapsed() < WRITE_TIMEOUT {
-        let Some(resumed) = member.queue().resume(id, Kind::Execute, member.limit()) else { break };
-        (_, outcome) =
-            resumed.outcome().await.ok_or_else(|| failed(OperateError::GroupTerminated))?;
-    }
+    let outcome =
+        member.outcome_within(call.map_err(|_| too_large())?, Kind::Execute, WRITE_TIMEOUT);
+    let outcome = outcome.await.map_err(|abort| match abort {
+        CallAbort::QueueFull => InspectRefusal::Busy,
+        CallAbort::Ended => failed(OperateError::GroupTerminated),
+    })?;
     Err(failed(match outcome {
         CallOutcome::Applied { index, reply } => match command.unchanged {
             Some(reason) if reply.as_bytes() == [0] => reason,
@@ -152,9 +145,6 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
             "the members refused it; nothing was written"
         }
-        _ => {
-            member.queue().forget(id);
-            "the collection did not respond in time; it may still be written"
-        }
+        _ => "the collection did not respond in time; it may still be written",
     }))
 }

@@ -43,6 +43,34 @@ impl Schema {
         writer.value(&self.parts().root, value)?;
         Ok(writer.out.freeze())
     }
+
+    /// Encodes the variant with this number of an enum, from the values of its fields in their order.
+    pub(crate) fn encode_variant(&self, number: usize, values: &[DynamicValue]) -> Result<Bytes> {
+        let refusal = |problem: String| ShapeError { path: "arguments".into(), problem };
+        let variant = match self.parts().root {
+            Shape::Named(index) => {
+                match self.parts().types.get(index as usize).map(|it| &it.content) {
+                    Some(Content::Enum(variants)) => variants.get(number),
+                    _ => None,
+                }
+            }
+            _ => None,
+        };
+        let variant = variant.ok_or_else(|| refusal("are not described by the schema".into()))?;
+        let content = match (&variant.content, values) {
+            (VariantContent::Struct(fields), _) if values.len() > fields.len() => {
+                let names = Vec::from_iter(fields.iter().map(|it| it.name.as_str())).join(", ");
+                return Err(refusal(format!("must be at most {}: {names}", fields.len())));
+            }
+            (VariantContent::Struct(fields), _) => DynamicValue::Object(
+                fields.iter().map(|it| it.name.clone()).zip(values.iter().cloned()).collect(),
+            ),
+            (_, []) => DynamicValue::Null,
+            (_, [one]) => one.clone(),
+            (_, all) => DynamicValue::List(all.to_vec()),
+        };
+        self.encode(&DynamicValue::Object(vec![(variant.name.clone(), content)]))
+    }
 }
 
 struct ValueWriter<'a> {

@@ -9,11 +9,6 @@ use super::*;
 use crate::{
     collections::{self, CollectionConfig, Map, Once, Set, UnboundedPriorityQueue, WorkQueue},
     functions::Caller,
-    groups::{
-        self, ApplyContext, GroupKey, Outbox, Quorum, StateMachine,
-        typed::{OutboxField, OutboxType},
-    },
-    schema::{DecodeError, EncodeError},
     tickets::SharedKey,
 };
 
@@ -95,44 +90,9 @@ async fn use_collections(a: &Network, b: &Network) -> Handles {
         Once::<u8>::new(a, "once"),
         UnboundedPriorityQueue::<u8, u8, u8>::new(a, "queue"),
         WorkQueue::<u8>::new(a, "jobs"),
+        collections::Topic::<u8>::new(a, "topic"),
+        collections::Locks::<u8>::new(a, "locks"),
     ))
-}
-
-#[derive(Clone, Default)]
-struct Emitter(Outbox<u8>);
-
-impl StateMachine for Emitter {
-    type Command = u8;
-    type Response = ();
-    type Query = ();
-    type QueryResult = ();
-
-    fn signature(&self) -> crate::UniqueId {
-        "emitter".into()
-    }
-
-    fn apply(&mut self, item: u8, _: &ApplyContext) {
-        self.0.push(item);
-    }
-
-    fn query(&self, (): ()) {}
-
-    fn snapshot(&self) -> Result<bytes::Bytes, EncodeError> {
-        groups::encode_state(&self.0)
-    }
-
-    fn restore(bytes: &[u8]) -> Result<Self, DecodeError> {
-        groups::decode_state(bytes).map(Self)
-    }
-
-    fn __outboxes() -> &'static [OutboxField<Self>] {
-        &[OutboxField {
-            names: &["items"],
-            keep: &[],
-            get: |it| it.0.erase(),
-            get_mut: |it| it.0.erase_mut(),
-        }]
-    }
 }
 
 /// The runtime has one thread, so all samplers publish to the recorder of this one.
@@ -142,8 +102,6 @@ async fn every_metric_of_the_table_is_emitted() {
     let _installed = set_default_local_recorder(&kept);
     let network = NetworkId::random();
     let (a, b) = (node(network).await, node(network).await);
-    let emitter = a.groups().with_key(GroupKey::from_secret("key")).with_quorum(Quorum::Strict(1));
-    let _emitter = emitter.with_state_machine(Emitter::default()).join();
     let work = async {
         b.discovery().sync_with(a.local().addr()).await.unwrap();
         tokio::join!(

@@ -2,20 +2,39 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use mosaik::{
     futures::TryStreamExt,
-    inspect::{DynamicValue, InspectError, PeerRate},
+    groups::GroupKey,
+    inspect::{DynamicValue, GroupCall, GroupOverview, InspectError, PeerRate, Survey},
 };
 
-use crate::{observer::Observer, output::Output, select};
+use crate::{args::KeyArgs, keys::GroupKeys, observer::Observer, output::Output, select};
 
 pub async fn run(
     observer: &Observer,
     function: &str,
     arguments: &[String],
+    once: Option<String>,
+    keys: &KeyArgs,
     out: &Output,
 ) -> anyhow::Result<()> {
+    let survey = observer.survey().await;
+    let overview = observer.overview_with_notes(&survey, out);
+    let functions = overview.functions.iter();
+    let it =
+        select::one("function", function, functions, |it| (it.id.to_string(), it.name.clone()));
+    if let (Err(_), Ok(group)) = (&it, select::group(&overview, function)) {
+        ensure!(!group.is_collection, "{function} is a collection; use `get`, `put` and `del`");
+        let (method, arguments) = arguments.split_first().context("name a method of the group")?;
+        let arguments = arguments.iter().map(|it| select::value(it)).collect::<Result<_, _>>()?;
+        let mut call = GroupCall::new(method, arguments);
+        (call.once, call.timeout) = (once.map(Into::into), observer.wait);
+        return call_group(observer, &survey, group, &GroupKeys::read(keys, out)?, &call, out)
+            .await;
+    }
+    let it = it?;
+    ensure!(once.is_none(), "--once is for the commands of a group, and {function} is a function");
     let request = match arguments {
         [] => DynamicValue::Null,
         [one] => select::value(one)?,
@@ -23,10 +42,6 @@ pub async fn run(
             DynamicValue::List(all.iter().map(|it| select::value(it)).collect::<Result<_, _>>()?)
         }
     };
-    let survey = observer.survey().await;
-    let functions = observer.overview_with_notes(&survey, out).functions;
-    let it =
-        select::one("function", function, functions, |it| (it.id.to_string(), it.name.clone()))?;
     // One handler stands for each version of the function's types.
     let version = |handler: &PeerRate| {
         let mut served = survey.response(&handler.peer)?.ok()?.handlers.iter();
@@ -55,4 +70,20 @@ pub async fn run(
         }
     }
     bail!(misfits.join("; "))
+}
+
+async fn call_group(
+    observer: &Observer,
+    survey: &Survey,
+    group: &GroupOverview,
+    keys: &GroupKeys,
+    call: &GroupCall,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let (member, inspector) =
+        (select::operated_member(observer, survey, group, None)?, observer.inspector());
+    let request =
+        async |key| inspector.call_group(member, group.id, &GroupKey::new(key), call).await;
+    let response = keys.try_each(group, request).await?;
+    Ok(out.either(&response, || out.line(&response))?)
 }

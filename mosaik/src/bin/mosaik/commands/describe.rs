@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, io};
 use anyhow::{Context, anyhow};
 use mosaik::{
     PeerId,
-    inspect::{Declaration, MemberReport, NodeReport, TypeReport, UpgradeOverview},
+    inspect::{
+        Declaration, MemberReport, NodeReport, OutboxReport, ServicesReport, TypeReport,
+        UpgradeOverview,
+    },
     primitives::ShortFmtExt,
 };
 use serde_json::json;
@@ -141,7 +144,24 @@ fn fields(it: &MemberReport, out: &Output) -> io::Result<()> {
         let role = if field.name.is_empty() { "entries" } else { &field.name };
         detail(role, &format!("{} of {} ({columns})", field.kind, field.len), out)?;
     }
-    definitions(it.fields.iter().flat_map(|field| &field.columns), out)
+    definitions(it.fields.iter().flat_map(|field| &field.columns), out)?;
+    it.services.iter().try_for_each(|it| services(it, out))
+}
+
+fn services(it: &ServicesReport, out: &Output) -> io::Result<()> {
+    let (requests, keys) = (it.client_requests, it.keys);
+    detail("clients", &format!("requests: {requests}, keys of once: {keys}"), out)?;
+    for (name, due) in &it.timers {
+        let due = due.map_or("no deadline".into(), |due| format!("due {due}"));
+        detail("timer", &format!("{name}: {due}"), out)?;
+    }
+    for OutboxReport { name, len, subscribers, lags, .. } in &it.outboxes {
+        let name = if name.is_empty() { String::new() } else { format!("{name}; ") };
+        detail("outbox", &format!("{name}items: {len}, subscribers: {subscribers}"), out)?;
+        lags.iter()
+            .try_for_each(|(name, lag)| detail("", &format!("{name}: {lag} behind"), out))?;
+    }
+    Ok(())
 }
 
 fn declaration(verb: &str, it: &Declaration, state: &str, out: &Output) -> io::Result<()> {

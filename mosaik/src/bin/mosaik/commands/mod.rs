@@ -8,6 +8,7 @@ mod describe;
 mod entries;
 mod groups;
 mod members;
+mod outbox;
 mod peers;
 mod status;
 mod streams;
@@ -47,8 +48,9 @@ pub async fn run(
         Subcommand::Topology { format } => topology::run(observer, format, out).await,
         Subcommand::Ping { peer, count } => peers::ping(observer, peer, count, out).await,
         Subcommand::Streams => streams::run(observer, out).await,
-        Subcommand::Tap { stream, from, count, subscribe } => {
-            tap::run(observer, &stream, tap::TapOptions { from, count, subscribe }, out).await
+        Subcommand::Tap { stream, from, count, subscribe, outbox } => {
+            tap::run(observer, &stream, tap::TapOptions { from, count, subscribe, outbox }, out)
+                .await
         }
         Subcommand::Groups { change: None } => groups::list_all(observer, out).await,
         Subcommand::Groups { change: Some(change) } => groups::change(observer, change, out).await,
@@ -61,8 +63,8 @@ pub async fn run(
         Subcommand::Backup { args, local } => backup::backup(observer, &args, local, out).await,
         Subcommand::Restore(args) => backup::restore(observer, &args, out).await,
         Subcommand::Remove { peer, keys } => members::remove(observer, &peer, &keys, out).await,
-        Subcommand::Call { function, arguments } => {
-            call::run(observer, &function, &arguments, out).await
+        Subcommand::Call { function, arguments, once, keys } => {
+            call::run(observer, &function, &arguments, once, &keys, out).await
         }
         Subcommand::Bench { peer: Some(peer), span, .. } => {
             bench::link(observer, &peer, span, out).await

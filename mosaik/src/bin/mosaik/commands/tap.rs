@@ -19,7 +19,9 @@ use tokio::{
     time::interval,
 };
 
+use super::outbox;
 use crate::{
+    args::OutboxArgs,
     observer::Observer,
     output::{Output, Tone},
     select,
@@ -33,6 +35,7 @@ pub struct TapOptions {
     pub from: Option<String>,
     pub count: Option<u64>,
     pub subscribe: bool,
+    pub outbox: OutboxArgs,
 }
 
 /// A line of `--json`.
@@ -58,8 +61,22 @@ pub async fn run(
     out: &Output,
 ) -> anyhow::Result<()> {
     let survey = observer.survey().await;
-    let streams = observer.overview_with_notes(&survey, out).streams;
-    let stream = select::one("stream", stream, streams, |it| (it.id.to_string(), it.name.clone()))?;
+    let (overview, name) = (observer.overview_with_notes(&survey, out), stream);
+    let left = options.count.unwrap_or(u64::MAX);
+    let stream =
+        select::one("stream", name, &overview.streams, |it| (it.id.to_string(), it.name.clone()));
+    if options.outbox.field.is_some() || options.outbox.after.is_some() || stream.is_err() {
+        match select::group(&overview, name) {
+            Ok(group) if options.from.is_none() && !options.subscribe => {
+                return outbox::tap(observer, &survey, group, &options.outbox, left, out).await;
+            }
+            _ => ensure!(
+                stream.is_err(),
+                "--field and --after are for outboxes and topics, and {name} is a stream"
+            ),
+        }
+    }
+    let stream = stream?;
     let mut declared = survey.reports().flat_map(|(_, report)| report.streams());
     ensure!(
         !declared.any(|it| it.id == stream.id && it.zone.is_some()),
@@ -67,7 +84,6 @@ pub async fn run(
     );
     let producers = stream.producers.iter().map(|it| it.peer);
     let from = options.from.map(|it| select::peer_among(observer, "producer", &it, producers));
-    let left = options.count.unwrap_or(u64::MAX);
     let mut tap = StreamTap { observer, out, stream: stream.id, from: from.transpose()?, left };
     if stream.producers.is_empty() {
         out.note("the stream has no producer; waiting for one");

@@ -10,6 +10,7 @@ use crate::{
     collections::{
         cell::CellKind,
         fuzzing::{CommandSamples, Tree},
+        locks::LockKind,
         map::MapKind,
         once::OnceKind,
         queue::QueueKind,
@@ -20,6 +21,7 @@ use crate::{
             transaction::{self, RecordedStep, digest},
             wire::TRANSACTION,
         },
+        topic::TopicKind,
         vec::VecKind,
         wire::CommandReader,
         work::WorkKind,
@@ -45,7 +47,7 @@ const fn field<K: CollectionKind>(name: &'static str) -> FieldSpec {
 }
 
 /// The samples' strings are read as `Vec<u8>`, which can be widened.
-const OLD: [FieldSpec; 7] = [
+const OLD: [FieldSpec; 9] = [
     field::<MapKind<String, u16>>("map"),
     field::<SetKind<u64>>("set"),
     field::<VecKind<Tree>>("vec"),
@@ -53,10 +55,12 @@ const OLD: [FieldSpec; 7] = [
     field::<OnceKind<Vec<u8>>>("once"),
     field::<QueueKind<i32, String, u16, 3>>("queue"),
     field::<WorkKind<Vec<u8>>>("work"),
+    field::<TopicKind<Vec<u8>>>("topic"),
+    field::<LockKind<String>>("locks"),
 ];
 
 /// Each value has another encoding, and each field another number.
-const NEW: [FieldSpec; 8] = [
+const NEW: [FieldSpec; 12] = [
     field::<WorkKind<Vec<i16>>>("work"),
     field::<MapKind<String, i32>>("map"),
     field::<SetKind<u64>>("set"),
@@ -65,6 +69,10 @@ const NEW: [FieldSpec; 8] = [
     field::<OnceKind<Vec<i16>>>("once"),
     field::<QueueKind<i32, String, i32, 3>>("queue"),
     field::<WorkKind<String>>("added"),
+    field::<TopicKind<Vec<i16>>>("topic"),
+    field::<LockKind<String>>("locks"),
+    field::<TopicKind<String>>("added topic"),
+    field::<LockKind<String>>("added locks"),
 ];
 
 struct Versions {
@@ -86,7 +94,7 @@ fn member(fields: &[FieldSpec]) -> Member {
 }
 
 /// Returns, for each old field, the command that fills it and then its samples.
-fn samples() -> [Vec<BytesMut>; 7] {
+fn samples() -> [Vec<BytesMut>; 9] {
     fn of<K: CommandSamples>() -> Vec<BytesMut> {
         [K::begin()].into_iter().chain(K::samples()).map(|it| it.bytes().into()).collect()
     }
@@ -98,6 +106,8 @@ fn samples() -> [Vec<BytesMut>; 7] {
         of::<OnceKind<String>>(),
         of::<QueueKind<i32, String, u16, 3>>(),
         of::<WorkKind<String>>(),
+        of::<TopicKind<String>>(),
+        of::<LockKind<String>>(),
     ]
 }
 

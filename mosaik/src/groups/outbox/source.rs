@@ -1,0 +1,234 @@
+//! Reads an outbox on a member, for subscribers and operators.
+
+use std::{
+    cmp::Reverse,
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+use futures::{FutureExt, future::BoxFuture};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Keep, Offset, Outbox,
+    command::OutboxAddress,
+    trimming::{OutboxRetention, Trimmer},
+    value::ClaimStatus,
+};
+use crate::{
+    groups::{
+        MemberState, StateMachineMessage,
+        clients::{ClientAccess, wait_for_news, wait_until_current},
+        timers::run_on_leader,
+    },
+    schema::{self, Schema, checked_schema_of, sealed},
+};
+
+/// The most items in one read.
+const BATCH_ITEMS: usize = 4096;
+/// The most bytes of items in a peer's read. A larger item goes alone.
+const BATCH_BYTES: usize = 1024 * 1024;
+/// The most subscribers that a report names.
+const MAX_REPORTED: usize = 16;
+
+/// The form in which an outbox keeps its items.
+pub(crate) trait OutboxItem: Clone + Send + Sync + 'static {
+    type Value: StateMachineMessage;
+
+    fn value(&self) -> &Self::Value;
+
+    fn encoded_len(&self) -> usize;
+}
+
+impl<T: StateMachineMessage> OutboxItem for T {
+    type Value = T;
+
+    fn value(&self) -> &T {
+        self
+    }
+
+    fn encoded_len(&self) -> usize {
+        sealed::locally(|| schema::encode(self)).map_or(0, |bytes| bytes.len())
+    }
+}
+
+/// A request for the next items. It evolves as the request of any function does.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct OutboxRead {
+    /// `None` asks only for the current end.
+    pub(super) after: Option<Offset>,
+    /// The subscriber's name, and its number as the holder of that.
+    pub(super) holder: Option<(String, u64)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OutboxBatch<T> {
+    /// The offset after which the items follow.
+    pub(crate) after: Offset,
+    /// The number of trimmed items between the requested offset and that.
+    pub(crate) lost: u64,
+    pub(crate) items: Vec<(Offset, T)>,
+    /// `None` for a subscriber without a name.
+    pub(crate) claim: Option<ClaimStatus>,
+}
+
+/// The state of an outbox or a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OutboxReport {
+    /// The name of its field; empty for a stand-alone topic.
+    pub name: String,
+    /// The number of items that it keeps.
+    pub len: u64,
+    /// The number of its named subscribers.
+    pub subscribers: u64,
+    /// The 16 that are furthest behind, each with the number of items that it has not marked done.
+    pub lags: Vec<(String, u64)>,
+}
+
+/// A member's copy of an outbox, as operators see it.
+pub(crate) trait OutboxContent: Send + Sync {
+    fn name(&self) -> &'static str;
+
+    fn report(&self) -> OutboxReport;
+
+    fn schema(&self) -> Arc<Schema>;
+
+    /// Like [`OutboxSource::read`], with each item encoded.
+    fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>>;
+}
+
+/// A member's copy of one outbox. It does not keep the member alive.
+#[derive(Clone)]
+pub(crate) struct OutboxSource<S: Clone> {
+    core: Weak<MemberState>,
+    /// Its name, and then its aliases.
+    names: Arc<[&'static str]>,
+    pub(super) address: OutboxAddress,
+    pub(super) current: Arc<dyn Fn() -> Outbox<S> + Send + Sync>,
+}
+
+pub(super) fn function_name(outbox: &str) -> String {
+    format!("outbox {outbox}")
+}
+
+impl<S: OutboxItem> OutboxSource<S> {
+    pub(crate) fn new(
+        core: &Arc<MemberState>,
+        names: &[&'static str],
+        address: OutboxAddress,
+        current: impl Fn() -> Outbox<S> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            core: Arc::downgrade(core),
+            names: names.into(),
+            address,
+            current: Arc::new(current),
+        }
+    }
+
+    /// Serves the outbox to clients and operators, and trims it.
+    pub(crate) fn start(self, access: &Arc<ClientAccess>, keep: &[Keep]) {
+        let (Some(core), keep) = (self.core.upgrade(), keep.to_vec()) else { return };
+        for name in &*self.names {
+            let source = self.clone();
+            access.serve(&function_name(name), move |request, _| {
+                let source = source.clone();
+                async move {
+                    // It would drop the fields that its own types lack.
+                    let log = source.core.upgrade()?.formats().log();
+                    log.filter(|log| !log.binding.is_partial)?;
+                    source.read(request, BATCH_BYTES).await
+                }
+            });
+        }
+        core.add_outbox(Arc::new(self.clone()));
+        run_on_leader(&core.clone(), "groups.outbox", move || {
+            Trimmer::new(core.clone(), self.clone(), OutboxRetention::new(&keep))
+        });
+    }
+
+    /// Waits a while for items. Returns `None` if the member is offline, and so may lack some.
+    pub(super) async fn read(
+        &self,
+        OutboxRead { after, holder }: OutboxRead,
+        max_bytes: usize,
+    ) -> Option<OutboxBatch<S::Value>> {
+        let core = self.core.upgrade()?;
+        let claim = |outbox: &Outbox<S>| holder.as_ref().map(|it| outbox.claim_status(&it.0, it.1));
+        if let Some(after) = after {
+            // The claim may be missing only because this member has not applied it yet.
+            if claim(&(self.current)()) == Some(ClaimStatus::Unclaimed) {
+                wait_until_current(&core).await?;
+            }
+            let has_news = || {
+                let outbox = (self.current)();
+                outbox.end() > after || claim(&outbox).is_some_and(|it| it != ClaimStatus::Held)
+            };
+            wait_for_news(&core, has_news).await?;
+        } else {
+            wait_until_current(&core).await?;
+        }
+        let (outbox, mut bytes) = ((self.current)(), 0);
+        let after = after.unwrap_or(outbox.end());
+        #[cfg(any(test, feature = "faults"))]
+        let after = match crate::test_hooks::faults::is_present(
+            crate::test_hooks::faults::Fault::SkipsItems,
+        ) {
+            true => {
+                outbox.after(after).nth(10).and(outbox.after(after).next()).map_or(after, |it| it.0)
+            }
+            false => after,
+        };
+        let fits = |(_, item): &(Offset, &S)| {
+            let is_first = bytes == 0;
+            if max_bytes < usize::MAX {
+                bytes += 1 + item.encoded_len();
+            }
+            is_first || bytes <= max_bytes
+        };
+        let items = outbox.after(after).take(BATCH_ITEMS).take_while(fits);
+        Some(OutboxBatch {
+            after: after.max(outbox.trimmed()),
+            lost: outbox.lost_after(after),
+            items: items.map(|(offset, item)| (offset, item.value().clone())).collect(),
+            claim: claim(&outbox),
+        })
+    }
+}
+
+impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
+    fn name(&self) -> &'static str {
+        self.names[0]
+    }
+
+    fn report(&self) -> OutboxReport {
+        let outbox = (self.current)();
+        let mut lags = Vec::from_iter(outbox.lags());
+        lags.sort_by_key(|(_, lag)| Reverse(*lag));
+        OutboxReport {
+            name: self.name().into(),
+            len: outbox.len() as u64,
+            subscribers: lags.len() as u64,
+            lags: lags
+                .iter()
+                .take(MAX_REPORTED)
+                .map(|(name, lag)| ((*name).into(), *lag))
+                .collect(),
+        }
+    }
+
+    fn schema(&self) -> Arc<Schema> {
+        checked_schema_of::<S::Value>()
+    }
+
+    fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {
+        let encode = |OutboxBatch::<S::Value> { after, lost, items, claim }| {
+            let items = items.iter().map(|(at, it)| Some((*at, schema::encode(it).ok()?)));
+            Some(OutboxBatch { after, lost, items: items.collect::<Option<_>>()?, claim })
+        };
+        self.read(OutboxRead { after, holder: None }, BATCH_BYTES)
+            .map(move |it| encode(it?))
+            .boxed()
+    }
+}

@@ -1,0 +1,102 @@
+//! The commands that call a group and read its outbox.
+
+use chrono::{DateTime, Utc};
+use futures::StreamExt;
+use mosaik::{
+    GroupKey,
+    collections::{CollectionConfig, Locks, Topic},
+    groups::{Outbox, Quorum},
+};
+use mosaik_tests::{lone, secs, unique_name, within};
+use serde_json::{Value, json};
+
+use super::{RunningCommand, as_json, assert_has, fails, observing, succeeds};
+
+#[mosaik::group_state("command.shop", quorum = 1)]
+#[derive(Clone, Default)]
+struct Shop {
+    total: u64,
+    #[outbox]
+    sales: Outbox<(String, u64)>,
+}
+
+#[mosaik::group_state]
+impl Shop {
+    #[serde(alias = "sell")]
+    pub fn sell_item(&mut self, item: String, price: u64, discount: Option<u64>) -> u64 {
+        self.total += price - discount.unwrap_or(0);
+        self.sales.push((item, price));
+        self.total
+    }
+
+    pub fn total(&self) -> u64 {
+        self.total
+    }
+
+    #[timer(at = Some(DateTime::<Utc>::from_timestamp_nanos(i64::MAX)))]
+    fn close(&mut self) {}
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn group_is_called_tapped_and_described() {
+    let name = unique_name();
+    let node = lone(&name).build().await.unwrap();
+    let run = |words: &str| {
+        let mut command = observing(&name, &node, words);
+        command.env("MOSAIK_GROUP_KEY", "shop");
+        command
+    };
+    let shop = Shop::join(&node, GroupKey::from_secret("shop"));
+    within(secs(30), "the shop", shop.when().online()).await;
+
+    for _ in 0..2 {
+        assert_eq!(
+            as_json(&mut run("call command.shop sell_item tea 3 --once first")).await,
+            json!(3)
+        );
+    }
+    assert_eq!(as_json(&mut run("call command.shop sell rum 9 1")).await, json!(11));
+    assert_eq!(succeeds(&mut run("call command.shop total")).await, "11\n");
+    fails(&mut run("call command.shop sell_item tea"), "lacks the field `price`").await;
+    fails(&mut run("call command.shop close"), "there is no method `close`; there are: sell").await;
+    fails(run("call command.shop total").env("MOSAIK_GROUP_KEY", "other"), "not that of the group")
+        .await;
+
+    let first = as_json(&mut run("tap command.shop --after 0-0 --count 1")).await;
+    assert_eq!(first["value"], json!(["tea", 3]));
+    let after = format!("tap command.shop --after {} --json", first["offset"].as_str().unwrap());
+    let mut tap = RunningCommand::start(&mut run(&after));
+    let mut next =
+        async || serde_json::from_str::<Value>(&tap.line().await).unwrap()["value"].clone();
+    assert_eq!(next().await, json!(["rum", 9]));
+    shop.sell_item("gin".into(), 5, None).await.unwrap();
+    assert_eq!(next().await, json!(["gin", 5]));
+
+    within(secs(30), "a sale", shop.sales().subscribe("mailer").next()).await;
+    let described = succeeds(&mut run("describe command.shop")).await;
+    let services = [
+        "keys of once: 1",
+        "close: due 2262",
+        "sales; items: 3, subscribers: 1",
+        "mailer: 3 behind",
+    ];
+    assert_has(&described, &services);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_is_written_and_tapped_and_a_lock_is_revoked() {
+    let name = unique_name();
+    let node = lone(&name).build().await.unwrap();
+    let run = |words: &str| observing(&name, &node, words);
+    let config = || CollectionConfig::default().with_quorum(Quorum::Strict(1));
+    let _topic = Topic::<String>::new_with_config(&node, "notes", config());
+    let locks = Locks::<String>::new_with_config(&node, "exports", config());
+    let guard = within(secs(30), "the lock", locks.lock("may".into())).await.unwrap();
+
+    succeeds(&mut run("put notes hello")).await;
+    assert_has(&succeeds(&mut run("tap notes --after 0-0 -n 1")).await, &[r#"-1 "hello""#]);
+    fails(&mut run("tap exports"), "has no outbox and no topic").await;
+    assert_has(&succeeds(&mut run("get exports")).await, &["may", &guard.token().to_string()]);
+    succeeds(&mut run("del exports may --yes")).await;
+    assert_eq!(locks.token(&"may".into()), None);
+}
