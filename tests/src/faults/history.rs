@@ -13,6 +13,7 @@ use super::{
     elastic::TokenHistory,
     model::{GROUP_KEY, ObjectAction, ObjectState},
     protocol::{HistoryEvent, HistoryLine},
+    services::ServiceHistory,
     verdict::{FaultRunVerdict, ReplayCounts},
 };
 
@@ -37,6 +38,7 @@ pub struct RunHistory {
     pub operations: Vec<ClientOperation>,
     pub members: BTreeMap<usize, MemberProgressReport>,
     pub tokens: TokenHistory,
+    services: ServiceHistory,
     is_elastic: bool,
     /// The index of each client's unfinished operation.
     pending: HashMap<u64, usize>,
@@ -110,6 +112,7 @@ impl RunHistory {
                     self.responses += 1;
                 }
             }
+            HistoryEvent::Service(event) => self.services.add(node, event),
             HistoryEvent::Violation(text) => self.violations.push(format!("node {node}: {text}")),
         }
     }
@@ -155,6 +158,7 @@ impl RunHistory {
             violations.push(format!("two leaders in a term: nodes {nodes:?} with token {token}"));
         }
         violations.extend_from_slice(&self.violations);
+        violations.extend(self.services.check());
         let states: Vec<_> = self.members.values().filter_map(|it| it.state.as_ref()).collect();
         if states.windows(2).any(|pair| pair[0] != pair[1]) {
             violations.push(format!("the members differ after healing: {states:?}"));

@@ -21,6 +21,7 @@ mod plan;
 mod protocol;
 mod rollout;
 mod run;
+mod services;
 mod verdict;
 
 use std::{env, process::ExitCode};

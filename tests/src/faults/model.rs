@@ -23,9 +23,14 @@ pub enum WorkloadKind {
     Map,
     /// Transfers between four accounts with an overdraft limit
     Ledger,
+    /// A counter written by clients with keys, beside a topic, timers and locks
+    Services,
 }
 
 impl WorkloadKind {
+    /// The workloads that a campaign takes in turn.
+    pub const ROTATION: [Self; 4] = [Self::Counter, Self::Register, Self::Map, Self::Ledger];
+
     /// Returns the number of objects.
     pub const fn keys(self) -> u8 {
         if matches!(self, Self::Map) { 8 } else { 1 }
@@ -35,7 +40,7 @@ impl WorkloadKind {
     pub fn write(self, key: u8, latest: ObjectState, rng: &mut StdRng) -> ObjectAction {
         let value = rng.random_range(1..1_000_000);
         match self {
-            Self::Counter => ObjectAction::Add(value),
+            Self::Counter | Self::Services => ObjectAction::Add(value),
             Self::Register if rng.random() => {
                 ObjectAction::CompareSwap { expected: latest.values[0], new: value }
             }

@@ -38,7 +38,7 @@ pub struct FaultOptions {
     /// The quorum of the group, which decides the checker [default: strict; by seed in a rollout]
     #[arg(long)]
     pub quorum: Option<QuorumKind>,
-    /// The operations on a strict group [default: each in turn, by seed]
+    /// The operations on a strict group [default: the first four in turn, by seed]
     #[arg(long)]
     pub workload: Option<WorkloadKind>,
     /// The storage of the members [default: memory; disk for vote-not-persisted; by seed in a
@@ -139,6 +139,8 @@ impl FaultOptions {
         );
         if let Some(bug) = self.inject {
             ensure!(!bug.is_of_upgrades(), "`--inject {}` needs `--scenario rollout`", name(bug));
+            let is_seen = !bug.is_of_services() || self.workload == Some(WorkloadKind::Services);
+            ensure!(is_seen, "`--inject {}` needs `--workload services`", name(bug));
             let quorum = bug.quorum();
             ensure!(
                 self.quorum() == quorum,
@@ -195,9 +197,11 @@ impl FaultOptions {
     pub fn spec(&self, seed: u64, dir: &Path) -> FaultRunSpec {
         let ElasticOptions { object, scenario, nodes, timing } = self.elastic;
         let workload = match self.quorum() {
-            QuorumKind::Strict => RunWorkload::Strict(self.workload.unwrap_or(in_turn(seed))),
+            QuorumKind::Strict => {
+                RunWorkload::Strict(self.workload.unwrap_or(in_turn(&WorkloadKind::ROTATION, seed)))
+            }
             QuorumKind::Elastic => RunWorkload::Elastic(ElasticSpec {
-                object: object.unwrap_or(in_turn(seed)),
+                object: object.unwrap_or(in_turn(ObjectKind::value_variants(), seed)),
                 timing: timing.unwrap_or(MemberTiming::Fast),
             }),
         };
@@ -235,8 +239,7 @@ impl FaultOptions {
     }
 }
 
-fn in_turn<T: ValueEnum>(seed: u64) -> T {
-    let all = T::value_variants();
+fn in_turn<T: Clone>(all: &[T], seed: u64) -> T {
     all[(seed % all.len() as u64) as usize].clone()
 }
 
@@ -270,11 +273,22 @@ pub enum InjectedBug {
     ChangeNotReported,
     SwitchesEarly,
     DropsNewFields,
+    KeyForgotten,
+    ItemSkipped,
+    PeriodRepeated,
+    TokenReused,
 }
 
 impl InjectedBug {
     fn is_of_upgrades(self) -> bool {
         DeliberateFault::OF_UPGRADES.contains(&self.fault())
+    }
+
+    const fn is_of_services(self) -> bool {
+        matches!(
+            self,
+            Self::KeyForgotten | Self::ItemSkipped | Self::PeriodRepeated | Self::TokenReused
+        )
     }
 
     /// Returns the quorum whose checker finds the bug.
@@ -296,6 +310,10 @@ impl InjectedBug {
             Self::ChangeNotReported => DeliberateFault::HidesChanges,
             Self::SwitchesEarly => DeliberateFault::SwitchesEarly,
             Self::DropsNewFields => DeliberateFault::DropsNewFields,
+            Self::KeyForgotten => DeliberateFault::ForgetsKeys,
+            Self::ItemSkipped => DeliberateFault::SkipsItems,
+            Self::PeriodRepeated => DeliberateFault::RepeatsPeriods,
+            Self::TokenReused => DeliberateFault::ReusesTokens,
         }
     }
 }

@@ -12,6 +12,7 @@ use super::{
     options::{InjectedBug, MemberStorage},
     plan::{FaultRunPlan, FaultScenario},
     rollout::RolloutPlan,
+    services::ServiceEvent,
 };
 use crate::{scaled, secs};
 
@@ -56,6 +57,7 @@ impl FaultRunSpec {
     /// Returns the longest time that the run takes, with its setup and its checks.
     pub fn limit(&self) -> Duration {
         scaled(secs(match self.workload {
+            RunWorkload::Strict(WorkloadKind::Services) => 30,
             RunWorkload::Strict(_) => 15,
             RunWorkload::Elastic(ElasticSpec { timing: MemberTiming::Fast, .. }) => 45,
             RunWorkload::Elastic(ElasticSpec { timing: MemberTiming::Default, .. }) => 240,
@@ -123,6 +125,8 @@ pub enum HistoryEvent {
     State(Vec<ObjectState>),
     /// An event of an elastic run.
     Token(TokenEvent),
+    /// An event of the workload `services`.
+    Service(ServiceEvent),
     /// A panic, an exit, or an event or error that the group must not produce.
     Violation(String),
 }

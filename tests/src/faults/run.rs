@@ -95,8 +95,10 @@ impl FaultPlanExecutor<'_> {
     fn await_replacement(&mut self) -> Result<bool> {
         let Some((node, killed_us)) = self.last_kill else { return Ok(true) };
         // A collection does not report its membership changes.
-        Ok(self.spec.workload != RunWorkload::Strict(WorkloadKind::Map)
-            && self.cluster.wait(STEP_LIMIT, |it| it.members[&node].replaced_us > killed_us)?)
+        Ok(!matches!(
+            self.spec.workload,
+            RunWorkload::Strict(WorkloadKind::Map | WorkloadKind::Services)
+        ) && self.cluster.wait(STEP_LIMIT, |it| it.members[&node].replaced_us > killed_us)?)
     }
 
     fn step(&mut self, step: &FaultStep, ranks: &[usize]) -> Result<()> {

@@ -4,7 +4,7 @@ use std::{fmt::Debug, time::Duration};
 
 use mosaik::{
     collections::{self, Map},
-    groups::{CommandError, Consistency, Group, QueryError},
+    groups::{Client, CommandError, Consistency, Group, QueryError},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, time::sleep};
@@ -16,7 +16,7 @@ use super::{
 use crate::faults::{
     checker::OperationResult,
     model::{GROUP_KEY, ObjectAction, ObjectState, WorkloadKind},
-    protocol::{HistoryEvent, MemberProcessSpec},
+    protocol::{HistoryEvent, MemberProcessSpec, now_us},
 };
 
 /// The longest pause between two operations of a client, for each node of the run.
@@ -29,6 +29,8 @@ pub struct WorkloadClient {
     pub spec: MemberProcessSpec,
     pub workload: WorkloadKind,
     pub group: Group<ObjectMachine>,
+    /// If it is there, operations go through it, and writes have a key.
+    pub remote: Option<Client<ObjectMachine>>,
     pub map: Option<Map<u8, i64>>,
 }
 
@@ -66,8 +68,11 @@ impl WorkloadClient {
 
     async fn perform(&self, key: u8, action: ObjectAction) -> OperationResult {
         report(self.spec.node, HistoryEvent::Invoked { client: self.id, key, action });
-        let result = match &self.map {
-            Some(map) if key != GROUP_KEY => self.call_map(map, key, action).await,
+        let result = match (&self.map, &self.remote) {
+            (Some(map), _) if key != GROUP_KEY => self.call_map(map, key, action).await,
+            (_, Some(remote)) if action != ObjectAction::Read => {
+                self.execute_once(remote, action).await
+            }
             _ if action == ObjectAction::Read => self.query().await,
             _ => self.execute(ObjectCommand::Act(action)).await,
         };
@@ -76,10 +81,38 @@ impl WorkloadClient {
     }
 
     async fn query(&self) -> OperationResult {
-        match self.group.query((), Consistency::Strong).await {
-            Ok(state) => OperationResult::Found(*state),
+        let state = match &self.remote {
+            Some(remote) if self.id % 4 < 2 => remote.query(()).await,
+            _ => self.group.query((), Consistency::Strong).await.map(|state| *state),
+        };
+        match state {
+            Ok(state) => OperationResult::Found(state),
             Err(QueryError::Offline(())) => OperationResult::Refused,
             Err(error) => self.unexpected(error),
+        }
+    }
+
+    /// Repeats a write as a new call until it has a response, and some once more through the member.
+    async fn execute_once(
+        &self,
+        remote: &Client<ObjectMachine>,
+        action: ObjectAction,
+    ) -> OperationResult {
+        let (key, command) = ((self.id, now_us()), ObjectCommand::Act(action));
+        let mut response = remote.execute_once(key, command.clone()).await;
+        if key.1 % 4 == 0 {
+            response = self.group.execute_once(key, command.clone()).await;
+        }
+        loop {
+            response = match response {
+                Ok(state) => return OperationResult::Found(*state),
+                Err(
+                    CommandError::Timeout(_)
+                    | CommandError::Offline(_)
+                    | CommandError::Lagging { .. },
+                ) => remote.execute_once(key, command.clone()).await,
+                Err(error) => return self.unexpected(error),
+            };
         }
     }
 

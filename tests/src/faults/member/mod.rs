@@ -4,11 +4,13 @@
 mod client;
 mod elastic;
 mod machine;
+mod services;
 
 use std::{
     future::pending,
     io::{self, Write},
     panic, process,
+    sync::Arc,
     time::Duration,
 };
 
@@ -34,6 +36,7 @@ use tracing_subscriber::EnvFilter;
 use self::{
     client::WorkloadClient,
     machine::{ObjectCommand, ObjectMachine},
+    services::ServiceWorkload,
 };
 use super::{
     elastic::{ElasticSpec, MemberTiming},
@@ -76,6 +79,14 @@ async fn serve_strict(
     tokio::spawn(report_events(client.group.clone(), spec.clone()));
     tokio::spawn(report_leadership(client.group.clone(), node));
 
+    let fail =
+        move |error: anyhow::Error| report(node, HistoryEvent::Violation(format!("{error:#}")));
+    let services =
+        (workload == WorkloadKind::Services).then(|| Arc::new(ServiceWorkload::new(network, spec)));
+    if let Some(services) = services.clone() {
+        tokio::spawn(async move { services.run().await.map_err(fail) });
+    }
+
     let (mut clients, stop) = (JoinSet::new(), watch::Sender::new(false));
     for number in 1..=CLIENTS {
         let client = WorkloadClient { id: client.id + number, ..client.clone() };
@@ -94,7 +105,12 @@ async fn serve_strict(
                 while clients.join_next().await.is_some() {}
                 HistoryEvent::ClientsStopped
             }
-            HarnessRequest::ReportState => HistoryEvent::State(client.read_all().await),
+            HarnessRequest::ReportState => {
+                if let Some(services) = &services {
+                    services.finish().await.unwrap_or_else(fail);
+                }
+                HistoryEvent::State(client.read_all().await)
+            }
         };
         report(node, response);
     }
@@ -156,14 +172,17 @@ fn join(
     spec: &MemberProcessSpec,
     workload: WorkloadKind,
 ) -> Result<WorkloadClient> {
-    let group = network
-        .groups()
-        .with_key(GroupKey::from_secret("faults"))
-        .with_state_machine(ObjectMachine::default())
-        .with_quorum(QUORUM)
-        .with_consensus_config(ConsensusConfig::fast())
-        .snapshot_every(SNAPSHOT_EVERY)
-        .try_join()?;
+    let builder = || {
+        network
+            .groups()
+            .with_key(GroupKey::from_secret("faults"))
+            .with_state_machine(ObjectMachine::default())
+            .with_quorum(QUORUM)
+            .with_consensus_config(ConsensusConfig::fast())
+            .snapshot_every(SNAPSHOT_EVERY)
+    };
+    let group = builder().try_join()?;
+    let remote = (workload == WorkloadKind::Services).then(|| builder().client());
     let map = (workload == WorkloadKind::Map).then(|| {
         // A collection's write cannot be resumed after a timeout, so it waits out the faults.
         let mut consensus = ConsensusConfig::fast();
@@ -181,6 +200,7 @@ fn join(
         spec: spec.clone(),
         workload,
         group,
+        remote,
         map,
     })
 }
