@@ -154,11 +154,15 @@ impl ReplicaApplier {
         let before = self.binding.replace(binding.clone());
         // Without a switch, the log does not name its format.
         let base = formats.log().filter(|_| generation > 0).map_or(agreed.clone(), |log| log.base);
+        let is_same = before.as_ref().is_some_and(|it| it.agreed.id() == agreed.id());
+        // A rebuild binds the same format again. The calls that it answers must not be sent again.
+        if !is_same || formats.log().is_none_or(|log| log.generation != generation) {
+            self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));
+        }
         formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
-        self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));
         // A switch takes no index, but may change the state, and so a timer's deadline.
         self.core.applied_watch().send_modify(|_| ());
-        if before.as_ref().is_some_and(|it| it.agreed.id() == agreed.id()) {
+        if is_same {
             return;
         }
         let (config, index) = (self.core.config(), self.replica.index());
