@@ -127,15 +127,16 @@ fn take_command(command: &[u8]) -> bool {
     let Versions { writer, reader, .. } = &*VERSIONS;
     let (up, down) = writer.machine_translations().expect("the formats differ");
     let Ok(translated) = up.commands([command], Lossless) else { return false };
-    let (mut old, mut new, mut partial) = (filled(), member(&NEW), member(&OLD));
+    let (mut old, mut new) = (filled(), member(&NEW));
     let state = up.whole_state(&old.snapshot(), Lossless).expect("it was encoded");
     new.machine.set_format(writer);
-    partial.machine.set_format(reader);
-    assert!(new.restore(&state, Index(7)) && partial.restore(&state, Index(7)));
+    assert!(new.restore(&state, Index(7)));
 
     let (_, expected, expected_note) = old.apply(&calls([command])).remove(0);
     let (_, response, note) = new.apply(&calls(&translated)).remove(0);
     assert_eq!(down.whole_state(&new.snapshot(), Lossless), Ok(old.snapshot()));
+    // Three members would take more memory than a decoder may.
+    drop(old);
     let MachineResponse::Applied(reply) = &response else {
         assert_eq!(response, expected);
         return false;
@@ -150,6 +151,9 @@ fn take_command(command: &[u8]) -> bool {
 
     // The digests of a transaction are those of the old format.
     if CommandReader(command).number() != Ok(OLD.len() as u64 + TRANSACTION) {
+        let mut partial = member(&OLD);
+        partial.machine.set_format(reader);
+        assert!(partial.restore(&state, Index(7)));
         assert_eq!(partial.apply(&calls(&translated)).remove(0).1, response);
         assert_eq!(partial.snapshot(), new.snapshot());
     }
