@@ -41,7 +41,7 @@ pub(crate) struct SharedLayout(Arc<Layout>);
 
 /// Equal for formats whose bytes mean the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct FormatId([u8; 8]);
+pub(crate) struct FormatId(pub(super) [u8; 8]);
 
 impl Format {
     /// Creates a format without parts if one of them is `None`, or they are too large.

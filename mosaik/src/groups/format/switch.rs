@@ -119,7 +119,9 @@ impl SwitchView {
 
     pub(crate) fn decide(&self) -> SwitchDecision {
         let claims = || self.writers.iter().filter_map(|(peer, claim)| Some((*peer, (*claim)?)));
-        let newer = || claims().filter(|(_, claim)| claim.own != self.agreed);
+        // A member that has yet to learn of the last switch has older types.
+        let is_behind = |claim: &FormatClaim| claim.log.is_some_and(|log| log.agreed == claim.own);
+        let newer = || claims().filter(|(_, it)| it.own != self.agreed && !is_behind(it));
         let Some((_, target)) = newer().max_by_key(|(peer, _)| *peer == self.me) else {
             return SwitchDecision::Stay;
         };
@@ -164,5 +166,37 @@ impl SwitchView {
             holds.clear();
         }
         if holds.is_empty() { SwitchDecision::Switch(ready) } else { SwitchDecision::Wait(holds) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::format::member::LogClaim;
+
+    #[test]
+    fn member_that_has_not_applied_the_switch_yet_makes_no_further_one_due() {
+        let [old, new] = [1, 2].map(|it| FormatId([it; 8]));
+        let [me, late] = [1, 2].map(|it| iroh::SecretKey::from_bytes(&[it; 32]).public());
+        let claim = |own, agreed| FormatClaim {
+            own,
+            log: Some(LogClaim { base: old, agreed, generation: u8::from(agreed == new) }),
+            migrates: false,
+            upgrade: Upgrade::Automatic,
+            is_requested: false,
+            has_failed_trial: false,
+            awaited_voters: 0,
+        };
+        let view = |agreed| SwitchView {
+            me,
+            agreed,
+            voters: [me, late].into(),
+            restarted: BTreeSet::new(),
+            writers: vec![(me, Some(claim(new, agreed))), (late, Some(claim(old, old)))],
+            is_requested: false,
+        };
+        let hold = UpgradeHold { peer: late, reason: HoldReason::OtherTypes };
+        assert_eq!(view(old).decide(), SwitchDecision::Wait(vec![hold]));
+        assert_eq!(view(new).decide(), SwitchDecision::Stay);
     }
 }
