@@ -93,6 +93,7 @@ pub(crate) use self::{
 use super::{
     autopilot::{Autopilot, AutopilotView},
     bonds::BondEvent,
+    error::Error,
     formation::{DiscardReason, Formation, Input},
     grid::TickGrid,
     group::OperationRequest,
@@ -381,9 +382,10 @@ impl Worker {
         match Box::pin(self.upgrades.step(&self.cx, active, &self.peers)).await {
             UpgradeStep::Wait(None) => {}
             UpgradeStep::Wait(Some(until)) => self.ticks.within(until - Instant::now()),
-            UpgradeStep::Transfer(ready) => {
-                self.transfer_for_upgrade(active.node().clone(), &ready);
-                self.ticks.within(REST);
+            UpgradeStep::Transfer(ready, done) => {
+                let is_ready = |voter: &MemberId| ready.iter().any(|peer| voter.is_of(peer));
+                self.transfer_leadership(active.node().clone(), is_ready, Error::Timeout, done);
+                self.ticks.within(OPENING);
             }
         }
         if is_online && !self.persistence.on_online(&self.cx, active.node()).await {

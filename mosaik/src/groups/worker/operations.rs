@@ -27,7 +27,6 @@ use crate::{
         member::MemberId,
         raft::{ChangeError, RaftNode, Role},
     },
-    id::PeerId,
     schema::declaration::{Declarations, SchemaChoice},
 };
 
@@ -84,13 +83,6 @@ impl Worker {
             let upgraded = timeout(core.limit(), seen.wait_for(|seen| seen.is_upgraded)).await;
             let _ = done.send(upgraded.map(drop).map_err(|_| Error::Timeout));
         });
-    }
-
-    /// Passes the leadership to one of these members.
-    pub(super) fn transfer_for_upgrade(&self, node: RaftNode, leaders: &[PeerId]) {
-        let is_ready = |voter: &MemberId| leaders.iter().any(|peer| voter.is_of(peer));
-        // A failure is followed by another attempt.
-        self.transfer_leadership(node, is_ready, Error::Timeout, oneshot::channel().0);
     }
 
     async fn recover(&mut self, done: oneshot::Sender<Result<(), Error>>) {
@@ -154,7 +146,7 @@ impl Worker {
     /// Transfers leadership to a voter for which `is_eligible` returns true, and sends the result to
     /// `done`. If only one voter qualifies, the transfer succeeds only if that voter becomes
     /// leader.
-    fn transfer_leadership(
+    pub(super) fn transfer_leadership(
         &self,
         node: RaftNode,
         is_eligible: impl Fn(&MemberId) -> bool,

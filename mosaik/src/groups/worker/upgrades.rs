@@ -14,6 +14,7 @@ use super::{
 use crate::{
     groups::{
         MemberState, Storage,
+        error::Error,
         format::{
             Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView, UpgradeHold,
         },
@@ -30,6 +31,9 @@ use crate::{
 
 /// The pause before a leader repeats a step towards the switch that has had no effect.
 const RETRY: Duration = Duration::from_secs(1);
+/// The pause before a leader repeats a transfer. Raft refuses one while the membership changes, and
+/// the clients of a migrated type wait for the switch meanwhile.
+const RETRY_TRANSFER: Duration = Duration::from_millis(50);
 /// The pause before a member tries a migration again that has failed.
 const RETRY_MIGRATION: Duration = Duration::from_secs(30);
 
@@ -37,8 +41,8 @@ const RETRY_MIGRATION: Duration = Duration::from_secs(30);
 pub(super) enum UpgradeStep {
     /// Nothing, until the next event or this time.
     Wait(Option<Instant>),
-    /// Passes the leadership to one of these members.
-    Transfer(Vec<PeerId>),
+    /// Passes the leadership to one of these members, and sends the result.
+    Transfer(Vec<PeerId>, oneshot::Sender<Result<(), Error>>),
 }
 
 #[derive(Debug, Default)]
@@ -48,6 +52,10 @@ pub(super) struct Upgrades {
     /// The holds that this member has logged as the leader.
     logged: Vec<UpgradeHold>,
     retry_at: Option<Instant>,
+    /// The earliest time at which an outdated leader again passes the leadership to an unchanged voter.
+    hand_back_at: Option<Instant>,
+    /// Receives the result of the last transfer.
+    transfer: Option<oneshot::Receiver<Result<(), Error>>>,
     /// The end of an operator's request for the switch.
     requested_until: Option<Instant>,
     /// The number of voters of the incarnation that this member has left last.
@@ -147,11 +155,18 @@ impl Upgrades {
         if self.retry_at.is_some_and(|at| now < at) {
             return UpgradeStep::Wait(self.retry_at);
         }
+        if !is_due {
+            // A voter that is leaving passes the leadership back, and needs time to be removed.
+            if self.hand_back_at.is_some_and(|at| now < at) {
+                return UpgradeStep::Wait(self.hand_back_at);
+            }
+            self.hand_back_at = Some(now + RETRY);
+        }
+        if !is_due || !leaders.contains(&view.me) {
+            return self.transfer_to(leaders, now);
+        }
         self.retry_at = Some(now + RETRY);
         let own = &formats.declared.own;
-        if !is_due || !leaders.contains(&view.me) {
-            return UpgradeStep::Transfer(leaders);
-        }
         // A failure at the switch ends all members, and a state in memory with them.
         if (flags.outdated || own.has_hook)
             && cx.config().storage == Storage::Memory
@@ -166,6 +181,18 @@ impl Upgrades {
             drop(Box::pin(active.node().propose(LogPayload::switch(now_us(&cx.clock), own))).await);
         }
         UpgradeStep::Wait(self.retry_at)
+    }
+
+    /// Begins a transfer, unless the last one is still under way.
+    fn transfer_to(&mut self, leaders: Vec<PeerId>, now: Instant) -> UpgradeStep {
+        self.retry_at = Some(now + RETRY_TRANSFER);
+        let last = self.transfer.as_mut().map(oneshot::Receiver::try_recv);
+        if matches!(last, Some(Err(TryRecvError::Empty))) {
+            return UpgradeStep::Wait(self.retry_at);
+        }
+        let (done, transfer) = oneshot::channel();
+        self.transfer = Some(transfer);
+        UpgradeStep::Transfer(leaders, done)
     }
 
     /// Tries the migration or `on_upgrade` on a copy of the state. Returns true once it has worked.
@@ -326,4 +353,22 @@ pub(super) fn join_log(
     let binding = bind(cx, &agreed)?;
     formats.begin_log(base, binding, generation);
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_transfer_is_repeated_soon_and_a_running_one_is_not() {
+        let (mut upgrades, now) = (Upgrades::default(), Instant::now());
+        let UpgradeStep::Transfer(_, done) = upgrades.transfer_to(Vec::new(), now) else {
+            panic!("the first transfer begins at once");
+        };
+        assert!(matches!(upgrades.transfer_to(Vec::new(), now), UpgradeStep::Wait(Some(_))));
+
+        done.send(Err(Error::Timeout)).unwrap();
+        assert!(upgrades.retry_at.unwrap() <= now + RETRY / 10);
+        assert!(matches!(upgrades.transfer_to(Vec::new(), now), UpgradeStep::Transfer(..)));
+    }
 }
