@@ -113,6 +113,20 @@ fn last_writer_leaves_although_a_reader_stays() {
 }
 
 #[test]
+fn reader_that_stops_is_not_promoted() {
+    on_disks(2, async |disks| {
+        let writer = online(&disks.nodes[0], "sole").await;
+        let reader = Set::<u8>::reader(&disks.nodes[1], "sole");
+        let version = writer.insert(1).await.unwrap();
+        within(secs(30), "the reader", reader.when().reaches(version)).await;
+        sleep(secs(5)).await;
+        drop(reader);
+        sleep(secs(5)).await;
+        writer.insert(2).await.unwrap();
+    });
+}
+
+#[test]
 fn dead_voter_is_reported_and_a_spare_replaces_it_after_five_minutes() {
     on_disks(4, async |disks| {
         let (groups, log) = (disks.online().await, NodeLog::listen());

@@ -119,10 +119,15 @@ impl Worker {
         let alone = voters.len() == 1 && voters.contains(&node.me());
         let member = |id: &MemberId| {
             let progress = progress.get(id);
+            // A learner that has just stopped still looks healthy, and may have been an observer.
+            let unknown = match voters.contains(id) {
+                true => VotingPreference::Normal,
+                false => VotingPreference::Observer,
+            };
             let member = Member {
                 matched: progress.and_then(|it| it.matched),
                 acknowledged: progress.and_then(|it| it.acknowledged),
-                preference: self.preference_of(id),
+                preference: self.preference_of(id).unwrap_or(unknown),
                 expired: !(alone && *id == node.me()) && self.is_expired(id),
                 leaving: self.changes.is_leaving(id),
                 evict: self.evictions.is_requested(id),
@@ -130,7 +135,8 @@ impl Worker {
             (*id, member)
         };
         let joiner = |id: &MemberId| {
-            (*id, Member { preference: self.peers.preference(id), ..Member::default() })
+            let preference = self.peers.preference(id).unwrap_or_default();
+            (*id, Member { preference, ..Member::default() })
         };
         let joiners = self.changes.joining().iter().map(joiner);
         let bonds = self.cx.bonds.bonds();
@@ -150,9 +156,9 @@ impl Worker {
         })
     }
 
-    fn preference_of(&self, member: &MemberId) -> VotingPreference {
+    fn preference_of(&self, member: &MemberId) -> Option<VotingPreference> {
         match member.is_of(&self.cx.core.local()) {
-            true => peers::preference(&self.formation.status()),
+            true => Some(peers::preference(&self.formation.status())),
             false => self.peers.preference(member),
         }
     }

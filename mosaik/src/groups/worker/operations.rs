@@ -155,8 +155,9 @@ impl Worker {
     ) {
         let (members, me) = (node.view().borrow().members.clone(), node.me());
         let voters = members.voters.into_iter().filter(|voter| *voter != me && is_eligible(voter));
-        let is_willing =
-            |voter: &MemberId| self.peers.preference(voter) == VotingPreference::Normal;
+        let is_willing = |voter: &MemberId| {
+            self.peers.preference(voter).unwrap_or_default() == VotingPreference::Normal
+        };
         let voters: BTreeMap<_, _> = voters.map(|voter| (voter, is_willing(&voter))).collect();
         let (mut seen, local) = (self.cx.core.leader_status().subscribe(), self.cx.core.local());
         self.cx.core.tasks().spawn("groups.transfer", async move {

@@ -114,9 +114,9 @@ impl KnownPeers {
         self.statuses.values().find(leads).map(|status| status.index)
     }
 
-    pub(super) fn preference(&self, member: &MemberId) -> VotingPreference {
-        let status = self.statuses.values().find(|status| status.member == *member);
-        status.map_or(VotingPreference::Normal, preference)
+    /// Returns `None` for a member without a bond.
+    pub(super) fn preference(&self, member: &MemberId) -> Option<VotingPreference> {
+        self.statuses.values().find(|status| status.member == *member).map(preference)
     }
 }
 
