@@ -8,7 +8,7 @@ use futures::{StreamExt, TryFutureExt};
 use mosaik::{
     Network,
     functions::ErrorText,
-    groups::{ApplyContext, Connect, GroupKey, Outbox},
+    groups::{ApplyContext, Connect, GroupKey, Offset, Outbox},
 };
 
 #[mosaik::data]
@@ -90,9 +90,14 @@ pub async fn mailer(network: &Network) -> Result<()> {
     let mut sales = House::client(network, key()).sold().subscribe("mailer");
     while let Some(sale) = sales.next().await {
         let sale = sale?;
-        let (offset, is_early) = (sale.offset(), sale.offset().timestamp() < sale.closes);
-        println!("sale {} {} {} {is_early}", offset.sequence(), sale.number, sale.bids);
+        mail(&sale, sale.offset());
         sale.done().await?;
     }
     Ok(())
+}
+
+/// Stands in for a mail server, which would ignore an offset that it has seen.
+fn mail(sale: &Lot, offset: Offset) {
+    let is_early = offset.timestamp() < sale.closes;
+    println!("sale {} {} {} {is_early}", offset.sequence(), sale.number, sale.bids);
 }
