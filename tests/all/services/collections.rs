@@ -1,10 +1,16 @@
 //! Clients of collections and of replicated structs.
 
+use futures::StreamExt;
 use mosaik::{
     Network,
-    collections::{CollectionConfig, ConnectStruct, Error, Map, MapCommand, WorkQueue},
-    groups::OnceError,
+    collections::{
+        CollectionConfig, ConnectStruct, Error, Locks, Map, MapCommand, Topic, WorkQueue,
+    },
+    groups::{OnceError, Quorum},
+    tickets::{Expiration, SharedKey, TrustZone},
 };
+use mosaik_tests::secs;
+use tokio::time::timeout;
 
 use super::within;
 
@@ -96,4 +102,38 @@ async fn client_is_offline_without_a_writer_and_holds_no_replica(nodes: [Network
     let owned = client.execute_many(vec![MapCommand::InsertWhileMember(1, 1)]).await;
     assert!(owned.unwrap_err().to_string().contains("is for members"));
     assert!(matches!(client.once("a").clear().await, Err(Error::Once((), OnceError::Elastic))));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn topics_and_locks_serve_only_their_zone_and_ticket_holders(nodes: [Network; 4]) {
+    let (trusted, clients) = (SharedKey::new("trusted"), SharedKey::new("clients"));
+    let tickets = [(0, &trusted), (1, &trusted), (1, &clients), (2, &clients), (3, &trusted)];
+    for (node, key) in tickets.map(|(at, key)| (&nodes[at], key)) {
+        node.discovery().add_ticket(key.issue(&node.local().id(), Expiration::Never)).unwrap();
+    }
+    let members = SharedKey::new("members");
+    nodes[0]
+        .discovery()
+        .add_ticket(members.issue(&nodes[0].local().id(), Expiration::Never))
+        .unwrap();
+    let config = CollectionConfig::default().with_quorum(Quorum::Strict(1));
+    let config = config.require_ticket(members).admit_clients(clients);
+    let config = config.zone(TrustZone::new("zone").require(trusted));
+    let topic = |at: usize| Topic::<u8>::client_with_config(&nodes[at], "secrets", config.clone());
+    let locks = |at: usize| Locks::<u8>::client_with_config(&nodes[at], "locks", config.clone());
+    let _writers = (
+        Topic::<u8>::new_with_config(&nodes[0], "secrets", config.clone()),
+        Locks::<u8>::new_with_config(&nodes[0], "locks", config.clone()),
+    );
+
+    within(topic(1).push(7)).await.unwrap();
+    let item = within(topic(1).subscribe("mailer").next()).await.unwrap().unwrap();
+    assert_eq!(*item, 7);
+    within(locks(1).lock(1)).await.unwrap().unlock().await.unwrap();
+    // One is outside of the zone, and the other has no ticket of a client.
+    for refused in [2, 3] {
+        assert!(matches!(topic(refused).push(8).await, Err(Error::Offline(_))));
+        assert!(timeout(secs(20), topic(refused).after(Default::default()).next()).await.is_err());
+        assert!(locks(refused).try_lock(1).await.is_err());
+    }
 }

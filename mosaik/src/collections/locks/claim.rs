@@ -9,7 +9,7 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::state::{LockKind, LockStatus, TurnRequest, await_turn, function_name, op};
+use super::state::{LockKind, LockStatus, MAX_WAITERS, TurnRequest, await_turn, function_name, op};
 use crate::{
     collections::{
         error::Error,
@@ -37,10 +37,10 @@ pub enum LockError {
     /// The lock was revoked, or its lease could not be renewed in time.
     #[error("the lock was lost before the work was done")]
     Lost,
-    /// The key has 10,000 waiters.
-    #[error("the lock has 10,000 waiters already; try again later")]
+    /// The key has as many waiters as [it may](crate::guide::limits).
+    #[error("the lock has {MAX_WAITERS} waiters already; try again later")]
     TooManyWaiters,
-    /// A write has failed.
+    /// A request to the group has failed.
     #[error(transparent)]
     Write(#[from] Error<()>),
 }
