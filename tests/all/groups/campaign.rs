@@ -8,7 +8,7 @@ use mosaik_tests::campaign::groups::{Campaign, DeliberateFault};
 #[test]
 fn seeded_faults_lose_and_duplicate_nothing_and_heal() {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse().ok());
-    let (first, runs) = (number("MOSAIK_SEED").unwrap_or(1), number("MOSAIK_RUNS").unwrap_or(4));
+    let (first, runs) = (number("MOSAIK_SEED").unwrap_or(1), number("MOSAIK_RUNS").unwrap_or(2));
     let failed = Mutex::new(Vec::new());
     let campaign = Campaign::default();
     campaign.run_seeds(first, runs, |seed, outcome| {

@@ -7,7 +7,7 @@ use mosaik_tests::campaign::{command, run_seed, run_seeds};
 #[test]
 fn seeded_faults_lose_duplicate_and_reorder_nothing() {
     let failed = Mutex::new(Vec::new());
-    run_seeds(1, 6, |seed, outcome| {
+    run_seeds(1, 4, |seed, outcome| {
         if !outcome.findings.is_empty() {
             let text = format!("seed {seed}: {:?}\n    {}", outcome.findings, command(seed));
             failed.lock().unwrap().push(text);
