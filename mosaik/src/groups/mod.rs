@@ -40,6 +40,7 @@ mod namesakes;
 mod outage;
 pub(crate) mod outbox;
 mod raft;
+mod readers;
 mod redundancy;
 mod registry;
 mod replay;

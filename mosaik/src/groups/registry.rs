@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument;
@@ -21,7 +22,7 @@ use super::{
     health::{FailureCause, MemberHealth},
     key::GroupKey,
     machine::{ErasedMachine, MachineHost, StateMachine},
-    namesakes, outbox,
+    namesakes, outbox, readers,
     state::Replica,
     storage::{DiskStore, StorageError, StoredMember},
     timers::{TimerSchedule, run_on_leader},
@@ -237,14 +238,19 @@ impl Registry {
             match groups.get(&id).and_then(JoinedGroup::handle) {
                 Some(existing) => existing,
                 None => {
-                    let announced = self.discovery.add_group(id);
-                    announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
+                    let is_member = !config.is_reader()
+                        || config.storage == Storage::Disk && self.store_with_log(&id).is_some()
+                        || !readers::has_enough_members(&self.discovery, &id);
+                    if is_member {
+                        let announced = self.discovery.add_group(id);
+                        announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
+                    }
                     let succession = WorkerSuccession {
                         earlier: groups.get(&id).map(|earlier| earlier.gone.clone()),
                         gone: CancellationToken::new(),
                     };
                     let gone = succession.gone.clone();
-                    let handle = self.begin(config, begin, succession);
+                    let handle = self.begin(config, begin, succession, is_member);
                     let erased: Arc<AnyHandle> = handle.clone();
                     let core = Arc::downgrade((*handle).as_ref());
                     groups.insert(id, JoinedGroup { handle: Arc::downgrade(&erased), core, gone });
@@ -261,11 +267,13 @@ impl Registry {
         }
     }
 
+    fn store_with_log(&self, group: &GroupId) -> Option<&DiskStore> {
+        let last = |store: &DiskStore| store.read(group, StoredMember::last_index).flatten();
+        self.store.as_ref().filter(|store| last(store).is_some())
+    }
+
     fn check_storage(&self, config: &GroupConfig) -> Result<(), StorageError> {
-        let has_log = |store: &&DiskStore| {
-            store.read(&config.id, StoredMember::last_index).flatten().is_some()
-        };
-        let stored = self.store.as_ref().filter(has_log);
+        let stored = self.store_with_log(&config.id);
         // An observer never votes, so it may keep its copy in memory.
         let needs_store = config.preference != LeadershipPreference::Observer;
         match (config.storage, stored) {
@@ -303,11 +311,13 @@ impl Registry {
         (Arc::new(core), operations)
     }
 
+    /// `is_member` is false for a reader that begins by tailing a member.
     fn begin<H>(
         &self,
         config: GroupConfig,
         begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
         succession: WorkerSuccession,
+        is_member: bool,
     ) -> Arc<H> {
         let leave = self.leaving.child_token();
         let (network_id, tasks) = (self.network_id, self.tasks.for_group(&config.id));
@@ -315,7 +325,11 @@ impl Registry {
         if let Some(store) = &self.store {
             core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
         }
-        let clients = Some(clients::serve(&core, &self.functions));
+        let access = clients::serve(&core, &self.functions);
+        if config.is_collection() {
+            readers::serve_log(&core, &access);
+        }
+        let (clients, is_reader) = (Some(access), config.is_reader());
         let begun =
             NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard(), clients };
         let (handle, make_machine) = begin(begun);
@@ -325,7 +339,7 @@ impl Registry {
                 .with_formats(config.formats.clone())
                 .with_replay(replay_limit, config.zone)
         };
-        let worker = worker::run(WorkerParts {
+        let parts = WorkerParts {
             core: core.clone(),
             replica_factory: core.replica_factory.get_or_init(|| Arc::new(replica_factory)).clone(),
             store: self.store.clone().filter(|_| config.storage == Storage::Disk),
@@ -338,6 +352,11 @@ impl Registry {
             telemetry: self.telemetry.clone(),
             leave,
             succession,
+        };
+        let functions = self.functions.clone();
+        let worker = worker::run(parts, move |mut parts| match is_reader {
+            true => readers::serve(parts, functions, is_member).boxed(),
+            false => async move { worker::serve(&mut parts).await }.boxed(),
         });
         // The span is made inside the task, so that it is no child of the caller's.
         let (name, worker) = (config.title.name, Box::pin(worker));

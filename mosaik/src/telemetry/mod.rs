@@ -207,7 +207,7 @@ metrics! {
     GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
         "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
     GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group
-        "Requests of clients that this member has served: batches of commands, queries and reads";
+        "Requests that this member has served to clients and tailing readers: batches of commands, queries and reads";
     GROUP_TIMER_RUNS: Counter "mosaik.groups.timers.runs" Count Group
         "Timers that this member has run while it led";
     GROUP_BONDS: Gauge "mosaik.groups.bonds.active" Count Group

@@ -1,10 +1,11 @@
-//! Clients, keys, timers, outboxes, topics and locks.
+//! Clients, keys, timers, outboxes, topics, locks and readers.
 
 mod clients;
 mod collections;
 mod locks;
 mod once;
 mod outbox;
+mod readers;
 mod stored;
 mod timers;
 mod topics;

@@ -84,7 +84,16 @@ impl MemberState {
         self: &Arc<Self>,
         consistency: Consistency,
     ) -> Result<(Index, [Bytes; 3]), BackupError> {
+        if self.config().zone.is_some() {
+            return Err(BackupError::InTrustZone);
+        }
         let encoded = async {
+            if consistency != Consistency::Strong
+                && let Some(frozen) = self.freeze_tail().await
+            {
+                let encoded = self.tasks().blocking("groups.backup", || frozen.encode());
+                return encoded.await.ok_or(BackupError::Offline);
+            }
             self.node_with(consistency).await?.encode_state().await.ok_or(BackupError::Offline)
         };
         let snapshot =
@@ -214,9 +223,6 @@ impl MemberState {
         self: &Arc<Self>,
         consistency: Consistency,
     ) -> Result<Arc<RaftNode>, BackupError> {
-        if self.config().zone.is_some() {
-            return Err(BackupError::InTrustZone);
-        }
         let found = async {
             if consistency == Consistency::Strong {
                 let barrier = catch_up(self).await?;

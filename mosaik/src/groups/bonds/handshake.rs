@@ -66,7 +66,7 @@ impl Mismatch {
     }
 
     /// Returns true for a difference in the version or the types, which formats may resolve.
-    pub(super) fn is_of_format(&self) -> bool {
+    pub(crate) fn is_of_format(&self) -> bool {
         [Self::VERSION, Self::SCHEMA].contains(&self.field)
     }
 

@@ -91,14 +91,14 @@ pub(crate) enum ReadError {
 #[derive(Debug)]
 pub(crate) struct MemberContact {
     pub(super) peer: PeerId,
-    pub(super) status: ServingStatus,
+    pub(crate) status: ServingStatus,
     pub(super) format: Arc<ClientFormat>,
 }
 
 /// The members of a group, as one client knows them.
 pub(crate) struct ClientConnection {
     pub(crate) core: Arc<MemberState>,
-    pub(super) members: HandlerPool,
+    pub(crate) members: HandlerPool,
     /// `None` for a client that has only tickets.
     key: Option<GroupKey>,
     greetings: PeerCaller<Bytes, Bytes, ()>,
@@ -117,7 +117,7 @@ struct ClientConnectionState {
 }
 
 impl ClientConnection {
-    pub(super) fn new(
+    pub(crate) fn new(
         core: Arc<MemberState>,
         functions: &Functions,
         key: Option<GroupKey>,
@@ -144,7 +144,7 @@ impl ClientConnection {
         exchange(&self.calls, member, request, limit).await
     }
 
-    pub(super) async fn greet(&self, peer: PeerId) -> Result<MemberContact, ClientError> {
+    pub(crate) async fn greet(&self, peer: PeerId) -> Result<MemberContact, ClientError> {
         let proof_of =
             |context| Some(KeyProof::new(context, &self.key?, &self.core.local(), &peer));
         let known = self.state.lock().format.clone();
@@ -360,7 +360,7 @@ impl ClientConnection {
     }
 }
 
-async fn exchange<T: DeserializeOwned>(
+pub(crate) async fn exchange<T: DeserializeOwned>(
     caller: &PeerCaller<Bytes, Bytes, ()>,
     member: PeerId,
     request: &impl Serialize,
@@ -370,6 +370,6 @@ async fn exchange<T: DeserializeOwned>(
     decode_message(&caller.call(member, request, limit).await?).map_err(|_| malformed())
 }
 
-pub(super) fn malformed() -> ClientError {
+pub(crate) fn malformed() -> ClientError {
     ClientError::Unanswerable("a message is malformed".into())
 }

@@ -1,4 +1,4 @@
-//! The decoders of the messages between clients and members.
+//! The decoders of the messages between members and their clients or tailing readers.
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
@@ -13,7 +13,9 @@ use crate::{
         index::{Index, Term},
         member::IncarnationId,
         outbox::command::{OutboxAddress, OutboxCommand, OutboxOperation},
-        state::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, SessionId},
+        raft::LogPage,
+        readers::protocol::{EntryPosition, TailRequest, TailResponse, TailStart},
+        state::{ApplyOutcome, ApplyOutcomeKind, LogPayload, MachineResponse, SessionId},
     },
     schema,
     test_hooks::decoder::Decoder,
@@ -42,7 +44,27 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let outcome = (ApplyOutcome::new(SessionId(7), 1, Index(7), applied), Some(id));
     let done =
         OutboxOperation::Done { name: "mailer".into(), holder: 7, offset: Default::default() };
+    let from = EntryPosition { incarnation, index: 7 };
+    let tail_requests = [
+        TailRequest::Snapshot { hash: [7; 32], offset: 7 },
+        TailRequest::Entries { from, is_current: true },
+    ];
+    let formats = [format.encode(), format.encode()];
+    let payloads = vec![(Term(7), LogPayload(Bytes::from_static(&[7; 40])))];
+    let page = LogPage { payloads, next: 8, is_last: true };
+    let tail_responses = [
+        TailResponse::Start(TailStart {
+            next: from,
+            hash: [7; 32],
+            len: 7,
+            formats,
+            generation: 1,
+        }),
+        TailResponse::Entries { page, leader: peer, term: Term(7) },
+    ];
     vec![
+        messages("groups/tail-request", &tail_requests),
+        messages("groups/tail-response", &tail_responses),
         messages("groups/client-greeting", &[ClientGreeting { proof, format: Some(id) }]),
         messages("groups/member-greeting", &[MemberGreeting::Admitted(proof, Some(status))]),
         messages("groups/client-request", &requests),

@@ -27,7 +27,7 @@ mod untyped;
 
 pub use self::handle::Client;
 pub(crate) use self::{
-    connection::{ClientConnection, ReadError},
+    connection::{ClientConnection, ClientError, ReadError, exchange, malformed},
     poll::{Poller, wait_for_news, wait_until_current},
     sender::{ClientHandle, start},
     server::{ClientAccess, serve, serve_queries},

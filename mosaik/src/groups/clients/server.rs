@@ -17,7 +17,7 @@ use crate::{
     eligibility::{Require, Requirements},
     functions::{CallContext, Functions, UnlistedOptions},
     groups::{
-        MAX_COMMAND_BYTES, MemberState, Quorum, StateMachine,
+        GroupConfig, MAX_COMMAND_BYTES, MemberState, Quorum, StateMachine,
         format::{Format, FormatId},
         group::{TypedMember, strong},
         key::KeyProof,
@@ -56,12 +56,17 @@ impl ClientAccess {
     /// A client has the key and the tickets of a member, or else the tickets that the group asks of clients.
     fn passes(&self, peer: &PeerInfo, has_proved: bool) -> bool {
         let Some(core) = self.core.upgrade() else { return false };
-        let passes = |validators: &[Arc<dyn TicketValidator>]| {
-            Requirements::tickets(validators).authorize(peer, None, core.discovery()).is_ok()
-        };
-        let config = core.config();
-        has_proved && passes(&config.validators)
-            || !config.client_validators.is_empty() && passes(&config.client_validators)
+        let GroupConfig { validators, client_validators, .. } = core.config();
+        has_proved && has_tickets(&core, peer, validators)
+            || !client_validators.is_empty() && has_tickets(&core, peer, client_validators)
+    }
+
+    /// Returns true if a client has the key and the tickets of a member.
+    pub(crate) fn admits_as_member(&self, peer: &PeerId) -> bool {
+        let has_proved = self.greeted.lock().get(peer) == Some(&true);
+        let Some(core) = self.core.upgrade().filter(|_| has_proved) else { return false };
+        let peer = core.discovery().peer_info(peer);
+        peer.is_some_and(|peer| has_tickets(&core, &peer, &core.config().validators))
     }
 
     fn admits(&self, peer: &PeerInfo) -> bool {
@@ -83,10 +88,14 @@ impl ClientAccess {
         let access = self.clone();
         self.add(name, Some(require), REQUEST_BYTES, move |request, context: CallContext| {
             let (access, client) = (access.clone(), *context.caller().id());
-            access.core.upgrade().inspect(|core| core.counts().count_client_request());
-            let response = serve(request, client);
+            // A reader that has just begun to tail would have to join again to answer.
+            let core = access.core.upgrade().filter(|it| !it.is_observer() || it.node().is_some());
+            let response = core.map(|core| {
+                core.counts().count_client_request();
+                serve(request, client)
+            });
             // A ticket may have been revoked while the request waited.
-            async move { response.await.filter(|_| access.admits_id(&client)).ok_or(()) }
+            async move { response.ok_or(())?.await.filter(|_| access.admits_id(&client)).ok_or(()) }
         });
     }
 
@@ -134,6 +143,10 @@ impl ClientAccess {
             status(&core, known),
         ))
     }
+}
+
+fn has_tickets(core: &MemberState, peer: &PeerInfo, required: &[Arc<dyn TicketValidator>]) -> bool {
+    Requirements::tickets(required).authorize(peer, None, core.discovery()).is_ok()
 }
 
 fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> {

@@ -75,6 +75,11 @@ impl GroupConfig {
         &*self.profile.kind != "group"
     }
 
+    /// Returns true for a reader of a collection.
+    pub(crate) fn is_reader(&self) -> bool {
+        self.is_collection() && self.preference == LeadershipPreference::Observer
+    }
+
     /// Returns the types of a group or collection, by which a difference in its format is named.
     pub(crate) fn types(&self) -> Vec<TypeReport> {
         let schemas = (self.profile.schemas)().into_iter().map(|(role, it)| (role.to_owned(), it));

@@ -10,6 +10,7 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     discovery::Discovery,
@@ -30,7 +31,7 @@ use crate::{
         member::MemberId,
         meter::MemberCounters,
         outbox::OutboxContent,
-        raft::RaftNode,
+        raft::{RaftNode, SnapshotSource},
         redundancy::Redundancy,
         replay::ReportId,
         state::{ReplicaFactory, SessionId, StateOrigin},
@@ -73,12 +74,16 @@ pub(crate) enum Operation {
     /// Turns an observer into a regular member.
     Enlist,
     Leave,
+    /// Ends the membership of a reader, which goes on by tailing a member.
+    Withdraw,
     Recover,
     Upgrade,
 }
 
 /// An operation and the channel for its result.
 pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), OperateError>>);
+
+pub(crate) type FreezeRequest = oneshot::Sender<Box<dyn SnapshotSource>>;
 
 /// The arguments of [`MemberState::new`].
 pub(crate) struct MemberStateParts {
@@ -129,6 +134,10 @@ pub(crate) struct MemberState {
     leaving: AtomicBool,
     /// True while the member is an observer.
     observer: AtomicBool,
+    /// Cancelled once a reader has to be a member.
+    raft_required: CancellationToken,
+    /// Asks a tailing reader for its state.
+    freezes: Mutex<Option<mpsc::Sender<FreezeRequest>>>,
     origin: ArcSwap<StateOrigin>,
     /// The recent replays that this member has emitted.
     pub(in crate::groups) reported: Mutex<BTreeSet<ReportId>>,
@@ -171,6 +180,8 @@ impl MemberState {
             operations,
             leaving: AtomicBool::new(false),
             observer: AtomicBool::new(observer),
+            raft_required: CancellationToken::new(),
+            freezes: Mutex::default(),
             origin: ArcSwap::default(),
             reported: Default::default(),
             divergence: OnceLock::new(),
@@ -282,9 +293,39 @@ impl MemberState {
         self.observer.load(Ordering::Relaxed)
     }
 
+    /// Makes a reader that tails a member, or may do so later, an observer until it leaves.
+    pub(crate) fn require_raft(&self) {
+        if self.is_observer() {
+            self.raft_required.cancel();
+        }
+    }
+
+    pub(crate) fn requires_raft(&self) -> bool {
+        self.raft_required.is_cancelled()
+    }
+
+    pub(crate) async fn raft_required(&self) {
+        self.raft_required.cancelled().await;
+    }
+
+    /// Returns the requests of [`Self::freeze_tail`].
+    pub(crate) fn serve_freezes(&self) -> mpsc::Receiver<FreezeRequest> {
+        let (freezes, requests) = mpsc::channel(1);
+        *self.freezes.lock() = Some(freezes);
+        requests
+    }
+
+    /// Returns the state of a tailing reader, if this is one and it has a state.
+    pub(crate) async fn freeze_tail(&self) -> Option<Box<dyn SnapshotSource>> {
+        let (freezes, (request, frozen)) = (self.freezes.lock().clone()?, oneshot::channel());
+        freezes.send(request).await.ok()?;
+        frozen.await.ok()
+    }
+
     /// Turns an observer into a regular member. The worker is notified as soon as its operation
     /// queue has capacity.
     pub(crate) fn enlist(self: &Arc<Self>) {
+        self.require_raft();
         if !self.observer.swap(false, Ordering::Relaxed) {
             return;
         }
@@ -321,6 +362,20 @@ impl MemberState {
 
     pub(crate) fn leader_status(&self) -> &watch::Sender<LeaderStatus> {
         &self.leader_status
+    }
+
+    /// Publishes the status that the application sees, and emits events for its changes.
+    pub(crate) fn set_leader_status(&self, now: LeaderStatus) {
+        let before = self.leader_status.send_replace(now);
+        self.counts.record_status_change(&before, &now);
+        if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
+            self.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
+        }
+        match (before.online, now.online) {
+            (false, true) => self.emit(GroupEvent::Online),
+            (true, false) => self.emit(GroupEvent::Offline),
+            _ => {}
+        }
     }
 
     /// Publishes the metrics of the replicated state along with the member's own.
@@ -456,6 +511,9 @@ impl MemberState {
 
     /// Sends an operation to the worker and waits for the result.
     pub(crate) async fn operate(&self, operation: Operation) -> Result<(), OperateError> {
+        if !matches!(operation, Operation::Withdraw) {
+            self.require_raft();
+        }
         let (done, outcome) = oneshot::channel();
         let sent = self.operations.send((operation, done)).await;
         sent.map_err(|_| OperateError::GroupTerminated)?;

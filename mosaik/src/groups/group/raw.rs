@@ -52,6 +52,7 @@ impl MemberState {
         if call.bytes() > MAX_COMMAND_BYTES {
             return Err(InvalidCall::TooLarge(call.bytes()));
         }
+        self.require_raft();
         let call = match TraceContext::current().and_then(|trace| trace.encode()) {
             Some(trace) => call.with_trace(trace),
             None => call,

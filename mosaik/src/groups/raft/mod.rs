@@ -17,6 +17,7 @@ mod disk;
 #[cfg(any(test, feature = "faults"))]
 mod early_ack;
 mod errors;
+mod export;
 mod follower;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -53,6 +54,7 @@ pub(crate) use disk::stored_voters;
 #[cfg(test)]
 pub(crate) use errors::ProposeError;
 pub(crate) use errors::{ChangeError, RaftServeError};
+pub(crate) use export::{ExportedSnapshot, LogPage};
 pub(crate) use limits::{RaftLimits, SNAPSHOT_LIMIT, Timing, transmission_limit};
 #[cfg(test)]
 pub(crate) use membership::InitializeOutcome;

@@ -384,13 +384,12 @@ impl RaftNode {
     }
 
     /// Makes a snapshot now, unless one is being made.
-    #[cfg(test)]
     pub(crate) async fn snapshot(&self) -> Result<(), Stopped> {
         let begun = self.0.raft.with_state_machine(|machine| {
             machine.begin_snapshot();
             Box::pin(std::future::ready(()))
         });
-        begun.await.map_err(|_| Stopped)
+        self.call_infallible(begun).await
     }
 
     /// Purges the log up to an entry, as far as a snapshot covers it.

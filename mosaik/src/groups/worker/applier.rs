@@ -27,7 +27,7 @@ use crate::{
 
 /// The state of the incarnation according to the applied log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct IncarnationFlags {
+pub(crate) struct IncarnationFlags {
     pub(super) open: bool,
     pub(super) dissolved: bool,
     pub(super) yielded_to: Option<IncarnationId>,
@@ -36,17 +36,23 @@ pub(super) struct IncarnationFlags {
     /// The digest of the state that the group began with.
     pub(super) began: Option<Digest>,
     /// The state waits for its migration.
-    pub(super) outdated: bool,
+    pub(crate) outdated: bool,
     /// True once the group's handles read this replica.
-    pub(super) is_revealed: bool,
-    pub(super) lineage: Lineage,
+    pub(crate) is_revealed: bool,
+    pub(crate) lineage: Lineage,
+}
+
+impl IncarnationFlags {
+    pub(crate) fn takes_commands(&self) -> bool {
+        self.open && self.is_revealed && !self.dissolved && self.yielded_to.is_none()
+    }
 }
 
 /// A state that was reached at a checkpoint.
 pub(super) type Checkpoint = (CheckpointId, Box<state::FrozenReplica>);
 
 /// Applies committed log entries to the replica and reports each result.
-pub(super) struct ReplicaApplier {
+pub(crate) struct ReplicaApplier {
     replica: Replica,
     me: MemberId,
     /// False until the log has added this member: it is then at least as far as its earlier replica.
@@ -96,12 +102,24 @@ impl ReplicaApplier {
         }
     }
 
+    /// Creates an applier that reports to no worker, and whose owner reveals it.
+    pub(crate) fn outside_raft(replica: Replica, core: Arc<MemberState>) -> Self {
+        let (flags, sessions) = Default::default();
+        let channels = ReplicaApplierChannels { flags, sessions, checkpoints: mpsc::channel(1).0 };
+        let (me, random) = (MemberId::new(&core.local(), 0), core.random().clone());
+        Self::new(replica, me, core, random, channels)
+    }
+
+    pub(crate) fn flags(&self) -> IncarnationFlags {
+        *self.channels.flags.borrow()
+    }
+
     pub(super) fn replica(&self) -> &Replica {
         &self.replica
     }
 
     /// Shows the replica to the group's handles.
-    pub(super) fn reveal(&mut self) {
+    pub(crate) fn reveal(&mut self) {
         self.is_revealed = true;
         self.replica.reveal();
         let applied = self.replica.applied();

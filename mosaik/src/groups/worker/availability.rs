@@ -3,7 +3,6 @@
 use tokio::time::Instant;
 
 use super::{
-    applier::IncarnationFlags,
     context::WorkerContext,
     incarnation::ActiveIncarnation,
     outages::{self, OutsiderView},
@@ -12,7 +11,6 @@ use super::{
 };
 use crate::{
     groups::{
-        event::GroupEvent,
         formation::{Formation, wanted_voters},
         group::LeaderStatus,
         health::Unready,
@@ -39,16 +37,7 @@ impl Availability<'_> {
     /// Publishes the state that the application sees, and emits events for its changes.
     pub(super) fn publish_status(&self) {
         let now = self.active.map_or_else(LeaderStatus::default, |it| self.status(it));
-        let before = self.cx.core.leader_status().send_replace(now);
-        self.cx.core.counts().record_status_change(&before, &now);
-        if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
-            self.cx.core.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
-        }
-        match (before.online, now.online) {
-            (false, true) => self.cx.core.emit(GroupEvent::Online),
-            (true, false) => self.cx.core.emit(GroupEvent::Offline),
-            _ => {}
-        }
+        self.cx.core.set_leader_status(now);
     }
 
     fn status(&self, active: &ActiveIncarnation) -> LeaderStatus {
@@ -57,7 +46,7 @@ impl Availability<'_> {
         let leader = view.leader.and_then(|leader| self.cx.core.peer_of(&leader));
         // A leader without contact to a quorum does not report itself as leader.
         let leader = leader.filter(|_| in_touch || view.role != Role::Leader);
-        let allowed = takes_commands(&flags)
+        let allowed = flags.takes_commands()
             && !self.tickets_expired
             && !is_twin
             && !view.is_stalled
@@ -199,8 +188,4 @@ impl Availability<'_> {
             outages::quorum_lost(voters.iter().filter(is_reachable).count(), voters.len())
         })
     }
-}
-
-fn takes_commands(flags: &IncarnationFlags) -> bool {
-    flags.open && flags.is_revealed && !flags.dissolved && flags.yielded_to.is_none()
 }

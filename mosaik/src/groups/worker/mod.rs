@@ -62,6 +62,14 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::{
+    applier::ReplicaApplier,
+    proposer::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls, log_backup_part},
+    reads::{ReadBarrier, catch_up},
+    service::{UncommittedLimit, fits},
+    spec::agreement,
+    supervisor::{WorkerParts, WorkerSuccession, announce, run, serve},
+};
 use self::{
     availability::Availability,
     changes::{MembershipChangeResult, MembershipChanges},
@@ -82,13 +90,6 @@ use self::{
     tickets::TicketTracker,
     ticks::{FOLLOWING, OPENING, REST, REVOCATION, TICK, TickSchedule},
     upgrades::{UpgradeStep, Upgrades},
-};
-pub(crate) use self::{
-    proposer::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls, log_backup_part},
-    reads::{ReadBarrier, catch_up},
-    service::{UncommittedLimit, fits},
-    spec::agreement,
-    supervisor::{WorkerParts, WorkerSuccession, run},
 };
 use super::{
     autopilot::{Autopilot, AutopilotView},

@@ -12,6 +12,7 @@ use super::{
     Worker, WorkerExit, WorkerTaskReport,
     context::WorkerContext,
     departure::{DepartingRole, DepartureView, MemberDeparture},
+    incarnation::ActiveIncarnation,
     messages::{MemberRequest, encode, encode_status},
     spec,
     ticks::OPENING,
@@ -33,11 +34,7 @@ use crate::{
 impl Worker {
     pub(super) async fn operate(&mut self, (operation, done): OperationRequest) {
         let local = self.cx.core.local();
-        let needs_leader = !matches!(
-            operation,
-            Operation::Leave | Operation::Recover | Operation::Enlist | Operation::Upgrade
-        );
-        let leading = self.raft.active().filter(|it| needs_leader && it.leads());
+        let leading = self.raft.active().filter(|it| it.leads());
         // Here and below, the caller may have stopped waiting.
         match (operation, leading.map(|active| active.node().clone())) {
             (Operation::Leave, _) if self.is_needed_on_disk() => {
@@ -47,6 +44,8 @@ impl Worker {
                 self.cx.core.set_leaving();
                 self.begin_departure(true).set_caller(done);
             }
+            (Operation::Withdraw, _) if !self.may_withdraw() => {}
+            (Operation::Withdraw, _) => _ = self.begin_departure(true),
             (Operation::Recover, _) => self.recover(done).await,
             (Operation::Upgrade, _) => self.upgrade(done),
             (Operation::Enlist, _) => {
@@ -113,6 +112,18 @@ impl Worker {
                 timeout(RECOVERY, seen.wait_for(|seen| seen.online && !is_stranded())).await;
             let _ = done.send(online.map(drop).map_err(|_| Error::Timeout));
         });
+    }
+
+    /// Returns true if this reader is sure that the group does not need its log. One that has resumed
+    /// a writer's log may still vote.
+    fn may_withdraw(&self) -> bool {
+        let votes = |it: &ActiveIncarnation| {
+            it.members().configs.iter().any(|voters| voters.contains(&it.node().me()))
+        };
+        let has_stored_log = self.persistence.log().is_some() || self.handover.is_retaining();
+        !self.cx.core.requires_raft()
+            && !self.raft.active().is_some_and(votes)
+            && (!has_stored_log || self.cx.is_online())
     }
 
     /// Returns true if the other voters that are bonded could not go on without this member's log.
@@ -277,7 +288,8 @@ impl Worker {
         let lost_copy = describe_copy(&self.cx).filter(|_| departure.loses_state(view));
         warn_of_departure(&self.cx, view, lost_copy, is_cut_short);
         let is_known = departure.is_known(view, self.persistence.log().is_some());
-        let is_removed = departure.is_for_good() && is_known;
+        // A reader that withdraws would later resume a log that is older than its state.
+        let is_removed = departure.is_for_good() && (is_known || !self.cx.core.is_leaving());
         // A write that fails ends this worker, perhaps before it has queued the removal.
         self.persistence.log().iter().filter(|_| !is_removed).for_each(|log| log.flush());
         if let Some(node) = self.cx.core.node() {

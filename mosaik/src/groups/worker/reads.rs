@@ -38,6 +38,9 @@ pub(crate) async fn catch_up(core: &Arc<MemberState>) -> Option<ReadBarrier> {
             {
                 return ReadBarrier { member: node.me(), applied: cursor.index() };
             }
+            if core.node().is_none() {
+                core.require_raft();
+            }
             sleep(RETRY_PAUSE).await;
         }
     };

@@ -65,13 +65,25 @@ pub(crate) struct WorkerSuccession {
     pub(crate) gone: CancellationToken,
 }
 
-/// Runs a member until it leaves or its node ends.
-pub(crate) async fn run(parts: WorkerParts) {
+/// Runs `serve` after the node's previous member of the group has ended, and then ends this one.
+pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
+    mut parts: WorkerParts,
+    serve: impl FnOnce(WorkerParts) -> F,
+) {
     let core = parts.core.clone();
     // Signals the end of this worker last, even after a panic.
     let _gone = parts.succession.gone.clone().drop_guard();
     let ended = core.tasks().token().clone();
-    let served = AssertUnwindSafe(Box::pin(serve(parts))).catch_unwind();
+    let served = async {
+        if let Some(earlier) = parts.succession.earlier.take() {
+            earlier.cancelled().await;
+            announce(&core);
+        }
+        let proposer = Proposer { core: core.clone(), clock: parts.clock.clone() };
+        core.tasks().spawn("groups.proposer", proposer.run());
+        serve(parts).await
+    };
+    let served = AssertUnwindSafe(Box::pin(served)).catch_unwind();
     let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
     let cause = match ended.run_until_cancelled(served).await {
         None | Some(Ok(Ok(()))) => FailureCause::Stopped,
@@ -97,20 +109,15 @@ pub(crate) async fn run(parts: WorkerParts) {
     core.end(cause);
 }
 
-/// The error is that of a member that cannot be resumed, or cannot follow its log.
-async fn serve(mut parts: WorkerParts) -> Result<(), FailureCause> {
+/// Runs a member until it leaves or withdraws, or its node ends. The error is that of a member that
+/// cannot be resumed, or cannot follow its log.
+pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
     let core = parts.core.clone();
-    if let Some(earlier) = parts.succession.earlier.take() {
-        earlier.cancelled().await;
-        announce(&core);
-    }
-    let proposer = Proposer { core: core.clone(), clock: parts.clock.clone() };
-    core.tasks().spawn("groups.proposer", proposer.run());
     let (group, mut sessions) = (core.config().group_id().fmt_short(), ClientSessions::default());
     let stall_limit = spec::timing(core.config()).stall_limit();
     let mut suspension = Backoff::new(SUSPENSION, LONGEST_SUSPENSION);
     loop {
-        let (mut worker, inputs) = Box::pin(new_worker(&parts, sessions)).await;
+        let (mut worker, inputs) = Box::pin(new_worker(parts, sessions)).await;
         // Sampled until this worker ends.
         let meter = Arc::new(Meter { core: core.clone(), traffic: worker.cx.bonds.traffic() });
         parts.telemetry.add(meter.clone());
@@ -136,7 +143,13 @@ async fn serve(mut parts: WorkerParts) -> Result<(), FailureCause> {
             exit = work => exit,
         };
         match exit {
-            Ok(WorkerExit::Left) => return Ok(()),
+            Ok(WorkerExit::Left) if parts.leave.is_cancelled() || core.is_leaving() => {
+                return Ok(());
+            }
+            Ok(WorkerExit::Left) => {
+                Box::pin(worker.suspend()).await;
+                return Ok(());
+            }
             _ if core.tasks().token().is_cancelled() => return Ok(()),
             Ok(WorkerExit::Failed(error)) => {
                 if core.set_storage_error(Some(error.clone())) {
@@ -155,7 +168,7 @@ async fn serve(mut parts: WorkerParts) -> Result<(), FailureCause> {
         sessions = worker.sessions.take_for_restart();
         drop((worker, meter));
         let pause = suspension.pause();
-        if core.is_leaving() || Box::pin(wait_for_disk(&mut parts, pause)).await.is_none() {
+        if core.is_leaving() || Box::pin(wait_for_disk(parts, pause)).await.is_none() {
             return Ok(());
         }
     }
@@ -229,8 +242,8 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
     (Worker::new(cx, formation, raft, persistence, sessions, parts.grid), inputs)
 }
 
-/// Adds the group to this node's record again, after the previous worker has removed it.
-fn announce(core: &MemberState) {
+/// Adds the group to this node's record again.
+pub(crate) fn announce(core: &MemberState) {
     let group = *core.config().group_id();
     if let Err(error) = core.discovery().add_group(group) {
         tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node");

@@ -179,7 +179,14 @@ impl<'a> GroupReports<'a> {
         let reports = announcers.iter().filter_map(|(peer, report)| Some((*peer, (*report)?)));
         let best = reports.max_by_key(|(peer, it)| {
             let fits = it.health.as_ref().is_none_or(|it| it.failure.is_none() && !it.is_refused);
-            (it.is_online, fits, it.term, it.leader == Some(*peer), it.committed)
+            (
+                it.is_online,
+                fits,
+                !it.voters.is_empty(),
+                it.term,
+                it.leader == Some(*peer),
+                it.committed,
+            )
         });
         Self { catalog, survey, announcers, best }
     }
@@ -268,6 +275,10 @@ impl<'a> GroupReports<'a> {
                 // Only the record of a dead node is left.
                 (_, MemberStatus::Unreachable) => return None,
                 (_, MemberStatus::Failed | MemberStatus::Refused) => MemberRole::None,
+                // A reader that tails a member.
+                (_, MemberStatus::Online) if self.report(&peer)?.is_observer => {
+                    MemberRole::Observer
+                }
                 _ => MemberRole::Joining,
             };
             reasons.extend(reason.map(|reason| (peer, reason)));

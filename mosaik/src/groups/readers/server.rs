@@ -1,0 +1,206 @@
+//! A member's side: serves its snapshot and its applied log to tailing readers.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::protocol::{EntryPosition, TAIL, TailRequest, TailResponse, TailStart, WAIT};
+use crate::{
+    groups::{
+        MemberState,
+        bonds::Agreement,
+        clients::ClientAccess,
+        raft::{ExportedSnapshot, RaftNode},
+        worker::agreement,
+    },
+    id::PeerId,
+    schema,
+    transport::decode_message,
+    util::sync::Mutex,
+};
+
+/// The most readers of one member: half of the peers that a node accepts by default, so that other
+/// members can still connect. Further ones ask another member.
+pub(super) const MAX_READERS: usize = 256;
+/// The most bytes of a snapshot or of entries in one response. A larger entry goes alone.
+const PAGE_BYTES: usize = 1024 * 1024;
+/// The most snapshots that are kept for readers. Those that are loading an older one start again.
+const MAX_KEPT: usize = 2;
+/// The time for which a snapshot is kept after a request: more than a page takes on the slowest link.
+const KEEP_FOR: Duration = Duration::from_secs(40);
+
+/// The snapshots that readers are loading, oldest first, each with the time of its last request. The
+/// member may make a newer one meanwhile.
+#[derive(Default)]
+struct KeptSnapshots(Mutex<Vec<(ExportedSnapshot, Instant)>>);
+
+impl KeptSnapshots {
+    fn get(&self, hash: &[u8; 32]) -> Option<Bytes> {
+        let mut kept = self.0.lock();
+        let (snapshot, used_at) = kept.iter_mut().find(|(it, _)| it.hash == *hash)?;
+        *used_at = Instant::now();
+        Some(snapshot.bytes.clone())
+    }
+
+    fn keep(self: &Arc<Self>, core: &MemberState, snapshot: ExportedSnapshot) {
+        let mut kept = self.0.lock();
+        let was_empty = kept.is_empty();
+        kept.retain(|(it, _)| it.hash != snapshot.hash);
+        kept.push((snapshot, Instant::now()));
+        if kept.len() > MAX_KEPT {
+            kept.remove(0);
+        }
+        if was_empty {
+            core.tasks().spawn("groups.readers", self.clone().expire());
+        }
+    }
+
+    /// Drops unused snapshots until none is left.
+    async fn expire(self: Arc<Self>) {
+        loop {
+            sleep(KEEP_FOR / 4).await;
+            let mut kept = self.0.lock();
+            kept.retain(|(_, used_at)| used_at.elapsed() < KEEP_FOR);
+            if kept.is_empty() {
+                return;
+            }
+        }
+    }
+}
+
+/// The readers of this member, each with the time of its last request.
+#[derive(Default)]
+struct ServedReaders(Mutex<BTreeMap<PeerId, Instant>>);
+
+impl ServedReaders {
+    /// Returns false if there is no capacity for this reader.
+    fn admit(&self, reader: PeerId, now: Instant) -> bool {
+        let mut readers = self.0.lock();
+        if !readers.contains_key(&reader) {
+            readers.retain(|_, seen_at| now < *seen_at + 3 * WAIT);
+            if readers.len() >= MAX_READERS {
+                return false;
+            }
+        }
+        readers.insert(reader, now);
+        true
+    }
+}
+
+/// Serves tailing readers until the member ends.
+pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
+    let (core, members) = (Arc::downgrade(core), access.clone());
+    let (kept, readers) = (Arc::<KeptSnapshots>::default(), ServedReaders::default());
+    access.serve(TAIL, move |request: Bytes, reader| {
+        let (core, access, kept) = (core.upgrade(), members.clone(), kept.clone());
+        let is_admitted = access.admits_as_member(&reader);
+        let has_capacity = is_admitted && readers.admit(reader, Instant::now());
+        async move {
+            let mut response = None;
+            if has_capacity {
+                response = respond(&*core?, &kept, decode_message(&request).ok()?).await;
+            }
+            // A ticket may have been revoked while the request waited.
+            if !is_admitted || !access.admits_as_member(&reader) {
+                response = Some(TailResponse::Refused);
+            }
+            schema::encode(&response?).ok()
+        }
+    });
+}
+
+/// Returns `None` while the member cannot serve.
+async fn respond(
+    core: &MemberState,
+    kept: &Arc<KeptSnapshots>,
+    request: TailRequest,
+) -> Option<TailResponse> {
+    match request {
+        TailRequest::Start { agreement, covering } => start(core, kept, &agreement, covering).await,
+        TailRequest::Snapshot { hash, offset } => {
+            let Some(bytes) = kept.get(&hash) else { return Some(TailResponse::Missing) };
+            let first = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
+            Some(TailResponse::Snapshot(bytes.slice(first..bytes.len().min(first + PAGE_BYTES))))
+        }
+        TailRequest::Entries { from, is_current } => entries(core, from, is_current).await,
+    }
+}
+
+/// Returns the Raft node of a member that is online, and holds all of the agreed format.
+fn serving_node(core: &MemberState) -> Option<Arc<RaftNode>> {
+    let is_whole = !core.formats().log()?.binding.is_partial;
+    core.node().filter(|_| is_whole && core.leader_status().borrow().online)
+}
+
+async fn start(
+    core: &MemberState,
+    kept: &Arc<KeptSnapshots>,
+    theirs: &Agreement,
+    covering: Option<EntryPosition>,
+) -> Option<TailResponse> {
+    if agreement(core.config()).differs_from(theirs).is_some_and(|it| !it.is_of_format()) {
+        return Some(TailResponse::Mismatch);
+    }
+    let (node, log) = (serving_node(core)?, core.formats().log()?);
+    let (snapshot, incarnation) = (node.export_snapshot(), node.incarnation());
+    if covering.is_some_and(|it| it.incarnation == incarnation && it.index > snapshot.next) {
+        if node.applied().entry >= Some(snapshot.next) {
+            node.snapshot().await.ok()?;
+        }
+        return Some(TailResponse::Missing);
+    }
+    let start = TailStart {
+        next: EntryPosition { incarnation, index: snapshot.next },
+        hash: snapshot.hash,
+        len: snapshot.bytes.len() as u64,
+        formats: [log.base.encode(), log.binding.agreed.encode()],
+        generation: log.generation,
+    };
+    kept.keep(core, snapshot);
+    Some(TailResponse::Start(start))
+}
+
+async fn entries(
+    core: &MemberState,
+    from: EntryPosition,
+    is_current: bool,
+) -> Option<TailResponse> {
+    let mut seen = core.leader_status().subscribe();
+    if !is_current {
+        // Otherwise all readers would search the members during each election.
+        timeout(WAIT, seen.wait_for(|seen| seen.online)).await.ok()?.ok()?;
+    } else if let Some(node) = serving_node(core).filter(|it| it.incarnation() == from.incarnation)
+    {
+        let mut applied = node.applied_watch();
+        tokio::select! {
+            _ = applied.wait_for(|applied| applied.entry >= Some(from.index)) => {}
+            _ = seen.wait_for(|seen| !seen.online) => {}
+            () = sleep(WAIT) => {}
+        }
+    }
+    let (node, seen) = (serving_node(core)?, *seen.borrow());
+    let is_same = node.incarnation() == from.incarnation;
+    Some(match is_same.then(|| node.applied_page(from.index, PAGE_BYTES)).flatten() {
+        Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term },
+        None => TailResponse::Missing,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_member_admits_a_reader_when_another_has_gone() {
+        let (readers, now) = (ServedReaders::default(), Instant::now());
+        let peer = |number: usize| {
+            iroh::SecretKey::from_bytes(blake3::hash(&number.to_le_bytes()).as_bytes()).public()
+        };
+        assert!((0..MAX_READERS).all(|number| readers.admit(peer(number), now)));
+        assert!(!readers.admit(peer(MAX_READERS), now + WAIT));
+        assert!((1..MAX_READERS).all(|number| readers.admit(peer(number), now + WAIT)));
+        assert!(readers.admit(peer(MAX_READERS), now + 3 * WAIT));
+        assert!(!readers.admit(peer(0), now + 3 * WAIT));
+    }
+}
