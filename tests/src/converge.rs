@@ -91,7 +91,7 @@ fn resident_bytes() -> u64 {
     kib.unwrap_or_default() * 1024
 }
 
-async fn start(simulation: &Simulation, count: usize) -> Vec<Network> {
+pub(crate) async fn start(simulation: &Simulation, count: usize) -> Vec<Network> {
     let mut nodes: Vec<Network> = Vec::with_capacity(count);
     for _ in 0..ENTRANCES.min(count) {
         let known: Vec<_> = nodes.iter().map(|node| node.local().id()).collect();

@@ -26,6 +26,7 @@ pub mod attested;
 pub mod campaign;
 pub mod converge;
 mod counter;
+pub mod crowds;
 pub mod faults;
 pub mod hostile;
 pub mod map_node;

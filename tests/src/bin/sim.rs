@@ -10,6 +10,7 @@
 //! `sim upgrades`: the same while the group's types change node by node (`switches-early`,
 //! `drops-new-fields`).
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
+//! `sim crowds`: what 1,000 clients and 1,000 readers cost the writers of a map.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +28,7 @@ use mosaik_tests::{
         run_seeds,
     },
     converge::converge,
-    trace,
+    crowds, trace,
 };
 
 fn main() -> Result<ExitCode> {
@@ -37,6 +38,11 @@ fn main() -> Result<ExitCode> {
         let nodes = nodes.collect::<Result<Vec<_>>>()?;
         let nodes = if nodes.is_empty() { vec![50, 100, 200, 500] } else { nodes };
         nodes.into_iter().try_for_each(converge)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if arguments.next_if(|argument| argument == "crowds").is_some() {
+        crowds::clients(100)?;
+        crowds::readers(1000)?;
         return Ok(ExitCode::SUCCESS);
     }
     let kind = arguments.peek().and_then(|name| CampaignKind::from_str(name, false).ok());
