@@ -241,7 +241,10 @@ impl<'a> RolloutDriver<'a> {
     }
 
     fn check_others_are_ready(&mut self, node: usize) {
-        if self.plan.has_faults || self.is_migrated() {
+        // When a voter leaves, another steps back to keep their number odd. So the new nodes may be a
+        // majority of the voters one step early.
+        let may_have_migrated = self.migrates() && self.new.len() >= self.plan.order.len() / 2;
+        if self.plan.has_faults || may_have_migrated {
             return;
         }
         for other in self.plan.order.iter().filter(|other| **other != node) {
