@@ -89,7 +89,7 @@ impl MemberState {
         }
         let encoded = async {
             if consistency != Consistency::Strong
-                && let Some(frozen) = self.freeze_tail().await
+                && let Some(frozen) = self.reader().freeze().await
             {
                 let encoded = self.tasks().blocking("groups.backup", || frozen.encode());
                 return encoded.await.ok_or(BackupError::Offline);

@@ -7,6 +7,7 @@
 //! it was sent.
 
 mod call;
+mod format;
 mod once;
 mod outcomes;
 mod pending;

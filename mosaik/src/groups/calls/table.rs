@@ -5,10 +5,13 @@ use std::collections::{HashMap, VecDeque};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::call::{Batch, CallOutcome, EncodedCall, Kind};
+use super::{
+    call::{Batch, CallOutcome, EncodedCall, Kind},
+    format::CallFormat,
+};
 use crate::groups::{
     error::OnceError,
-    format::{SERVICES, Translation},
+    format::Translation,
     index::Index,
     state::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, RunBuilder, SessionId},
 };
@@ -60,12 +63,7 @@ pub(crate) struct CallTable<W> {
     deadlines: VecDeque<(Instant, u64)>,
     /// The outcomes of timed-out calls, kept for [`CallTable::resume`].
     kept_outcomes: HashMap<u64, CallOutcome>,
-    /// The generation of the agreed format, and the way to it from this node's own.
-    format: (u8, Option<Translation>),
-    /// For a client: the way back, by which a write that would erase a newer field is found.
-    up: Option<Translation>,
-    /// True while a member of an earlier release is bonded, which cannot read a key.
-    refuses_keys: bool,
+    format: CallFormat,
     /// The calls that [`CallTable::take`] has refused.
     refused: CallNotifications<W>,
 }
@@ -82,9 +80,7 @@ impl<W> Default for CallTable<W> {
             bytes: 0,
             deadlines: VecDeque::new(),
             kept_outcomes: HashMap::new(),
-            format: (0, None),
-            up: None,
-            refuses_keys: false,
+            format: CallFormat::default(),
             refused: Vec::new(),
         }
     }
@@ -232,23 +228,17 @@ impl<W> CallTable<W> {
 
     /// Sets the format in which calls are sent, and sends the outstanding ones again.
     pub(crate) fn set_format(&mut self, generation: u8, down: Option<Translation>) {
-        self.format = (generation, down);
+        (self.format.generation, self.format.down) = (generation, down);
         self.rewind();
     }
 
     /// Refuses the calls that may erase a field which this node's types lack.
     pub(crate) fn protect_fields_of(&mut self, up: Option<Translation>) {
-        self.up = up;
-    }
-
-    fn outdated(&self, call: &EncodedCall) -> Option<CallOutcome> {
-        let up = self.up.as_ref()?;
-        let erased = call.commands().iter().find_map(|command| up.erased_by(command))?;
-        Some(CallOutcome::Outdated(format!("it lacks {erased}; run types that have it").into()))
+        self.format.up = up;
     }
 
     pub(crate) fn set_refuses_keys(&mut self, refuses: bool) {
-        self.refuses_keys = refuses;
+        self.format.refuses_keys = refuses;
     }
 
     /// Returns the commands of an outstanding call, in this node's own format.
@@ -266,21 +256,14 @@ impl<W> CallTable<W> {
     pub(crate) fn take(&mut self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
         let first = self.lowest + self.given as u64;
         let session = self.session?;
-        let mut run = RunBuilder::new(session, first, self.lowest).in_generation(self.format.0);
+        let mut run =
+            RunBuilder::new(session, first, self.lowest).in_generation(self.format.generation);
         let (mut calls, mut bytes) = (0, 0);
         while calls < max_calls {
             if self.given == self.sent.len() && !self.promote() {
                 break;
             }
-            let call = &self.sent[self.given].call;
-            // A call that has its number fails only if the format has changed since.
-            let translate = |down| {
-                let translated =
-                    call.translate(down).ok().filter(|_| self.outdated(call).is_none());
-                translated.unwrap_or_else(|| call.undecodable())
-            };
-            let translated = self.format.1.as_ref().map(translate);
-            let call = translated.as_ref().unwrap_or(call);
+            let call = self.format.translate(&self.sent[self.given].call);
             bytes += call.bytes();
             if bytes > max_bytes && calls > 0 {
                 break;
@@ -296,11 +279,7 @@ impl<W> CallTable<W> {
     /// there is none.
     fn promote(&mut self) -> bool {
         while let Some(held) = self.unsent.pop_front() {
-            let lacking = || self.format.1.as_ref().and_then(|it| held.call.translate(it).err());
-            let is_held = self.refuses_keys && held.call.has_key();
-            let not_yet =
-                is_held.then(|| SERVICES.into()).or_else(lacking).map(CallOutcome::NotYet);
-            let Some(refusal) = not_yet.or_else(|| self.outdated(&held.call)) else {
+            let Some(refusal) = self.format.refusal(&held.call) else {
                 self.sent.push_back(OutstandingCall { was_sent: true, ..held });
                 return true;
             };
@@ -362,7 +341,7 @@ impl<W> CallTable<W> {
                 MachineResponse::Unencodable => CallOutcome::Undecodable { index },
                 MachineResponse::Undecodable => self
                     .position(sequence)
-                    .and_then(|at| self.outdated(&self.sent[at].call))
+                    .and_then(|at| self.format.outdated(&self.sent[at].call))
                     .unwrap_or(CallOutcome::Rejected { index }),
                 MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
                 MachineResponse::KeyReused => refused(OnceError::KeyReused),

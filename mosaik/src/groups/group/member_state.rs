@@ -10,7 +10,6 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
-use tokio_util::sync::CancellationToken;
 
 use crate::{
     discovery::Discovery,
@@ -31,7 +30,8 @@ use crate::{
         member::MemberId,
         meter::MemberCounters,
         outbox::OutboxContent,
-        raft::{RaftNode, SnapshotSource},
+        raft::RaftNode,
+        readers::ReaderControl,
         redundancy::Redundancy,
         replay::ReportId,
         state::{ReplicaFactory, SessionId, StateOrigin},
@@ -83,8 +83,6 @@ pub(crate) enum Operation {
 /// An operation and the channel for its result.
 pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), OperateError>>);
 
-pub(crate) type FreezeRequest = oneshot::Sender<Box<dyn SnapshotSource>>;
-
 /// The arguments of [`MemberState::new`].
 pub(crate) struct MemberStateParts {
     pub(crate) config: GroupConfig,
@@ -134,10 +132,7 @@ pub(crate) struct MemberState {
     leaving: AtomicBool,
     /// True while the member is an observer.
     observer: AtomicBool,
-    /// Cancelled once a reader has to be a member.
-    raft_required: CancellationToken,
-    /// Asks a tailing reader for its state.
-    freezes: Mutex<Option<mpsc::Sender<FreezeRequest>>>,
+    reader: ReaderControl,
     origin: ArcSwap<StateOrigin>,
     /// The recent replays that this member has emitted.
     pub(in crate::groups) reported: Mutex<BTreeSet<ReportId>>,
@@ -180,8 +175,7 @@ impl MemberState {
             operations,
             leaving: AtomicBool::new(false),
             observer: AtomicBool::new(observer),
-            raft_required: CancellationToken::new(),
-            freezes: Mutex::default(),
+            reader: ReaderControl::default(),
             origin: ArcSwap::default(),
             reported: Default::default(),
             divergence: OnceLock::new(),
@@ -296,30 +290,12 @@ impl MemberState {
     /// Makes a reader that tails a member, or may do so later, an observer until it leaves.
     pub(crate) fn require_raft(&self) {
         if self.is_observer() {
-            self.raft_required.cancel();
+            self.reader.require_raft();
         }
     }
 
-    pub(crate) fn requires_raft(&self) -> bool {
-        self.raft_required.is_cancelled()
-    }
-
-    pub(crate) async fn raft_required(&self) {
-        self.raft_required.cancelled().await;
-    }
-
-    /// Returns the requests of [`Self::freeze_tail`].
-    pub(crate) fn serve_freezes(&self) -> mpsc::Receiver<FreezeRequest> {
-        let (freezes, requests) = mpsc::channel(1);
-        *self.freezes.lock() = Some(freezes);
-        requests
-    }
-
-    /// Returns the state of a tailing reader, if this is one and it has a state.
-    pub(crate) async fn freeze_tail(&self) -> Option<Box<dyn SnapshotSource>> {
-        let (freezes, (request, frozen)) = (self.freezes.lock().clone()?, oneshot::channel());
-        freezes.send(request).await.ok()?;
-        frozen.await.ok()
+    pub(crate) fn reader(&self) -> &ReaderControl {
+        &self.reader
     }
 
     /// Turns an observer into a regular member. The worker is notified as soon as its operation

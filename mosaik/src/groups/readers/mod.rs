@@ -7,12 +7,14 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `control.rs` | the requests of a reader's handles to its task |
 //! | `protocol.rs` | the messages, which travel as a client's do |
 //! | `server.rs` | a member's side |
 //! | `source.rs` | a reader's side: chooses a member |
 //! | `status.rs` | decides whether the reader is online |
 //! | `tail.rs` | keeps the replica current |
 
+mod control;
 pub(super) mod protocol;
 mod server;
 mod source;
@@ -25,8 +27,8 @@ use chrono::{DateTime, Utc};
 use futures::FutureExt;
 use tokio::time::sleep;
 
-pub(crate) use self::server::serve_log;
 use self::tail::{LogTail, TailEnd};
+pub(crate) use self::{control::ReaderControl, server::serve_log};
 use super::{
     FailureCause, MemberState, Operation,
     member::IncarnationId,
@@ -86,7 +88,7 @@ pub(crate) async fn serve(
             let must_join = async {
                 tokio::select! {
                     () = leave.cancelled() => {}
-                    () = core.raft_required() => {}
+                    () = core.reader().raft_required() => {}
                     () = members.until_too_few() => {}
                 }
             };
@@ -117,7 +119,7 @@ async fn withdraw(
         stays = core.leader_status().borrow().is_serving;
     }
     let mut pauses = Backoff::new(RETRY / 32, RETRY);
-    while !core.requires_raft() {
+    while !core.reader().requires_raft() {
         members.until(|it| it.count_senior() >= enough(core.discovery())).await;
         let node = core.node().filter(|node| node.current_view().members.contains(&node.me()));
         *shown = node.map(|node| node.incarnation()).or(*shown);

@@ -33,18 +33,32 @@ const KEEP_FOR: Duration = Duration::from_secs(40);
 /// The snapshots that readers are loading, oldest first, each with the time of its last request. The
 /// member may make a newer one meanwhile.
 #[derive(Default)]
-struct KeptSnapshots(Mutex<Vec<(ExportedSnapshot, Instant)>>);
+struct KeptSnapshots {
+    kept: Mutex<Vec<(ExportedSnapshot, Instant)>>,
+    /// The time at which a reader last had a snapshot made.
+    made_at: Mutex<Option<Instant>>,
+}
 
 impl KeptSnapshots {
+    /// Returns true at most once per [`WAIT`], so that readers cannot keep a member encoding.
+    fn may_make(&self, now: Instant) -> bool {
+        let mut made_at = self.made_at.lock();
+        let is_due = made_at.is_none_or(|at| now >= at + WAIT);
+        if is_due {
+            *made_at = Some(now);
+        }
+        is_due
+    }
+
     fn get(&self, hash: &[u8; 32]) -> Option<Bytes> {
-        let mut kept = self.0.lock();
+        let mut kept = self.kept.lock();
         let (snapshot, used_at) = kept.iter_mut().find(|(it, _)| it.hash == *hash)?;
         *used_at = Instant::now();
         Some(snapshot.bytes.clone())
     }
 
     fn keep(self: &Arc<Self>, core: &MemberState, snapshot: ExportedSnapshot) {
-        let mut kept = self.0.lock();
+        let mut kept = self.kept.lock();
         let was_empty = kept.is_empty();
         kept.retain(|(it, _)| it.hash != snapshot.hash);
         kept.push((snapshot, Instant::now()));
@@ -60,7 +74,7 @@ impl KeptSnapshots {
     async fn expire(self: Arc<Self>) {
         loop {
             sleep(KEEP_FOR / 4).await;
-            let mut kept = self.0.lock();
+            let mut kept = self.kept.lock();
             kept.retain(|(_, used_at)| used_at.elapsed() < KEEP_FOR);
             if kept.is_empty() {
                 return;
@@ -145,7 +159,7 @@ async fn start(
     let (node, log) = (serving_node(core)?, core.formats().log()?);
     let (snapshot, incarnation) = (node.export_snapshot(), node.incarnation());
     if covering.is_some_and(|it| it.incarnation == incarnation && it.index > snapshot.next) {
-        if node.applied().entry >= Some(snapshot.next) {
+        if node.applied().entry >= Some(snapshot.next) && kept.may_make(Instant::now()) {
             node.snapshot().await.ok()?;
         }
         return Some(TailResponse::Missing);
@@ -190,6 +204,13 @@ async fn entries(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn readers_have_one_snapshot_made_per_wait() {
+        let (kept, now) = (KeptSnapshots::default(), Instant::now());
+        let times = [now, now, now + WAIT / 2, now + WAIT, now + WAIT];
+        assert_eq!(times.map(|at| kept.may_make(at)), [true, false, false, true, false]);
+    }
 
     #[test]
     fn full_member_admits_a_reader_when_another_has_gone() {

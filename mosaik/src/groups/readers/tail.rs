@@ -101,7 +101,7 @@ impl LogTail {
         mut self,
         end: impl Future,
     ) -> Result<(TailEnd, Option<IncarnationId>), FailureCause> {
-        let (mut end, mut freezes) = (pin!(end), self.core.serve_freezes());
+        let (mut end, mut freezes) = (pin!(end), self.core.reader().serve_freezes());
         while self.refusals < MAX_REFUSALS {
             let request = self.next_request();
             let response = tokio::select! {
@@ -221,7 +221,7 @@ impl LogTail {
         base: Arc<Format>,
         bytes: Vec<u8>,
     ) -> Result<TailPhase, TailError> {
-        if start.len > SNAPSHOT_LIMIT {
+        if start.len > SNAPSHOT_LIMIT || bytes.len() as u64 > start.len {
             return Err(malformed().into());
         }
         if (bytes.len() as u64) < start.len {
@@ -231,6 +231,9 @@ impl LogTail {
         let mut applier = Box::new(ReplicaApplier::outside_raft(replica, self.core.clone()));
         let restore = move || match bytes.is_empty() {
             true => Ok(applier),
+            false if blake3::hash(&bytes) != start.hash => {
+                Err(StateError("a snapshot does not match its hash".into()))
+            }
             false => applier.restore(&bytes).map(|()| applier),
         };
         Ok(TailPhase::Following(start.next, self.blocking(restore).await?))

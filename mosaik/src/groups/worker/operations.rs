@@ -121,7 +121,7 @@ impl Worker {
             it.members().configs.iter().any(|voters| voters.contains(&it.node().me()))
         };
         let has_stored_log = self.persistence.log().is_some() || self.handover.is_retaining();
-        !self.cx.core.requires_raft()
+        !self.cx.core.reader().requires_raft()
             && !self.raft.active().is_some_and(votes)
             && (!has_stored_log || self.cx.is_online())
     }
