@@ -48,6 +48,9 @@ impl Plan {
     /// leads to an untried variant or to a position still to be varied. Otherwise chooses the base
     /// variant, which is known to work.
     pub(crate) fn choose_variant(&mut self, ty: TypeId, explore: bool) -> Option<u32> {
+        if self.types[ty].variants.is_empty() {
+            return None;
+        }
         if let Some(probed) = self.probed_variant(ty, explore) {
             return probed;
         }
