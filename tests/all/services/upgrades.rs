@@ -1,9 +1,9 @@
 //! Clients, keys and outboxes while the types change.
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use mosaik::{
     Network,
-    collections::{Error, Map, Topic},
+    collections::{CollectionConfig, Error, Locks, Map, Topic},
     groups::{CommandError, Connect, Offset, QueryError},
     testing::assert_no_divergence,
 };
@@ -261,4 +261,22 @@ async fn timers_run_and_clients_read_while_a_member_waits_for_a_migration(mut no
     let before = within(client.ticks()).await.unwrap();
     pass(10).await;
     assert!(within(client.ticks()).await.unwrap() >= before + 9);
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn migrated_lock_stays_taken_until_its_holder_has_lost_it(mut nodes: [Network; 4]) {
+    let _old = open(&nodes, |node| Locks::<u8>::new(node, "locks"), Locks::when).await;
+    let client = Locks::<u8>::client(&nodes[3], "locks");
+    let guard = within(client.lock(7)).await.unwrap();
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let config = CollectionConfig::default().with_version(1);
+    let config = config.with_migration::<Locks<u8>, Locks<String>>(0, |old| old.map(u8::to_string));
+    let migrated = |node: &Network| Locks::<String>::new_with_config(node, "locks", config.clone());
+    let new = open(&nodes, migrated, Locks::when).await;
+    assert_eq!(new[0].snapshot().0.token(&"7".into()), Some(guard.token()));
+    let next = within(new[0].lock("7".into())).await.unwrap();
+    assert!(next.token() > guard.token() && guard.lost().now_or_never().is_some());
+    assert_no_divergence(&nodes).await;
 }

@@ -57,8 +57,8 @@ impl<K: Key> Locks<K, true> {
     /// it is its turn. Dropping the future gives up its place.
     ///
     /// # Errors
-    /// [`LockError::TooManyWaiters`], and [`LockError::Write`] if the key cannot be sent or the
-    /// collection has ended on this node.
+    /// [`LockError::TooManyWaiters`], and [`LockError::Write`] if the key cannot be sent, the
+    /// collection's types are not this node's (`NotYet`, `Outdated`), or it has ended on this node.
     pub async fn lock(&self, key: K) -> Result<LockGuard<K>, LockError> {
         claim::wait(&self.port, &key).await
     }

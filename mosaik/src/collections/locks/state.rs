@@ -14,7 +14,7 @@ use super::LockCommand;
 use crate::{
     collections::{
         changes::ChangeSource,
-        element::{decode_key, take_key},
+        element::{decode_key, encode_migrated, take_key},
         store::{
             CollectionKind, Columns, CommandContext, CurrentState, EntryExpiry, ExpiryIndex,
             ExpiryTrigger, FieldServices, Owner, RowChange, RowInput, RowSink, cell, put_owner,
@@ -143,6 +143,22 @@ impl<K: Key> LockState<K> {
     /// Iterates over the locks that are held: each key with its token and the number of its waiters.
     pub fn iter(&self) -> impl Iterator<Item = (&K, u64, usize)> {
         self.locks.values().map(|lock| (&*lock.key, lock.token, lock.claims.len() - 1))
+    }
+
+    /// Converts each key, for a [migration](crate::guide::upgrading). A lock stays taken until its
+    /// lease ends, by when its holder has stopped. Its waiters are dropped, since they cannot renew.
+    ///
+    /// # Panics
+    /// If two keys become one, or a new key cannot be encoded. That fails the migration.
+    #[must_use]
+    pub fn map<L: Key>(&self, mut convert: impl FnMut(&K) -> L) -> LockState<L> {
+        let mut state = LockState { last_token: self.last_token, ..LockState::default() };
+        for LockEntry { key, token, deadline_us, claims } in self.locks.values().cloned() {
+            let (key, claims) = (Arc::new(convert(&key)), claims.take(1));
+            state.insert(encode_migrated(&*key), LockEntry { key, token, deadline_us, claims });
+        }
+        assert!(state.locks.len() == self.locks.len(), "two keys of locks have become one");
+        state
     }
 
     fn insert(&mut self, key: Bytes, lock: LockEntry<K>) {
