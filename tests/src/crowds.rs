@@ -59,11 +59,13 @@ async fn follow_writes(simulation: Simulation, count: usize) -> Result<(Duration
     let leader = inspector.overview(&survey).groups.first().and_then(|group| group.leader);
     let leader = nodes.iter().position(|it| Some(it.local().id()) == leader);
     let leader = sent[leader.context("the map has no leader")?];
+    let dials = nodes.iter().map(|node| simulation.traffic(node).dials).sum::<u64>();
     let is_member =
         |node: &&Network| node.discovery().me().groups().contains(writers[0].group_id());
     println!(
         "{count} readers, {} of them observers: all have a write after at most {longest:?}; for \
-         {WRITES} writes of {VALUE_BYTES} bytes the leader sends {} KiB, and the busiest node {} KiB",
+         {WRITES} writes of {VALUE_BYTES} bytes the leader sends {} KiB, and the busiest node {} KiB; \
+         {dials} connections since the start",
         reading.iter().filter(is_member).count(),
         leader / 1024,
         sent.iter().max().unwrap_or(&0) / 1024,

@@ -8,11 +8,14 @@ use std::{
     },
 };
 
+use tokio::time::Instant;
+
 use super::{
     bonds::Traffic,
     event::MembershipReason,
     group::{LeaderStatus, MemberState},
     outbox::OutboxContent,
+    readers::ServedReaders,
 };
 use crate::{
     id::PeerId,
@@ -29,6 +32,8 @@ pub(crate) struct MemberCounters {
     /// The number of keys that the state keeps for `once`.
     keys: AtomicU64,
     client_requests: AtomicU64,
+    sessions: AtomicU64,
+    pub(super) readers: ServedReaders,
     timer_runs: AtomicU64,
     /// The next deadline of each timer, as of the last time that this member led.
     pub(crate) deadlines: Mutex<BTreeMap<&'static str, Option<u64>>>,
@@ -50,6 +55,10 @@ impl MemberCounters {
 
     pub(crate) fn keys(&self) -> u64 {
         self.keys.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_sessions(&self, sessions: usize) {
+        self.sessions.store(sessions as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn count_client_request(&self) {
@@ -123,6 +132,8 @@ impl Metered for Meter {
             (&telemetry::GROUP_COMMITTED, core.applied().index().0),
             (&telemetry::GROUP_ONCE_KEYS, counts.keys()),
             (&telemetry::GROUP_CLIENT_REQUESTS, counts.client_requests()),
+            (&telemetry::GROUP_SESSIONS, counts.sessions.load(Ordering::Relaxed)),
+            (&telemetry::GROUP_TAILING_READERS, counts.readers.count(Instant::now()) as u64),
             (&telemetry::GROUP_TIMER_RUNS, counts.timer_runs.load(Ordering::Relaxed)),
             (&telemetry::GROUP_VOTERS, voters),
             (&telemetry::GROUP_NON_VOTERS, learners),

@@ -207,7 +207,11 @@ metrics! {
     GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
         "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
     GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group
-        "Requests that this member has served to clients and tailing readers: batches of commands, queries and reads";
+        "Requests that this member has served to clients: batches of commands, queries and reads";
+    GROUP_SESSIONS: Gauge "mosaik.groups.sessions" Count Group
+        "Sessions of members and clients that the group keeps; beyond 4,096 of clients, the idlest ends";
+    GROUP_TAILING_READERS: Gauge "mosaik.groups.readers.tailing" Count Group
+        "Readers that tail this member; further ones are refused at 256";
     GROUP_TIMER_RUNS: Counter "mosaik.groups.timers.runs" Count Group
         "Timers that this member has run while it led";
     GROUP_BONDS: Gauge "mosaik.groups.bonds.active" Count Group

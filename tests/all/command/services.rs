@@ -6,6 +6,7 @@ use mosaik::{
     GroupKey,
     collections::{CollectionConfig, Locks, Topic},
     groups::{Outbox, Quorum},
+    tickets::{Expiration, SharedKey, TrustZone},
 };
 use mosaik_tests::{lone, secs, unique_name, within};
 use serde_json::{Value, json};
@@ -99,4 +100,19 @@ async fn topic_is_written_and_tapped_and_a_lock_is_revoked() {
     assert_has(&succeeds(&mut run("get exports")).await, &["may", &guard.token().to_string()]);
     succeeds(&mut run("del exports may --yes")).await;
     assert_eq!(locks.token(&"may".into()), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn group_in_a_trust_zone_is_neither_called_nor_tapped() {
+    let (name, key) = (unique_name(), SharedKey::new("zone"));
+    let node = lone(&name).build().await.unwrap();
+    node.discovery().add_ticket(key.issue(&node.local().id(), Expiration::Never)).unwrap();
+    let shop =
+        node.groups().with_key(GroupKey::from_secret("shop")).with_state_machine(Shop::default());
+    let shop = shop.with_quorum(Quorum::Strict(1)).zone(TrustZone::new("zone").require(key)).join();
+    within(secs(30), "the shop", shop.when().online()).await;
+    for words in ["call command.shop total", "tap command.shop --after 0-0"] {
+        let mut command = observing(&name, &node, words);
+        fails(command.env("MOSAIK_GROUP_KEY", "shop"), "error: refused: ").await;
+    }
 }

@@ -23,6 +23,7 @@ use crate::{
         key::KeyProof,
         member::IncarnationId,
         raft::RaftNode,
+        readers::protocol::TAIL,
         state::{ApplyOutcomeKind, Control, EncodedRun, LogPayload, SessionId},
         worker::{MAX_ENTRY_BYTES, UncommittedLimit, catch_up, fits},
     },
@@ -85,13 +86,15 @@ impl ClientAccess {
     {
         let access = self.clone();
         let require: Require = Arc::new(move |peer| access.admits(peer));
-        let access = self.clone();
+        let (access, is_of_clients) = (self.clone(), name != TAIL);
         self.add(name, Some(require), REQUEST_BYTES, move |request, context: CallContext| {
             let (access, client) = (access.clone(), *context.caller().id());
             // A reader that has just begun to tail would have to join again to answer.
             let core = access.core.upgrade().filter(|it| !it.is_observer() || it.node().is_some());
             let response = core.map(|core| {
-                core.counts().count_client_request();
+                if is_of_clients {
+                    core.counts().count_client_request();
+                }
                 serve(request, client)
             });
             // A ticket may have been revoked while the request waited.

@@ -28,7 +28,10 @@ use futures::FutureExt;
 use tokio::time::sleep;
 
 use self::tail::{LogTail, TailEnd};
-pub(crate) use self::{control::ReaderControl, server::serve_log};
+pub(crate) use self::{
+    control::ReaderControl,
+    server::{ServedReaders, serve_log},
+};
 use super::{
     FailureCause, MemberState, Operation,
     member::IncarnationId,

@@ -1,6 +1,10 @@
 //! A member's side: serves its snapshot and its applied log to tailing readers.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
@@ -84,32 +88,46 @@ impl KeptSnapshots {
 }
 
 /// The readers of this member, each with the time of its last request.
-#[derive(Default)]
-struct ServedReaders(Mutex<BTreeMap<PeerId, Instant>>);
+#[derive(Debug, Default)]
+pub(crate) struct ServedReaders(Mutex<BTreeMap<PeerId, Instant>>);
 
 impl ServedReaders {
+    /// Forgets the readers that have gone, and returns the number of the others.
+    pub(crate) fn count(&self, now: Instant) -> usize {
+        let mut readers = self.0.lock();
+        readers.retain(|_, seen_at| now < *seen_at + 3 * WAIT);
+        readers.len()
+    }
+
     /// Returns false if there is no capacity for this reader.
     fn admit(&self, reader: PeerId, now: Instant) -> bool {
-        let mut readers = self.0.lock();
-        if !readers.contains_key(&reader) {
-            readers.retain(|_, seen_at| now < *seen_at + 3 * WAIT);
-            if readers.len() >= MAX_READERS {
-                return false;
-            }
+        let is_known = self.0.lock().contains_key(&reader);
+        let has_capacity = is_known || self.count(now) < MAX_READERS;
+        if has_capacity {
+            self.0.lock().insert(reader, now);
         }
-        readers.insert(reader, now);
-        true
+        has_capacity
     }
 }
 
 /// Serves tailing readers until the member ends.
 pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
     let (core, members) = (Arc::downgrade(core), access.clone());
-    let (kept, readers) = (Arc::<KeptSnapshots>::default(), ServedReaders::default());
+    let (kept, warning) = (Arc::<KeptSnapshots>::default(), Once::new());
     access.serve(TAIL, move |request: Bytes, reader| {
         let (core, access, kept) = (core.upgrade(), members.clone(), kept.clone());
         let is_admitted = access.admits_as_member(&reader);
-        let has_capacity = is_admitted && readers.admit(reader, Instant::now());
+        let has_capacity = core.as_ref().filter(|_| is_admitted).is_some_and(|core| {
+            let has_capacity = core.counts().readers.admit(reader, Instant::now());
+            if !has_capacity {
+                warning.call_once(|| {
+                    tracing::warn!(group = %core.config().id.fmt_short(), "{} serves {MAX_READERS} \
+                        readers on this node, and leaves further ones to its other members",
+                        core.config().title.name);
+                });
+            }
+            has_capacity
+        });
         async move {
             let mut response = None;
             if has_capacity {
@@ -223,5 +241,6 @@ mod tests {
         assert!((1..MAX_READERS).all(|number| readers.admit(peer(number), now + WAIT)));
         assert!(readers.admit(peer(MAX_READERS), now + 3 * WAIT));
         assert!(!readers.admit(peer(0), now + 3 * WAIT));
+        assert_eq!(readers.count(now + 4 * WAIT), 1);
     }
 }

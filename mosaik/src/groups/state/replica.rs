@@ -428,6 +428,10 @@ impl Replica {
         self.status.services.as_ref().map(|services| services.keys.len())
     }
 
+    pub(crate) fn session_count(&self) -> usize {
+        self.status.sessions.open.len()
+    }
+
     /// The open sessions of members.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = (SessionId, SessionStatus)> + '_ {
         self.status.sessions.of_class(false).map(|(id, session)| (*id, SessionStatus::of(session)))

@@ -133,6 +133,7 @@ impl ReplicaApplier {
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn publish_state(&mut self) {
         self.replica.publish();
+        self.core.counts().set_sessions(self.replica.session_count());
         if let Some(keys) = self.replica.key_count() {
             self.core.formats().set_has_services();
             self.core.counts().set_keys(keys);
