@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use mosaik::{
     Network,
-    groups::{ConsensusConfig, Consistency, GroupEvent, Quorum},
+    futures::future::join_all,
+    groups::{ConsensusConfig, Consistency, Group, GroupEvent, Quorum},
     testing::{Faults, LinkQuality},
 };
-use mosaik_tests::{secs, within};
+use mosaik_tests::{Counter, secs, within};
 use tokio::time::{Instant, sleep};
 
-use super::{builder, one_leader, votes};
+use super::{all_online, builder, one_leader, votes};
 
 /// A group of three that is idle, takes commands, and loses its leader.
 async fn hold(nodes: &[Network], round_trip: u64, config: ConsensusConfig) {
@@ -46,7 +47,7 @@ async fn hold(nodes: &[Network], round_trip: u64, config: ConsensusConfig) {
     let lease = config.election_timeout + config.election_timeout_jitter;
     let others =
         groups.iter().map(|group| within(secs(60), "another", group.when().leader_changed()));
-    mosaik::futures::future::join_all(others).await;
+    join_all(others).await;
     // Silence, a vote in advance and a vote, which may be split and take another round.
     let most = lease * 6 + Duration::from_millis(4 * round_trip);
     assert!(begun.elapsed() <= most, "at {round_trip} ms: {:?}", begun.elapsed());
@@ -88,6 +89,67 @@ async fn group_works_at_the_latency_limit_of_the_defaults(nodes: [Network; 3]) {
 #[mosaik::network_test(sim, seed = 1)]
 async fn group_works_at_the_latency_limit_of_wan(nodes: [Network; 3]) {
     hold(&nodes, 400, ConsensusConfig::wan()).await;
+}
+
+/// Founds a group with the default times. Returns its members and the leader's position.
+async fn founded_with_defaults(nodes: &[Network]) -> (Vec<Group<Counter>>, usize) {
+    let member = |node| {
+        let builder = builder(node).with_consensus_config(ConsensusConfig::default());
+        builder.with_quorum(Quorum::Strict(3)).join()
+    };
+    let groups = Vec::from_iter(nodes.iter().map(member));
+    all_online(&groups).await;
+    let leader = one_leader(&groups).await;
+    (groups, leader)
+}
+
+/// Starts a command every 2 ms, and returns the longest time that one took.
+async fn write_steadily(group: &Group<Counter>, count: u32) -> Duration {
+    let write = async |number: u32| {
+        sleep(Duration::from_millis(2) * number).await;
+        let begun = Instant::now();
+        group.execute(number.into()).await.unwrap();
+        begun.elapsed()
+    };
+    within(secs(20), "the commands", join_all((0..count).map(write)))
+        .await
+        .into_iter()
+        .max()
+        .unwrap()
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 8)]
+async fn busy_leader_is_replaced_soon_after_its_lease(nodes: [Network; 3]) {
+    let (groups, leader) = founded_with_defaults(&nodes).await;
+    let follower = &groups[(leader + 1) % 3];
+    write_steadily(follower, 10).await;
+    nodes.crash(leader);
+    let took = write_steadily(follower, 1).await;
+    assert!((900..1400).contains(&took.as_millis()), "{took:?}");
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn write_at_a_follower_takes_two_round_trips_among_many(nodes: [Network; 3]) {
+    nodes.set_links(LinkQuality::default().with_latency(Duration::from_millis(25)));
+    let (groups, leader) = founded_with_defaults(&nodes).await;
+    let follower = &groups[(leader + 1) % 3];
+    write_steadily(follower, 1).await;
+    let longest = write_steadily(follower, 300).await;
+    assert!(longest <= Duration::from_millis(120), "{longest:?}");
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 4)]
+async fn forwarded_writes_keep_their_order_when_requests_overtake(nodes: [Network; 3]) {
+    let (groups, leader) = founded_with_defaults(&nodes).await;
+    let follower = &groups[(leader + 1) % 3];
+    nodes.set_links(LinkQuality::default().with_jitter(Duration::from_millis(40)));
+    let write = async |number: u64| {
+        sleep(Duration::from_millis(2 * number)).await;
+        follower.feed(number).await.unwrap()
+    };
+    let indices = within(secs(20), "the commands", join_all((0..300).map(write))).await;
+    within(secs(5), "the last", follower.when().committed().reaches(indices[299])).await;
+    assert_eq!(follower.read(|it| it.numbers.clone()), Vec::from_iter(0..300));
 }
 
 /// Of two members, both of which vote, one node is shut down; the other member goes on alone.

@@ -18,7 +18,8 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 ///
 /// A silent leader is replaced after its lease plus a random delay. The lease, during which no
 /// other member can be elected, is `election_timeout + election_timeout_jitter`. The delay lies
-/// between `election_timeout` and the lease.
+/// between `election_timeout` and the lease. With a lease under 1 s, the two together take at most
+/// 1 s and the jitter.
 ///
 /// ```
 /// use std::time::Duration;

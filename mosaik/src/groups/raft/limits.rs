@@ -6,9 +6,6 @@ use openraft::{Config, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 
 /// The heartbeat interval and the election timeouts of a group.
-///
-/// A member stands for election when its leader has been silent for `election_max` plus a random
-/// time between `election_min` and `election_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timing {
     /// The interval between two heartbeats of a leader.
@@ -33,7 +30,21 @@ impl Default for Timing {
 const SHORTEST: Duration = Duration::from_millis(10);
 const LONGEST: Duration = Duration::from_secs(3600);
 
+/// The longest pause of a process on a busy machine that must not cost it the lead.
+const TOLERATED_PAUSE: Duration = Duration::from_secs(1);
+
 impl Timing {
+    /// Returns the silence of its leader after which a member stands for election: the lease, and
+    /// `factor` election timeouts with a `share` of their jitter. A willing member with a shorter lease
+    /// than [`TOLERATED_PAUSE`] waits no longer than that, and the jitter.
+    pub(super) fn election_delay(&self, factor: u32, share: f64) -> Duration {
+        let Self { election_min, election_max: lease, .. } = *self;
+        let jitter = lease.saturating_sub(election_min).mul_f64(share);
+        let delay = lease.saturating_add((election_min + jitter).saturating_mul(factor));
+        let is_shortened = factor == 1 && lease < TOLERATED_PAUSE;
+        if is_shortened { delay.min(TOLERATED_PAUSE + jitter) } else { delay }
+    }
+
     /// Returns true if the values are in range and in ascending order. They may come from a peer.
     pub(crate) fn is_sane(&self) -> bool {
         SHORTEST <= self.heartbeat
@@ -151,5 +162,23 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
         )
         .then_some(true),
         ..Config::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn election_delay_outlasts_the_lease_and_a_pause() {
+        let range = |min, max, factor| {
+            let [election_min, election_max] = [min, max].map(Duration::from_millis);
+            let timing = Timing { election_min, election_max, ..Timing::default() };
+            [0.0, 1.0].map(|share| timing.election_delay(factor, share).as_millis())
+        };
+        assert_eq!(range(150, 300, 1), [450, 600]);
+        assert_eq!(range(600, 900, 1), [1000, 1300]);
+        assert_eq!(range(1000, 1500, 1), [2500, 3000]);
+        assert_eq!(range(600, 900, 3), [2700, 3600]);
     }
 }

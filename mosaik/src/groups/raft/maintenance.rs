@@ -33,6 +33,18 @@ const SNAPSHOT_KNOWN: Duration = Duration::from_secs(10);
 /// The interval at which a purge is tried again while a member needs the entries.
 const PURGE_RETRY: Duration = Duration::from_secs(1);
 
+/// The time at which a member stands for election.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ElectionPlan {
+    Never,
+    /// At this time, if the leader stays silent.
+    At(Instant),
+    /// At once, and then whenever openraft's timer expires.
+    Due,
+    /// Whenever openraft's timer expires.
+    Retry,
+}
+
 pub(super) struct MaintenanceTask {
     pub(super) me: MemberId,
     pub(super) raft: Raft,
@@ -64,9 +76,18 @@ impl MaintenanceTask {
         let mut snapshotting: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
         let mut delayed_purge: Option<(PurgePlan, Instant)> = None;
         let mut busy = false;
-        let mut election_delay = self.draw_election_delay();
+        let (mut election_delay, mut plan) = (self.draw_election_delay(), ElectionPlan::Never);
         loop {
-            let due = self.schedule_election(election_delay);
+            let before = std::mem::replace(&mut plan, self.plan_election(election_delay));
+            self.raft
+                .runtime_config()
+                .tick(matches!(plan, ElectionPlan::Due | ElectionPlan::Retry));
+            if plan == ElectionPlan::Due && before != plan {
+                // Openraft's timer would wait a whole election timeout beyond the lease. This fails
+                // only when the core has stopped, which the metrics branch detects.
+                let _ = Box::pin(self.raft.trigger().elect(true)).await;
+            }
+            let due = if let ElectionPlan::At(due) = plan { Some(due) } else { None };
             tokio::select! {
                 () = token.cancelled() => break,
                 changed = metrics.changed() => {
@@ -129,29 +150,24 @@ impl MaintenanceTask {
 
     /// Draws the time without contact to the leader after which this member stands for election.
     fn draw_election_delay(&self) -> Duration {
-        let Timing { election_min, election_max, .. } = self.timing;
-        let share = self.random.below(1000) as f64 / 1000.0;
-        let wait = election_min + election_max.saturating_sub(election_min).mul_f64(share);
-        election_max + wait.saturating_mul(self.election_factor)
+        self.timing.election_delay(self.election_factor, self.random.below(1000) as f64 / 1000.0)
     }
 
-    /// Runs openraft's timer only while this member stands for election. Returns the time at which
-    /// that will be due, if the leader is silent.
-    fn schedule_election(&self, election_delay: Duration) -> Option<Instant> {
+    fn plan_election(&self, election_delay: Duration) -> ElectionPlan {
         let view = self.view.borrow();
-        let (stands, due) = match view.role {
-            Role::Leader | Role::Stopped => (false, None),
-            _ if view.is_stalled => (false, None),
-            Role::Candidate => (true, None),
-            _ if view.members.is_quorum(|voter| *voter == self.me) => (true, None),
-            _ if view.is_healthy => (false, None),
-            _ => {
-                let due = self.contact.end_promise_after(election_delay).err();
-                (due.is_none(), due)
-            }
-        };
-        self.raft.runtime_config().tick(stands);
-        due
+        match view.role {
+            Role::Leader | Role::Stopped => ElectionPlan::Never,
+            _ if view.is_stalled => ElectionPlan::Never,
+            Role::Candidate => ElectionPlan::Retry,
+            _ if view.members.is_quorum(|voter| *voter == self.me) => ElectionPlan::Retry,
+            _ if view.is_healthy => ElectionPlan::Never,
+            _ => match self.contact.end_promise_after(election_delay) {
+                // Without a leader an election is under way, which this member must not overrule.
+                Ok(()) if view.leader.is_none() => ElectionPlan::Retry,
+                Ok(()) => ElectionPlan::Due,
+                Err(due) => ElectionPlan::At(due),
+            },
+        }
     }
 
     /// Records the cause of a failure, unless the state machine has recorded one.

@@ -1,7 +1,7 @@
 //! Moves this node's calls from the queue into the leader's log.
 //!
-//! There is no timer: the calls that were queued while earlier ones were under way become one log
-//! entry, or one request to the leader.
+//! A call waits only for earlier ones: those that were queued while others were under way become one
+//! log entry, or one request to the leader.
 
 use std::{
     panic::{AssertUnwindSafe, resume_unwind},
@@ -10,8 +10,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{
+    FutureExt, StreamExt,
+    future::OptionFuture,
+    stream::{FuturesOrdered, FuturesUnordered},
+};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::messages::{MemberRequest, decode, encode, now_us};
@@ -29,6 +32,10 @@ use crate::{
 
 /// The most uncommitted log entries with the leader's own calls; further calls wait in the queue.
 const MAX_UNCOMMITTED: usize = 4;
+/// The most forwarded requests under way. A leader serves six of one member at a time.
+const MAX_FORWARDS: u32 = 5;
+/// A larger forwarded request is answered before the next is sent, which would overtake it.
+const OVERLAPPED_BYTES: usize = 32 * 1024;
 /// The most calls in one log entry or forwarded request. Further calls go into the next; the leader
 /// refuses a request with more.
 pub(crate) const MAX_CALLS: u64 = 4096;
@@ -178,21 +185,48 @@ impl Proposer {
         }
     }
 
-    /// Forwards calls to the leader; returns `None` at the first refusal. One request is under way
-    /// at a time, since a second one could overtake it.
+    /// Forwards calls to the leader; returns `None` at the first refusal, or if a request has overtaken
+    /// another. The log skips the calls of that one, so they have to be sent again.
+    ///
+    /// Requests are spread evenly over a round trip: then a call waits for a fifth of it at most, and
+    /// they rarely overtake each other.
     async fn forward(&self, node: &RaftNode, leader: &BondHandle) -> Option<()> {
-        let queue = self.core.queue();
+        let (queue, mut under_way) = (self.core.queue(), FuturesOrdered::new());
+        let (mut logged, mut spacing) = (Index::zero(), None);
+        // The time from which the next request may overlap with the last.
+        let mut next_at = None;
         loop {
             queue.session()?;
-            let Some(batch) = queue.take(MAX_CALLS, MAX_ENTRY_BYTES) else {
-                queue.woken().await;
+            let overlaps_at = next_at.filter(|_| under_way.len() < MAX_FORWARDS as usize);
+            let may_send =
+                under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
+            if may_send && let Some(batch) = queue.take(MAX_CALLS, MAX_ENTRY_BYTES) {
+                let request = encode(&(
+                    node.incarnation(),
+                    MemberRequest::Forward(batch.run.bytes().clone()),
+                ));
+                let limit = self.core.limit().saturating_add(transmission_limit(request.len()));
+                let (sent_at, is_small) = (Instant::now(), request.len() <= OVERLAPPED_BYTES);
+                next_at = spacing.filter(|_| is_small).map(|spacing| sent_at + spacing);
+                under_way.push_back(async move {
+                    let last: Index = decode(&leader.request(request, limit).await.ok()?)?;
+                    Some((batch, last, is_small.then(|| sent_at.elapsed())))
+                });
                 continue;
-            };
-            let request =
-                encode(&(node.incarnation(), MemberRequest::Forward(batch.run.bytes().clone())));
-            let limit = self.core.limit().saturating_add(transmission_limit(request.len()));
-            let last: Index = decode(&leader.request(request, limit).await.ok()?)?;
-            queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
+            }
+            tokio::select! {
+                biased;
+                Some(response) = under_way.next() => {
+                    let (batch, last, round_trip) = response?;
+                    if std::mem::replace(&mut logged, last) >= last {
+                        return None;
+                    }
+                    queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
+                    spacing = round_trip.map(|it| it / MAX_FORWARDS).or(spacing);
+                }
+                () = queue.woken(), if may_send => {}
+                Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if !may_send => {}
+            }
         }
     }
 }
