@@ -18,9 +18,6 @@ async fn main() {
         return println!("{}", code.await);
     }
     let mut figures = Figures::from_args("groups");
-    // The lower bound for a command or a strong read in a group of three.
-    let round_trip = ("round-trip", Unit::Seconds, Goal::None);
-    figures.alone_all([round_trip], async |span| [raw::ping_pong(span).await]).await;
     latencies(&mut figures).await;
     load::all_commands(&mut figures).await;
     load::all_reads(&mut figures).await;
@@ -34,8 +31,8 @@ async fn main() {
     figures.finish();
 }
 
-/// One write or strong read at a time in a group of three. The twin is a raw round trip between two
-/// runtimes, so the ratios count round trips.
+/// One write or strong read at a time in a group of three. The twin is a [`raw::round_trip`], so the
+/// ratios count round trips.
 async fn latencies(figures: &mut Figures) {
     let cases = [
         ("write", "leader", 2.5),

@@ -334,7 +334,9 @@ async fn main() {
             async |span| raw::rate(span, LARGE).await * LARGE as f64,
         )
         .await;
-    figures.compare("ping-pong", Unit::Seconds, Goal::Ratio(1.1), ping_pong, raw::ping_pong).await;
+    // Both ends share a runtime, as ours do, which is faster than the round trip of the groups' bench.
+    let one_runtime = async |span| raw::round_trip(span, &tokio::runtime::Handle::current()).await;
+    figures.compare("ping-pong", Unit::Seconds, Goal::Ratio(1.1), ping_pong, one_runtime).await;
     // The twins of these are ours: equal types, one consumer, an idle bulk lane, nodes without
     // subscriptions.
     let equal = |span| rate(span, Style::Feed, small, small_of);

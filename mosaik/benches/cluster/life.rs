@@ -143,7 +143,7 @@ pub async fn all_failovers(figures: &mut Figures) {
     let (default, fast) = (ConsensusConfig::default, ConsensusConfig::fast);
     type Case = (&'static str, fn() -> ConsensusConfig, bool, f64);
     let cases: [Case; 4] = [
-        ("failover/default-killed", default, false, 2.0),
+        ("failover/default-killed", default, false, 1.3),
         ("failover/fast-killed", fast, false, 0.7),
         ("failover/default-graceful", default, true, 0.1),
         ("failover/fast-graceful", fast, true, 0.1),

@@ -46,17 +46,17 @@ pub enum Goal {
 }
 
 impl Goal {
-    /// Returns true if the goal is met. `Goal::None` always is.
-    fn is_met(self, unit: Unit, value: f64, ratio: f64) -> bool {
+    /// Returns `None` if there is no goal.
+    fn is_met(self, unit: Unit, value: f64, ratio: f64) -> Option<bool> {
         let (value, goal) = match self {
             Self::Ratio(goal) => (ratio, goal),
             Self::Itself(goal) => (value, goal),
-            Self::None => return true,
+            Self::None => return None,
         };
-        match unit {
+        Some(match unit {
             Unit::PerSecond | Unit::BytesPerSecond => value >= goal,
             Unit::Seconds | Unit::Bytes | Unit::Share => value <= goal,
-        }
+        })
     }
 
     fn shown(self, unit: Unit) -> String {
@@ -214,7 +214,7 @@ impl Figures {
             or_none(twin.as_ref().map(|twin| Shown(twin.median, unit).to_string())),
             or_none(ratio.map(|ratio| format!("{ratio:.2}"))),
             goal.shown(unit),
-            if met { "met" } else { "short" },
+            met.map_or("-", |is_met| if is_met { "met" } else { "short" }),
             range(&ours),
             or_none(twin.as_ref().map(range)),
         );

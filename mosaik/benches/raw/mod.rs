@@ -151,13 +151,9 @@ pub async fn requests(span: Duration, in_flight: usize, answer: Bytes, other: &H
     rate
 }
 
-/// The median time of 64 bytes there and back on one open stream, in seconds.
+/// The median time of 64 bytes there and back on one open stream, in seconds, with the other end on the
+/// runtime `other`.
 #[allow(dead_code, reason = "each bench uses some")]
-pub async fn ping_pong(span: Duration) -> f64 {
-    round_trip(span, &Handle::current()).await
-}
-
-/// The same with the other end on the runtime `other`.
 pub async fn round_trip(span: Duration, other: &Handle) -> f64 {
     let (endpoints, [there, here]) = pair(other).await;
     let echo = other.spawn(async move {
