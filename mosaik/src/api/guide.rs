@@ -26,6 +26,10 @@ pub mod deploying {}
 pub mod scale {}
 
 #[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/performance.md")]
+pub mod performance {}
+
+#[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/discovery.md")]
 pub mod discovery {}
 

@@ -1,0 +1,92 @@
+//! etcd with three members. All callers share one connection to the leader.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use etcd_client::Client;
+use futures::FutureExt;
+
+use crate::{
+    load,
+    server::{Cluster, SETTLE, Server, failovers, ports},
+    workload::{Case, PAYLOAD, Samples, Storage, Workload},
+};
+
+pub async fn measure(case: &Case) -> Result<Option<Samples>> {
+    let samples = match case.workload {
+        Workload::Writes { storage: Storage::Disk, in_flight } => {
+            let etcd = Etcd::start_on_disk(&case.dir).await?;
+            let client = etcd.client(etcd.leader().await?).await?.kv_client();
+            load::calls(case.span, in_flight, client, |client, key| {
+                async move { Ok(client.put(key.as_str(), PAYLOAD, None).await.map(drop)?) }.boxed()
+            })
+            .await
+        }
+        Workload::Reads { in_flight } => {
+            let etcd = Etcd::start_on_disk(&case.dir).await?;
+            let mut client = etcd.client(etcd.leader().await?).await?.kv_client();
+            for key in (0..in_flight).map(load::key) {
+                client.put(key, PAYLOAD, None).await?;
+            }
+            load::calls(case.span, in_flight, client, |client, key| {
+                async move {
+                    ensure!(client.get(key.as_str(), None).await?.count() == 1, "no value");
+                    Ok(())
+                }
+                .boxed()
+            })
+            .await
+        }
+        Workload::Failover => failovers::<Etcd>(&case.dir).await,
+        _ => return Ok(None),
+    };
+    samples.map(Some)
+}
+
+struct Etcd {
+    ports: [u16; 3],
+    members: Vec<Option<Server>>,
+}
+
+impl Etcd {
+    async fn client(&self, member: usize) -> Result<Client> {
+        Ok(Client::connect([format!("127.0.0.1:{}", self.ports[member])], None).await?)
+    }
+}
+
+impl Cluster for Etcd {
+    async fn start_on_disk(dir: &Path) -> Result<Self> {
+        let [a, b, c, peer_ports @ ..] = ports::<6>()?;
+        let url = |port: u16| format!("http://127.0.0.1:{port}");
+        let cluster = [0, 1, 2].map(|at| format!("{at}={}", url(peer_ports[at]))).join(",");
+        let mut etcd = Self { ports: [a, b, c], members: Vec::new() };
+        for (at, (client, peer)) in etcd.ports.map(url).iter().zip(peer_ports.map(url)).enumerate()
+        {
+            let arguments = format!(
+                "--name {at} --listen-client-urls {client} --advertise-client-urls {client} \
+                 --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} \
+                 --initial-cluster {cluster} --logger zap --log-level error"
+            );
+            etcd.members.push(Some(Server::start(&dir.join(at.to_string()), "etcd", &arguments)?));
+        }
+        load::first_write(&[0], |member| etcd.write_through(member)).await?;
+        tokio::time::sleep(SETTLE).await;
+        Ok(etcd)
+    }
+
+    async fn leader(&self) -> Result<usize> {
+        let mut client = self.client(0).await?;
+        let (status, list) = (client.status().await?, client.member_list().await?);
+        let leader = list.members().iter().find(|member| member.id() == status.leader());
+        Ok(leader.context("no leader")?.name().parse()?)
+    }
+
+    fn kill(&mut self, member: usize) {
+        self.members[member] = None;
+    }
+
+    async fn write_through(&self, member: usize) -> Result<()> {
+        self.client(member).await?.put("probe", PAYLOAD, None).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,121 @@
+//! The load generators, which are the same for all systems.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use futures::{
+    StreamExt,
+    future::{BoxFuture, try_join_all},
+    stream::FuturesUnordered,
+};
+use tokio::time::{interval, sleep, timeout};
+
+use crate::workload::Samples;
+
+/// The runs of a case. A warm-up precedes them.
+pub const RUNS: usize = 5;
+/// The time after which a lost item or response fails its case.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// The number of items that a consumer has received.
+#[derive(Clone, Default)]
+pub struct Received(Arc<AtomicU64>);
+
+impl Received {
+    pub fn add_one(&self) {
+        self.0.fetch_add(1, Relaxed);
+    }
+
+    async fn reaches(&self, count: u64) -> Result<()> {
+        let polling = async {
+            while self.0.load(Relaxed) < count {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        timeout(PATIENCE, polling).await.context("items were lost")
+    }
+}
+
+/// Returns the items received per second. `send` sends a payload so many times, one by one.
+///
+/// At most 32 MiB and 60,000 items are under way. NATS drops what exceeds its buffers; the others would
+/// make the producer wait.
+pub async fn stream<P>(
+    span: Duration,
+    bytes: usize,
+    received: Received,
+    mut producer: P,
+    send: impl for<'a> Fn(&'a mut P, Bytes, u64) -> BoxFuture<'a, Result<()>>,
+) -> Result<Samples> {
+    let (payload, batch) = (Bytes::from(vec![7; bytes]), ((256 << 10) / bytes) as u64);
+    let window = ((32 << 20) / bytes as u64).min(60_000);
+    let (mut rates, mut sent) = (Vec::new(), 0);
+    for _ in 0..=RUNS {
+        let (begun, before) = (Instant::now(), sent);
+        while begun.elapsed() < span {
+            sent += batch;
+            received.reaches(sent.saturating_sub(window)).await?;
+            send(&mut producer, payload.clone(), batch).await?;
+        }
+        received.reaches(sent).await?;
+        rates.push((sent - before) as f64 / begun.elapsed().as_secs_f64());
+    }
+    Ok(rates.split_off(1))
+}
+
+/// Returns the calls per second of `in_flight` tasks, each with a clone of `client` and a key of its own.
+/// A call that fails ends the case.
+pub async fn calls<C: Clone + Send + 'static>(
+    span: Duration,
+    in_flight: usize,
+    client: C,
+    call: for<'a> fn(&'a mut C, &'a String) -> BoxFuture<'a, Result<()>>,
+) -> Result<Samples> {
+    let mut rates = Vec::new();
+    for _ in 0..=RUNS {
+        let begun = Instant::now();
+        let tasks = (0..in_flight).map(|number| {
+            let (mut client, key) = (client.clone(), key(number));
+            tokio::spawn(async move {
+                let mut done = 0;
+                while begun.elapsed() < span {
+                    call(&mut client, &key).await?;
+                    done += 1;
+                }
+                anyhow::Ok(done)
+            })
+        });
+        let done = timeout(span + PATIENCE, try_join_all(tasks)).await.context("no response")??;
+        let done: u64 = done.into_iter().sum::<Result<_>>()?;
+        rates.push(done as f64 / begun.elapsed().as_secs_f64());
+    }
+    Ok(rates.split_off(1))
+}
+
+pub fn key(number: usize) -> String {
+    format!("key-{number:08}")
+}
+
+/// Starts a write through each of `members` every 10 ms, and returns when one has succeeded.
+pub async fn first_write<F: Future<Output = Result<()>>>(
+    members: &[usize],
+    write: impl Fn(usize) -> F,
+) -> Result<()> {
+    let (mut attempts, mut tick) = (FuturesUnordered::new(), interval(Duration::from_millis(10)));
+    let success = async {
+        loop {
+            tokio::select! {
+                _ = tick.tick() => attempts.extend(members.iter().map(|member| write(*member))),
+                Some(Ok(())) = attempts.next() => return,
+            }
+        }
+    };
+    timeout(PATIENCE, success).await.context("no write has succeeded")
+}

@@ -1,0 +1,91 @@
+//! Servers as child processes on loopback.
+
+use std::{
+    ffi::OsStr,
+    fs::File,
+    net::{TcpListener, UdpSocket},
+    path::Path,
+    process::{Child, Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
+
+use crate::{load, workload::Samples};
+
+/// The time in which the last member of a new cluster has joined and votes.
+pub const SETTLE: Duration = Duration::from_secs(3);
+
+/// A process, which gets SIGKILL when this is dropped.
+pub struct Server(Child);
+
+impl Server {
+    /// Starts `program` in `dir`, which also gets its log. `arguments` are separated by spaces.
+    pub fn start(dir: &Path, program: impl AsRef<OsStr>, arguments: &str) -> Result<Self> {
+        std::fs::create_dir_all(dir)?;
+        let log = File::create(dir.join("log"))?;
+        let mut command = Command::new(program);
+        command.args(arguments.split_whitespace()).current_dir(dir).stdin(Stdio::null());
+        command.stdout(log.try_clone()?).stderr(log);
+        command.spawn().map(Self).with_context(|| format!("{command:?} does not start"))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // Fails only if it has ended already.
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Returns ports that are free for TCP and UDP.
+pub fn ports<const N: usize>() -> Result<[u16; N]> {
+    let mut held = Vec::new();
+    while held.len() < N {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let address = listener.local_addr()?;
+        held.extend(UdpSocket::bind(address).map(|_| (address.port(), listener)));
+    }
+    Ok(std::array::from_fn(|at| held[at].0))
+}
+
+pub async fn wait_until_listening(port: u16) -> Result<()> {
+    let connected = async {
+        while TcpStream::connect(("127.0.0.1", port)).await.is_err() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let connected = timeout(Duration::from_secs(10), connected).await;
+    connected.with_context(|| format!("nothing listens on port {port}"))
+}
+
+/// Three members on disk, with their default timing.
+pub trait Cluster: Sized + Send + Sync {
+    fn start_on_disk(dir: &Path) -> impl Future<Output = Result<Self>> + Send;
+
+    fn leader(&self) -> impl Future<Output = Result<usize>> + Send;
+
+    fn kill(&mut self, member: usize);
+
+    fn write_through(&self, member: usize) -> impl Future<Output = Result<()>> + Send;
+}
+
+/// Kills the leader of a new cluster for each run, and returns the seconds until the next write.
+pub async fn failovers<C: Cluster>(dir: &Path) -> Result<Samples> {
+    let mut outages = Vec::new();
+    for run in 0..load::RUNS {
+        let mut cluster = C::start_on_disk(&dir.join(run.to_string())).await?;
+        let leader = cluster.leader().await?;
+        let survivors = [(leader + 1) % 3, (leader + 2) % 3];
+        load::first_write(&survivors, |member| cluster.write_through(member)).await?;
+        let killed = Instant::now();
+        cluster.kill(leader);
+        load::first_write(&survivors, |member| cluster.write_through(member)).await?;
+        outages.push(killed.elapsed().as_secs_f64());
+    }
+    Ok(outages)
+}
