@@ -92,22 +92,25 @@ impl KeptSnapshots {
 pub(crate) struct ServedReaders(Mutex<BTreeMap<PeerId, Instant>>);
 
 impl ServedReaders {
-    /// Forgets the readers that have gone, and returns the number of the others.
     pub(crate) fn count(&self, now: Instant) -> usize {
-        let mut readers = self.0.lock();
-        readers.retain(|_, seen_at| now < *seen_at + 3 * WAIT);
-        readers.len()
+        prune(&mut self.0.lock(), now)
     }
 
     /// Returns false if there is no capacity for this reader.
     fn admit(&self, reader: PeerId, now: Instant) -> bool {
-        let is_known = self.0.lock().contains_key(&reader);
-        let has_capacity = is_known || self.count(now) < MAX_READERS;
+        let mut readers = self.0.lock();
+        let has_capacity = readers.contains_key(&reader) || prune(&mut readers, now) < MAX_READERS;
         if has_capacity {
-            self.0.lock().insert(reader, now);
+            readers.insert(reader, now);
         }
         has_capacity
     }
+}
+
+/// Forgets the readers that have gone, and returns the number of the others.
+fn prune(readers: &mut BTreeMap<PeerId, Instant>, now: Instant) -> usize {
+    readers.retain(|_, seen_at| now < *seen_at + 3 * WAIT);
+    readers.len()
 }
 
 /// Serves tailing readers until the member ends.
