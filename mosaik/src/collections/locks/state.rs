@@ -146,7 +146,7 @@ impl<K: Key> LockState<K> {
     }
 
     /// Converts each key, for a [migration](crate::guide::upgrading). A lock stays taken until its
-    /// lease ends, by when its holder has stopped. Its waiters are dropped, since they cannot renew.
+    /// lease ends, so its holder has time to notice. Its waiters are dropped, since they cannot renew.
     ///
     /// # Panics
     /// If two keys become one, or a new key cannot be encoded. That fails the migration.
