@@ -78,6 +78,8 @@ pub(crate) struct Queue {
     /// The number of callers that wait for capacity. New calls wait behind them.
     waiting: AtomicUsize,
     closed: AtomicBool,
+    /// True if the last batch had several calls.
+    is_busy: AtomicBool,
 }
 
 impl Queue {
@@ -90,6 +92,7 @@ impl Queue {
             admission_order: tokio::sync::Mutex::default(),
             waiting: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
+            is_busy: AtomicBool::new(false),
         }
     }
 
@@ -210,10 +213,20 @@ impl Queue {
         }
     }
 
+    /// Like [`Self::gather`], if the last batch had several calls: a lone caller would only be delayed.
+    pub(crate) async fn gather_if_busy(&self) {
+        if self.is_busy.load(Ordering::Relaxed) {
+            self.gather().await;
+        }
+    }
+
     pub(crate) fn take(&self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
         let mut calls = self.calls.lock();
         let (batch, refused) = (calls.take(max_calls, max_bytes), calls.take_refused());
         drop(calls);
+        if let Some(batch) = &batch {
+            self.is_busy.store(batch.calls > 1, Ordering::Relaxed);
+        }
         if !refused.is_empty() {
             self.update(|_, notifications| *notifications = refused);
         }

@@ -85,6 +85,7 @@ impl ClientSender {
             while queue.is_empty() && self.leader.is_some() {
                 queue.woken().await;
             }
+            queue.gather_if_busy().await;
             let members_changed = connection.members.changed();
             let error = self.step().await.err();
             connection.report(error.as_ref());

@@ -196,6 +196,7 @@ impl Proposer {
         // The time from which the next request may overlap with the last.
         let mut next_at = None;
         loop {
+            queue.gather_if_busy().await;
             queue.session()?;
             let overlaps_at = next_at.filter(|_| under_way.len() < MAX_FORWARDS as usize);
             let may_send =
