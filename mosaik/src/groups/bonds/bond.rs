@@ -39,7 +39,7 @@ pub(crate) enum BondEvent {
     Message { from: MemberId, message: Bytes },
     /// A peer has proved the group's key, but has configured the group differently. Reported at
     /// each attempt, with the peer's status if its release can be read.
-    Mismatch { peer: PeerId, mismatch: Mismatch, status: Option<Bytes> },
+    Mismatch { peer: PeerId, mismatch: Box<Mismatch>, status: Option<Bytes> },
     /// A peer has refused a bond, because it has as many as it may. Repeated with each attempt.
     NoCapacity(PeerId),
 }

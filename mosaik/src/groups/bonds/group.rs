@@ -315,7 +315,10 @@ impl BondGroup {
     /// Reports that a peer has configured the group differently.
     pub(super) async fn differs(&self, peer: PeerId, mismatch: Mismatch, status: Option<Bytes>) {
         // Fails only if the worker has ended.
-        let _ = self.events.send(BondEvent::Mismatch { peer, mismatch, status }).await;
+        let _ = self
+            .events
+            .send(BondEvent::Mismatch { peer, mismatch: Box::new(mismatch), status })
+            .await;
     }
 
     /// Changes the local identity, and announces it over all bonds.

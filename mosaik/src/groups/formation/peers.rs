@@ -25,7 +25,8 @@ const MAX_ENDED: usize = 64;
 /// The group's candidates, and the state of the peers that are or were bonded.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    bonded: BTreeMap<PeerId, FormationStatus>,
+    /// Boxed, because a map allocates eleven values at once.
+    bonded: BTreeMap<PeerId, Box<FormationStatus>>,
     lives: BTreeMap<PeerId, PeerSessionHistory>,
     observers: BTreeSet<PeerId>,
     /// The nodes that advertise the group.
@@ -52,7 +53,7 @@ impl Peers {
         } else {
             self.observers.remove(&from);
         }
-        self.bonded.insert(from, status);
+        self.bonded.insert(from, Box::new(status));
         true
     }
 
@@ -93,11 +94,11 @@ impl Peers {
     }
 
     pub(super) fn get(&self, peer: &PeerId) -> Option<&FormationStatus> {
-        self.bonded.get(peer)
+        self.bonded.get(peer).map(Box::as_ref)
     }
 
     pub(super) fn bonded(&self) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
-        self.bonded.iter()
+        self.bonded.iter().map(|(peer, status)| (peer, &**status))
     }
 
     /// Returns true if the member's node was last seen with another session, so its log is gone.
@@ -192,7 +193,7 @@ impl Peers {
         &self,
         incarnation: IncarnationId,
     ) -> Option<(&PeerId, &FormationStatus)> {
-        self.bonded.iter().find(|(_, status)| {
+        self.bonded().find(|(_, status)| {
             status.leading
                 && status.stage == Stage::Member
                 && status.incarnation == Some(incarnation)

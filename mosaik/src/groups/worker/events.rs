@@ -48,7 +48,7 @@ impl Worker {
                 self.drive(Input::NoCapacity).await;
             }
             BondEvent::Mismatch { peer, mismatch, status } => {
-                self.on_mismatch(peer, mismatch, status.and_then(|it| decode(&it))).await;
+                self.on_mismatch(peer, *mismatch, status.and_then(|it| decode(&it))).await;
             }
         }
     }
@@ -201,7 +201,7 @@ impl Worker {
             WorkerTaskReport::DepartureAcknowledged(member) => {
                 self.departure.iter_mut().for_each(|it| it.on_acknowledged(member));
             }
-            WorkerTaskReport::HandedOver(result) => self.on_handover_result(result).await,
+            WorkerTaskReport::HandedOver(result) => self.on_handover_result(*result).await,
             WorkerTaskReport::Died(dead) => self.on_dead_peers(dead).await,
             WorkerTaskReport::RolledBack(member) => self.on_rollback(member).await,
         }

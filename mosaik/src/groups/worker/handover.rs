@@ -208,7 +208,7 @@ pub(super) fn spawn_handover(
             .unwrap_or(HandoverOutcome::Failed);
         let result = HandoverResult { to, outcome, keeps_session: terms.session.is_some() };
         // Fails only if the worker has ended.
-        let _ = reports.send(WorkerTaskReport::HandedOver(result)).await;
+        let _ = reports.send(WorkerTaskReport::HandedOver(Box::new(result))).await;
     });
     None
 }

@@ -158,7 +158,7 @@ enum WorkerTaskReport {
     Died(DeadPeerStartTimes),
     /// A peer has seen a later state of this member's disk.
     RolledBack(MemberId),
-    HandedOver(HandoverResult),
+    HandedOver(Box<HandoverResult>),
 }
 
 /// The worker's input channels, apart from those of its Raft node.

@@ -83,7 +83,7 @@ pub(super) fn outside_incarnation(
     view: OutsiderView,
     now: Instant,
 ) -> Option<Outage> {
-    let statuses = || peers.statuses().values();
+    let statuses = || peers.statuses().values().map(Box::as_ref);
     if let Some((leader, _)) = peers.statuses().iter().find(|(_, status)| status.leading) {
         return view.awaits_leader.then_some(Outage::NotAdmitted { by: *leader });
     }

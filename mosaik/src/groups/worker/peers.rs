@@ -22,7 +22,7 @@ pub(super) struct KnownPeers {
     /// The peers whose records name the group.
     candidates: BTreeSet<PeerId>,
     /// The last status of each bonded peer.
-    statuses: BTreeMap<PeerId, FormationStatus>,
+    statuses: BTreeMap<PeerId, Box<FormationStatus>>,
     /// The last claim of each bonded peer that makes one.
     claims: BTreeMap<PeerId, FormatClaim>,
     refusals: PeerRefusals,
@@ -35,7 +35,7 @@ impl KnownPeers {
         &self.candidates
     }
 
-    pub(super) fn statuses(&self) -> &BTreeMap<PeerId, FormationStatus> {
+    pub(super) fn statuses(&self) -> &BTreeMap<PeerId, Box<FormationStatus>> {
         &self.statuses
     }
 
@@ -70,7 +70,7 @@ impl KnownPeers {
     }
 
     pub(super) fn on_status(&mut self, peer: PeerId, status: FormationStatus) {
-        self.statuses.insert(peer, status);
+        self.statuses.insert(peer, Box::new(status));
     }
 
     pub(super) fn on_unbonded(&mut self, peer: &PeerId) {
@@ -103,20 +103,20 @@ impl KnownPeers {
 
     /// Returns the highest command count that a member of the incarnation has reported.
     pub(super) fn commands_of(&self, incarnation: IncarnationId) -> u64 {
-        let of_it = |status: &&FormationStatus| status.incarnation == Some(incarnation);
-        self.statuses.values().filter(of_it).map(|status| status.index).max().unwrap_or(0)
+        let of_it = self.statuses.values().filter(|status| status.incarnation == Some(incarnation));
+        of_it.map(|status| status.index).max().unwrap_or(0)
     }
 
     /// Returns the command count that the incarnation's leader has reported, if any.
     pub(super) fn commands_of_leader(&self, incarnation: IncarnationId) -> Option<u64> {
         let leads =
             |status: &&FormationStatus| status.incarnation == Some(incarnation) && status.leading;
-        self.statuses.values().find(leads).map(|status| status.index)
+        self.statuses.values().map(Box::as_ref).find(leads).map(|status| status.index)
     }
 
     /// Returns `None` for a member without a bond.
     pub(super) fn preference(&self, member: &MemberId) -> Option<VotingPreference> {
-        self.statuses.values().find(|status| status.member == *member).map(preference)
+        self.statuses.values().find(|status| status.member == *member).map(|it| preference(it))
     }
 }
 

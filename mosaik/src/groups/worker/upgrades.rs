@@ -337,7 +337,7 @@ pub(super) fn join_log(
     let rank = |(peer, status): &(&PeerId, &FormationStatus)| {
         (peers.claim(peer).is_some_and(|it| it.log.is_some()), status.leading, status.open)
     };
-    let Some((leader, _)) = members.max_by_key(rank) else {
+    let Some((leader, _)) = members.map(|(peer, status)| (peer, &**status)).max_by_key(rank) else {
         return Ok(false);
     };
     let own = || Some((Arc::clone(&formats.declared.own), Arc::clone(&formats.declared.own), 0));

@@ -173,7 +173,7 @@ impl Member {
 
     async fn mismatch(&mut self) -> Mismatch {
         match self.event().await {
-            BondEvent::Mismatch { mismatch, .. } => mismatch,
+            BondEvent::Mismatch { mismatch, .. } => *mismatch,
             other => panic!("{other:?}"),
         }
     }
