@@ -9,7 +9,7 @@ mod figures;
 mod stores;
 
 use figures::Figures;
-use stores::{idle, jobs, late, reads, writes};
+use stores::{expiry, idle, jobs, late, reads, writes};
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
@@ -19,6 +19,7 @@ async fn main() {
     let mut figures = Figures::from_args("collections");
     reads::all(&mut figures).await;
     writes::all(&mut figures).await;
+    expiry::all(&mut figures).await;
     jobs::all(&mut figures).await;
     late::all(&mut figures).await;
     idle::all(&mut figures).await;

@@ -20,11 +20,13 @@ async fn main() {
     let mut figures = Figures::from_args("groups");
     latencies(&mut figures).await;
     load::all_commands(&mut figures).await;
+    load::forwarded(&mut figures).await;
     load::all_reads(&mut figures).await;
     #[cfg(feature = "macros")]
     cluster::services::all(&mut figures).await;
     life::all_online(&mut figures).await;
     life::all_failovers(&mut figures).await;
+    life::false_elections(&mut figures).await;
     life::snapshot(&mut figures).await;
     heartbeats::all(&mut figures).await;
     idle::all(&mut figures).await;

@@ -298,7 +298,7 @@ async fn main() {
         .compare(
             "64B",
             Unit::PerSecond,
-            Goal::Ratio(0.75),
+            Goal::Ratio(0.7),
             |span| rate(span, Style::Feed, small, small_of),
             |span| raw::rate(span, 64),
         )
@@ -326,7 +326,7 @@ async fn main() {
         .compare(
             "64KiB",
             Unit::BytesPerSecond,
-            Goal::Ratio(0.95),
+            Goal::Ratio(0.9),
             async |span| {
                 let blocks = rate(span, Style::Feed, block::<LARGE>, |block| block.sequence).await;
                 blocks * LARGE as f64

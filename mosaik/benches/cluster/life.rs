@@ -1,6 +1,10 @@
 //! The time until a group accepts commands, from a cold start and after losing its leader.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::{Duration, Instant},
+};
 
 use mosaik::{
     Bytes, Network, UniqueId,
@@ -10,9 +14,12 @@ use mosaik::{
     },
     primitives::encoding::{DecodeError, EncodeError},
 };
-use tokio::{runtime, time::timeout};
+use tokio::{
+    runtime,
+    time::{sleep, timeout},
+};
 
-use super::{Counter, LIMIT, command, join, node, nodes, online, roles};
+use super::{Cluster, Counter, LIMIT, command, join, node, nodes, online, roles};
 use crate::figures::{Figures, Goal, Unit};
 
 /// Nodes that do not exist yet, until all three of them take commands.
@@ -37,6 +44,33 @@ pub async fn all_online(figures: &mut Figures) {
         ("online/fast-from-join", Unit::Seconds, Goal::None),
     ];
     figures.alone_all(cases, |_| from_nothing(ConsensusConfig::fast())).await;
+}
+
+/// Counts the elections in ten minutes at the default timing, while a thread spins on each core. The group
+/// rests, and takes commands at full speed, by turns. A quick run takes six seconds.
+pub async fn false_elections(figures: &mut Figures) {
+    const NAME: &str = "false-elections";
+    static SPINS: AtomicBool = AtomicBool::new(true);
+    if !figures.wants(NAME) {
+        return;
+    }
+    let cluster = Cluster::<Counter>::found(3).await;
+    let (group, turn) = (cluster.follower(), Duration::from_secs(3));
+    for _ in 0..thread::available_parallelism().map_or(2, usize::from) {
+        thread::spawn(|| {
+            while SPINS.load(Ordering::Relaxed) {
+                std::hint::spin_loop();
+            }
+        });
+    }
+    let (first, turns) = (group.log_position().term(), if figures.is_quick() { 1 } else { 100 });
+    for _ in 0..turns {
+        sleep(turn).await;
+        super::load::commands(group, turn, 64, 64).await;
+    }
+    SPINS.store(false, Ordering::Relaxed);
+    let elections = group.log_position().term().0 - first.0;
+    figures.single(NAME, Unit::Count, Goal::Itself(0.0), elections as f64);
 }
 
 /// A node with a runtime of its own: without it, the node is gone without a word, as if its process

@@ -83,7 +83,7 @@ fn command_goals(in_flight: usize) -> [Goal; 2] {
     match in_flight {
         1 => [Goal::None; 2],
         64 => [Goal::Itself(80e3), Goal::None],
-        _ => [Goal::Itself(250e3), Goal::None],
+        _ => [Goal::Itself(600e3), Goal::None],
     }
 }
 
@@ -146,6 +146,17 @@ pub async fn all_commands(figures: &mut Figures) {
                 }
             }
         }
+    }
+}
+
+/// Commands from a follower; the twin sends them from the leader.
+pub async fn forwarded(figures: &mut Figures) {
+    const NAME: &str = "forwarded/64";
+    if figures.wants(NAME) {
+        let cluster = Cluster::<Counter>::found(3).await;
+        let ours = async |span| commands(cluster.follower(), span, 64, 64).await[0];
+        let twin = async |span| commands(cluster.leader(), span, 64, 64).await[0];
+        figures.compare(NAME, Unit::PerSecond, Goal::Ratio(0.7), ours, twin).await;
     }
 }
 

@@ -31,6 +31,8 @@ pub enum Unit {
     Bytes,
     /// A share of one; less is better.
     Share,
+    /// A number of faults; less is better.
+    Count,
 }
 
 /// The goal of a case.
@@ -55,7 +57,7 @@ impl Goal {
         };
         Some(match unit {
             Unit::PerSecond | Unit::BytesPerSecond => value >= goal,
-            Unit::Seconds | Unit::Bytes | Unit::Share => value <= goal,
+            Unit::Seconds | Unit::Bytes | Unit::Share | Unit::Count => value <= goal,
         })
     }
 
@@ -202,6 +204,12 @@ impl Figures {
         }
     }
 
+    /// Prints the line of a case that was measured once.
+    #[allow(dead_code, reason = "each bench uses some")]
+    pub fn single(&mut self, name: &str, unit: Unit, goal: Goal, value: f64) {
+        self.print(name, unit, goal, Spread::of(vec![value]), None);
+    }
+
     fn print(&mut self, name: &str, unit: Unit, goal: Goal, ours: Spread, twin: Option<Spread>) {
         let ratio = twin.as_ref().map(|twin| ours.median / twin.median);
         let met = goal.is_met(unit, ours.median, ratio.unwrap_or(f64::NAN));
@@ -341,6 +349,7 @@ impl fmt::Display for Shown {
             Unit::Seconds => write!(f, "{:.1} us", value * 1e6),
             Unit::Bytes if value >= 1e6 => write!(f, "{:.2} MB", value / 1e6),
             Unit::Bytes => write!(f, "{:.0} kB", value / 1e3),
+            Unit::Count => write!(f, "{value}"),
             Unit::Share => write!(f, "{:.2} %", value * 100.0),
         }
     }
@@ -357,5 +366,5 @@ pub fn median(times: Vec<Duration>) -> f64 {
 pub fn quantile_of(mut times: Vec<Duration>, quantile: f64) -> f64 {
     times.sort_unstable();
     let at = (times.len() as f64 * quantile) as usize;
-    times.get(at).map_or(f64::NAN, Duration::as_secs_f64)
+    times.get(at).or(times.last()).map_or(f64::NAN, Duration::as_secs_f64)
 }

@@ -73,7 +73,7 @@ pub async fn all(figures: &mut Figures) {
             assert!(read.iter().map(Vec::len).sum::<usize>() >= GIB);
             begun.elapsed().as_secs_f64()
         };
-        figures.compare(&name, Unit::Seconds, Goal::Itself(2.0), ours, twin).await;
+        figures.compare(&name, Unit::Seconds, Goal::Ratio(2.0), ours, twin).await;
     }
 }
 

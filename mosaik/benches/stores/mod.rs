@@ -1,5 +1,6 @@
 //! Nodes that have a collection in common, all in this process.
 
+pub mod expiry;
 pub mod idle;
 pub mod jobs;
 pub mod late;

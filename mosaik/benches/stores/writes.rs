@@ -53,7 +53,7 @@ async fn inserts(figures: &mut Figures, role: &str, map: &Numbers, in_flight: us
 /// at each of the three.
 async fn extends(figures: &mut Figures, role: &str, map: &Numbers) {
     let names = [format!("extend/{role}/1000"), format!("extend/{role}/1000/entry-and-replica")];
-    let goal = if role == "leader" { Goal::Itself(500e3) } else { Goal::None };
+    let goal = if role == "leader" { Goal::Itself(1e6) } else { Goal::None };
     let cases = [(&*names[0], Unit::PerSecond, goal), (&*names[1], Unit::Seconds, Goal::None)];
     figures
         .alone_all(cases, |span| {
