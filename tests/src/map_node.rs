@@ -76,7 +76,11 @@ async fn change(map: &MapWriter<String, Bytes>, words: &[&str]) -> anyhow::Resul
         ["fill", count, bytes] => {
             let (count, bytes): (u64, usize) = (count.parse()?, bytes.parse()?);
             let entry = |number: u64| (number.to_string(), vec![number as u8; bytes].into());
-            map.extend((0..count).map(entry)).await?
+            // In parts, so that the input adds little to the peak of memory.
+            for first in (0..count).step_by(1000) {
+                map.extend((first..count.min(first + 1000)).map(entry)).await?;
+            }
+            map.version()
         }
         ["insert", key] => map.insert(key.into(), value()).await?,
         ["insert-for", key, ttl] => {

@@ -26,7 +26,7 @@ pub struct Taken {
     pub receiver: u64,
 }
 
-/// Measures the transfer of a map of `megabytes` MB, and prints [`Taken`].
+/// Measures the transfer of a map of `megabytes` MB, and prints [`Taken`] and then the peaks.
 ///
 /// # Errors
 /// When a process does not answer.
@@ -38,7 +38,7 @@ pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
     request(&mut sender, "write")?;
     let count = megabytes * 1_000_000 / VALUE;
     request(&mut sender, &format!("fill {count} {VALUE}"))?;
-    let (before, _) = memory(&mut sender)?;
+    let (before, filled) = memory(&mut sender)?;
     // The last of these brings the snapshot about; the log before it is dropped.
     let mut version = String::new();
     for number in 0..SNAPSHOT_EVERY {
@@ -55,8 +55,14 @@ pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
     let encoded = count * (VALUE + count.to_string().len() as u64 + 4);
     // The receiver ends up with the state and the snapshot, which it keeps for other members.
     let state = after.saturating_sub(encoded);
-    let (sender, receiver) = (peak.max(made) - before, receiver_peak - state);
+    let (sender, receiver) = (peak.max(made).saturating_sub(before), receiver_peak - state);
     println!("{}", Taken { encoded, sender, receiver });
+    let [sender, receiver] =
+        [peak.max(made).max(filled), receiver_peak].map(|it| it as f64 / state as f64);
+    println!(
+        "a node with only the state has {state} bytes; the sender had {sender:.2} times as many at most, \
+         the receiver {receiver:.2} times"
+    );
     Ok(())
 }
 

@@ -5,7 +5,12 @@ use std::{any::TypeId, sync::Arc};
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{slot::StoredEncoding, store::decode_stored, value::Value, wire::Malformed};
+use super::{
+    slot::StoredEncoding,
+    store::{StateWriter, decode_stored},
+    value::Value,
+    wire::{Malformed, put_number},
+};
 use crate::schema;
 
 /// Stands for a type that this program does not have. Any bytes decode to it.
@@ -24,6 +29,12 @@ impl<T> Element<T> {
     /// Returns the original encoding.
     pub(super) fn encoded(&self) -> &[u8] {
         &self.encoded
+    }
+
+    /// Appends the original encoding, with its length in front.
+    pub(super) fn put_framed(&self, out: &mut dyn StateWriter) {
+        put_number(out.buffer(), self.encoded.len() as u64);
+        out.put_stored(&self.encoded, 0);
     }
 
     /// Returns the encoded length, including the length prefix.
@@ -118,7 +129,7 @@ pub(super) fn put_flag(out: &mut BytesMut, flag: bool) {
 /// Elements are compared by their encodings, so values need not be `PartialEq`.
 impl<T> PartialEq for Element<T> {
     fn eq(&self, other: &Self) -> bool {
-        self.encoded == other.encoded
+        self.encoded() == other.encoded()
     }
 }
 

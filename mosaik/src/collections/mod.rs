@@ -56,6 +56,7 @@ mod table;
 #[cfg(test)]
 mod testing;
 mod topic;
+mod trie;
 mod value;
 mod vec;
 mod version;

@@ -1,12 +1,50 @@
-//! Hashing and ordering of stored entries by their encoded keys.
+//! The parts of a stored entry: its original encoding, and the hash of its key.
 
-use std::{borrow::Borrow, cmp::Ordering, hash::Hasher, sync::Arc};
+use std::{hash::Hasher, ops::Deref};
 
+use bytes::Bytes;
 use siphasher::sip::SipHasher13;
-use smallvec::SmallVec;
 
-/// The original encoding of a decoded value. Most are short and stored inline.
-pub(crate) type StoredEncoding = SmallVec<[u8; 24]>;
+/// The longest encoding that needs no allocation.
+const INLINE_BYTES: usize = 23;
+
+/// The original encoding of a decoded value.
+#[derive(Clone, Debug)]
+pub enum StoredEncoding {
+    Inline(u8, [u8; INLINE_BYTES]),
+    /// Snapshots share it.
+    Shared(Bytes),
+}
+
+impl StoredEncoding {
+    pub(crate) fn concat(first: &[u8], second: &[u8]) -> Self {
+        let (len, mut bytes) = (first.len() + second.len(), [0; INLINE_BYTES]);
+        if len > INLINE_BYTES {
+            return Self::Shared([first, second].concat().into());
+        }
+        bytes[..first.len()].copy_from_slice(first);
+        bytes[first.len()..len].copy_from_slice(second);
+        Self::Inline(len as u8, bytes)
+    }
+}
+
+impl From<&[u8]> for StoredEncoding {
+    fn from(bytes: &[u8]) -> Self {
+        Self::concat(bytes, &[])
+    }
+}
+
+impl Deref for StoredEncoding {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Inline(len, bytes) => &bytes[..usize::from(*len)],
+            Self::Shared(bytes) => bytes,
+        }
+    }
+}
 
 /// The hash seed for the keys of all collections. It is the same on every machine and in every
 /// release, because iteration order depends on it. Crafted collisions do no harm: keys with equal
@@ -23,108 +61,6 @@ pub(crate) fn hash(key: &[u8]) -> u64 {
 pub(crate) trait Keyed {
     fn key_hash(&self) -> u64;
     fn key_bytes(&self) -> &[u8];
-}
-
-/// An encoded lookup key.
-#[derive(Clone, Copy)]
-pub(crate) struct Probe<'a> {
-    hash: u64,
-    bytes: &'a [u8],
-}
-
-impl<'a> Probe<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Self { hash: hash(bytes), bytes }
-    }
-}
-
-impl Keyed for Probe<'_> {
-    fn key_hash(&self) -> u64 {
-        self.hash
-    }
-
-    fn key_bytes(&self) -> &[u8] {
-        self.bytes
-    }
-}
-
-/// A shared entry, ordered by its key's hash and then by its key's encoding.
-pub(crate) struct HashedEntry<S> {
-    hash: u64,
-    pub(crate) slot: Arc<S>,
-}
-
-impl<S: Keyed> HashedEntry<S> {
-    pub(crate) fn new(slot: Arc<S>) -> Self {
-        Self { hash: slot.key_hash(), slot }
-    }
-}
-
-impl<S> Clone for HashedEntry<S> {
-    fn clone(&self) -> Self {
-        Self { hash: self.hash, slot: self.slot.clone() }
-    }
-}
-
-impl<S: Keyed> Keyed for HashedEntry<S> {
-    #[inline]
-    fn key_hash(&self) -> u64 {
-        self.hash
-    }
-
-    fn key_bytes(&self) -> &[u8] {
-        self.slot.key_bytes()
-    }
-}
-
-impl PartialEq for dyn Keyed + '_ {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl Eq for dyn Keyed + '_ {}
-
-impl PartialOrd for dyn Keyed + '_ {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for dyn Keyed + '_ {
-    #[inline]
-    fn cmp(&self, other: &Self) -> Ordering {
-        let by_hash = self.key_hash().cmp(&other.key_hash());
-        by_hash.then_with(|| self.key_bytes().cmp(other.key_bytes()))
-    }
-}
-
-impl<'a, S: Keyed + 'a> Borrow<dyn Keyed + 'a> for HashedEntry<S> {
-    fn borrow(&self) -> &(dyn Keyed + 'a) {
-        self
-    }
-}
-
-impl<S: Keyed> PartialEq for HashedEntry<S> {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl<S: Keyed> Eq for HashedEntry<S> {}
-
-impl<S: Keyed> PartialOrd for HashedEntry<S> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<S: Keyed> Ord for HashedEntry<S> {
-    #[inline]
-    fn cmp(&self, other: &Self) -> Ordering {
-        let by_hash = self.hash.cmp(&other.hash);
-        by_hash.then_with(|| self.key_bytes().cmp(other.key_bytes()))
-    }
 }
 
 #[cfg(test)]

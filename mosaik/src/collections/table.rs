@@ -1,24 +1,32 @@
 //! Entries by key: the storage of `Map` and `Set`.
 //!
-//! They are kept in a persistent B-tree (imbl's) in the order of their keys' hashes, which is the
-//! same on every member whatever order they were inserted in.
+//! They are kept in a [`HashTrie`], whose order is the same on every member.
 
 mod encoding;
+mod entry;
+mod hidden;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::{BufMut, BytesMut};
-use imbl::{OrdSet, ordset::ConsumingIter, shared_ptr::DefaultSharedPtr};
 
-pub(super) use self::encoding::take_expiry;
+pub(super) use self::{encoding::take_expiry, entry::TableEvent};
+use self::{
+    entry::{SharedTableEntry, TableEntry, entry, keep},
+    hidden::HiddenEntries,
+};
 use super::{
     element,
     scratch::with_encoded,
-    slot::{HashedEntry, Keyed, Probe, StoredEncoding},
-    store::{CommandContext, EntryExpiry, ExpiryIndex, ExpiryTrigger, Owner, RowChange},
+    slot::Keyed,
+    store::{CommandContext, EntryExpiry, ExpiryIndex, ExpiryTrigger, MAX_EVENTS, Owner},
+    trie::{HashTrie, PREFETCHED, TrieIntoIter},
     value::{Key, Value},
     wire::{Malformed, put_bytes, put_number},
 };
+
+/// The number of [hidden] entries that one expiry command removes.
+const PURGED_AT_ONCE: usize = 128;
 
 /// Opcodes: the first byte of a command.
 pub(super) mod op {
@@ -74,160 +82,67 @@ pub(super) fn present_response(value: &[u8]) -> Vec<u8> {
     [&[1], value].concat()
 }
 
-/// A decoded entry and its original encoding.
-pub(super) struct TableEntry<K, V> {
-    pub(super) key: K,
-    pub(super) value: V,
-    hash: u64,
-    key_len: u32,
-    /// The key, then the value.
-    encoded: StoredEncoding,
-    expiry: Option<Box<EntryExpiry>>,
-}
-
-impl<K, V> TableEntry<K, V> {
-    pub(super) fn value_bytes(&self) -> &[u8] {
-        self.encoded.get(self.key_len as usize..).unwrap_or_default()
-    }
-
-    fn expiry(&self) -> Option<EntryExpiry> {
-        self.expiry.as_deref().copied()
-    }
-
-    /// Returns the approximate memory use in bytes.
-    fn bytes(&self) -> usize {
-        size_of::<Self>() + 2 * self.encoded.len()
-    }
-}
-
-impl<K, V> Keyed for TableEntry<K, V> {
-    fn key_hash(&self) -> u64 {
-        self.hash
-    }
-
-    fn key_bytes(&self) -> &[u8] {
-        self.encoded.get(..self.key_len as usize).unwrap_or_default()
-    }
-}
-
-/// A change of a table. Cheap to clone.
-#[derive(Debug)]
-pub enum TableEvent<K, V> {
-    /// `renews` is true if only the entry's expiry has changed.
-    Inserted {
-        entry: SharedTableEntry<K, V>,
-        before: Option<SharedTableEntry<K, V>>,
-        renews: bool,
-    },
-    Removed(SharedTableEntry<K, V>),
-    Cleared,
-}
-
-impl<K, V> TableEvent<K, V> {
-    /// Describes the event with the first `columns` of key and value.
-    pub(super) fn row_change(&self, columns: usize) -> RowChange {
-        let (change, SharedTableEntry(entry)) = match self {
-            Self::Inserted { entry, .. } => ("inserted", entry),
-            Self::Removed(entry) => ("removed", entry),
-            Self::Cleared => return RowChange::new("cleared", &[]),
-        };
-        RowChange::new(change, &[entry.key_bytes(), entry.value_bytes()][..columns])
-    }
-}
-
-/// A reference-counted entry.
-#[derive(derive_more::Debug)]
-#[debug("entry of {} bytes", _0.encoded.len())]
-pub struct SharedTableEntry<K, V>(pub(super) Arc<TableEntry<K, V>>);
-
-impl<K, V> Clone for SharedTableEntry<K, V> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-impl<K, V> Clone for TableEvent<K, V> {
-    fn clone(&self) -> Self {
-        match self {
-            Self::Inserted { entry, before, renews } => {
-                let (entry, before) = (entry.clone(), before.clone());
-                Self::Inserted { entry, before, renews: *renews }
-            }
-            Self::Removed(entry) => Self::Removed(entry.clone()),
-            Self::Cleared => Self::Cleared,
-        }
-    }
-}
-
-impl<K, V> TableEvent<K, V> {
-    pub(super) fn bytes(&self) -> usize {
-        match self {
-            Self::Inserted { entry, before, .. } => {
-                entry.0.bytes() + before.as_ref().map_or(0, |before| before.0.bytes())
-            }
-            Self::Removed(entry) => entry.0.bytes(),
-            Self::Cleared => 0,
-        }
-    }
-}
-
 /// Entries by key. A copy is cheap.
 pub(super) struct EntryTable<K, V> {
-    entries: OrdSet<HashedEntry<TableEntry<K, V>>>,
-    /// The total encoded length of the entries, in bytes.
-    bytes: usize,
+    entries: HashTrie<TableEntry<K, V>>,
     expiries: ExpiryIndex,
+    hidden: HiddenEntries,
 }
 
 impl<K, V> Clone for EntryTable<K, V> {
     fn clone(&self) -> Self {
-        Self { entries: self.entries.clone(), bytes: self.bytes, expiries: self.expiries.clone() }
+        let Self { entries, expiries, hidden } = self;
+        Self { entries: entries.clone(), expiries: expiries.clone(), hidden: hidden.clone() }
     }
 }
 
 impl<K, V> Default for EntryTable<K, V> {
     fn default() -> Self {
-        Self { entries: OrdSet::new(), bytes: 0, expiries: ExpiryIndex::default() }
+        let (entries, expiries, hidden) = Default::default();
+        Self { entries, expiries, hidden }
     }
 }
 
 /// Tables are equal if their encoded keys and values are equal. Expiry is ignored.
 impl<K, V> PartialEq for EntryTable<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        let is_same =
-            |(one, other): (&HashedEntry<TableEntry<K, V>>, &HashedEntry<TableEntry<K, V>>)| {
-                one.slot.key_len == other.slot.key_len && one.slot.encoded == other.slot.encoded
-            };
-        self.entries.len() == other.entries.len()
-            && self.entries.iter().zip(other.entries.iter()).all(is_same)
+        let is_same = |(one, other): (&TableEntry<K, V>, &TableEntry<K, V>)| {
+            one.key_len == other.key_len && *one.encoded == *other.encoded
+        };
+        self.len() == other.len() && self.iter().zip(other.iter()).all(is_same)
     }
 }
 
 impl<K, V> Eq for EntryTable<K, V> {}
 
-impl<K: Key, V: Value> EntryTable<K, V> {
+impl<K, V> EntryTable<K, V> {
     pub(super) fn len(&self) -> usize {
+        self.stored_len() - self.hidden.count()
+    }
+
+    pub(super) fn stored_len(&self) -> usize {
         self.entries.len()
     }
 
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &TableEntry<K, V>> + '_ {
+        self.entries.iter().filter(|entry| !entry.is_in(&self.hidden))
+    }
+}
+
+impl<K: Key, V: Value> EntryTable<K, V> {
     /// Returns the encoded value of an encoded key.
     pub(super) fn value_of(&self, key: &[u8]) -> Option<&[u8]> {
         self.find(key).map(|entry| entry.value_bytes())
     }
 
     fn find(&self, key: &[u8]) -> Option<&Arc<TableEntry<K, V>>> {
-        let probe = Probe::new(key);
-        self.entries.get(&probe as &dyn Keyed).map(|found| &found.slot)
+        self.entries.get(key).filter(|entry| !entry.is_in(&self.hidden))
     }
 
     /// The entry of this key.
     pub(super) fn get(&self, key: &K) -> Option<&Arc<TableEntry<K, V>>> {
         // A key that cannot be encoded was never inserted.
         with_encoded(key, |key| self.find(key))?
-    }
-
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &TableEntry<K, V>> + '_ {
-        self.entries.iter().map(|entry| &*entry.slot)
     }
 
     /// Converts each entry, which keeps its expiry.
@@ -276,42 +191,56 @@ impl<K: Key, V: Value> EntryTable<K, V> {
 
     /// Inserts an entry and returns the one it replaces.
     fn set(&mut self, entry: Arc<TableEntry<K, V>>) -> Option<Arc<TableEntry<K, V>>> {
-        self.bytes += entry.encoded.len();
-        if let Some(expiry) = entry.expiry() {
+        let expiry = entry.expiry();
+        if let Some(expiry) = expiry {
+            // If the new entry's expiry would hide it, all hidden entries must go first. Otherwise two go,
+            // so that they do not pile up under a leader of an earlier release, which never frees them.
+            self.purge(if entry.is_in(&self.hidden) { usize::MAX } else { 2 });
             self.expiries.add(expiry, entry.key_bytes());
         }
-        let before = self.entries.insert(HashedEntry::new(entry.clone())).map(|before| before.slot);
-        if let Some(before) = &before {
-            self.bytes -= before.encoded.len();
-            if let Some(expiry) = before.expiry().filter(|expiry| Some(*expiry) != entry.expiry()) {
-                self.expiries.remove(expiry, before.key_bytes());
-            }
+        let before = self.entries.insert(entry)?;
+        if let Some(old) = before.expiry().filter(|old| Some(*old) != expiry) {
+            self.expiries.remove(old, before.key_bytes());
         }
-        before
+        (!self.hidden.forget(before.expiry())).then_some(before)
     }
 
     fn take(&mut self, key: &[u8], events: &mut dyn FnMut(TableEvent<K, V>)) {
-        if let Some(entry) = self.unset(key) {
+        let is_hidden = self.hidden.count() > 0 && self.find(key).is_none();
+        if !is_hidden && let Some(entry) = self.unset(key) {
             events(TableEvent::Removed(SharedTableEntry(entry)));
         }
     }
 
-    /// Removes and returns the entry of `key`.
+    /// Removes and returns the entry of `key`, even a hidden one.
     fn unset(&mut self, key: &[u8]) -> Option<Arc<TableEntry<K, V>>> {
-        let HashedEntry { slot, .. } = self.entries.remove(&Probe::new(key) as &dyn Keyed)?;
-        self.bytes -= slot.encoded.len();
-        if let Some(expiry) = slot.expiry() {
+        let entry = self.entries.remove(key)?;
+        if let Some(expiry) = entry.expiry() {
             self.expiries.remove(expiry, key);
         }
-        Some(slot)
+        self.hidden.forget(entry.expiry());
+        Some(entry)
     }
 
-    /// Replays a change that was made to an equal table.
-    pub(super) fn redo(&mut self, event: &TableEvent<K, V>) {
-        match event {
-            TableEvent::Inserted { entry, .. } => drop(self.set(entry.0.clone())),
-            TableEvent::Removed(entry) => drop(self.unset(entry.0.key_bytes())),
-            TableEvent::Cleared => *self = Self::default(),
+    /// Replays the changes that were made to an equal table.
+    pub(super) fn redo(&mut self, events: &[TableEvent<K, V>]) {
+        for events in events.chunks(PREFETCHED) {
+            if events.len() > 1 {
+                self.entries
+                    .prefetch(events.iter().filter_map(TableEvent::entry).map(Keyed::key_hash));
+            }
+            for event in events {
+                match event {
+                    TableEvent::Inserted { entry, .. } => drop(self.set(entry.0.clone())),
+                    TableEvent::Removed(entry) => drop(self.unset(entry.0.key_bytes())),
+                    TableEvent::Expired(_) => {}
+                    TableEvent::Cleared => *self = Self::default(),
+                    TableEvent::Hidden { trigger, count, purged } => {
+                        self.hidden.add(trigger, *count);
+                        self.purge(*purged);
+                    }
+                }
+            }
         }
     }
 
@@ -350,7 +279,11 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 while !input.is_empty() {
                     entries.push(entry(input.bytes()?, input.bytes()?, None)?);
                 }
-                entries.into_iter().for_each(|entry| self.put(entry, events));
+                let mut entries = entries.into_iter();
+                while entries.len() > 0 {
+                    self.entries.prefetch(entries.as_slice().iter().map(Keyed::key_hash));
+                    entries.by_ref().take(PREFETCHED).for_each(|entry| self.put(entry, events));
+                }
             }
             op::REMOVE => {
                 let key = input.bytes()?;
@@ -426,15 +359,42 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         trigger: &ExpiryTrigger,
         events: &mut dyn FnMut(TableEvent<K, V>),
     ) {
-        for key in self.expiries.expired_keys(trigger) {
-            self.take(&key, events);
+        self.expire(trigger, PURGED_AT_ONCE, events);
+    }
+
+    /// Hides the due entries, and removes up to `purged` hidden ones.
+    fn expire(
+        &mut self,
+        trigger: &ExpiryTrigger,
+        purged: usize,
+        events: &mut dyn FnMut(TableEvent<K, V>),
+    ) {
+        let due = || self.hidden.due(&self.expiries, trigger);
+        let count = due().count();
+        // At more changes, listeners lag in any case.
+        if count <= MAX_EVENTS {
+            let entries = due().filter_map(|key| self.entries.get(key).cloned());
+            entries.for_each(|entry| events(TableEvent::Expired(SharedTableEntry(entry))));
         }
+        self.hidden.add(trigger, count);
+        if self.hidden.count() > 0 {
+            self.purge(purged);
+            events(TableEvent::Hidden { trigger: Box::new(*trigger), count, purged });
+        }
+    }
+
+    /// Removes up to `count` hidden entries.
+    fn purge(&mut self, count: usize) {
+        let keys: Vec<Box<[u8]>> =
+            self.hidden.keys(&self.expiries).take(count).map(Box::from).collect();
+        keys.iter().for_each(|key| drop(self.unset(key)));
     }
 }
 
 /// An iterator over a snapshot of a table.
 pub(super) struct TableIter<K, V> {
-    entries: ConsumingIter<HashedEntry<TableEntry<K, V>>, DefaultSharedPtr>,
+    entries: TrieIntoIter<TableEntry<K, V>>,
+    hidden: HiddenEntries,
     left: usize,
 }
 
@@ -442,9 +402,9 @@ impl<K, V> Iterator for TableIter<K, V> {
     type Item = Arc<TableEntry<K, V>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let entry = self.entries.next()?;
+        let entry = self.entries.find(|entry| !entry.is_in(&self.hidden))?;
         self.left -= 1;
-        Some(entry.slot)
+        Some(entry)
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -457,42 +417,12 @@ impl<K: Key, V: Value> IntoIterator for EntryTable<K, V> {
     type IntoIter = TableIter<K, V>;
 
     fn into_iter(self) -> TableIter<K, V> {
-        TableIter { left: self.len(), entries: self.entries.into_iter() }
+        TableIter { left: self.len(), entries: self.entries.into_iter(), hidden: self.hidden }
     }
-}
-
-/// Decodes an entry from a command.
-fn entry<K: Key, V: Value>(
-    key: &[u8],
-    value: &[u8],
-    expiry: Option<EntryExpiry>,
-) -> Result<TableEntry<K, V>, Malformed> {
-    let decoded = (element::take_key(key)?, element::take_value(value)?);
-    keep(decoded, (key, value), expiry)
-}
-
-/// Builds an entry from a decoded key and value and their encodings.
-fn keep<K, V>(
-    decoded: (K, V),
-    (key, value): (&[u8], &[u8]),
-    expiry: Option<EntryExpiry>,
-) -> Result<TableEntry<K, V>, Malformed> {
-    let mut encoded = StoredEncoding::with_capacity(key.len() + value.len());
-    encoded.extend_from_slice(key);
-    encoded.extend_from_slice(value);
-    Ok(TableEntry {
-        key: decoded.0,
-        value: decoded.1,
-        hash: super::slot::hash(key),
-        key_len: u32::try_from(key.len()).map_err(|_| Malformed)?,
-        encoded,
-        expiry: expiry.map(Box::new),
-    })
 }
 
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for EntryTable<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let entries = self.entries.iter().map(|entry| (&entry.slot.key, &entry.slot.value));
-        f.debug_map().entries(entries).finish()
+        f.debug_map().entries(self.iter().map(|entry| (&entry.key, &entry.value))).finish()
     }
 }

@@ -73,11 +73,13 @@ thread_local! {
 struct AudienceGuard(Audience, PhantomData<*const ()>);
 
 impl Drop for AudienceGuard {
+    #[inline]
     fn drop(&mut self) {
         AUDIENCE.set(self.0);
     }
 }
 
+#[inline]
 fn in_scope<R>(scope: Audience, run: impl FnOnce() -> R) -> R {
     let _restore = AudienceGuard(AUDIENCE.replace(scope), PhantomData);
     run()

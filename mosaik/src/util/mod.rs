@@ -6,6 +6,7 @@ pub(crate) mod fmt;
 pub(crate) mod hex;
 pub(crate) mod many;
 pub(crate) mod outline;
+pub(crate) mod rope;
 pub(crate) mod sync;
 pub(crate) mod watching;
 pub(crate) mod weak_list;

@@ -128,7 +128,6 @@ fn snapshot_transfer_overhead_is_under_half_its_size() {
     println!("{line}");
     let Taken { encoded, sender, receiver } = line.parse().unwrap();
     assert!(encoded >= 32_000_000, "{line}");
-    for taken in [sender, receiver] {
-        assert!(taken < encoded + encoded / 2, "{line}");
-    }
+    assert!(sender < encoded / 2, "the snapshot shares the values: {line}");
+    assert!(receiver < encoded + encoded / 2, "{line}");
 }

@@ -4,7 +4,7 @@
 use mosaik::{
     Network,
     collections::{CollectionConfig, Error, Map, MapChange},
-    futures::StreamExt,
+    futures::{StreamExt, future::try_join_all},
     groups::ConsensusConfig,
     testing::Faults,
 };
@@ -44,6 +44,40 @@ async fn after_a_crash(nodes: &[Network; 3], config: CollectionConfig) -> Durati
 async fn entries_of_a_dead_node_expire_after_member_timeout(nodes: [Network; 3]) {
     let stayed = after_a_crash(&nodes, config().with_member_timeout(secs(2))).await;
     assert!((secs(1)..secs(6)).contains(&stayed), "{stayed:?}");
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 2)]
+async fn thousands_of_entries_expire_in_one_version(nodes: [Network; 3]) {
+    const ENTRIES: u32 = 5000;
+    let config = config().with_member_timeout(secs(2));
+    let open = |at: usize| Map::<u32, u32>::writer_with_config(&nodes[at], "many", config.clone());
+    let maps = [0, 1, 2].map(open);
+    for map in &maps {
+        online(map.when()).await;
+    }
+    sleep(secs(10)).await;
+    done(try_join_all((0..ENTRIES).map(|key| maps[2].insert_while_member(key, 0)))).await;
+    done(maps[0].insert(ENTRIES, 0)).await;
+    let mut changes = maps[0].changes();
+    nodes.crash(2);
+    let lagged = changes.next().await.unwrap().unwrap_err();
+    assert_eq!(maps[0].iter().collect::<Vec<_>>(), [(ENTRIES, 0)]);
+    assert!(maps[0].len() == 1 && lagged.version <= maps[0].version());
+
+    // An expired key is a new one, and a listener gets nothing but that change.
+    done(maps[1].insert(ENTRIES - 1, 1)).await;
+    let change = changes.next().await.unwrap().unwrap().change;
+    assert_eq!(change, MapChange::Inserted { key: ENTRIES - 1, value: 1, before: None });
+    // Another deadline does not wait for the 40 writes that free the entries.
+    let inserted = done(maps[0].insert_for(ENTRIES + 1, 0, Duration::ZERO)).await;
+    let removed = changes.by_ref().skip(1).next().await.unwrap().unwrap();
+    assert_eq!(removed.change, MapChange::Removed { key: ENTRIES + 1, value: 0 });
+    assert!(removed.version.0.0 <= inserted.0.0 + 5, "{inserted} {}", removed.version);
+    // The leader stops writing once the entries are freed.
+    sleep(secs(10)).await;
+    let version = maps[0].version();
+    sleep(secs(10)).await;
+    assert!(maps[0].version() == version && maps[0].iter().eq(maps[1].iter()));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -10,8 +10,8 @@ use crate::{
         changes::ChangeSource,
         element::{Element, put_element, put_flag},
         store::{
-            CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, row_command,
-            row_removal,
+            CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, StateWriter,
+            row_command, row_removal,
         },
         value::Value,
         wire::{CommandReader, Malformed},
@@ -114,8 +114,8 @@ impl<T: Value> CollectionKind for CellKind<T> {
         1 + state.encoded().map_or(0, <[u8]>::len)
     }
 
-    fn encode(state: &CellState<T>, out: &mut BytesMut) {
-        state.encode(out);
+    fn encode(state: &CellState<T>, out: &mut dyn StateWriter) {
+        state.encode(out.buffer());
     }
 
     fn decode(bytes: &[u8]) -> Result<CellState<T>, DecodeError> {

@@ -17,8 +17,8 @@ use crate::{
         element::{decode_key, encode_migrated, take_key},
         store::{
             CollectionKind, Columns, CommandContext, CurrentState, EntryExpiry, ExpiryIndex,
-            ExpiryTrigger, FieldServices, Owner, RowChange, RowInput, RowSink, cell, put_owner,
-            row_command, take_owner,
+            ExpiryTrigger, FieldServices, Owner, RowChange, RowInput, RowSink, StateWriter, cell,
+            put_owner, row_command, take_owner,
         },
         value::Key,
         wire::{CommandReader, Malformed, put_bytes, put_number},
@@ -346,7 +346,8 @@ impl<K: Key> CollectionKind for LockKind<K> {
         state.encoded().len()
     }
 
-    fn encode(state: &Self::State, out: &mut BytesMut) {
+    fn encode(state: &Self::State, out: &mut dyn StateWriter) {
+        let out = out.buffer();
         put_number(out, state.last_token);
         for (key, LockEntry { token, deadline_us, claims, .. }) in &state.locks {
             put_bytes(out, key);

@@ -2,16 +2,14 @@
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
-use bytes::BytesMut;
-
 use super::command::MapCommand;
 use crate::{
     collections::{
         changes::ChangeSource,
         slot::Keyed,
         store::{
-            CollectionKind, Columns, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger,
-            RowChange, RowInput, RowSink, row_command, row_removal,
+            CollectionKind, Columns, CommandContext, ExpiryIndex, ExpiryTrigger, MAX_EVENTS, Redo,
+            RowChange, RowInput, RowSink, StateWriter, row_command, row_removal,
         },
         table::{EntryTable, TableEvent, op},
         value::{Key, Value},
@@ -57,8 +55,7 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
     type State = MapState<K, V>;
     type Event = TableEvent<K, V>;
 
-    const REDO: Option<fn(&mut Self::State, &Self::Event)> =
-        Some(|state, event| state.0.redo(event));
+    const REDO: Option<Redo<Self::State, Self::Event>> = Some(|state, events| state.0.redo(events));
 
     const METHODS: &[&str] = op::METHODS;
     const BULK_REMOVALS: &[u8] = &[op::CLEAR];
@@ -104,28 +101,24 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
         state.0.adopt(step)
     }
 
-    fn restate_owned(state: &Self::State, owner: PeerId, out: &mut BytesMut, part: EntrySink<'_>) {
-        state.0.encode_owned(owner, out, part);
+    fn restate_owned(state: &Self::State, owner: PeerId, out: &mut dyn StateWriter) {
+        state.0.encode_owned(owner, out);
     }
 
     fn len(state: &MapState<K, V>) -> usize {
         state.0.len()
     }
 
+    fn stored_len(state: &Self::State) -> usize {
+        state.0.stored_len()
+    }
+
     fn size(state: &MapState<K, V>) -> usize {
         state.0.size()
     }
 
-    fn encode(state: &MapState<K, V>, out: &mut BytesMut) {
-        state.0.encode(out, &mut |_| {});
-    }
-
-    fn encode_in_parts(
-        state: &MapState<K, V>,
-        out: &mut BytesMut,
-        part: &mut dyn FnMut(&mut BytesMut),
-    ) {
-        state.0.encode(out, part);
+    fn encode(state: &MapState<K, V>, out: &mut dyn StateWriter) {
+        state.0.encode(out);
     }
 
     fn decode(bytes: &[u8]) -> Result<MapState<K, V>, DecodeError> {
@@ -134,7 +127,11 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
 
     /// Listeners do not receive a change of expiry alone.
     fn is_emitted(event: &Self::Event) -> bool {
-        !matches!(event, TableEvent::Inserted { renews: true, .. })
+        !matches!(
+            event,
+            TableEvent::Inserted { renews: true, .. }
+                | TableEvent::Hidden { count: ..=MAX_EVENTS, .. }
+        )
     }
 
     fn event_bytes(event: &Self::Event) -> usize {
@@ -164,10 +161,11 @@ impl<K: Key, V: Value> ChangeSource for MapKind<K, V> {
                 value: entry.0.value.clone(),
                 before: before.map(|before| before.0.value.clone()),
             },
-            TableEvent::Removed(entry) => {
+            TableEvent::Removed(entry) | TableEvent::Expired(entry) => {
                 MapChange::Removed { key: entry.0.key.clone(), value: entry.0.value.clone() }
             }
             TableEvent::Cleared => MapChange::Cleared,
+            TableEvent::Hidden { .. } => unreachable!("the change buffer drops it"),
         }
     }
 }

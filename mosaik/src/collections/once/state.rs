@@ -2,8 +2,6 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use bytes::BytesMut;
-
 use super::command::{OnceCommand, op};
 use crate::{
     collections::{
@@ -11,7 +9,8 @@ use crate::{
         changes::ChangeSource,
         element::{Element, put_flag},
         store::{
-            CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, row_command,
+            CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, StateWriter,
+            row_command,
         },
         value::Value,
         wire::Malformed,
@@ -116,8 +115,8 @@ impl<T: Value> CollectionKind for OnceKind<T> {
         CellKind::size(&state.0)
     }
 
-    fn encode(state: &Self::State, out: &mut BytesMut) {
-        state.0.encode(out);
+    fn encode(state: &Self::State, out: &mut dyn StateWriter) {
+        state.0.encode(out.buffer());
     }
 
     fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError> {

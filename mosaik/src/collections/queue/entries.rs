@@ -1,13 +1,12 @@
 //! Entries by key and by priority.
 //!
-//! Both indexes are persistent B-trees (imbl's). An entry gets a sequence number whenever its
+//! Both indexes are persistent. An entry gets a sequence number whenever its
 //! priority is set, which orders equal priorities by age. Snapshots omit these numbers: they list
 //! the entries in order, and decoding numbers them again.
 
 use std::{ops::Bound, sync::Arc};
 
-use bytes::BytesMut;
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 
 use super::{
     entry::{QueueEntry, QueueEvent, SharedQueueEntry},
@@ -16,7 +15,9 @@ use super::{
 use crate::{
     collections::{
         scratch::with_encoded,
-        slot::{HashedEntry, Keyed, Probe},
+        slot::Keyed,
+        store::StateWriter,
+        trie::HashTrie,
         value::{Key, OrderedKey, Value},
         wire::CommandReader,
     },
@@ -27,7 +28,7 @@ pub(super) type Order<P, K, V> = OrdMap<QueuePosition<P>, Arc<QueueEntry<P, K, V
 
 /// A queue's entries. A copy is cheap.
 pub(in crate::collections) struct Entries<P, K, V> {
-    by_key: OrdSet<HashedEntry<QueueEntry<P, K, V>>>,
+    by_key: HashTrie<QueueEntry<P, K, V>>,
     by_priority: Order<P, K, V>,
     /// The total encoded length of the entries, in bytes.
     bytes: usize,
@@ -44,7 +45,7 @@ impl<P, K, V> Clone for Entries<P, K, V> {
 
 impl<P, K, V> Default for Entries<P, K, V> {
     fn default() -> Self {
-        Self { by_key: OrdSet::new(), by_priority: OrdMap::new(), bytes: 0, next: 0 }
+        Self { by_key: HashTrie::default(), by_priority: OrdMap::new(), bytes: 0, next: 0 }
     }
 }
 
@@ -58,8 +59,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
 
     /// The entry with this encoded key.
     pub(super) fn find(&self, key: &[u8]) -> Option<&Arc<QueueEntry<P, K, V>>> {
-        let probe = Probe::new(key);
-        self.by_key.get(&probe as &dyn Keyed).map(|found| &found.slot)
+        self.by_key.get(key)
     }
 
     /// The entry of this key.
@@ -116,7 +116,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     ) {
         let entry = Arc::new(entry);
         self.bytes += entry.encoded().len();
-        let before = self.by_key.insert(HashedEntry::new(entry.clone())).map(|before| before.slot);
+        let before = self.by_key.insert(entry.clone());
         if let Some(before) = &before {
             self.bytes -= before.encoded().len();
             if before.seq != entry.seq {
@@ -132,8 +132,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
 
     /// Removes the entry with this encoded key without emitting an event.
     fn take(&mut self, key: &[u8]) -> Option<SharedQueueEntry<P, K, V>> {
-        let probe = Probe::new(key);
-        let HashedEntry { slot, .. } = self.by_key.remove(&probe as &dyn Keyed)?;
+        let slot = self.by_key.remove(key)?;
         self.bytes -= slot.encoded().len();
         self.by_priority.remove(&(slot.priority.clone(), slot.seq));
         Some(SharedQueueEntry(slot))
@@ -169,10 +168,10 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     }
 
     /// Appends the entries in order. `part` may drain `out` after each.
-    pub(super) fn encode(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
+    pub(super) fn encode(&self, out: &mut dyn StateWriter) {
         for entry in self.iter() {
-            out.extend_from_slice(entry.encoded());
-            part(out);
+            out.put_stored(entry.encoded(), 0);
+            out.end_entry();
         }
     }
 

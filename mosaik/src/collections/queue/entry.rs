@@ -43,7 +43,7 @@ impl<P, K, V> QueueEntry<P, K, V> {
     }
 
     /// Returns the encoding used in snapshots and commands.
-    pub(super) fn encoded(&self) -> &[u8] {
+    pub(super) fn encoded(&self) -> &StoredEncoding {
         &self.encoded
     }
 

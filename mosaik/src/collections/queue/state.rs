@@ -15,7 +15,7 @@ use crate::{
         changes::ChangeSource,
         store::{
             CollectionKind, Columns, CommandContext, ElementSearch, RowChange, RowInput, RowSink,
-            row_command, row_removal,
+            StateWriter, row_command, row_removal,
         },
         value::{Key, OrderedKey, Value},
         wire::Malformed,
@@ -165,16 +165,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKi
         state.0.size()
     }
 
-    fn encode(state: &Self::State, out: &mut BytesMut) {
-        state.0.encode(out, &mut |_| {});
-    }
-
-    fn encode_in_parts(
-        state: &Self::State,
-        out: &mut BytesMut,
-        part: &mut dyn FnMut(&mut BytesMut),
-    ) {
-        state.0.encode(out, part);
+    fn encode(state: &Self::State, out: &mut dyn StateWriter) {
+        state.0.encode(out);
     }
 
     fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError> {
@@ -323,7 +315,7 @@ impl<P, K, V> Clone for QueueState<P, K, V> {
 impl<P: OrderedKey, K: Key, V: Value> PartialEq for QueueState<P, K, V> {
     fn eq(&self, other: &Self) -> bool {
         let mut pairs = self.0.iter().zip(other.0.iter());
-        self.len() == other.len() && pairs.all(|(one, other)| one.encoded() == other.encoded())
+        self.len() == other.len() && pairs.all(|(one, other)| **one.encoded() == **other.encoded())
     }
 }
 

@@ -152,7 +152,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
                 input.finish()?;
                 match op {
                     op::LEN => put_number(response, self.len() as u64),
-                    op::ALL => self.encode(response, &mut |_| {}),
+                    op::ALL => self.encode(response),
                     op::MIN => {
                         put_response(response, self.min(), |min, response| min.put_triple(response))
                     }

@@ -2,16 +2,14 @@
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
-use bytes::BytesMut;
-
 use super::command::SetCommand;
 use crate::{
     collections::{
         changes::ChangeSource,
         slot::Keyed,
         store::{
-            CollectionKind, Columns, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger,
-            RowChange, RowInput, RowSink, row_command, row_removal,
+            CollectionKind, Columns, CommandContext, ExpiryIndex, ExpiryTrigger, MAX_EVENTS, Redo,
+            RowChange, RowInput, RowSink, StateWriter, row_command, row_removal,
         },
         table::{EntryTable, TableEvent, op},
         value::Key,
@@ -45,8 +43,7 @@ impl<T: Key> CollectionKind for SetKind<T> {
     type State = SetState<T>;
     type Event = TableEvent<T, ()>;
 
-    const REDO: Option<fn(&mut Self::State, &Self::Event)> =
-        Some(|state, event| state.0.redo(event));
+    const REDO: Option<Redo<Self::State, Self::Event>> = Some(|state, events| state.0.redo(events));
 
     const METHODS: &[&str] = op::METHODS;
     const BULK_REMOVALS: &[u8] = &[op::CLEAR];
@@ -92,28 +89,24 @@ impl<T: Key> CollectionKind for SetKind<T> {
         state.0.adopt(step)
     }
 
-    fn restate_owned(state: &Self::State, owner: PeerId, out: &mut BytesMut, part: EntrySink<'_>) {
-        state.0.encode_owned(owner, out, part);
+    fn restate_owned(state: &Self::State, owner: PeerId, out: &mut dyn StateWriter) {
+        state.0.encode_owned(owner, out);
     }
 
     fn len(state: &SetState<T>) -> usize {
         state.0.len()
     }
 
+    fn stored_len(state: &Self::State) -> usize {
+        state.0.stored_len()
+    }
+
     fn size(state: &SetState<T>) -> usize {
         state.0.size()
     }
 
-    fn encode(state: &SetState<T>, out: &mut BytesMut) {
-        state.0.encode(out, &mut |_| {});
-    }
-
-    fn encode_in_parts(
-        state: &SetState<T>,
-        out: &mut BytesMut,
-        part: &mut dyn FnMut(&mut BytesMut),
-    ) {
-        state.0.encode(out, part);
+    fn encode(state: &SetState<T>, out: &mut dyn StateWriter) {
+        state.0.encode(out);
     }
 
     fn decode(bytes: &[u8]) -> Result<SetState<T>, DecodeError> {
@@ -122,7 +115,11 @@ impl<T: Key> CollectionKind for SetKind<T> {
 
     /// Listeners do not receive a change of expiry alone.
     fn is_emitted(event: &Self::Event) -> bool {
-        !matches!(event, TableEvent::Inserted { before: Some(_), .. })
+        !matches!(
+            event,
+            TableEvent::Inserted { before: Some(_), .. }
+                | TableEvent::Hidden { count: ..=MAX_EVENTS, .. }
+        )
     }
 
     fn event_bytes(event: &Self::Event) -> usize {
@@ -144,8 +141,11 @@ impl<T: Key> ChangeSource for SetKind<T> {
     fn to_change(event: TableEvent<T, ()>) -> SetChange<T> {
         match event {
             TableEvent::Inserted { entry, .. } => SetChange::Inserted(entry.0.key.clone()),
-            TableEvent::Removed(entry) => SetChange::Removed(entry.0.key.clone()),
+            TableEvent::Removed(entry) | TableEvent::Expired(entry) => {
+                SetChange::Removed(entry.0.key.clone())
+            }
             TableEvent::Cleared => SetChange::Cleared,
+            TableEvent::Hidden { .. } => unreachable!("the change buffer drops it"),
         }
     }
 }

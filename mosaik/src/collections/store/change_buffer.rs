@@ -6,7 +6,7 @@ use crate::{groups::Index, util::sync::Mutex};
 
 /// The maximum number of buffered changes. Beyond it the oldest is dropped, and a listener that has
 /// not received it gets `Lagged`.
-const MAX_EVENTS: usize = 4096;
+pub(crate) const MAX_EVENTS: usize = 4096;
 /// The maximum size of the buffered changes. Exceeding it has the same effect as [`MAX_EVENTS`].
 const MAX_BYTES: usize = 4 << 20;
 

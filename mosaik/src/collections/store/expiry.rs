@@ -81,14 +81,23 @@ impl ExpiryIndex {
 
     /// Returns the keys that this trigger expires.
     pub(crate) fn expired_keys(&self, trigger: &ExpiryTrigger) -> Vec<Box<[u8]>> {
-        match trigger {
+        self.due_from(0, trigger).map(Box::from).collect()
+    }
+
+    /// Like [`Self::expired_keys`], without the deadlines before `first`.
+    pub(crate) fn due_from<'a>(
+        &'a self,
+        first: u64,
+        trigger: &ExpiryTrigger,
+    ) -> Box<dyn Iterator<Item = &'a [u8]> + 'a> {
+        match *trigger {
             ExpiryTrigger::Until(now) => {
-                let due = self.deadlines.iter().take_while(|(deadline, _)| deadline <= now);
-                due.map(|(_, key)| key.clone()).collect()
+                let later = self.deadlines.range((first, Box::default())..);
+                let due = later.take_while(move |(deadline, _)| *deadline <= now);
+                Box::new(due.map(|(_, key)| &key[..]))
             }
             ExpiryTrigger::Of(owner) => {
-                let owned = self.owned.get(owner);
-                owned.map(|keys| keys.iter().cloned().collect()).unwrap_or_default()
+                Box::new(self.owned.get(&owner).into_iter().flatten().map(|key| &key[..]))
             }
         }
     }

@@ -14,9 +14,10 @@ use super::{
     expiry::{ExpiryIndex, ExpiryTrigger},
     field_formats::FieldFormats,
     jobs::WorkCounts,
-    kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch, EntrySink},
+    kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch},
     refusal::WriteRefusal,
     rows::RowSink,
+    state_writer::StateWriter,
 };
 use crate::{
     collections::wire::{CommandReader, Malformed},
@@ -32,10 +33,10 @@ pub(super) trait FieldState: Send + Sync {
     fn size(&self) -> usize;
     /// Returns the number of entries.
     fn entry_count(&self) -> usize;
-    fn encode(&self, out: &mut BytesMut);
-    fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut));
+    fn stored_count(&self) -> usize;
+    fn encode(&self, out: &mut dyn StateWriter);
     /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
-    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>);
+    fn restate(&self, owner: Option<PeerId>, out: &mut dyn StateWriter);
 
     fn rows(&self, row: RowSink<'_>);
     fn expiries(&self) -> Option<&ExpiryIndex>;
@@ -59,18 +60,18 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
         K::len(&self.0)
     }
 
-    fn encode(&self, out: &mut BytesMut) {
+    fn stored_count(&self) -> usize {
+        K::stored_len(&self.0)
+    }
+
+    fn encode(&self, out: &mut dyn StateWriter) {
         K::encode(&self.0, out);
     }
 
-    fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
-        K::encode_in_parts(&self.0, out, part);
-    }
-
-    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>) {
+    fn restate(&self, owner: Option<PeerId>, out: &mut dyn StateWriter) {
         match owner {
-            Some(owner) => K::restate_owned(&self.0, owner, out, part),
-            None => K::restate(&self.0, out, part),
+            Some(owner) => K::restate_owned(&self.0, owner, out),
+            None => K::restate(&self.0, out),
         }
     }
 
@@ -96,7 +97,7 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
 const MUCH_MORE: usize = 10_000;
 
 pub(super) fn is_much_more(old: &dyn FieldState, new: &dyn FieldState) -> bool {
-    old.entry_count() > new.entry_count() + MUCH_MORE
+    old.stored_count() > new.stored_count() + MUCH_MORE
 }
 
 pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
@@ -212,7 +213,7 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
     fn other(&mut self) -> Option<K::State> {
         let (redo, (last, changes)) = (K::REDO?, self.last.take()?);
         let TypedFieldState(mut state) = Arc::into_inner(last)?;
-        changes.iter().for_each(|change| redo(&mut state, change));
+        redo(&mut state, &changes);
         Some(state)
     }
 

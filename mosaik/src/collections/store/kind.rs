@@ -12,6 +12,7 @@ use super::{
     expiry::{ExpiryIndex, ExpiryTrigger},
     jobs::WorkCounts,
     rows::{Columns, RowChange, RowInput, RowSink},
+    state_writer::StateWriter,
 };
 use crate::{
     collections::wire::{CommandReader, Malformed},
@@ -30,9 +31,9 @@ pub trait CollectionKind: Sized + 'static {
     /// A change of the state.
     type Event: Clone + Send + Sync + 'static;
 
-    /// Replays an event on a state equal to the one it came from. Set by kinds whose state is cheap
+    /// Replays events on a state equal to the one they came from. Set by kinds whose state is cheap
     /// to clone but expensive to change after cloning.
-    const REDO: Option<fn(&mut Self::State, &Self::Event)> = None;
+    const REDO: Option<Redo<Self::State, Self::Event>> = None;
 
     /// The name of the method that sends each opcode, for the report of a replay.
     const METHODS: &[&str];
@@ -88,14 +89,14 @@ pub trait CollectionKind: Sized + 'static {
     }
 
     /// Appends the entries for [`Self::adopt`].
-    fn restate(state: &Self::State, out: &mut BytesMut, part: EntrySink<'_>) {
+    fn restate(state: &Self::State, out: &mut dyn StateWriter) {
         if !Self::IS_STRICT {
-            Self::encode_in_parts(state, out, part);
+            Self::encode(state, out);
         }
     }
 
     /// Like [`Self::restate`], for the entries that last while `owner` is a member.
-    fn restate_owned(_: &Self::State, _owner: PeerId, _: &mut BytesMut, _: EntrySink<'_>) {}
+    fn restate_owned(_: &Self::State, _owner: PeerId, _: &mut dyn StateWriter) {}
 
     /// Adds those of another state's entries that are missing. A strict kind has no other state.
     fn adopt(_: &mut Self::State, _: CommandContext<'_, Self::Event>) -> Result<(), Malformed> {
@@ -105,20 +106,16 @@ pub trait CollectionKind: Sized + 'static {
     /// Returns the number of entries.
     fn len(state: &Self::State) -> usize;
 
+    /// Like [`Self::len`], with the entries that have expired and still take memory.
+    fn stored_len(state: &Self::State) -> usize {
+        Self::len(state)
+    }
+
     /// Returns the number of bytes that [`Self::encode`] appends.
     fn size(state: &Self::State) -> usize;
 
     /// Appends a state. Equal states yield equal bytes.
-    fn encode(state: &Self::State, out: &mut BytesMut);
-
-    /// Like `encode`, for large states: `part` is called after each entry and may drain `out`.
-    fn encode_in_parts(
-        state: &Self::State,
-        out: &mut BytesMut,
-        _part: &mut dyn FnMut(&mut BytesMut),
-    ) {
-        Self::encode(state, out);
-    }
+    fn encode(state: &Self::State, out: &mut dyn StateWriter);
 
     /// Reads a state from all of these bytes.
     fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError>;
@@ -188,8 +185,8 @@ impl CommandOrigin {
     }
 }
 
-/// Receives a buffer after each entry that is appended to it, and may drain it.
-pub(crate) type EntrySink<'a> = &'a mut dyn FnMut(&mut BytesMut);
+/// See [`CollectionKind::REDO`].
+pub(crate) type Redo<S, E> = fn(&mut S, &[E]);
 
 /// Speeds up the search for elements that have moved. It lasts for one log entry, so that it is equal on
 /// all members, whichever snapshot they started from.

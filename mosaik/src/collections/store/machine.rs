@@ -17,6 +17,7 @@ use super::{
     replay::Execution,
     root::{PublishedStore, Root},
     spec::FieldKind,
+    state_writer::{StateWriter, in_batches},
     stored_format::StoredFormat,
     transaction,
     translator::StoreTranslator,
@@ -38,10 +39,8 @@ use crate::{
         sealed::{self, ZoneLabel},
     },
     system::tasks::{Tasks, panic_text},
+    util::rope::RopeBuilder,
 };
-
-/// The size from which restated entries are split into several commands.
-const RESTATED_BYTES: usize = 64 * 1024;
 
 pub(super) struct StoreMachine {
     kinds: Vec<FieldKind>,
@@ -363,27 +362,23 @@ impl ErasedMachine for StoreMachine {
     }
 }
 
-/// Each field with its length in front (8 bytes, little-endian), in order.
+/// Writes each field with its length in front (8 bytes, little-endian), in order.
+fn encode_fields(root: &Root, out: &mut dyn StateWriter) {
+    for field in &root.fields {
+        out.buffer().put_u64_le(field.size() as u64);
+        field.encode(out);
+    }
+}
+
 impl FrozenMachine for Arc<Root> {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        self.encode_behind(&[])
+        let mut out = BytesMut::new();
+        guarded(|| encode_fields(self, &mut out)).map_err(|_| EncodeError::Refused)?;
+        Ok(out.freeze())
     }
 
-    fn encode_behind(&self, head: &[u8]) -> Result<Bytes, EncodeError> {
-        let encode = || {
-            let sizes: Vec<usize> = self.fields.iter().map(|field| field.size()).collect();
-            let total = sizes.iter().sum::<usize>() + 8 * sizes.len();
-            let mut out = BytesMut::with_capacity(head.len() + total);
-            out.extend_from_slice(head);
-            for (field, size) in self.fields.iter().zip(sizes) {
-                out.put_u64_le(size as u64);
-                let start = out.len();
-                field.encode(&mut out);
-                debug_assert_eq!(out.len() - start, size);
-            }
-            out.freeze()
-        };
-        guarded(encode).map_err(|_| EncodeError::Refused)
+    fn encode_into(&self, out: &mut RopeBuilder) -> Result<(), EncodeError> {
+        guarded(|| encode_fields(self, out)).map_err(|_| EncodeError::Refused)
     }
 
     fn rebuild(&self) -> Option<Vec<Bytes>> {
@@ -394,26 +389,14 @@ impl FrozenMachine for Arc<Root> {
         restate(self, Some(owner))
     }
 
-    /// Hashes the encoding in chunks, since the state may be large.
     fn digest(&self) -> Result<Digest, EncodeError> {
-        const PART: usize = 64 << 10;
-        let digest = || {
-            let mut hasher = blake3::Hasher::new();
-            let mut out = BytesMut::with_capacity(2 * PART);
-            let mut hash = |out: &mut BytesMut| {
-                if out.len() >= PART {
-                    hasher.update(out);
-                    out.clear();
-                }
-            };
-            for field in &self.fields {
-                out.put_u64_le(field.size() as u64);
-                field.encode_in_parts(&mut out, &mut hash);
-            }
-            hasher.update(&out);
-            Digest::from_bytes(hasher.finalize().into())
+        let mut hasher = blake3::Hasher::new();
+        let hash = |batch: &[u8]| {
+            hasher.update(batch);
         };
-        guarded(digest).map_err(|_| EncodeError::Refused)
+        guarded(|| in_batches(|out| encode_fields(self, out), hash))
+            .map_err(|_| EncodeError::Refused)?;
+        Ok(Digest::from_bytes(hasher.finalize().into()))
     }
 }
 
@@ -421,18 +404,14 @@ impl FrozenMachine for Arc<Root> {
 fn restate(root: &Root, owner: Option<PeerId>) -> Vec<Bytes> {
     let mut commands = Vec::new();
     for (number, field) in root.fields.iter().enumerate().filter(|(_, it)| it.entry_count() > 0) {
-        let mut flush = |entries: &mut BytesMut, least: usize| {
-            if entries.len() >= least {
-                let mut command = BytesMut::new();
-                put_number(&mut command, root.fields.len() as u64 + ADOPT);
-                put_number(&mut command, number as u64);
-                command.put(entries.split());
-                commands.push(command.freeze());
-            }
+        let add_command = |entries: &[u8]| {
+            let mut command = BytesMut::new();
+            put_number(&mut command, root.fields.len() as u64 + ADOPT);
+            put_number(&mut command, number as u64);
+            command.put(entries);
+            commands.push(command.freeze());
         };
-        let mut entries = BytesMut::new();
-        field.restate(owner, &mut entries, &mut |entries| flush(entries, RESTATED_BYTES));
-        flush(&mut entries, 1);
+        in_batches(|out| field.restate(owner, out), add_command);
     }
     commands
 }
@@ -453,7 +432,7 @@ mod tests {
     };
 
     #[test]
-    fn the_digest_is_that_of_the_encoding_however_large_it_is() {
+    fn digest_and_snapshot_are_those_of_the_encoding_however_large_it_is() {
         type Blobs = MapKind<u64, Vec<u8>>;
         for count in [0, 1, 500] {
             let mut state = Default::default();
@@ -466,8 +445,10 @@ mod tests {
             let encoded = root.encode().unwrap();
             assert_eq!(encoded.len() > 500_000, count == 500);
             assert_eq!(root.digest().unwrap(), Digest::hash(&encoded));
-            let behind = root.encode_behind(b"head").unwrap();
-            assert_eq!(behind.strip_prefix(b"head"), Some(&encoded[..]));
+            let mut builder = RopeBuilder::default();
+            root.encode_into(&mut builder).unwrap();
+            assert!(builder.buffer().len() <= 16 + 20 * count as usize, "the values are shared");
+            assert_eq!(builder.finish().to_bytes(), encoded);
         }
     }
 }

@@ -40,6 +40,7 @@ mod replay;
 mod root;
 mod rows;
 mod spec;
+mod state_writer;
 mod stored_format;
 mod transacting;
 mod transaction;
@@ -48,11 +49,12 @@ mod tx;
 mod wire;
 
 pub(crate) use self::{
+    change_buffer::MAX_EVENTS,
     conflict::{ConflictBackoff, ConflictPause},
     encoding::{EncodingPart, EncodingParts, KindEncoding, VALUE},
     expiry::{EntryExpiry, ExpiryIndex, put_owner, take_owner},
     field_formats::{any_encoding, decode_stored},
-    kind::{CommandOrigin, CurrentState, ElementSearch, EntrySink},
+    kind::{CommandOrigin, CurrentState, ElementSearch, Redo},
     member::Store,
     migration::StoreMigration,
     open::StoreSpec,
@@ -61,6 +63,7 @@ pub(crate) use self::{
     root::{PublishedStore, Root},
     rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},
     spec::{FieldKind, FieldSpec},
+    state_writer::StateWriter,
     tx::FieldTx,
     wire::{OF_SUBSCRIBER, RELEASE, RENEW},
 };

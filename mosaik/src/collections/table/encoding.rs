@@ -1,13 +1,11 @@
 //! The encoding of a table in snapshots, and in the commands that restate it.
 
-use bytes::BytesMut;
-
 use super::{EntryTable, TableEntry, TableEvent, keep};
 use crate::{
     collections::{
         element::{decode_key, decode_value},
         slot::Keyed,
-        store::{CommandContext, EntryExpiry, EntrySink, take_owner},
+        store::{CommandContext, EntryExpiry, StateWriter, take_owner},
         value::{Key, Value},
         wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
     },
@@ -24,22 +22,21 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 Some(EntryExpiry::Until(deadline)) => number_len(deadline),
                 Some(EntryExpiry::Of(owner)) => 32 + number_len(owner.life),
             };
-            number_len(key) + number_len(value) + 1 + expiry
+            entry.encoded.len() + number_len(key) + number_len(value) + 1 + expiry
         };
-        self.bytes + self.iter().map(of).sum::<usize>()
+        self.iter().map(of).sum::<usize>()
     }
 
-    /// Appends the key, value and expiry of each entry. `part` may drain `out` after each.
-    pub(crate) fn encode(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
-        Self::encode_entries(self.iter(), out, part);
+    /// Appends the key, value and expiry of each entry.
+    pub(crate) fn encode(&self, out: &mut dyn StateWriter) {
+        Self::encode_entries(self.iter(), out);
     }
 
     /// Like [`Self::encode`], for the entries that last while `owner` is a member.
-    pub(crate) fn encode_owned(&self, owner: PeerId, out: &mut BytesMut, part: EntrySink<'_>) {
+    pub(crate) fn encode_owned(&self, owner: PeerId, out: &mut dyn StateWriter) {
         Self::encode_entries(
             self.expiries.owned_by(owner).filter_map(|key| Some(&**self.find(key)?)),
             out,
-            part,
         );
     }
 
@@ -58,12 +55,14 @@ impl<K: Key, V: Value> EntryTable<K, V> {
 
     fn encode_entries<'a>(
         entries: impl Iterator<Item = &'a TableEntry<K, V>>,
-        out: &mut BytesMut,
-        part: EntrySink<'_>,
+        writer: &mut dyn StateWriter,
     ) {
         for entry in entries {
+            let out = writer.buffer();
             put_bytes(out, entry.key_bytes());
-            put_bytes(out, entry.value_bytes());
+            put_number(out, entry.value_bytes().len() as u64);
+            writer.put_stored(&entry.encoded, entry.key_len as usize);
+            let out = writer.buffer();
             match entry.expiry() {
                 None => out.extend_from_slice(&[0]),
                 Some(EntryExpiry::Until(deadline)) => {
@@ -76,7 +75,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                     put_number(out, owner.life);
                 }
             }
-            part(out);
+            writer.end_entry();
         }
     }
 

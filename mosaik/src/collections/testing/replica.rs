@@ -71,7 +71,7 @@ impl<K: ChangeSource> CollectionReplica<K> {
     /// listeners.
     fn changes_from(&mut self, mut events: Vec<K::Event>) -> Vec<K::Change> {
         if let Some(redo) = K::REDO {
-            events.iter().for_each(|event| redo(&mut self.redone, event));
+            redo(&mut self.redone, &events);
             let mut out = BytesMut::new();
             K::encode(&self.redone, &mut out);
             assert_eq!(out, self.encoded(), "what is told is all that has changed");

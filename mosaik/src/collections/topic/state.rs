@@ -12,7 +12,7 @@ use crate::{
         element::Element,
         store::{
             CollectionKind, Columns, CommandContext, CurrentState, FieldServices, OF_SUBSCRIBER,
-            RowChange, RowInput, RowSink, cell, row_command,
+            RowChange, RowInput, RowSink, StateWriter, cell, row_command,
         },
         value::Value,
         wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
@@ -183,21 +183,13 @@ impl<T: Value> CollectionKind for TopicKind<T> {
         number_len(head as u64) + head + state.bytes
     }
 
-    fn encode(state: &Self::State, out: &mut BytesMut) {
-        Self::encode_in_parts(state, out, &mut |_| {});
-    }
-
     /// The outbox without its items, and then each item after its time.
-    fn encode_in_parts(
-        state: &Self::State,
-        out: &mut BytesMut,
-        part: &mut dyn FnMut(&mut BytesMut),
-    ) {
-        put_bytes(out, &cell(&state.outbox.without_items::<u8>()));
+    fn encode(state: &Self::State, out: &mut dyn StateWriter) {
+        put_bytes(out.buffer(), &cell(&state.outbox.without_items::<u8>()));
         for (offset, item) in state.outbox.iter() {
-            put_number(out, offset.time_us);
-            put_bytes(out, item.0.encoded());
-            part(out);
+            put_number(out.buffer(), offset.time_us);
+            item.0.put_framed(out);
+            out.end_entry();
         }
     }
 

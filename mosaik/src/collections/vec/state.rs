@@ -12,10 +12,10 @@ use crate::{
         element::Element,
         store::{
             CollectionKind, Columns, CommandContext, ElementSearch, RowChange, RowInput, RowSink,
-            cell, row_command, row_removal,
+            StateWriter, cell, row_command, row_removal,
         },
         value::Value,
-        wire::{CommandReader, Malformed, put_bytes},
+        wire::{CommandReader, Malformed},
     },
     groups::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
@@ -165,19 +165,11 @@ impl<T: Value> CollectionKind for VecKind<T> {
         state.bytes
     }
 
-    fn encode(state: &VecState<T>, out: &mut BytesMut) {
-        Self::encode_in_parts(state, out, &mut |_| {});
-    }
-
     /// One element after the other.
-    fn encode_in_parts(
-        state: &VecState<T>,
-        out: &mut BytesMut,
-        part: &mut dyn FnMut(&mut BytesMut),
-    ) {
+    fn encode(state: &VecState<T>, out: &mut dyn StateWriter) {
         for element in &state.elements {
-            put_bytes(out, element.encoded());
-            part(out);
+            element.put_framed(out);
+            out.end_entry();
         }
     }
 

@@ -15,11 +15,11 @@ use crate::{
     collections::{
         element::Element,
         store::{
-            CollectionKind, Columns, CommandContext, ElementSearch, EntrySink, ExpiryIndex,
-            ExpiryTrigger, NO_ENTRY, RowChange, RowInput, RowSink, WorkCounts, cell, row_command,
+            CollectionKind, Columns, CommandContext, ElementSearch, ExpiryIndex, ExpiryTrigger,
+            NO_ENTRY, RowChange, RowInput, RowSink, StateWriter, WorkCounts, cell, row_command,
         },
         value::Value,
-        wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
+        wire::{CommandReader, Malformed, number_len, put_number},
     },
     groups::content::RowCommand,
     id::PeerId,
@@ -137,24 +137,16 @@ impl<T: Value> CollectionKind for WorkKind<T> {
         number_len(state.next) + state.jobs.iter().map(of).sum::<usize>()
     }
 
-    fn encode(state: &WorkState<T>, out: &mut BytesMut) {
-        Self::encode_in_parts(state, out, &mut |_| {});
+    fn encode(state: &WorkState<T>, out: &mut dyn StateWriter) {
+        put_number(out.buffer(), state.next);
+        Self::restate(state, out);
     }
 
-    fn encode_in_parts(
-        state: &WorkState<T>,
-        out: &mut BytesMut,
-        part: &mut dyn FnMut(&mut BytesMut),
-    ) {
-        put_number(out, state.next);
-        Self::restate(state, out, part);
-    }
-
-    fn restate(state: &WorkState<T>, out: &mut BytesMut, part: EntrySink<'_>) {
+    fn restate(state: &WorkState<T>, out: &mut dyn StateWriter) {
         for (id, entry) in &state.jobs {
-            entry.put_head(*id, out);
-            put_bytes(out, entry.value.encoded());
-            part(out);
+            entry.put_head(*id, out.buffer());
+            entry.value.put_framed(out);
+            out.end_entry();
         }
     }
 

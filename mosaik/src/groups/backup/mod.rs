@@ -91,7 +91,9 @@ impl MemberState {
             if consistency != Consistency::Strong
                 && let Some(frozen) = self.reader().freeze().await
             {
-                let encoded = self.tasks().blocking("groups.backup", || frozen.encode());
+                let encoded = self
+                    .tasks()
+                    .blocking("groups.backup", || frozen.encode().map(|it| it.to_bytes()));
                 return encoded.await.ok_or(BackupError::Offline);
             }
             self.node_with(consistency).await?.encode_state().await.ok_or(BackupError::Offline)

@@ -21,6 +21,7 @@ use crate::{
         CloseReason, Exchange, Link, ReceiveLimits, RecvStream, RequestError, SendStream,
         StreamKind, decode_message,
     },
+    util::rope::Rope,
 };
 
 /// The permits for the requests of one member; a request that finds too few is refused.
@@ -81,7 +82,7 @@ pub(super) async fn send(
 pub(super) async fn send_snapshot(
     state: &BondState,
     head: Bytes,
-    mut body: Bytes,
+    body: Rope,
     progress: Duration,
     on_sent: impl Fn(usize),
 ) -> Result<Bytes, WireError> {
@@ -92,9 +93,9 @@ pub(super) async fn send_snapshot(
     let mut parts = step(state, progress, exchange.send_stream()).await?;
     exchange.release_quota();
     state.traffic.sent.add(body.len());
-    while !body.is_empty() {
-        let length = body.len().min(PART_BYTES);
-        step(state, progress, parts.push(body.split_to(length))).await?;
+    for part in body.chunks(PART_BYTES) {
+        let length = part.len();
+        step(state, progress, parts.push(part)).await?;
         on_sent(length);
     }
     step(state, progress, parts.flush()).await?;

@@ -9,9 +9,12 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use super::{append, bond::BondState, group::BondGroup, protocol::RequestKind, requests};
-use crate::groups::{
-    member::MemberId,
-    raft::{MessageSink, MessageSource, Wire, WireError},
+use crate::{
+    groups::{
+        member::MemberId,
+        raft::{MessageSink, MessageSource, Wire, WireError},
+    },
+    util::rope::Rope,
 };
 
 /// Sends Raft's messages to the other members of one group. Clones share it.
@@ -61,7 +64,7 @@ impl Wire for GroupWire {
         &self,
         to: MemberId,
         head: Bytes,
-        body: Bytes,
+        body: Rope,
         progress_limit: Duration,
         on_sent: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {

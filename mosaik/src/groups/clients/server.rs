@@ -23,7 +23,6 @@ use crate::{
         key::KeyProof,
         member::IncarnationId,
         raft::RaftNode,
-        readers::protocol::TAIL,
         state::{ApplyOutcomeKind, Control, EncodedRun, LogPayload, SessionId},
         worker::{MAX_ENTRY_BYTES, UncommittedLimit, catch_up, fits},
     },
@@ -84,19 +83,29 @@ impl ClientAccess {
         F: Fn(Req, PeerId) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Option<Res>> + Send + 'static,
     {
+        let core = self.core.clone();
+        self.serve_uncounted(name, move |request, client| {
+            core.upgrade().inspect(|core| core.counts().count_client_request());
+            serve(request, client)
+        });
+    }
+
+    /// Like [`Self::serve`], for requests that do not count as those of clients.
+    pub(crate) fn serve_uncounted<Req, Res, F, Fut>(self: &Arc<Self>, name: &str, serve: F)
+    where
+        Req: Sent + Send,
+        Res: Sent + Send,
+        F: Fn(Req, PeerId) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Option<Res>> + Send + 'static,
+    {
         let access = self.clone();
         let require: Require = Arc::new(move |peer| access.admits(peer));
-        let (access, is_of_clients) = (self.clone(), name != TAIL);
+        let access = self.clone();
         self.add(name, Some(require), REQUEST_BYTES, move |request, context: CallContext| {
             let (access, client) = (access.clone(), *context.caller().id());
             // A reader that has just begun to tail would have to join again to answer.
             let core = access.core.upgrade().filter(|it| !it.is_observer() || it.node().is_some());
-            let response = core.map(|core| {
-                if is_of_clients {
-                    core.counts().count_client_request();
-                }
-                serve(request, client)
-            });
+            let response = core.map(|_| serve(request, client));
             // A ticket may have been revoked while the request waited.
             async move { response.ok_or(())?.await.filter(|_| access.admits_id(&client)).ok_or(()) }
         });

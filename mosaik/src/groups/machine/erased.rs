@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::ApplyContext;
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
     },
     id::{Digest, PeerId},
     schema::{DecodeError, EncodeError},
+    util::rope::RopeBuilder,
 };
 
 /// Receives the first index and the response of a call, and the note that a replay of it will get.
@@ -123,14 +124,9 @@ pub(crate) trait ErasedMachine: Send + Sync {
 pub(crate) trait FrozenMachine: Send + Sync {
     fn encode(&self) -> Result<Bytes, EncodeError>;
 
-    /// Encodes the state with `head` as a prefix. Implementations can override this to avoid a
-    /// copy.
-    fn encode_behind(&self, head: &[u8]) -> Result<Bytes, EncodeError> {
-        let state = self.encode()?;
-        let mut out = BytesMut::with_capacity(head.len() + state.len());
-        out.extend_from_slice(head);
-        out.extend_from_slice(&state);
-        Ok(out.freeze())
+    /// Appends what [`Self::encode`] returns.
+    fn encode_into(&self, out: &mut RopeBuilder) -> Result<(), EncodeError> {
+        self.encode().map(|state| out.share(state))
     }
 
     fn digest(&self) -> Result<Digest, EncodeError>;

@@ -76,7 +76,7 @@ pub(super) fn load(
         let meta = SnapshotMeta { last_log_id: Some(last.into()), last_membership };
         latest.offer(RaftSnapshot {
             meta,
-            snapshot: SnapshotBody { bytes, hash: stored.hash, index },
+            snapshot: SnapshotBody { bytes: bytes.into(), hash: stored.hash, index },
         });
         purged = Some((last.into(), index));
     }

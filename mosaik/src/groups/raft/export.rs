@@ -1,6 +1,5 @@
 //! Hands the applied log and the latest snapshot to nodes outside of Raft.
 
-use bytes::Bytes;
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +7,10 @@ use super::{
     RaftNode,
     type_config::{Entry, term_of},
 };
-use crate::groups::{index::Term, state::LogPayload};
+use crate::{
+    groups::{index::Term, state::LogPayload},
+    util::rope::Rope,
+};
 
 /// Consecutive entries that a member has applied. Those of Raft itself are left out.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -23,7 +25,7 @@ pub(crate) struct LogPage {
 /// An encoded snapshot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExportedSnapshot {
-    pub(crate) bytes: Bytes,
+    pub(crate) bytes: Rope,
     pub(crate) hash: [u8; 32],
     /// The Raft index of the entry after it.
     pub(crate) next: u64,

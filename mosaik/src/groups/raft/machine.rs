@@ -61,7 +61,7 @@ pub(super) struct Machine {
 pub(super) struct ApplyChannels {
     pub(super) applied: watch::Sender<AppliedPosition>,
     /// Has capacity 1: one snapshot is made at a time.
-    pub(super) drafts: mpsc::Sender<Draft>,
+    pub(super) drafts: mpsc::Sender<Box<Draft>>,
     pub(super) failed: watch::Sender<Option<String>>,
     pub(super) calls: ApplyCounter,
 }
@@ -157,7 +157,7 @@ impl Machine {
         let items: Vec<_> = entries.into_iter().filter_map(item).collect();
         let bytes = snapshot.map(|kept| kept.snapshot.bytes);
         self.replace_blocking("raft-rebuild", move |state| {
-            state.rebuild(panicked, bytes.as_deref(), &items)
+            state.rebuild(panicked, bytes.map(|it| it.to_bytes()).as_deref(), &items)
         })
         .await
     }
@@ -190,7 +190,7 @@ impl Machine {
         }
         let Ok(permit) = self.outlets.drafts.try_reserve() else { return };
         if let Some(draft) = self.draft() {
-            permit.send(draft);
+            permit.send(Box::new(draft));
             self.since = SinceSnapshot::default();
         }
     }
@@ -305,7 +305,8 @@ impl RaftStateMachine<Types> for Machine {
         snapshot: SnapshotBody,
     ) -> Result<(), io::Error> {
         let bytes = snapshot.bytes.clone();
-        self.replace_blocking("raft-restore", move |state| state.restore(&bytes)).await?;
+        self.replace_blocking("raft-restore", move |state| state.restore(&bytes.to_bytes()))
+            .await?;
         self.last = meta.last_log_id;
         self.set_membership(meta.last_membership.clone())?;
         self.since = SinceSnapshot::default();

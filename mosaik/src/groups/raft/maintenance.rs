@@ -67,7 +67,7 @@ pub(super) struct MaintenanceTask {
 impl MaintenanceTask {
     pub(super) async fn run(
         self,
-        mut drafts: mpsc::Receiver<Draft>,
+        mut drafts: mpsc::Receiver<Box<Draft>>,
         mut appended: watch::Receiver<LogEndTracker>,
         mut stall: StallDetector,
     ) {
@@ -113,7 +113,7 @@ impl MaintenanceTask {
                 Ok(()) = appended.changed(), if stall.due().is_none() => self.check_stall(&mut stall),
                 Some(()) = OptionFuture::from(stall.due().map(sleep_until)) => self.check_stall(&mut stall),
                 Some(draft) = drafts.recv(), if !busy => {
-                    snapshotting = Some(Box::pin(self.take_snapshot(draft)) as BoxFuture<'_, _>).into();
+                    snapshotting = Some(Box::pin(self.take_snapshot(*draft)) as BoxFuture<'_, _>).into();
                     busy = true;
                 }
                 Some(plan) = &mut snapshotting, if busy => {

@@ -242,9 +242,10 @@ impl RaftNode {
         self.0.view.borrow()
     }
 
-    /// Returns the latest snapshot, which is on disk if the log is.
-    pub(crate) fn snapshot_bytes(&self) -> Option<Bytes> {
-        Some(self.latest_snapshot().get()?.snapshot.bytes)
+    /// Returns the start of the latest snapshot, which is on disk if the log is. It has all but the
+    /// machine's state.
+    pub(crate) fn snapshot_head(&self) -> Option<Bytes> {
+        Some(self.latest_snapshot().get()?.snapshot.bytes.head())
     }
 
     pub(crate) fn tasks(&self) -> &Tasks {
@@ -378,7 +379,7 @@ impl RaftNode {
         let draft = self.call_infallible(draft).await.ok()??;
         let encode = move || {
             let _guard = guard;
-            draft.encode().map(|encoded| encoded.snapshot.bytes)
+            draft.state.into_inner().encode().map(|snapshot| snapshot.to_bytes())
         };
         self.0.tasks.blocking("raft-backup", encode).await
     }

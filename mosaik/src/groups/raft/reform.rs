@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::{
@@ -14,11 +13,14 @@ use super::{
         EntryId, RaftMembership, SnapshotMeta, StoredMembership, Vote, entry_id, term_of,
     },
 };
-use crate::groups::{
-    index::{Cursor, Term},
-    member::MemberId,
-    replay::RetainedLog,
-    storage::{DiskStore, StorageError, StoredMember},
+use crate::{
+    groups::{
+        index::{Cursor, Term},
+        member::MemberId,
+        replay::RetainedLog,
+        storage::{DiskStore, StorageError, StoredMember},
+    },
+    util::rope::Rope,
 };
 
 /// The snapshot that the log of a reformed incarnation begins with. Its only voter is the founder.
@@ -30,13 +32,12 @@ pub(crate) struct InitialSnapshot {
 
 impl InitialSnapshot {
     /// Hashes a state whose log ended at `end`. Call it on a blocking thread.
-    pub(crate) fn new(founder: MemberId, bytes: Bytes, end: Cursor) -> Self {
+    pub(crate) fn new(founder: MemberId, bytes: Rope, end: Cursor) -> Self {
         // Index 0 and term 0 belong to the entry that initializes a log.
         let last = entry_id(end.term().max(Term::one()).0, 1);
         let membership = RaftMembership::new_with_defaults(vec![BTreeSet::from([founder])], []);
         let last_membership = StoredMembership::new(Some(last), membership);
-        let body =
-            SnapshotBody { hash: *blake3::hash(&bytes).as_bytes(), bytes, index: end.index() };
+        let body = SnapshotBody { hash: bytes.hash(), bytes, index: end.index() };
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership };
         Self { founder, last, snapshot: RaftSnapshot { meta, snapshot: body } }
     }

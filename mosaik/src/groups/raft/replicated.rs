@@ -1,12 +1,13 @@
 //! The interface between a Raft node and the state that it replicates.
 
-use bytes::Bytes;
-
 use super::view::MembershipConfig;
-use crate::groups::{
-    index::{Index, Term},
-    machine::MachinePanic,
-    state::{LogPayload, Step},
+use crate::{
+    groups::{
+        index::{Index, Term},
+        machine::MachinePanic,
+        state::{LogPayload, Step},
+    },
+    util::rope::Rope,
 };
 
 /// The state that the log is applied to, in the order of the log, by one task.
@@ -52,7 +53,7 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
 /// An immutable copy of the replicated state.
 pub(crate) trait SnapshotSource: Send {
     /// Encodes the state as a snapshot. Runs on a blocking thread.
-    fn encode(self: Box<Self>) -> Result<Bytes, StateError>;
+    fn encode(self: Box<Self>) -> Result<Rope, StateError>;
 }
 
 /// A state could not be encoded, restored or rebuilt.

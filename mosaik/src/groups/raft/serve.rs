@@ -188,7 +188,7 @@ impl RaftNode {
             // index.
             self.log().record_snapshot_end(last.index, head.index);
         }
-        let body = SnapshotBody { bytes: body, hash: head.hash, index: head.index };
+        let body = SnapshotBody { bytes: body.into(), hash: head.hash, index: head.index };
         let snapshot = RaftSnapshot { meta, snapshot: body };
         let answer =
             self.call_infallible(self.raft().install_full_snapshot(vote, snapshot)).await?;

@@ -2,7 +2,6 @@
 
 use std::{io, sync::Arc};
 
-use bytes::Bytes;
 use openraft::RaftSnapshotBuilder;
 
 use super::{
@@ -12,13 +11,14 @@ use super::{
 use crate::{
     groups::{index::Index, member::MemberId},
     system::tasks::Tasks,
-    util::sync::Mutex,
+    util::{rope::Rope, sync::Mutex},
 };
 
-/// The content of a snapshot. It is kept encoded, for members that need it.
+/// The content of a snapshot. It is kept encoded, for members that need it; that of a collection shares
+/// its long values with the state.
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotBody {
-    pub(super) bytes: Bytes,
+    pub(super) bytes: Rope,
     /// The blake3 hash of the bytes.
     pub(super) hash: [u8; 32],
     /// The index of the last command in the snapshot.
@@ -59,7 +59,7 @@ impl Draft {
     /// Encodes and hashes the state. Call it on a blocking thread.
     pub(super) fn encode(self) -> Result<RaftSnapshot, StateError> {
         let bytes = self.state.into_inner().encode()?;
-        let hash = *blake3::hash(&bytes).as_bytes();
+        let hash = bytes.hash();
         let snapshot = SnapshotBody { bytes, hash, index: self.index };
         Ok(RaftSnapshot { meta: self.meta, snapshot })
     }

@@ -5,7 +5,7 @@ use std::{pin::Pin, time::Duration};
 use bytes::Bytes;
 use futures::{Sink, Stream, future::BoxFuture};
 
-use crate::groups::member::MemberId;
+use crate::{groups::member::MemberId, util::rope::Rope};
 
 /// The sending half of a long-lived stream of whole, ordered messages. A flush must send all
 /// buffered messages, but need not wait for their arrival.
@@ -44,7 +44,7 @@ pub(crate) trait Wire: Send + Sync + 'static {
         &self,
         to: MemberId,
         head: Bytes,
-        body: Bytes,
+        body: Rope,
         progress_limit: Duration,
         on_sent: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>>;

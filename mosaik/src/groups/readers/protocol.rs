@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The name of the function, which takes and returns these messages as bytes.
-pub(crate) const TAIL: &str = "tail";
+pub(super) const TAIL: &str = "tail";
 /// The longest time for which a source holds a request. The reader then asks again, and so notices
 /// a dead source.
 pub(super) const WAIT: Duration = Duration::from_secs(2);

@@ -21,7 +21,7 @@ use crate::{
     id::PeerId,
     schema,
     transport::decode_message,
-    util::sync::Mutex,
+    util::{rope::Rope, sync::Mutex},
 };
 
 /// The most readers of one member: half of the peers that a node accepts by default, so that other
@@ -54,7 +54,7 @@ impl KeptSnapshots {
         is_due
     }
 
-    fn get(&self, hash: &[u8; 32]) -> Option<Bytes> {
+    fn get(&self, hash: &[u8; 32]) -> Option<Rope> {
         let mut kept = self.kept.lock();
         let (snapshot, used_at) = kept.iter_mut().find(|(it, _)| it.hash == *hash)?;
         *used_at = Instant::now();
@@ -117,7 +117,7 @@ fn prune(readers: &mut BTreeMap<PeerId, Instant>, now: Instant) -> usize {
 pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
     let (core, members) = (Arc::downgrade(core), access.clone());
     let (kept, warning) = (Arc::<KeptSnapshots>::default(), Once::new());
-    access.serve(TAIL, move |request: Bytes, reader| {
+    access.serve_uncounted(TAIL, move |request: Bytes, reader| {
         let (core, access, kept) = (core.upgrade(), members.clone(), kept.clone());
         let is_admitted = access.admits_as_member(&reader);
         let has_capacity = core.as_ref().filter(|_| is_admitted).is_some_and(|core| {
@@ -155,8 +155,8 @@ async fn respond(
         TailRequest::Start { agreement, covering } => start(core, kept, &agreement, covering).await,
         TailRequest::Snapshot { hash, offset } => {
             let Some(bytes) = kept.get(&hash) else { return Some(TailResponse::Missing) };
-            let first = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
-            Some(TailResponse::Snapshot(bytes.slice(first..bytes.len().min(first + PAGE_BYTES))))
+            let first = usize::try_from(offset).unwrap_or(usize::MAX);
+            Some(TailResponse::Snapshot(bytes.slice(first..first.saturating_add(PAGE_BYTES))))
         }
         TailRequest::Entries { from, is_current } => entries(core, from, is_current).await,
     }

@@ -1,11 +1,12 @@
 //! The log that a member keeps between two incarnations.
 
-use bytes::Bytes;
-
-use crate::groups::{
-    index::{Index, Term},
-    member::IncarnationId,
-    state::{FrozenReplica, LogPayload, Replica, RestoreError, Step},
+use crate::{
+    groups::{
+        index::{Index, Term},
+        member::IncarnationId,
+        state::{FrozenReplica, LogPayload, Replica, RestoreError, Step},
+    },
+    util::rope::Rope,
 };
 
 /// The last snapshot and the later entries of a stopped Raft node.
@@ -14,7 +15,7 @@ pub(crate) struct RetainedLog {
     pub(crate) incarnation: IncarnationId,
     /// The term of the last entry.
     pub(crate) term: Term,
-    pub(crate) snapshot: Option<Bytes>,
+    pub(crate) snapshot: Option<Rope>,
     pub(crate) entries: Vec<(Term, LogPayload)>,
     /// The index of the last command that is known to be committed.
     pub(crate) committed: Index,
@@ -22,7 +23,7 @@ pub(crate) struct RetainedLog {
 
 impl RetainedLog {
     pub(crate) fn apply_to(&self, replica: Replica) -> Result<FrozenReplica, RestoreError> {
-        apply_log(replica, self.snapshot.as_deref(), &self.entries)
+        apply_log(replica, self.snapshot.as_ref().map(Rope::to_bytes).as_deref(), &self.entries)
     }
 }
 

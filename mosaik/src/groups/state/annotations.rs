@@ -122,7 +122,7 @@ mod tests {
             let item = LogPayload::of_runs(5, &[first, run(4, &[&[WRITE(5)]])]);
             let (outcomes, frozen) = (apply(&mut replica, &item), replica.freeze());
             // The state at the snapshot's end has a hash map, so it is compared by its digest.
-            let mut snapshot = replica.freeze().encode().unwrap();
+            let mut snapshot = replica.freeze().encode().unwrap().to_bytes();
             snapshot.truncate(snapshot.len() - frozen.machine.encode().unwrap().len());
             (outcomes, snapshot, frozen.machine.digest().unwrap())
         };

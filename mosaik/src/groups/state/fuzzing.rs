@@ -202,7 +202,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let mut replica = replica();
     for item in items().into_iter().chain(service_items()) {
         let _ = replica.apply(Term(1), &item, &mut Vec::new());
-        snapshots.samples.extend(replica.freeze().encode().map(|bytes| bytes.to_vec()));
+        snapshots.samples.extend(replica.freeze().encode().map(|it| it.to_bytes().to_vec()));
     }
     vec![items_decoder, summaries, runs, snapshots]
 }

@@ -89,7 +89,7 @@ proptest! {
         for (number, sending) in sendings.iter().enumerate() {
             if number == at.min(sendings.len() - 1) {
                 let mut restored = fuzzing::replica();
-                let snapshot = replica.freeze().encode().unwrap();
+                let snapshot = replica.freeze().encode().unwrap().to_bytes();
                 restored.restore(&snapshot, &mut Vec::new()).unwrap();
                 copy = Some(restored);
             }

@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -30,6 +30,7 @@ use crate::{
     },
     id::{Digest, PeerId},
     schema::{self, DecodeError, EncodeError},
+    util::rope::{Rope, RopeBuilder},
 };
 
 const VERSION: u8 = 4;
@@ -253,7 +254,7 @@ impl FrozenReplica {
     }
 
     /// Encodes the state as a snapshot.
-    pub(crate) fn encode(self) -> Result<Bytes, EncodeError> {
+    pub(crate) fn encode(self) -> Result<Rope, EncodeError> {
         self.encode_with(&self.status)
     }
 
@@ -262,15 +263,16 @@ impl FrozenReplica {
         &self,
         parent: IncarnationId,
         now_us: u64,
-    ) -> Result<Bytes, EncodeError> {
+    ) -> Result<Rope, EncodeError> {
         let mut status =
             ReplicaStatus { open: true, dissolved: false, yielded_to: None, ..self.status.clone() };
         status.history.reform(parent, now_us);
         self.encode_with(&status)
     }
 
-    fn encode_with(&self, status: &ReplicaStatus) -> Result<Bytes, EncodeError> {
-        let mut out = BytesMut::new();
+    fn encode_with(&self, status: &ReplicaStatus) -> Result<Rope, EncodeError> {
+        let mut snapshot = RopeBuilder::default();
+        let out = snapshot.buffer();
         let has_switched = status.switches.generation > 0;
         let formats = if has_switched { status.switches.encode() } else { Bytes::new() };
         let (version, sections) = match &status.services {
@@ -288,10 +290,10 @@ impl FrozenReplica {
         }
         out.put_u64_le(0);
         let start = out.len();
-        status.history.encode(&mut out)?;
+        status.history.encode(out)?;
         let length = (out.len() - start) as u64;
         out[start - 8..start].copy_from_slice(&length.to_le_bytes());
-        self.machine.encode_behind(&out)
+        self.machine.encode_into(&mut snapshot).map(|()| snapshot.finish())
     }
 
     /// Drops the sessions, as an injected fault.

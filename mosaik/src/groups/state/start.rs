@@ -263,7 +263,7 @@ mod tests {
         // Restoring a snapshot discards a partial start state.
         let mut late = begun_with(&small);
         assert!(apply(&mut late, &parts[..1]).is_empty() && late.is_beginning());
-        late.restore(&founder.freeze().encode().unwrap(), &mut Vec::new()).unwrap();
+        late.restore(&founder.freeze().encode().unwrap().to_bytes(), &mut Vec::new()).unwrap();
         assert!(!late.is_beginning());
     }
 

@@ -146,7 +146,7 @@ fn outcomes_are_reported_only_for_the_subscribed_session() {
     replica.report_to(SessionId(8));
     assert!(calls(&mut replica, 1, &[&[WRITE(5)]]).is_empty());
     assert!(calls(&mut replica, 1, &[&[WRITE(5)]]).is_empty());
-    let snapshot = replica.freeze().encode().unwrap();
+    let snapshot = replica.freeze().encode().unwrap().to_bytes();
     replica.report_to(SESSION);
     let mut out = Vec::new();
     replica.restore(&snapshot, &mut out).unwrap();
@@ -252,7 +252,7 @@ fn calls_that_panic_are_skipped_whole_and_each_call_completes_once() {
 fn a_replica_is_rebuilt_from_a_snapshot_and_the_items_since() {
     let mut replica = opened();
     calls(&mut replica, 1, &[&[WRITE(1)]]);
-    let snapshot = replica.freeze().encode().unwrap();
+    let snapshot = replica.freeze().encode().unwrap().to_bytes();
     let log = [LogPayload::of_runs(0, &[run(2, &[&[WRITE(2), Line::Panic], &[WRITE(3)]])])];
     assert_eq!(feed(&mut replica, Some(&snapshot), &log).1, [2]);
     assert_eq!(lines(&replica), [(1, 1), (4, 3)]);
@@ -261,7 +261,7 @@ fn a_replica_is_rebuilt_from_a_snapshot_and_the_items_since() {
 #[test]
 fn a_panic_at_a_completed_command_ends_the_rebuild() {
     let mut replica = opened();
-    let snapshot = replica.freeze().encode().unwrap();
+    let snapshot = replica.freeze().encode().unwrap().to_bytes();
     calls(&mut replica, 1, &[&[WRITE(1)]]);
     // The first command behaves differently the second time.
     let log =
@@ -295,7 +295,7 @@ fn members_compare_their_states_at_a_checkpoint() {
 fn snapshots_of_later_formats_and_damaged_ones_are_refused() {
     let mut replica = opened();
     calls(&mut replica, 1, &[&[WRITE(1)]]);
-    let snapshot = replica.freeze().encode().unwrap();
+    let snapshot = replica.freeze().encode().unwrap().to_bytes();
     let mut later = snapshot.to_vec();
     later[0] = 9;
     let mut out = Vec::new();

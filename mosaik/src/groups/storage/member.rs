@@ -12,7 +12,11 @@ use super::{
     commit::OnDurable,
     store::{QUEUED_BYTES, notification},
 };
-use crate::{groups::member::MemberId, id::GroupId, util::sync::Mutex};
+use crate::{
+    groups::member::MemberId,
+    id::GroupId,
+    util::{rope::Rope, sync::Mutex},
+};
 
 /// All that a Raft node on disk starts from.
 pub(crate) struct StoredLog {
@@ -46,7 +50,7 @@ impl DiskStore {
         index: u64,
         meta: Bytes,
         hash: [u8; 32],
-        bytes: Bytes,
+        bytes: Rope,
     ) -> Result<StoredSnapshot, StorageError> {
         let snapshot =
             StoredSnapshot { file: u64::from_le_bytes(self.random.bytes()), index, hash, meta };
@@ -128,7 +132,7 @@ impl MemberDisk {
         index: u64,
         meta: Bytes,
         hash: [u8; 32],
-        bytes: Bytes,
+        bytes: Rope,
     ) -> Result<(), StorageError> {
         if self.read(StoredMember::snapshot_index).flatten() >= Some(index) {
             return Ok(());

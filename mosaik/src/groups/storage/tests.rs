@@ -291,7 +291,7 @@ fn a_snapshot_is_read_whole_and_is_a_leftover_until_the_log_names_it() {
     let snapshot =
         StoredSnapshot { file: 7, index: 5, hash: blake3::hash(&bytes).into(), meta: Bytes::new() };
     let store = real(folder.path());
-    block_on_real(snapshot.write(&store, &bytes)).unwrap();
+    block_on_real(snapshot.write(&store, &Bytes::copy_from_slice(&bytes).into())).unwrap();
     assert_eq!(snapshot.read(&store).unwrap(), bytes[..]);
     assert_eq!(open(folder.path()).leftovers, [snapshot.path(&store)]);
     commit(&mut writer, GroupId::zero(), StoredChange::Snapshot(snapshot));

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -23,6 +22,7 @@ use crate::{
     },
     id::{Digest, PeerId},
     system::random::Random,
+    util::rope::Rope,
 };
 
 /// The state of the incarnation according to the applied log.
@@ -385,7 +385,7 @@ impl ReplicatedState for ReplicaApplier {
 struct ReplicaSnapshotEncoder(state::FrozenReplica);
 
 impl SnapshotSource for ReplicaSnapshotEncoder {
-    fn encode(self: Box<Self>) -> Result<Bytes, StateError> {
+    fn encode(self: Box<Self>) -> Result<Rope, StateError> {
         self.0.encode().map_err(|error| StateError(error.to_string()))
     }
 }

@@ -237,7 +237,7 @@ impl Persistence {
         if named == agreed.machine {
             return true;
         }
-        let of_snapshot = node.snapshot_bytes().and_then(|snapshot| logged_format(&snapshot));
+        let of_snapshot = node.snapshot_head().and_then(|snapshot| logged_format(&snapshot));
         let is_covered =
             formats.generation == 0 || of_snapshot.is_some_and(|it| it.id() == agreed.id());
         is_covered && log.write(StoredChange::Machine(agreed.machine)).await.is_ok()

@@ -15,12 +15,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bytes::Bytes;
 use futures::FutureExt;
 
 pub use self::simulated::DiskCondition;
 pub(crate) use self::simulated::SimDisk;
 use self::volume::Inode;
 use super::{files, tasks::Tasks};
+use crate::util::rope::Rope;
 
 /// The unit that a disk writes whole or not at all, in bytes.
 pub(crate) const SECTOR: usize = 512;
@@ -136,6 +138,16 @@ impl Disk {
         bytes: &[u8],
         before_rename: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
+        self.replace_with_rope(path, &Bytes::copy_from_slice(bytes).into(), before_rename).await
+    }
+
+    /// Like [`Self::replace`].
+    pub(crate) async fn replace_with_rope(
+        &self,
+        path: &Path,
+        bytes: &Rope,
+        before_rename: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
         let aside = path.with_extension(TEMPORARY);
         // A leftover may have another owner or mode. If it cannot be removed, the write fails too.
         let _ = self.remove(&aside);
@@ -143,7 +155,7 @@ impl Disk {
             let mut file = self.create(&aside)?;
             file.truncate(0)?;
             for (at, part) in bytes.chunks(SYNCED_AT_ONCE).enumerate() {
-                file.write_at(at * SYNCED_AT_ONCE, part).await?;
+                file.write_at(at * SYNCED_AT_ONCE, &part).await?;
                 file.sync().await?;
             }
             before_rename()?;

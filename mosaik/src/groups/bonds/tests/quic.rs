@@ -45,7 +45,8 @@ async fn members_exchange_messages_over_quic() {
     let vote = wire.request(to_b.member(), "vote".into(), limit).await;
     assert_eq!(vote.as_deref(), Ok(&b"vote"[..]));
     let body = Bytes::from(vec![7; 20_000_000]);
-    let sent = wire.snapshot(to_b.member(), "head".into(), body.clone(), limit, Box::new(drop));
+    let sent =
+        wire.snapshot(to_b.member(), "head".into(), body.clone().into(), limit, Box::new(drop));
     let appends = async {
         let (mut sink, mut source) = wire.open_append(to_b.member(), limit).await.unwrap();
         let message = |i: usize| Bytes::from(vec![i as u8; i * 37 % 5000]);

@@ -4,15 +4,18 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::groups::{
-    index::{Index, Term},
-    machine::MachinePanic,
-    member::IncarnationId,
-    raft::{
-        self, NodeParts, ProposeError, RaftLimits, ReplicatedState, SnapshotSource, StateError,
-        Timing,
+use crate::{
+    groups::{
+        index::{Index, Term},
+        machine::MachinePanic,
+        member::IncarnationId,
+        raft::{
+            self, NodeParts, ProposeError, RaftLimits, ReplicatedState, SnapshotSource, StateError,
+            Timing,
+        },
+        state::{LogPayload, Step},
     },
-    state::{LogPayload, Step},
+    util::rope::Rope,
 };
 
 /// Counts commands; as large as it is told to be.
@@ -61,8 +64,8 @@ impl ReplicatedState for Count {
 }
 
 impl SnapshotSource for Count {
-    fn encode(self: Box<Self>) -> Result<Bytes, StateError> {
-        Ok([&self.get().to_le_bytes()[..], &vec![7; self.ballast]].concat().into())
+    fn encode(self: Box<Self>) -> Result<Rope, StateError> {
+        Ok(Bytes::from([&self.get().to_le_bytes()[..], &vec![7; self.ballast]].concat()).into())
     }
 }
 

@@ -99,7 +99,8 @@ async fn a_snapshot_arrives_whole() {
     let Pair { a, b, to_b, .. } = pair().await;
     let wire = a.bonds.wire();
     let body: Bytes = (0..5_000_000u32).map(|i| (i % 251) as u8).collect::<Vec<_>>().into();
-    let send = || wire.snapshot(to_b.member(), "head".into(), body.clone(), LIMIT, Box::new(drop));
+    let send =
+        || wire.snapshot(to_b.member(), "head".into(), body.clone().into(), LIMIT, Box::new(drop));
     assert!(matches!(send().await, Err(WireError::Unreachable(_))), "nobody serves");
     let toy = Arc::new(Toy::default());
     b.bonds.serve(Some(toy.clone()));
@@ -109,8 +110,9 @@ async fn a_snapshot_arrives_whole() {
     for millis in [1, 20, 50, 100] {
         let _ = timeout(Duration::from_millis(millis), send()).await;
     }
-    let empty =
-        wire.snapshot(to_b.member(), "empty".into(), Bytes::new(), LIMIT, Box::new(drop)).await;
+    let empty = wire
+        .snapshot(to_b.member(), "empty".into(), Bytes::new().into(), LIMIT, Box::new(drop))
+        .await;
     assert_eq!(empty.as_deref(), Ok(&b"empty"[..]));
     assert_eq!(send().await.as_deref(), Ok(&b"head"[..]));
     assert_eq!(toy.snapshot.lock().unwrap().take(), Some(("head".into(), body.clone())));
@@ -123,7 +125,7 @@ async fn interrupted_snapshot_fails_and_is_not_installed() {
     b.bonds.serve(Some(toy.clone()));
     let wire = a.bonds.wire();
     let body = Bytes::from(vec![1; 50_000_000]);
-    let sending = wire.snapshot(to_b.member(), "head".into(), body, LIMIT, Box::new(drop));
+    let sending = wire.snapshot(to_b.member(), "head".into(), body.into(), LIMIT, Box::new(drop));
     let (sent, ()) = tokio::join!(sending, async {
         sleep(Duration::from_millis(100)).await;
         nodes[1].transport.close_links(CloseReason::Failed);

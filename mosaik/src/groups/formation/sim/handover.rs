@@ -40,7 +40,7 @@ impl Raft {
         };
         for entry in &self.log[..len] {
             match &entry.kind {
-                Kind::Snapshot(bytes, _) => log.snapshot = Some(bytes.clone()),
+                Kind::Snapshot(bytes, _) => log.snapshot = Some(bytes.clone().into()),
                 Kind::Item(item) => log.entries.push((Term(entry.term), item.clone())),
                 Kind::Blank | Kind::Config { .. } => {}
             }

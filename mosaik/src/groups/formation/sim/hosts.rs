@@ -98,7 +98,7 @@ impl World {
             Effect::Reform { incarnation, .. } => {
                 let (parent, state) =
                     self.hosts[host].retained.as_ref().expect("a log is retained");
-                let bytes = state.encode_reformed(*parent, self.time_us()).unwrap();
+                let bytes = state.encode_reformed(*parent, self.time_us()).unwrap().to_bytes();
                 let snapshot = Some(Kind::Snapshot(bytes, state.applied().index()));
                 let is_online =
                     |raft: &Raft| raft.incarnation == *parent && raft.leading && raft.is_online();

@@ -22,7 +22,7 @@ use crate::{
             messages::{Address, RaftRequest, RaftResponse, WireAppendResponse, decode, encode},
         },
     },
-    util::sync::Mutex,
+    util::{rope::Rope, sync::Mutex},
 };
 
 /// So many messages are under way on a stream.
@@ -253,14 +253,14 @@ impl Wire for Routed {
         &self,
         to: MemberId,
         head: Bytes,
-        body: Bytes,
+        body: Rope,
         _: Duration,
         _: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let (router, from) = (self.router.clone(), self.from);
         async move {
             let (node, delay) = router.reach(from, to)?;
-            let mut body = body.to_vec();
+            let mut body = body.to_bytes().to_vec();
             {
                 let mut state = router.0.lock();
                 state.snapshots += 1;

@@ -5,11 +5,14 @@ use std::sync::{Arc, Mutex};
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::groups::{
-    index::{Index, Term},
-    machine::MachinePanic,
-    raft::{ReplicatedState, SnapshotSource, StateError},
-    state::{LogPayload, Step},
+use crate::{
+    groups::{
+        index::{Index, Term},
+        machine::MachinePanic,
+        raft::{ReplicatedState, SnapshotSource, StateError},
+        state::{LogPayload, Step},
+    },
+    util::rope::Rope,
 };
 
 /// What a member's state is.
@@ -120,8 +123,8 @@ impl ReplicatedState for Sums {
 }
 
 impl SnapshotSource for Counter {
-    fn encode(self: Box<Self>) -> Result<Bytes, StateError> {
+    fn encode(self: Box<Self>) -> Result<Rope, StateError> {
         let encoded = postcard::to_allocvec(&*self);
-        encoded.map(Bytes::from).map_err(|error| StateError(error.to_string()))
+        encoded.map(|it| Bytes::from(it).into()).map_err(|error| StateError(error.to_string()))
     }
 }

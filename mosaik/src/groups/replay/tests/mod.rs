@@ -115,7 +115,7 @@ impl Half {
     fn reformed(&self, number: u64) -> Self {
         let snapshot = self.state().encode_reformed(self.log.incarnation, self.now_us()).unwrap();
         let mut child = Self::founded(number, self.limit);
-        child.replica.restore(&snapshot, &mut Vec::new()).unwrap();
+        child.replica.restore(&snapshot.to_bytes(), &mut Vec::new()).unwrap();
         child.log.snapshot = Some(snapshot);
         child
     }
@@ -136,7 +136,8 @@ impl Half {
     fn log(&mut self, item: LogPayload) {
         self.log.entries.push((Term(1), item.clone()));
         if let Step::Rebuild(panicked) = self.replica.apply(Term(1), &item, &mut Vec::new()) {
-            let (snapshot, entries) = (self.log.snapshot.as_deref(), &self.log.entries);
+            let snapshot = self.log.snapshot.as_ref().map(|it| it.to_bytes());
+            let (snapshot, entries) = (snapshot.as_deref(), &self.log.entries);
             self.replica.rebuild(panicked, snapshot, entries, &mut Vec::new()).unwrap();
         }
         self.replica.publish();

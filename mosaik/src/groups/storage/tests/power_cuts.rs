@@ -53,7 +53,7 @@ impl LogRun {
                     hash: hash.into(),
                     meta: Bytes::new(),
                 };
-                snapshot.write(&self.folder, b"state").await?;
+                snapshot.write(&self.folder, &bytes::Bytes::from("state").into()).await?;
                 StoredChange::Snapshot(snapshot)
             } else {
                 count += 1;
