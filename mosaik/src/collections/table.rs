@@ -192,17 +192,21 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     /// Inserts an entry and returns the one it replaces.
     fn set(&mut self, entry: Arc<TableEntry<K, V>>) -> Option<Arc<TableEntry<K, V>>> {
         let expiry = entry.expiry();
+        if self.hidden.count() > 0 {
+            // If the new entry's deadline would hide it, all hidden entries must go first. Otherwise two
+            // go, so that they do not pile up under a leader that has none, and so never frees them.
+            let is_due =
+                matches!(expiry, Some(EntryExpiry::Until(at)) if self.hidden.covers_deadline(at));
+            self.purge(if is_due { usize::MAX } else { 2 });
+        }
         if let Some(expiry) = expiry {
-            // If the new entry's expiry would hide it, all hidden entries must go first. Otherwise two go,
-            // so that they do not pile up under a leader of an earlier release, which never frees them.
-            self.purge(if entry.is_in(&self.hidden) { usize::MAX } else { 2 });
             self.expiries.add(expiry, entry.key_bytes());
         }
         let before = self.entries.insert(entry)?;
         if let Some(old) = before.expiry().filter(|old| Some(*old) != expiry) {
             self.expiries.remove(old, before.key_bytes());
         }
-        (!self.hidden.forget(before.expiry())).then_some(before)
+        (!self.hidden.forget(before.expiry(), before.key_bytes())).then_some(before)
     }
 
     fn take(&mut self, key: &[u8], events: &mut dyn FnMut(TableEvent<K, V>)) {
@@ -218,7 +222,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         if let Some(expiry) = entry.expiry() {
             self.expiries.remove(expiry, key);
         }
-        self.hidden.forget(entry.expiry());
+        self.hidden.forget(entry.expiry(), key);
         Some(entry)
     }
 
@@ -236,7 +240,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                     TableEvent::Expired(_) => {}
                     TableEvent::Cleared => *self = Self::default(),
                     TableEvent::Hidden { trigger, count, purged } => {
-                        self.hidden.add(trigger, *count);
+                        self.hidden.add(&mut self.expiries, trigger, *count);
                         self.purge(*purged);
                     }
                 }
@@ -376,7 +380,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
             let entries = due().filter_map(|key| self.entries.get(key).cloned());
             entries.for_each(|entry| events(TableEvent::Expired(SharedTableEntry(entry))));
         }
-        self.hidden.add(trigger, count);
+        self.hidden.add(&mut self.expiries, trigger, count);
         if self.hidden.count() > 0 {
             self.purge(purged);
             events(TableEvent::Hidden { trigger: Box::new(*trigger), count, purged });

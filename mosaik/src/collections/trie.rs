@@ -1,7 +1,7 @@
 //! A persistent set of shared entries, in the order of their keys' hashes and then of the keys.
 //!
 //! That order is the same on every member, and part of the snapshot format. A library's hash trie does
-//! not keep it, and a B-tree takes twice as long, since it searches each node.
+//! not keep it, and a B-tree is slower, since it searches each node.
 
 use std::{collections::VecDeque, hint::black_box, sync::Arc};
 

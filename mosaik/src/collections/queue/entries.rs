@@ -167,7 +167,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         self.bytes
     }
 
-    /// Appends the entries in order. `part` may drain `out` after each.
+    /// Appends the entries in order.
     pub(super) fn encode(&self, out: &mut dyn StateWriter) {
         for entry in self.iter() {
             out.put_stored(entry.encoded(), 0);

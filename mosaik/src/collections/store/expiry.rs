@@ -102,6 +102,11 @@ impl ExpiryIndex {
         }
     }
 
+    /// Removes and returns the keys of an owner, in constant time.
+    pub(crate) fn take_owned(&mut self, owner: &Owner) -> OrdSet<Box<[u8]>> {
+        self.owned.remove(owner).unwrap_or_default()
+    }
+
     /// Returns the keys that any run of this node owns.
     pub(crate) fn owned_by(&self, peer: PeerId) -> impl Iterator<Item = &[u8]> {
         let runs = Owner { peer, life: 0 }..=Owner { peer, life: u64::MAX };

@@ -41,26 +41,20 @@ pub(super) struct ExpiryTask {
     pub(super) member_timeout: Duration,
     /// The time at which this leader last knew each owner to be alive.
     pub(super) last_seen: HashMap<Owner, Instant>,
-    /// The owners whose entries have expired, but may not be freed yet.
-    pub(super) ended: Vec<Owner>,
 }
 
 impl Schedule for ExpiryTask {
     async fn run_due(&mut self) -> Option<Duration> {
         let (deadline, owners) = {
             let root = self.published.load();
-            // `EXPIRE` frees hidden entries. Repeating `GONE` for them would delay all other expiry.
+            // `EXPIRE` frees hidden entries.
             let has_hidden = root.fields.iter().any(|it| it.stored_count() > it.entry_count());
-            self.ended.retain(|_| has_hidden);
-            let owners = root.expiries().flat_map(|expiries| expiries.owners());
-            let owners: Vec<Owner> = owners.filter(|owner| !self.ended.contains(owner)).collect();
+            let owners = Vec::from_iter(root.expiries().flat_map(|expiries| expiries.owners()));
             (if has_hidden { Some(0) } else { root.next_deadline() }, owners)
         };
         if let Some(gone) = self.first_gone(&owners) {
             tracing::debug!(peer = %gone.peer.fmt_short(), "removing the entries of a peer that left, restarted or timed out");
-            let pause = self.command(GONE, |out| put_owner(out, &gone)).await;
-            self.ended.extend(pause.is_zero().then_some(gone));
-            return Some(pause);
+            return Some(self.command(GONE, |out| put_owner(out, &gone)).await);
         }
         let due = deadline.map(|at| Duration::from_micros(at.saturating_sub(self.core.now_us())));
         if due.is_some_and(|due| due.is_zero()) {

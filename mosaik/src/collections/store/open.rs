@@ -253,7 +253,6 @@ impl Store {
             fields: spec.fields.len() as u64,
             member_timeout: options.member_timeout,
             last_seen: HashMap::new(),
-            ended: Vec::new(),
         };
         run_on_leader(&core, "collections.keeper", move || expiry_task.clone());
         let group = *core.config().group_id();

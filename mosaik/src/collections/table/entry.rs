@@ -33,7 +33,7 @@ impl<K, V> TableEntry<K, V> {
 
     /// Reads the expiry only if there are hidden entries, since it is elsewhere in memory.
     pub(super) fn is_in(&self, hidden: &HiddenEntries) -> bool {
-        hidden.count() > 0 && hidden.covers(self.expiry())
+        hidden.count() > 0 && hidden.covers(self.expiry(), self.key_bytes())
     }
 
     /// Returns the approximate memory use in bytes.

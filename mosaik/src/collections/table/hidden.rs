@@ -4,13 +4,17 @@
 //! the writes behind it, so it hides them from reads, commands and snapshots, and removes only a batch.
 //! The leader sends further commands until the rest are gone.
 
+use imbl::OrdSet;
+
 use crate::collections::store::{EntryExpiry, ExpiryIndex, ExpiryTrigger, Owner};
 
-/// Selects the hidden entries of a table by their expiry.
+/// Selects the hidden entries of a table.
 #[derive(Clone, Default)]
 pub(super) struct HiddenEntries {
+    /// Entries with a deadline up to this one are hidden. They are still in the [`ExpiryIndex`].
     until: Option<u64>,
-    owners: Vec<Owner>,
+    /// The keys that an owner had when it was gone. It may return and insert others.
+    owned: Vec<(Owner, OrdSet<Box<[u8]>>)>,
     count: usize,
 }
 
@@ -20,11 +24,17 @@ impl HiddenEntries {
     }
 
     #[inline]
-    pub(super) fn covers(&self, expiry: Option<EntryExpiry>) -> bool {
+    pub(super) fn covers(&self, expiry: Option<EntryExpiry>, key: &[u8]) -> bool {
         expiry.is_some_and(|expiry| match expiry {
-            EntryExpiry::Until(deadline) => Some(deadline) <= self.until,
-            EntryExpiry::Of(owner) => self.owners.contains(&owner),
+            EntryExpiry::Until(deadline) => self.covers_deadline(deadline),
+            EntryExpiry::Of(owner) => {
+                self.owned.iter().any(|(other, keys)| *other == owner && keys.contains(key))
+            }
         })
+    }
+
+    pub(super) fn covers_deadline(&self, deadline: u64) -> bool {
+        Some(deadline) <= self.until
     }
 
     /// Returns the keys that a trigger expires, without the hidden ones.
@@ -33,38 +43,41 @@ impl HiddenEntries {
         index: &'a ExpiryIndex,
         trigger: &ExpiryTrigger,
     ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        let first = match trigger {
-            ExpiryTrigger::Until(_) => self.until.map_or(Some(0), |until| until.checked_add(1)),
-            ExpiryTrigger::Of(owner) => (!self.owners.contains(owner)).then_some(0),
-        };
-        first.map(|first| index.due_from(first, trigger)).into_iter().flatten()
+        let first = self.until.map_or(0, |until| until.saturating_add(1));
+        let is_hidden = matches!(*trigger, ExpiryTrigger::Until(now) if self.covers_deadline(now));
+        (!is_hidden).then(|| index.due_from(first, trigger)).into_iter().flatten()
     }
 
     /// Hides the `count` entries that are [due](Self::due).
-    pub(super) fn add(&mut self, trigger: &ExpiryTrigger, count: usize) {
+    pub(super) fn add(&mut self, index: &mut ExpiryIndex, trigger: &ExpiryTrigger, count: usize) {
         self.count += count;
         match *trigger {
             _ if count == 0 => {}
             ExpiryTrigger::Until(now) => self.until = Some(now),
-            ExpiryTrigger::Of(owner) => self.owners.push(owner),
+            ExpiryTrigger::Of(owner) => self.owned.push((owner, index.take_owned(&owner))),
         }
     }
 
     pub(super) fn keys<'a>(&'a self, index: &'a ExpiryIndex) -> impl Iterator<Item = &'a [u8]> {
-        let owners = self.owners.iter().copied().map(ExpiryTrigger::Of);
-        let triggers = self.until.map(ExpiryTrigger::Until).into_iter().chain(owners);
-        triggers.flat_map(|trigger| index.due_from(0, &trigger))
+        let owned = self.owned.iter().flat_map(|(_, keys)| keys).map(|key| &key[..]);
+        let until = self.until.into_iter().map(ExpiryTrigger::Until);
+        owned.chain(until.flat_map(|trigger| index.due_from(0, &trigger)))
     }
 
     /// Notes that an entry has left the table. Returns true if it was hidden.
-    pub(super) fn forget(&mut self, expiry: Option<EntryExpiry>) -> bool {
-        let was_hidden = self.covers(expiry);
-        match self.count {
-            _ if !was_hidden => {}
-            1 => *self = Self::default(),
-            _ => self.count -= 1,
+    pub(super) fn forget(&mut self, expiry: Option<EntryExpiry>, key: &[u8]) -> bool {
+        if !self.covers(expiry, key) {
+            return false;
         }
-        was_hidden
+        self.owned.retain_mut(|(owner, keys)| {
+            if expiry == Some(EntryExpiry::Of(*owner)) {
+                keys.remove(key);
+            }
+            !keys.is_empty()
+        });
+        self.count -= 1;
+        self.until.take_if(|_| self.count == 0);
+        true
     }
 }
 
@@ -114,6 +127,10 @@ mod tests {
         (found, gone.map(|entry| entry.0.key).collect())
     }
 
+    fn insert(table: &mut Table, key: u8, expiry: Option<EntryExpiry>) {
+        table.set(Arc::new(entry(&[key], &[0], expiry).unwrap()));
+    }
+
     fn encoded(table: &Table) -> bytes::BytesMut {
         let mut out = bytes::BytesMut::new();
         table.encode(&mut out);
@@ -144,18 +161,24 @@ mod tests {
 
     #[test]
     fn repeated_commands_or_new_entries_free_the_hidden_ones() {
-        let insert = |table: &mut Table, key: u8, deadline| {
-            let entry = Arc::new(entry(&[key], &[0], Some(EntryExpiry::Until(deadline))).unwrap());
-            table.set(entry);
-        };
         let mut table = Table::default();
-        (0..100).for_each(|key| insert(&mut table, key, 1));
+        (0..100).for_each(|key| insert(&mut table, key, Some(EntryExpiry::Until(1))));
         table.expire(&ExpiryTrigger::Until(1), 10, &mut drop);
         assert_eq!((table.len(), table.entries.len()), (0, 90));
         let mut written = table.clone();
         (0..9).for_each(|_| table.expire(&ExpiryTrigger::Until(2), 10, &mut drop));
         assert!(table.entries.len() == 0 && table.expiries().is_empty());
-        (100..145).for_each(|key| insert(&mut written, key, 2));
+        (100..145).for_each(|key| insert(&mut written, key, None));
         assert_eq!(written.entries.len(), 45);
+    }
+
+    #[test]
+    fn insertion_by_an_owner_that_returns_frees_only_two() {
+        let (mut table, expiry) = (Table::default(), Some(EntryExpiry::Of(owner(0))));
+        (0..100).for_each(|key| insert(&mut table, key, expiry));
+        table.expire(&ExpiryTrigger::Of(owner(0)), 10, &mut drop);
+        insert(&mut table, 99, expiry);
+        assert_eq!((table.len(), table.entries.len()), (1, 88));
+        assert!(table.get(&99).is_some() && table.get(&98).is_none());
     }
 }
