@@ -115,8 +115,8 @@ pub(super) struct BondGroup {
     pub(super) shared: Arc<BondRegistryState>,
     pub(super) tasks: Tasks,
     pub(super) traffic: Arc<Traffic>,
-    /// Events for the worker. `Up` and `Down` are sent while `bonds` is locked, with permits
-    /// reserved beforehand, so they arrive in the order of the changes.
+    /// Events for the worker. `Up`, `Down` and `Status` are sent while `bonds` is locked, with
+    /// permits reserved beforehand, so they arrive in the order of the changes.
     pub(super) events: mpsc::Sender<BondEvent>,
     bonds: Mutex<BTreeMap<PeerId, BondHandle>>,
     changes: watch::Sender<()>,
@@ -293,6 +293,20 @@ impl BondGroup {
         self.changes.send_replace(());
         self.shared.count_change();
         Ok(renamed)
+    }
+
+    /// Reports a peer's status, unless its bond is replaced: the next one has brought a newer status.
+    pub(super) async fn report_status(
+        &self,
+        bond: &BondHandle,
+        status: Bytes,
+    ) -> Result<(), HandlerGone> {
+        let permit = self.events.reserve().await.map_err(|_| HandlerGone)?;
+        let bonds = self.bonds.lock();
+        if bonds.get(&bond.peer()).is_some_and(|current| current.is_same(bond)) {
+            permit.send(BondEvent::Status { from: bond.member(), status });
+        }
+        Ok(())
     }
 
     /// Removes a bond that has ended, and reports it to the worker.

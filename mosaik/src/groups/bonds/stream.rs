@@ -87,9 +87,7 @@ async fn read(group: &BondGroup, mut bond: BondHandle, reader: &mut MessageReade
                 let renamed = group.renamed(&bond, session, observer, status).await;
                 renamed.map(|renamed| bond = renamed).is_ok()
             }
-            Ok(BondMessage::Status(status)) => {
-                group.events.send(BondEvent::Status { from, status }).await.is_ok()
-            }
+            Ok(BondMessage::Status(status)) => group.report_status(&bond, status).await.is_ok(),
             Ok(BondMessage::Notice(message)) => {
                 group.events.send(BondEvent::Message { from, message }).await.is_ok()
             }

@@ -50,6 +50,10 @@ pub(crate) struct Formation {
     pub(super) ready_since: Option<Instant>,
     /// The time since which nothing keeps this node from founding.
     pub(super) unblocked_since: Option<Instant>,
+    /// True from the start of an entering until the next input.
+    pub(super) has_just_started: bool,
+    /// The end of the pause after a start that has failed at once.
+    pub(super) paused_until: Instant,
     pub(super) too_many_reported: bool,
     /// True from this node's removal until it is a member again.
     pub(super) was_removed: bool,
@@ -96,6 +100,8 @@ impl Formation {
             started: now,
             ready_since: None,
             unblocked_since: None,
+            has_just_started: false,
+            paused_until: now,
             too_many_reported: false,
             was_removed: false,
             refused_at: None,
@@ -219,6 +225,10 @@ impl Formation {
     }
 
     fn handle_input(&mut self, input: Input) {
+        // Without a pause the start would fail again and again, and the worker would read no input.
+        if std::mem::take(&mut self.has_just_started) && matches!(input, Input::Renewed(_)) {
+            self.paused_until = self.now + self.config.retry;
+        }
         match input {
             Input::Candidates(candidates) => self.peers.candidates = candidates,
             Input::Dead(dead) => self.peers.dead = dead,

@@ -18,6 +18,10 @@ pub(crate) const NO_CAPACITY: Duration = Duration::from_secs(10);
 
 impl Formation {
     pub(super) fn step_idle(&mut self, since: Instant) -> Phase {
+        if self.now < self.paused_until {
+            self.wake_at(self.paused_until);
+            return Phase::Idle(since);
+        }
         if let Some(incarnation) = self.rejoins {
             let successor = self
                 .peers

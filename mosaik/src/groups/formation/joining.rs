@@ -27,7 +27,7 @@ impl Formation {
     }
 
     pub(super) fn entering(&mut self, incarnation: IncarnationId, founds: bool) -> EnteringPhase {
-        self.raft = None;
+        (self.raft, self.has_just_started) = (None, true);
         self.event(match founds {
             true => {
                 FormationEvent::Founding { incarnation, voters: self.expected_voters(incarnation) }

@@ -129,7 +129,10 @@ impl Worker {
         };
         match format {
             Ok(true) => self.start(incarnation, timing, start).await,
-            Ok(false) => Some(self.discard(DiscardReason::NoLeader).await),
+            Ok(false) => {
+                tracing::debug!(%incarnation, "not joining: no member has named its format");
+                Some(self.discard(DiscardReason::NoLeader).await)
+            }
             Err(refusal) => {
                 self.exit = Some(WorkerExit::Refused(refusal.to_string()));
                 None

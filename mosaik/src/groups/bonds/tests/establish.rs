@@ -159,6 +159,8 @@ async fn bond_of_the_smaller_id_replaces_that_of_the_larger() {
     assert_eq!(a.up().await.id(), bond.id());
     assert_eq!(b.down().await.1, CloseReason::AlreadyBonded);
     assert_eq!(b.up().await.id(), bond.id());
+    // The replaced bond's reader may still hold a status.
+    a.bonds.group().report_status(&of_b, "late".into()).await.unwrap();
     a.stays_silent(Duration::from_secs(10)).await;
     b.stays_silent(Duration::ZERO).await;
 }

@@ -87,3 +87,19 @@ fn a_node_that_a_full_group_refuses_founds_no_second_one() {
     assert_eq!(started(&effects.concat()), None);
     assert_eq!(started(&node.waits(ms(200))), Some(true), "once the refusals have ended");
 }
+
+#[test]
+fn a_start_that_fails_at_once_is_repeated_after_a_pause() {
+    for founds in [false, true] {
+        let mut node = Node::new(0, elastic());
+        let effects = match founds {
+            true => node.waits(ms(1000)),
+            false => node.bonded(leading(1, incarnation(1))),
+        };
+        assert_eq!(started(&effects), Some(founds));
+        let renewed = node.on(Input::Renewed(MemberId::new(&peer(0), 2)));
+        let effects = [renewed, node.bonded(idle(2)), node.waits(ms(990))];
+        assert_eq!(started(&effects.concat()), None);
+        assert_eq!(started(&node.waits(ms(20))), Some(founds));
+    }
+}
