@@ -138,6 +138,23 @@ async fn write_at_a_follower_takes_two_round_trips_among_many(nodes: [Network; 3
     assert!(longest <= Duration::from_millis(120), "{longest:?}");
 }
 
+/// The writes have about 100 KiB a round trip, and one alone has 40 KiB.
+#[mosaik::network_test(sim, seed = 1)]
+async fn forwarded_writes_overlap_after_a_large_one(nodes: [Network; 3]) {
+    nodes.set_links(LinkQuality::default().with_latency(Duration::from_millis(25)));
+    let (groups, leader) = founded_with_defaults(&nodes).await;
+    let follower = &groups[(leader + 1) % 3];
+    write_steadily(follower, 1).await;
+    let write = async |number: u32| {
+        sleep(Duration::from_millis(2) * number).await;
+        let (begun, commands) = (Instant::now(), if number == 10 { 6000 } else { 600 });
+        follower.execute_many(vec![1 << 40; commands]).await.unwrap();
+        begun.elapsed()
+    };
+    let times = within(secs(20), "the commands", join_all((0..60).map(write))).await;
+    assert!(times.iter().all(|it| *it <= Duration::from_millis(130)), "{times:?}");
+}
+
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
 async fn forwarded_writes_keep_their_order_when_requests_overtake(nodes: [Network; 3]) {
     let (groups, leader) = founded_with_defaults(&nodes).await;

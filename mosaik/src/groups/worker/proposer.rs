@@ -34,8 +34,10 @@ use crate::{
 const MAX_UNCOMMITTED: usize = 4;
 /// The most forwarded requests under way. A leader serves six of one member at a time.
 const MAX_FORWARDS: u32 = 5;
-/// A larger forwarded request is answered before the next is sent, which would overtake it.
+/// A forwarded request counts as one more for each so many bytes, or the next would overtake it.
 const OVERLAPPED_BYTES: usize = 32 * 1024;
+/// Below this spacing, nothing overlaps with a larger request: it takes longer than its share.
+const LARGE_SPACING: Duration = Duration::from_millis(4);
 /// The most calls in one log entry or forwarded request. Further calls go into the next; the leader
 /// refuses a request with more.
 pub(crate) const MAX_CALLS: u64 = 4096;
@@ -207,11 +209,12 @@ impl Proposer {
                     MemberRequest::Forward(batch.run.bytes().clone()),
                 ));
                 let limit = self.core.limit().saturating_add(transmission_limit(request.len()));
-                let (sent_at, is_small) = (Instant::now(), request.len() <= OVERLAPPED_BYTES);
-                next_at = spacing.filter(|_| is_small).map(|spacing| sent_at + spacing);
+                let (sent_at, parts) = (Instant::now(), request.len().div_ceil(OVERLAPPED_BYTES));
+                let overlapping = spacing.filter(|it| parts == 1 || *it >= LARGE_SPACING);
+                next_at = overlapping.map(|spacing| sent_at + spacing * parts as u32);
                 under_way.push_back(async move {
                     let last: Index = decode(&leader.request(request, limit).await.ok()?)?;
-                    Some((batch, last, is_small.then(|| sent_at.elapsed())))
+                    Some((batch, last, sent_at.elapsed()))
                 });
                 continue;
             }
@@ -223,7 +226,7 @@ impl Proposer {
                         return None;
                     }
                     queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
-                    spacing = round_trip.map(|it| it / MAX_FORWARDS).or(spacing);
+                    spacing = Some(round_trip / MAX_FORWARDS);
                 }
                 () = queue.woken(), if may_send => {}
                 Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if !may_send => {}
