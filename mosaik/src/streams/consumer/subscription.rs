@@ -292,9 +292,10 @@ impl Subscription {
         let mut ended = DataEnd::new(outcome);
         channel.stats.start();
         state.send_replace(State::Connected);
-        self.core.add_source(self.number, source);
         self.report_refusal(*entry.id(), None);
+        // The event precedes the first item, which may have another type than the producer's last.
         self.core.events.emit(Event::Connected { producer: channel.producer });
+        self.core.add_source(self.number, source);
         self.retry.on_connected();
         self.report_channel(Some(info));
         let ended_by = self.until_ended(entry, &mut control, &mut ended, &taken).await;
