@@ -26,15 +26,21 @@ pub struct Taken {
     pub receiver: u64,
 }
 
-/// Measures the transfer of a map of `megabytes` MB, and prints [`Taken`] and then the peaks.
+/// Measures the transfer of a map of `megabytes` MB, and prints [`Taken`] and then the peaks. With a
+/// `directory`, both nodes are on disk.
 ///
 /// # Errors
 /// When a process does not answer.
-pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
+pub fn measure(name: &str, megabytes: u64, directory: Option<&str>) -> anyhow::Result<()> {
     let program = env::current_exe()?;
     let program = program.to_str().context("the program's path is text")?;
-    let start = || NodeProcess::start(program, &[name, "map", "elastic"]);
-    let mut sender = start();
+    let start = |role: &str| match directory {
+        Some(root) => {
+            NodeProcess::start(program, &[name, "map", "elastic", &format!("{root}/{role}")])
+        }
+        None => NodeProcess::start(program, &[name, "map", "elastic"]),
+    };
+    let mut sender = start("sender");
     request(&mut sender, "write")?;
     let count = megabytes * 1_000_000 / VALUE;
     request(&mut sender, &format!("fill {count} {VALUE}"))?;
@@ -45,7 +51,7 @@ pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
         version = request(&mut sender, &format!("insert {number}"))?;
     }
     let made = settled(&mut sender)?;
-    let mut receiver = start();
+    let mut receiver = start("receiver");
     receiver.send_line(&format!("know {}", sender.ticket()));
     request(&mut receiver, "read")?;
     request(&mut receiver, &format!("reach {version}"))?;
@@ -57,11 +63,10 @@ pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
     let state = after.saturating_sub(encoded);
     let (sender, receiver) = (peak.max(made).saturating_sub(before), receiver_peak - state);
     println!("{}", Taken { encoded, sender, receiver });
-    let [sender, receiver] =
-        [peak.max(made).max(filled), receiver_peak].map(|it| it as f64 / state as f64);
+    let [state, sender, receiver] =
+        [state, peak.max(made).max(filled), receiver_peak].map(|bytes| bytes / 1_000_000);
     println!(
-        "a node with only the state has {state} bytes; the sender had {sender:.2} times as many at most, \
-         the receiver {receiver:.2} times"
+        "peaks: the sender {sender} MB, the receiver {receiver} MB, only the state {state} MB"
     );
     Ok(())
 }

@@ -26,6 +26,7 @@ pub fn processor_seconds() -> f64 {
 pub fn of_child(args: &[&str]) -> [f64; 2] {
     let program = std::env::current_exe().expect("this program");
     let output = Command::new(program).args(args).output().expect("it runs");
+    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8_lossy(&output.stdout);
     let mut numbers = text.split_whitespace().map(|number| number.parse().expect("a number"));
     std::array::from_fn(|_| numbers.next().expect("it prints two numbers"))

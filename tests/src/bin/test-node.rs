@@ -19,9 +19,10 @@
 //! and prints, after each quarter of them, how many those were and how many bytes are resident. With a
 //! `DIRECTORY` after it, the group is on disk.
 //! `test-node NETWORK map elastic | strict`: has a map driven by commands on stdin; see
-//! `tests/src/map_node.rs`.
+//! `tests/src/map_node.rs`. With a `DIRECTORY` after `elastic`, the map is on disk.
 //! `test-node NETWORK transfer MEGABYTES`: has a process of its own read a map of that size, and prints
-//! what the transfer took in memory on both sides; see `tests/src/transfer.rs`.
+//! what the transfer took in memory on both sides; see `tests/src/transfer.rs`. With a `DIRECTORY`
+//! after it, both sides are on disk.
 //! `test-node NETWORK announce MILLISECONDS`: gives a sign of life that often.
 //! `test-node NETWORK once DIRECTORY`: starts with that data directory, prints its id or why it does not
 //! start, and ends.
@@ -45,7 +46,7 @@ use tokio::{
 };
 
 const USAGE: &str = "usage: test-node NETWORK \
-    produce [DIRECTORY] | consume | short-lived KIND COUNT | group PROFILE | far-group PROFILE | local-group DIRECTORY | fill COMMANDS [DIRECTORY] | map elastic | map strict | transfer MEGABYTES | watch DIRECTORY | everywhere DIRECTORY | mdns | no-mdns | announce MILLISECONDS | once DIRECTORY";
+    produce [DIRECTORY] | consume | short-lived KIND COUNT | group PROFILE | far-group PROFILE | local-group DIRECTORY | fill COMMANDS [DIRECTORY] | map elastic [DIRECTORY] | map strict | transfer MEGABYTES [DIRECTORY] | watch DIRECTORY | everywhere DIRECTORY | mdns | no-mdns | announce MILLISECONDS | once DIRECTORY";
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
@@ -64,10 +65,19 @@ async fn main() -> anyhow::Result<()> {
         [name, "map", "elastic"] => {
             map_node::serve_commands(&lone(name).await?, Quorum::Elastic).await
         }
+        [name, "map", "elastic", directory] => {
+            let builder = mosaik_tests::lone(name).data_dir(directory).with_storage(Storage::Disk);
+            let network = builder.build().await?;
+            println!("{}", network.local().ticket());
+            map_node::serve_commands(&network, Quorum::Elastic).await
+        }
         [name, "map", "strict"] => {
             map_node::serve_commands(&lone(name).await?, Quorum::Strict(3)).await
         }
-        [name, "transfer", megabytes] => transfer::measure(name, megabytes.parse()?),
+        [name, "transfer", megabytes] => transfer::measure(name, megabytes.parse()?, None),
+        [name, "transfer", megabytes, directory] => {
+            transfer::measure(name, megabytes.parse()?, Some(directory))
+        }
         [name, "watch", directory] => watch(local(name, directory).await?).await,
         [name, "everywhere", directory] => watch(everywhere(name, directory).await?).await,
         [name, "mdns"] => watch(on_lan(name, true).await?).await,
