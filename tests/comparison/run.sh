@@ -4,11 +4,20 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 
-packages=(etcd-server nats-server redis-server protobuf-compiler libprotobuf-dev)
-if ! dpkg -s "${packages[@]}" >/dev/null 2>&1; then
+missing=()
+for package in etcd-server nats-server redis-server protobuf-compiler libprotobuf-dev; do
+    dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
+done
+if [ "${#missing[@]}" -gt 0 ]; then
     as_root=$([ "$(id -u)" -eq 0 ] || echo sudo)
     $as_root apt-get update -q >&2
-    $as_root apt-get install -qy --no-install-recommends "${packages[@]}" >&2
+    $as_root apt-get install -qy --no-install-recommends "${missing[@]}" >&2
+    # Debian starts a new server as a service, which would share the cores and stay.
+    for package in "${missing[@]}"; do
+        if [[ $package == *-server && -d /run/systemd/system ]]; then
+            $as_root systemctl disable --now "${package/etcd-server/etcd}" >&2
+        fi
+    done
 fi
 # With the workspace's lock file, mosaik has the dependencies that it is tested with.
 [ -f Cargo.lock ] || cp ../../Cargo.lock .

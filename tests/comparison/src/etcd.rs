@@ -16,7 +16,7 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
     let samples = match case.workload {
         Workload::Writes { storage: Storage::Disk, in_flight } => {
             let etcd = Etcd::start_on_disk(&case.dir).await?;
-            let client = etcd.client(etcd.leader().await?).await?.kv_client();
+            let client = etcd.clients[etcd.leader().await?].kv_client();
             load::calls(case.span, in_flight, client, |client, key| {
                 async move { Ok(client.put(key.as_str(), PAYLOAD, None).await.map(drop)?) }.boxed()
             })
@@ -24,7 +24,7 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
         }
         Workload::Reads { in_flight } => {
             let etcd = Etcd::start_on_disk(&case.dir).await?;
-            let mut client = etcd.client(etcd.leader().await?).await?.kv_client();
+            let mut client = etcd.clients[etcd.leader().await?].kv_client();
             for key in (0..in_flight).map(load::key) {
                 client.put(key, PAYLOAD, None).await?;
             }
@@ -44,14 +44,9 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
 }
 
 struct Etcd {
-    ports: [u16; 3],
+    /// One for each member. It connects on first use.
+    clients: Vec<Client>,
     members: Vec<Option<Server>>,
-}
-
-impl Etcd {
-    async fn client(&self, member: usize) -> Result<Client> {
-        Ok(Client::connect([format!("127.0.0.1:{}", self.ports[member])], None).await?)
-    }
 }
 
 impl Cluster for Etcd {
@@ -59,15 +54,15 @@ impl Cluster for Etcd {
         let [a, b, c, peer_ports @ ..] = ports::<6>()?;
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let cluster = [0, 1, 2].map(|at| format!("{at}={}", url(peer_ports[at]))).join(",");
-        let mut etcd = Self { ports: [a, b, c], members: Vec::new() };
-        for (at, (client, peer)) in etcd.ports.map(url).iter().zip(peer_ports.map(url)).enumerate()
-        {
+        let mut etcd = Self { clients: Vec::new(), members: Vec::new() };
+        for (at, (client, peer)) in [a, b, c].map(url).iter().zip(peer_ports.map(url)).enumerate() {
             let arguments = format!(
                 "--name {at} --listen-client-urls {client} --advertise-client-urls {client} \
                  --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} \
                  --initial-cluster {cluster} --logger zap --log-level error"
             );
             etcd.members.push(Some(Server::start(&dir.join(at.to_string()), "etcd", &arguments)?));
+            etcd.clients.push(Client::connect([client], None).await?);
         }
         load::first_write(&[0], |member| etcd.write_through(member)).await?;
         tokio::time::sleep(SETTLE).await;
@@ -75,7 +70,7 @@ impl Cluster for Etcd {
     }
 
     async fn leader(&self) -> Result<usize> {
-        let mut client = self.client(0).await?;
+        let mut client = self.clients[0].clone();
         let (status, list) = (client.status().await?, client.member_list().await?);
         let leader = list.members().iter().find(|member| member.id() == status.leader());
         Ok(leader.context("no leader")?.name().parse()?)
@@ -86,7 +81,7 @@ impl Cluster for Etcd {
     }
 
     async fn write_through(&self, member: usize) -> Result<()> {
-        self.client(member).await?.put("probe", PAYLOAD, None).await?;
+        self.clients[member].kv_client().put("probe", PAYLOAD, None).await?;
         Ok(())
     }
 }
