@@ -30,19 +30,20 @@ impl Default for Timing {
 const SHORTEST: Duration = Duration::from_millis(10);
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// The longest pause of a process on a busy machine that must not cost it the lead.
-const TOLERATED_PAUSE: Duration = Duration::from_secs(1);
+/// The longest silence that must not cost a leader the lead: a heartbeat interval, and a pause of its
+/// process on a busy machine.
+const TOLERATED_SILENCE: Duration = Duration::from_secs(1);
 
 impl Timing {
     /// Returns the silence of its leader after which a member stands for election: the lease, and
     /// `factor` election timeouts with a `share` of their jitter. A willing member with a shorter lease
-    /// than [`TOLERATED_PAUSE`] waits no longer than that, and the jitter.
+    /// than [`TOLERATED_SILENCE`] waits no longer than that, and the jitter.
     pub(super) fn election_delay(&self, factor: u32, share: f64) -> Duration {
         let Self { election_min, election_max: lease, .. } = *self;
         let jitter = lease.saturating_sub(election_min).mul_f64(share);
         let delay = lease.saturating_add((election_min + jitter).saturating_mul(factor));
-        let is_shortened = factor == 1 && lease < TOLERATED_PAUSE;
-        if is_shortened { delay.min(TOLERATED_PAUSE + jitter) } else { delay }
+        let is_shortened = factor == 1 && lease < TOLERATED_SILENCE;
+        if is_shortened { delay.min(TOLERATED_SILENCE + jitter) } else { delay }
     }
 
     /// Returns true if the values are in range and in ascending order. They may come from a peer.
