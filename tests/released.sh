@@ -13,7 +13,7 @@ root=$(cd "$(dirname "$0")/.." && pwd)
 cd "$root"
 
 # Each main that counts as released, the newest last.
-RELEASED=(97981d3 6512ee7)
+RELEASED=(97981d3 6512ee7 94dcfe2f)
 
 usage() {
     sed -n 's/^#   //p' "$0" >&2
@@ -61,6 +61,11 @@ against_today() {
     sed -i "s|\"../mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$folder/$1/tests/Cargo.toml"
 }
 
+# has_guests COMMIT: succeeds if the release has clients and tailing readers.
+has_guests() {
+    [ "$1" != 6512ee7 ]
+}
+
 # released_service COMMIT: builds the service of the scenario `rollout` with the release's crate, as
 # target/debug/examples/released-service. Today's packages are in the workspace, under another version
 # and unbuilt, so that third-party crates have the features with which the tests have built them.
@@ -80,12 +85,21 @@ edition.workspace = true
 mosaik = { path = "../$1/mosaik", default-features = false, features = ["main", "prometheus"] }
 $(printf '%s.workspace = true\n' anyhow clap serde serde_json tokio)
 END
+    local condition='any()'
+    if has_guests "$1"; then condition='all()'; fi
     cat >"$folder/service/examples/released-service.rs" <<END
 #[allow(dead_code)]
 #[path = "$root/tests/src/faults/rollout/node.rs"]
 mod node;
+#[cfg($condition)]
+#[path = "$root/tests/src/faults/rollout/guest.rs"]
+mod guest;
 
 fn main() -> std::process::ExitCode {
+    #[cfg($condition)]
+    if std::env::var("FAULTS_ROLE").is_ok_and(|role| role.contains("RolloutGuest")) {
+        return guest::serve_guest();
+    }
     node::serve()
 }
 END
@@ -137,9 +151,11 @@ for commit in "${commits[@]}"; do
         released_service "$commit"
         # With an example, the features are those of the tests, and nothing is built again.
         cargo build --locked --bin faults --example hello
+        guests=()
+        if has_guests "$commit"; then guests=(--guests half); fi
         # Three nodes, with each storage and each quorum.
         target/debug/faults --scenario rollout --from target/debug/examples/released-service \
-            --seed 8 --runs 4 --jobs 2 --megabytes 1 "$@"
+            --seed 8 --runs 4 --jobs 2 --megabytes 1 "${guests[@]}" "$@"
         ;;
     *) usage ;;
     esac

@@ -46,6 +46,7 @@ pub fn main() -> Result<ExitCode> {
         HarnessRole::Member(spec) => member::serve(&spec),
         HarnessRole::Rollout(plan) => namespaces::serve(|| rollout::run(&plan)),
         HarnessRole::RolloutNode => return Ok(rollout::serve()),
+        HarnessRole::RolloutGuest => return Ok(rollout::serve_guest()),
         HarnessRole::VersionedNode => return Ok(rollout::serve_versioned()),
     }?;
     Ok(ExitCode::SUCCESS)

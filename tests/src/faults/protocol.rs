@@ -26,6 +26,8 @@ pub enum HarnessRole {
     Member(MemberProcessSpec),
     Rollout(RolloutPlan),
     RolloutNode,
+    /// A node of a rollout that is no member. `tests/released.sh` knows this name.
+    RolloutGuest,
     /// A node of a rollout in which the types change.
     VersionedNode,
 }

@@ -2,7 +2,9 @@
 
 use std::{
     collections::BTreeSet,
-    hint, thread,
+    hint,
+    ops::Range,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -25,9 +27,12 @@ use crate::{
 const WAIT_LIMIT: Duration = secs(1);
 /// The longest time for one step, plus a quarter of a second for each megabyte of the state.
 const STEP_LIMIT: Duration = secs(30);
+/// The time in which a checkpoint follows a write.
+const CHECKPOINT_TIME: Duration = secs(9);
 const POLL: Duration = Duration::from_millis(10);
 /// The pause of each client, times the number of nodes: up to 1,000 writes a second in all.
 const PAUSE_PER_NODE: Duration = Duration::from_millis(4);
+const GUEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// A condition holds, or this is the reason why it does not yet.
 type Progress = Result<(), String>;
@@ -70,6 +75,11 @@ impl<'a> RolloutDriver<'a> {
             partitions::prepare()?;
         }
         self.found(self.build(false))?;
+        for (guest, is_new) in self.guests().zip([false, true]) {
+            self.processes.start(guest, self.build(is_new))?;
+            self.processes.request(guest, NodeRequest::StartClients { pause: GUEST_PAUSE })?;
+        }
+        self.require_guests(Duration::ZERO)?;
         self.processes.checker.began = Some(now());
         if plan.change == Some(TypeChange::Required) {
             self.deploy_misfit(plan.order[0])?;
@@ -80,6 +90,7 @@ impl<'a> RolloutDriver<'a> {
             if plan.from.is_some() && step + 1 == plan.steps.len() {
                 // A node of the release must also be able to rejoin today's nodes.
                 self.replace(node, false, None)?;
+                self.require_guests(CHECKPOINT_TIME)?;
             }
             if let Some(StepFault::Crash(other)) = fault {
                 self.replace(other, self.new.contains(&other), Some(StepFault::Killed))?;
@@ -92,7 +103,24 @@ impl<'a> RolloutDriver<'a> {
         if plan.change == Some(TypeChange::ByHand) && !self.new.is_empty() {
             self.switch_by_hand()?;
         }
+        self.require_guests(CHECKPOINT_TIME)?;
         self.finish()
+    }
+
+    fn guests(&self) -> Range<usize> {
+        if self.plan.has_guests { self.plan.guests() } else { 0..0 }
+    }
+
+    /// Waits until each guest has written after this delay, and has read all writes until then.
+    fn require_guests(&mut self, delay: Duration) -> Result<()> {
+        let since = now() + delay;
+        self.guests().try_for_each(|guest| {
+            self.require(None, |Self { processes, .. }| {
+                let has_served = processes.checker.has_served(processes.number(guest), since);
+                Ok(progress(has_served, || format!("node {guest} cannot write as a client")))
+            })?;
+            self.require_writes(guest, since)
+        })
     }
 
     fn build(&self, is_new: bool) -> ServiceBuild<'a> {

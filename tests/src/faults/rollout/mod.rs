@@ -6,6 +6,7 @@
 
 mod checker;
 mod driver;
+mod guest;
 mod node;
 mod partitions;
 mod plan;
@@ -15,6 +16,7 @@ mod versioned;
 pub use self::{
     checker::RolloutTimes,
     driver::run,
+    guest::serve_guest,
     node::serve,
     plan::{RolloutOptions, RolloutPlan},
     versioned::serve_versioned,

@@ -1,8 +1,8 @@
 //! The service that is rolled out: a group, a map, a function and a stream, with clients. It reports
 //! on its standard output, and takes requests on its standard input.
 //!
-//! `tests/released.sh` also compiles this file against the newest release. So it uses nothing else
-//! of the harness, and nothing of mosaik that is newer.
+//! `tests/released.sh` also compiles this file against the releases since 6512ee7. So it uses nothing
+//! else of the harness, and nothing of mosaik that is newer.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -121,13 +121,13 @@ pub const MAP: &str = "rollout.orders";
 
 #[mosaik::data]
 #[derive(Clone, Debug)]
-struct Order {
-    text: Bytes,
+pub struct Order {
+    pub text: Bytes,
 }
 
 #[mosaik::group_state("rollout.journal", quorum = 3)]
 #[derive(Clone, Default)]
-struct Journal {
+pub struct Journal {
     texts: BTreeMap<u64, Bytes>,
 }
 
@@ -135,6 +135,13 @@ struct Journal {
 impl Journal {
     pub fn record(&mut self, key: u64, text: Bytes) {
         self.texts.insert(key, text);
+    }
+
+    pub fn intact_keys(&self) -> Vec<u64> {
+        self.texts
+            .iter()
+            .filter_map(|(key, text)| (*text == text_of(*key)).then_some(*key))
+            .collect()
     }
 }
 
@@ -164,8 +171,7 @@ impl ServiceObject for Group<Journal> {
     }
 
     fn keys(&self) -> Vec<u64> {
-        let texts = self.read(|journal| journal.texts.clone()).into_iter();
-        texts.filter_map(|(key, text)| (text == text_of(key)).then_some(key)).collect()
+        self.read(Journal::clone).intact_keys()
     }
 }
 

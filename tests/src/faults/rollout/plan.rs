@@ -1,6 +1,6 @@
 //! The shape of a rollout. It depends on the command line alone.
 
-use std::{fmt, path::PathBuf, time::Duration};
+use std::{fmt, ops::Range, path::PathBuf, time::Duration};
 
 use clap::{
     Args, ValueEnum,
@@ -37,6 +37,9 @@ pub struct RolloutOptions {
     /// Upgrade from this build of the service, as `tests/released.sh nodes` makes it
     #[arg(long, value_name = "PROGRAM")]
     pub from: Option<PathBuf>,
+    /// In these runs, a further node of each build is a client and a tailing reader
+    #[arg(long, value_name = "RUNS", requires = "from")]
+    pub guests: Option<ChosenRuns>,
 }
 
 impl RolloutOptions {
@@ -48,6 +51,7 @@ impl RolloutOptions {
             ("change", self.change.map(|it| it.0.map_or("each".into(), name))),
             ("faults", self.faults.map(name)),
             ("from", self.from.as_ref().map(|program| program.display().to_string())),
+            ("guests", self.guests.map(name)),
         ];
         all.into_iter().filter_map(|(option, value)| Some((option, value?)))
     }
@@ -105,6 +109,7 @@ pub struct RolloutPlan {
     pub has_bootstrap: bool,
     pub is_busy: bool,
     pub has_faults: bool,
+    pub has_guests: bool,
     pub inject: Option<InjectedBug>,
     pub change: Option<TypeChange>,
     /// The program of an earlier release, which the nodes run at first.
@@ -118,7 +123,7 @@ impl RolloutPlan {
     /// with and without the busy cores of `--busy half`.
     pub fn new(options: &FaultOptions, seed: u64, dir: PathBuf) -> Self {
         let (mut rng, bit) = (StdRng::seed_from_u64(seed), |bit: u32| (seed >> bit & 1) as usize);
-        let RolloutOptions { megabytes, busy, change, faults, ref from } = options.rollout;
+        let RolloutOptions { megabytes, busy, change, faults, ref from, guests } = options.rollout;
         let change = change.map(|it| it.0.unwrap_or(TypeChange::in_turn(seed)));
         let megabytes = megabytes.unwrap_or(if seed.is_multiple_of(5) { 100 } else { 0 });
         // A versioned journal holds only numbers.
@@ -141,6 +146,7 @@ impl RolloutPlan {
             has_bootstrap: !seed.is_multiple_of(3),
             is_busy: busy.is_some_and(|runs| runs == ChosenRuns::All || bit(0) == 0),
             has_faults: faults.is_some_and(|runs| runs == ChosenRuns::All || bit(4) == 1),
+            has_guests: guests.is_some_and(|runs| runs == ChosenRuns::All || bit(0) == bit(1)),
             inject: options.inject,
             change,
             from: from.clone(),
@@ -175,6 +181,12 @@ impl RolloutPlan {
             [rng.random_range(0..4)]
     }
 
+    /// Returns the two nodes that follow the members.
+    pub fn guests(&self) -> Range<usize> {
+        let first = self.order.len();
+        first..first + 2
+    }
+
     /// Returns true if a node is cut off until it goes on alone.
     pub fn reforms(&self) -> bool {
         self.steps.iter().any(|it| matches!(it.fault, Some(StepFault::Isolate(_, REFORMING))))
@@ -203,6 +215,7 @@ impl fmt::Display for RolloutPlan {
         if self.has_faults {
             write!(f, ", {} faults", self.steps.iter().flat_map(|it| it.fault).count())?;
         }
+        f.write_str(if self.has_guests { ", guests" } else { "" })?;
         f.write_str(if self.is_busy { ", busy" } else { "" })
     }
 }

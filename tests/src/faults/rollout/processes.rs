@@ -56,7 +56,7 @@ impl<'a> ServiceProcesses<'a> {
         Ok(Self {
             checker: RolloutChecker::default(),
             plan,
-            running: plan.order.iter().map(|_| None).collect(),
+            running: (0..plan.guests().end).map(|_| None).collect(),
             started: 0,
             abandoned: BTreeSet::new(),
             history: BufWriter::new(File::create(plan.dir.join("history.txt"))?),
@@ -80,7 +80,11 @@ impl<'a> ServiceProcesses<'a> {
             ServiceBuild::Released(program) => child_command(program),
             _ => child_command(OWN_PROGRAM),
         };
-        let role = plan.change.map_or(HarnessRole::RolloutNode, |_| HarnessRole::VersionedNode);
+        let role = match plan.change {
+            Some(_) => HarnessRole::VersionedNode,
+            None if plan.guests().contains(&node) => HarnessRole::RolloutGuest,
+            None => HarnessRole::RolloutNode,
+        };
         command.env(ROLE, serde_json::to_string(&role)?);
         command.arg(self.started.to_string());
         command.arg(format!("--network=rollout-{}", process::id()));
