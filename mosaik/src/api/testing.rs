@@ -1,8 +1,9 @@
 //! Simulated nodes, in memory and in virtual time, with fault injection.
 //!
 //! `#[mosaik::network_test(sim)]` gives a test such nodes; [`simulate`] runs a program of its own on
-//! them. [`Faults`] and [`DiskFaults`] are methods of a list of nodes. [`assert_compatible!`] and
-//! [`assert_no_divergence`] check an upgrade before it is deployed.
+//! them. [`Faults`], [`DiskFaults`] and [`Deployments`] are methods of a list of nodes.
+//! [`assert_compatible!`] and [`assert_no_divergence`] check an upgrade before it is deployed, and
+//! [`compare_each_command`] finds commands that are not deterministic.
 
 /// Compares declarations with a lock file, and fails unless it has their types.
 ///
@@ -26,7 +27,10 @@
 pub use crate::__assert_compatible as assert_compatible;
 
 pub use crate::{
-    runtime::testing::{DiskFaults, Faults, Simulation, assert_no_divergence, simulate},
+    runtime::testing::{
+        CommandComparison, Deployments, DiskFaults, Faults, Simulation, assert_no_divergence,
+        compare_each_command, simulate,
+    },
     system::disk::DiskCondition,
     transport::sim::{LinkQuality, Traffic},
 };

@@ -151,6 +151,17 @@ impl NetworkBuilder {
         self
     }
 
+    /// Names the program's build, in 1 to 128 bytes without control characters. Default: a hash of
+    /// the executable, which does not cover shared libraries.
+    ///
+    /// Members of a group rely on equal builds to compute equal results. So programs may share an id
+    /// only if their commands behave alike, and it must change whenever a command does; see
+    /// [upgrading](crate::guide::upgrading).
+    pub fn with_build_id(mut self, id: impl Into<String>) -> Self {
+        self.config.build_id = Some(id.into());
+        self
+    }
+
     /// Admits only peers with a ticket that passes this validator. With several validators, a peer
     /// must pass all. Other peers are refused when they connect, or disconnected when their tickets
     /// expire or are removed, and their announcements are ignored. All nodes of a network should

@@ -38,6 +38,8 @@ pub struct NetworkConfig {
     pub data_dir: Option<PathBuf>,
     /// The storage of groups and collections that name none. Default: memory.
     pub storage: groups::Storage,
+    /// The id of the program's build. Default: a hash of the executable.
+    pub build_id: Option<String>,
     /// The validators that every peer must pass, all of them. Default: none.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
     /// The configuration of peer discovery.
@@ -72,6 +74,7 @@ impl Default for NetworkConfig {
             secret_key: None,
             data_dir: None,
             storage: groups::Storage::Memory,
+            build_id: None,
             ticket_validators: Vec::new(),
             discovery: discovery::ConfigBuilder::default(),
             functions: functions::ConfigBuilder::default(),

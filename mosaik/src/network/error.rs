@@ -25,6 +25,12 @@ pub enum Error {
         /// The address.
         address: SocketAddr,
     },
+    /// The [build id](super::NetworkBuilder::with_build_id) is invalid.
+    #[error("the build id cannot be used: {reason}; give a version or the hash of a commit")]
+    BuildId {
+        /// The reason for refusing it.
+        reason: &'static str,
+    },
     /// The discovery configuration contradicts itself.
     #[error("discovery: {0}")]
     DiscoveryConfig(#[from] discovery::ConfigBuilderError),

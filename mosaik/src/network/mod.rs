@@ -1,6 +1,7 @@
 //! The entry point: a running node, which gives access to all subsystems.
 
 mod admission;
+pub(crate) mod build_id;
 mod builder;
 mod config;
 #[doc(hidden)]

@@ -8,6 +8,7 @@ use iroh::SecretKey;
 use super::{
     Network, NetworkBuilder,
     admission::{NetworkAdmission, TicketGate, watch_gate},
+    build_id,
     config::NetworkConfig,
     error::Error,
     goodbye::Goodbye,
@@ -56,6 +57,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let functions_config = config.functions.clone().build()?;
     let groups_config = config.groups.clone().build()?;
     config.transport.check()?;
+    let build = build_id::resolve(config.build_id.as_deref(), sim.is_some()).await?;
     let simulated_disk = sim.as_ref().and_then(SimulatedNode::disk).cloned();
     let data_dir = match &config.data_dir {
         _ if simulated_disk.is_some() => None,
@@ -152,6 +154,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         clock,
         random: random.clone(),
         config: groups_config,
+        build,
         storage: config.storage,
         store,
         local: secret_key.public(),

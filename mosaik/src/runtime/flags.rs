@@ -11,7 +11,7 @@ use clap::{ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 use super::{
     parameters::NetworkCount,
     relays::Relay,
-    values::{address, parsed, span},
+    values::{address, build_id, parsed, span},
 };
 use crate::{
     discovery::{Bootstrap, Label},
@@ -188,6 +188,11 @@ pub(crate) struct MosaikFlags {
     /// by-hand, which waits for `mosaik groups upgrade` [env: MOSAIK_UPGRADE]
     #[arg(long, id = "mosaik-upgrade", value_name = "WHEN", value_parser = parsed::<Upgrade>)]
     pub(crate) upgrade: Option<Upgrade>,
+
+    /// Name of this program's build, which must change whenever a group's commands do; default: a
+    /// hash of the executable [env: MOSAIK_BUILD_ID]
+    #[arg(long, id = "mosaik-build-id", value_name = "ID", value_parser = build_id)]
+    pub(crate) build_id: Option<String>,
 
     /// Address at which metrics are served for Prometheus, with /healthz and /readyz [env:
     /// MOSAIK_PROMETHEUS_ADDR]

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, str::FromStr, time::Duration};
 
-use crate::system::text::clean;
+use crate::{network, system::text::clean};
 
 /// Parses the [clean] form of a value.
 pub(super) fn parsed<T: FromStr>(text: &str) -> Result<T, T::Err> {
@@ -20,6 +20,11 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, &'static str> {
         _ => text.parse(),
     };
     address.map_err(|_| "expected an IP address and a port, such as 10.0.0.5:4700 or :4700")
+}
+
+/// Reads a build id.
+pub(super) fn build_id(text: &str) -> Result<String, network::Error> {
+    network::build_id::check(clean(text)).map(|id| id.to_string())
 }
 
 /// Reads a duration such as `500ms`, `1.5s`, `10m`, `8h` or `30d`; seconds without a unit.

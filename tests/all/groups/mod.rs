@@ -16,6 +16,7 @@ mod calls;
 mod campaign;
 mod catch_up;
 mod commands;
+mod determinism;
 mod events;
 mod failures;
 mod handles;

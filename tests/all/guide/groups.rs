@@ -115,3 +115,30 @@ mod lease {
         assert!(!lease.take(10, &ApplyContext::for_tests()));
     }
 }
+
+mod raffle {
+    use mosaik::{UniqueId, groups::ApplyContext};
+
+    #[mosaik::group_state("guide.raffle", quorum = 3)]
+    #[derive(Default, Clone)]
+    pub struct Raffle {
+        prizes: std::collections::BTreeMap<UniqueId, u64>,
+    }
+
+    #[mosaik::group_state]
+    impl Raffle {
+        /// Issues a ticket with a prize from 1 to 100.
+        pub fn draw(&mut self, ctx: &ApplyContext) -> UniqueId {
+            let ticket = ctx.unique_id();
+            self.prizes.insert(ticket, ctx.rng().range(1..=100));
+            ticket
+        }
+    }
+
+    #[test]
+    fn runs() {
+        let mut raffle = Raffle::default();
+        let ctx = ApplyContext::for_tests();
+        assert_ne!(raffle.draw(&ctx), raffle.draw(&ctx));
+    }
+}

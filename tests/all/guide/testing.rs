@@ -146,6 +146,36 @@ mod mixed_fleet {
         assert_eq!(new[0].add(1).await.unwrap(), 5);
     }
 
+    use mosaik::testing::Deployments;
+
+    #[mosaik::network_test(sim, disk, seeds = 3)]
+    async fn fix_keeps_earlier_results(mut nodes: [Network; 3]) {
+        let key = GroupKey::from_secret("test");
+        let old = nodes.each_ref().map(|node| doubling::Till::join(node, key));
+        old[0].when().online().await;
+        assert_eq!(old[0].add(5).await.unwrap(), 10);
+
+        let mut fixed = Vec::new();
+        for at in 0..3 {
+            nodes.deploy(at, "fixed").await;
+            fixed.push(v1::Till::join(&nodes[at], key));
+            nodes[at].readiness().wait().await.unwrap();
+        }
+        assert_eq!(fixed[0].add(1).await.unwrap(), 11);
+    }
+
+    use mosaik::testing::compare_each_command;
+
+    #[mosaik::network_test(sim)]
+    async fn till_is_deterministic(nodes: [Network; 3]) {
+        let comparison = compare_each_command(&nodes);
+        let key = GroupKey::from_secret("test");
+        let tills = nodes.each_ref().map(|node| v1::Till::join(node, key));
+        tills[0].when().online().await;
+        tills[0].add(1).await.unwrap();
+        comparison.finish().await;
+    }
+
     /// Founds the group, replaces its first member, and checks it after one command.
     async fn replace_first<T>(nodes: &mut [Network; 3], join: fn(&Network, GroupKey) -> T) {
         use mosaik::testing::Faults;

@@ -7,9 +7,10 @@ use chrono::{DateTime, Utc};
 use iroh::SecretKey;
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::rng::{CommandRng, DrawCounter};
 use crate::{
     groups::index::{Cursor, Index, Term},
-    id::{GroupId, NetworkId, PeerId},
+    id::{GroupId, NetworkId, PeerId, UniqueId},
     schema::{
         self,
         sealed::{self, ZoneLabel},
@@ -43,6 +44,7 @@ pub struct ApplyContext {
     version: u32,
     is_upgraded: bool,
     is_timer: bool,
+    draws: DrawCounter,
 }
 
 /// The first execution of a call that is being replayed.
@@ -50,6 +52,8 @@ pub struct ApplyContext {
 pub(crate) struct FirstExecution {
     /// The index of the call's first command in this replay.
     pub(crate) start: Index,
+    /// The index that this command had then.
+    pub(crate) index: Index,
     pub(crate) time_us: u64,
     /// The value that each command returned.
     #[debug(skip)]
@@ -74,6 +78,7 @@ impl ApplyContext {
             version: 0,
             is_upgraded: true,
             is_timer: false,
+            draws: DrawCounter::default(),
         }
     }
 
@@ -84,6 +89,7 @@ impl ApplyContext {
         self.index = before.index().next();
         self.log = Cursor(term, before.index() + commands);
         self.time = date(time_us);
+        self.draws = DrawCounter::default();
     }
 
     /// Sets the agreed version, and whether the agreed format is the machine's own.
@@ -131,6 +137,7 @@ impl ApplyContext {
             let before = self.index + (commands - 1);
             self.before = Cursor(self.log.term(), before);
             self.index = before.next();
+            self.draws = DrawCounter::default();
         }
     }
 
@@ -171,6 +178,33 @@ impl ApplyContext {
     /// The peer that submitted the command: a member or a client. For a timer it is a placeholder.
     pub const fn caller(&self) -> PeerId {
         self.caller
+    }
+
+    /// Returns a random number generator that gives the same values on all members and in all
+    /// releases. Each call returns another one; a clone of the context repeats them.
+    ///
+    /// The values are not secret, and a caller can influence them: they follow from the group, and the
+    /// command's index, timestamp and caller. A [replayed](crate::guide::quorums#replay) command gets
+    /// those of its first execution.
+    #[must_use]
+    pub fn rng(&self) -> CommandRng {
+        let (index, time_us) = match self.first_execution() {
+            Some(first) => {
+                let position = self.index.0.wrapping_sub(first.start.0);
+                (first.index.0.wrapping_add(position), first.time_us)
+            }
+            None => (self.index.0, self.time_us()),
+        };
+        CommandRng::new(&self.group, &self.caller, index, time_us, self.draws.next())
+    }
+
+    /// Returns a new id at each call: the first 32 bytes of an [`rng`](Self::rng). It is not secret.
+    ///
+    /// Ids differ between commands and groups. Another incarnation repeats one only for the same caller,
+    /// at the same index, in the same microsecond.
+    #[must_use]
+    pub fn unique_id(&self) -> UniqueId {
+        UniqueId::from_bytes(self.rng().bytes())
     }
 
     /// Returns the command's first response if it is being [replayed](crate::guide::quorums#replay).
@@ -224,6 +258,7 @@ impl ApplyContext {
         let before = index.prev();
         self.before = if before.is_zero() { Cursor::zero() } else { Cursor(term, before) };
         self.index = index;
+        self.draws = DrawCounter::default();
         self.log = Cursor(term, index);
         self
     }
@@ -249,7 +284,8 @@ impl ApplyContext {
         let responses = schema::encode(response).into_iter().collect();
         let first = FirstExecution {
             start: self.index,
-            time_us: 0,
+            index: self.index,
+            time_us: self.time_us(),
             responses,
             note: Bytes::new(),
             zone: None,

@@ -10,7 +10,9 @@ use serde::Serialize;
 
 use super::{
     ApplyContext, ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink, StateMachine,
-    digest_state, round_trip,
+    digest_state,
+    recorder::{CallResults, MemberRecorder, RecordedValue},
+    round_trip, split_responses,
 };
 use crate::{
     groups::{
@@ -111,6 +113,8 @@ pub(crate) struct MachineHost<M> {
     is_torn: bool,
     /// The zone of all members.
     zone: Option<&'static ZoneLabel>,
+    /// Set if a test compares each command.
+    recorder: Option<Arc<MemberRecorder>>,
 }
 
 impl<M: StateMachine> MachineHost<M> {
@@ -128,6 +132,7 @@ impl<M: StateMachine> MachineHost<M> {
             scratch: BytesMut::new(),
             is_torn: false,
             zone: None,
+            recorder: None,
         }
     }
 
@@ -141,6 +146,11 @@ impl<M: StateMachine> MachineHost<M> {
     /// Sets the group's trust zone.
     pub(crate) fn in_zone(mut self, zone: Option<&'static ZoneLabel>) -> Self {
         self.zone = zone;
+        self
+    }
+
+    pub(crate) fn with_recorder(mut self, recorder: Option<Arc<MemberRecorder>>) -> Self {
+        self.recorder = recorder;
         self
     }
 
@@ -191,6 +201,42 @@ impl<M: StateMachine> MachineHost<M> {
             view.rebuilt.get_or_insert_default();
         }
         more
+    }
+
+    /// Applies the calls one by one, and records the results of each.
+    #[cold]
+    fn apply_recorded(
+        &mut self,
+        recorder: &MemberRecorder,
+        mut calls: CallsReader<'_>,
+        ctx: &mut ApplyContext,
+        on_response: ResponseSink<'_>,
+    ) -> Result<(), MachinePanic> {
+        while let Some(mut call) = calls.split_first() {
+            let index = ctx.index();
+            let commands: Vec<_> = call.flatten().collect();
+            let inputs = recorder.inputs(self.freeze().digest().ok(), &commands, ctx);
+            let mut responses = Vec::new();
+            let applied = self.apply_slice(&mut call, ctx, &mut |index, response, note| {
+                if let MachineResponse::Applied(reply) = &response {
+                    let parts = split_responses(reply.as_bytes(), commands.len());
+                    responses
+                        .extend(parts.into_iter().flatten().map(RecordedValue::of_response::<M>));
+                }
+                on_response(index, response, note);
+            });
+            let results = match applied {
+                Ok(_) => {
+                    let state = RecordedValue::of_state::<M>(&*self.freeze());
+                    CallResults::Applied { responses, state }
+                }
+                Err(_) => CallResults::Panicked,
+            };
+            let methods: Vec<_> = commands.iter().map(|it| self.method_name(it)).collect();
+            recorder.record(inputs, index, &methods, results);
+            applied.map_err(|message| MachinePanic { index, message })?;
+        }
+        Ok(())
     }
 
     fn replace(&self, state: Arc<M>, index: Index) {
@@ -277,6 +323,9 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         ctx: &mut ApplyContext,
         on_response: ResponseSink<'_>,
     ) -> Result<(), MachinePanic> {
+        if let Some(recorder) = self.recorder.clone() {
+            return self.apply_recorded(&recorder, calls, ctx, on_response);
+        }
         loop {
             match self.apply_slice(&mut calls, ctx, on_response) {
                 Ok(true) => {}

@@ -7,7 +7,9 @@ mod host;
 mod migration;
 mod noop;
 mod preference;
+mod recorder;
 mod reply;
+mod rng;
 mod round_trip;
 
 #[cfg(test)]
@@ -27,7 +29,9 @@ pub use migration::Migration;
 pub(crate) use migration::{EarlierVersion, machine_formats, migrate};
 pub use noop::NoOp;
 pub use preference::LeadershipPreference;
+pub(crate) use recorder::CallRecorder;
 pub(crate) use reply::{Reply, split_responses};
+pub use rng::CommandRng;
 
 use super::{outbox::OutboxField, timers::Timer};
 use crate::{
@@ -39,8 +43,8 @@ use crate::{
 ///
 /// Every member applies the same commands in the same order, and must come to the same state and
 /// the same responses by them. So [`apply`](StateMachine::apply) must depend on nothing but the
-/// state, the command and the [`ApplyContext`]: no clock, no randomness, no environment, and not
-/// the order in which a `HashMap` happens to be iterated.
+/// state, the command and the [`ApplyContext`]: no clock or randomness but its own, no environment,
+/// and not the order in which a `HashMap` happens to be iterated.
 ///
 /// `#[mosaik::group_state]` writes the implementation for a struct and its methods. By hand:
 ///

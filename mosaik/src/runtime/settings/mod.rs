@@ -27,7 +27,7 @@ use super::{
     parameters::NetworkCount,
     program::Program,
     relays,
-    values::{parsed, span},
+    values::{build_id, parsed, span},
 };
 use crate::{
     Network,
@@ -48,6 +48,7 @@ pub(crate) struct ProgramSettings {
     pub(crate) offline: bool,
     storage: Storage,
     upgrade: Upgrade,
+    build_id: Option<String>,
     pub(crate) relays: RelayMode,
     pub(crate) address_services: AddressServices,
     pub(crate) address_servers: Vec<AddressServer>,
@@ -103,6 +104,14 @@ impl ProgramSettings {
                 None => env
                     .value("MOSAIK_UPGRADE", "way to upgrade: automatic or by-hand", parsed)?
                     .unwrap_or_default(),
+            },
+            build_id: match flags.build_id {
+                Some(id) => Some(id),
+                None => env.value(
+                    "MOSAIK_BUILD_ID",
+                    "build id of at most 128 bytes without control characters",
+                    build_id,
+                )?,
             },
             relays: relays::mode(or_else(flags.relay, || env.list("MOSAIK_RELAY", "URL", parsed))?),
             address_services: match flags.address_services {
@@ -180,6 +189,9 @@ impl ProgramSettings {
             .with_address_services(self.address_services);
         for server in &self.address_servers {
             builder = builder.with_address_server(server.clone());
+        }
+        if let Some(id) = &self.build_id {
+            builder = builder.with_build_id(id);
         }
         if self.offline {
             builder = builder.offline();

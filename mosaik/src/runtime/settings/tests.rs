@@ -284,3 +284,16 @@ fn invalid_variable_is_named_in_the_error() {
     assert!(resolve(MosaikFlags::default(), &[("MOSAIK_LABEL", "eu")]).is_err());
     assert!(resolve(MosaikFlags::default(), &[("MOSAIK_UPGRADE", "manual")]).is_err());
 }
+
+#[test]
+fn build_id_comes_from_the_flag_or_the_variable() {
+    let id = |flag: Option<&str>, variable| {
+        let flags = MosaikFlags { build_id: flag.map(Into::into), ..MosaikFlags::default() };
+        let settings = resolve(flags, &[("MOSAIK_BUILD_ID", variable)]);
+        settings.map(|it| it.builder(&it.networks[0]).config().build_id.clone())
+    };
+    assert_eq!(id(Some("v2"), "v1").unwrap().as_deref(), Some("v2"));
+    assert_eq!(id(None, "v1\r").unwrap().as_deref(), Some("v1"));
+    assert_eq!(id(None, "").unwrap(), None);
+    assert!(id(None, "v\t1").unwrap_err().to_string().contains("MOSAIK_BUILD_ID"));
+}

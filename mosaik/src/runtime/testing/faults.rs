@@ -105,16 +105,8 @@ impl Faults for [Network] {
     }
 
     async fn restart(&mut self, node: usize) {
-        self.crash(node);
-        self[node].ended().await;
-        let ids: Vec<_> = self.iter().map(|node| node.local().id()).collect();
-        let others =
-            ids.iter().copied().filter(|other| *other != ids[node]).take(MAX_BOOTSTRAP_PEERS);
-        let builder = simulated(&self[node]).builder(others);
-        self[node] = builder
-            .build()
-            .await
-            .unwrap_or_else(|error| panic!("a node could not be started again: {error}"));
+        let next = simulated(&self[node]).clone();
+        restart_as(self, node, next).await;
     }
 
     fn set_clock_ahead(&self, node: usize, by: Duration) {
@@ -123,6 +115,23 @@ impl Faults for [Network] {
 
     fn set_clock_behind(&self, node: usize, by: Duration) {
         set_skew(self, node, -micros(by));
+    }
+}
+
+/// Stops a node at once, and starts `next` in its place.
+pub(super) async fn restart_as(nodes: &mut [Network], node: usize, next: SimulatedNode) {
+    nodes.crash(node);
+    nodes[node].ended().await;
+    let ids: Vec<_> = nodes.iter().map(|node| node.local().id()).collect();
+    let others = ids.iter().copied().filter(|other| *other != ids[node]).take(MAX_BOOTSTRAP_PEERS);
+    let recorder = nodes[node].groups().recorder();
+    let builder = next.builder(others);
+    nodes[node] = builder
+        .build()
+        .await
+        .unwrap_or_else(|error| panic!("a node could not be started again: {error}"));
+    if let Some(recorder) = recorder {
+        nodes[node].groups().set_recorder(recorder);
     }
 }
 
@@ -142,6 +151,6 @@ fn net(nodes: &[Network]) -> &SimNet {
     simulated(nodes.first().expect("faults need nodes")).net()
 }
 
-fn simulated(node: &Network) -> &SimulatedNode {
+pub(super) fn simulated(node: &Network) -> &SimulatedNode {
     node.simulated().expect("faults need simulated nodes: `#[mosaik::network_test(sim)]`")
 }

@@ -1,5 +1,7 @@
 //! Runtime support for users' tests: connected nodes, a timeout, simulated faults, the lock file.
 
+mod comparison;
+mod deployments;
 mod disks;
 mod divergence;
 mod faults;
@@ -10,6 +12,8 @@ mod simulation;
 #[cfg(test)]
 mod tests;
 
+pub use comparison::{CommandComparison, compare_each_command};
+pub use deployments::Deployments;
 pub use disks::DiskFaults;
 pub use divergence::assert_no_divergence;
 pub use faults::Faults;
