@@ -48,6 +48,7 @@ const GROUP = {
 	...{ is_online: false, members: [], reported_by: null, status: "unknown", tolerated_failures: null, reasons: {} },
 	upgrade: null,
 	services: null,
+	results: {},
 };
 
 /** Opens a page that gets these sections in place of the node's. */
@@ -111,6 +112,30 @@ export const checks = {
 		await page.locator("#panel dd", { hasText: "1 (0123456789) upgrading" }).waitFor();
 		await page.locator("#panel li", { hasText: /^cdcd.* runs other types/ }).waitFor();
 		await page.locator("#panel li", { hasText: /^efef.*: 2 \(9876543210\)/ }).waitFor();
+		await close();
+	},
+
+	async "a problem with results is a fault, and a rollout is none"({ browser, fixture }) {
+		const [peer, id] = ["cd".repeat(32), "ef".repeat(32)];
+		const serving = { ...GROUP, is_online: true, reported_by: peer, status: "online" };
+		const differing = {
+			...{ build: MARKUP_NAME, is_confirmed: false, is_other_build: false, differs_at: 7, loads: 2 },
+			...{ recomputed: null, is_closed: false, problem: null },
+		};
+		const groups = [
+			{ ...serving, name: "random", results: { [peer]: { ...differing, problem: MARKUP_NAME } } },
+			{ ...serving, id, name: "rolling", results: { [peer]: { ...differing, is_other_build: true, recomputed: [3, 5] } } },
+		];
+		const { page, close } = await openWith(browser, fixture, { groups });
+		await page.locator(".tile.group .badge.bad", { hasText: "fault" }).waitFor();
+		await select(page, "groups", "random");
+		await page.locator("#panel .problem", { hasText: MARKUP_NAME }).waitFor();
+		await page.locator('table[aria-label="Builds"] tr', { hasText: `${MARKUP_NAME}differs2` }).waitFor();
+		await assertNoMarkup(page);
+		await select(page, "groups", "rolling");
+		await page.locator("#panel .caution", { hasText: /after command 7.*finish it or roll back/ }).waitFor();
+		await page.locator("#panel .caution", { hasText: "commands 3 to 5 were computed anew" }).waitFor();
+		assert.equal(await page.locator("#panel :is(.problem, .bad)").count(), 0);
 		await close();
 	},
 

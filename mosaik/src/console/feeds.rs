@@ -174,7 +174,7 @@ impl ConsoleFeeds {
                 let known = view.overview.groups.iter().find(|it| it.id == group);
                 let known = known.ok_or(FeedEnd::Refused("No node has this collection.".into()))?;
                 let mut failure = Some("no member has responded".to_owned());
-                if let Some(member) = own_member(&view, known).or(known.reported_by) {
+                if let Some(member) = own_member(&view, known).or_else(|| known.member_to_read()) {
                     let read = async {
                         if !open.contains_key(&member) {
                             let collection =

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::{
     discovery::{Catalog, Discovery, Event, PeerEntry},
+    groups::ResultsReport,
     id::{PeerId, UniqueId},
     inspect::{GroupOverview, MemberStatus, Overview, PeerOverview},
 };
@@ -136,6 +137,12 @@ impl EventLog {
                 );
             }
             let Some(earlier) = earlier else { continue };
+            for (peer, results) in &group.results {
+                let Some(before) = earlier.results.get(peer) else { continue };
+                for (kind, text) in changes_of_results(before, results) {
+                    self.add(date, kind, format!("{title} on {} {text:.512}", name_in(now, peer)));
+                }
+            }
             match (earlier.is_online, group.is_online) {
                 (true, false) => self.add(date, "offline", format!("{title} accepts no commands")),
                 (false, true) => self.add(date, "online", format!("{title} accepts commands")),
@@ -169,6 +176,22 @@ fn peer_name(id: &PeerId, label: Option<&str>) -> String {
 fn name_in(overview: &Overview, id: &PeerId) -> String {
     let peer = overview.peers.iter().find(|peer| peer.id == *id);
     peer_name(id, peer.and_then(|peer: &PeerOverview| peer.labels.get("name")).map(String::as_str))
+}
+
+/// Returns the kind and the text of each event between two reports of a member.
+fn changes_of_results(
+    before: &ResultsReport,
+    now: &ResultsReport,
+) -> impl Iterator<Item = (&'static str, String)> {
+    let problem = now.problem.clone().filter(|_| before.problem.is_none());
+    let recomputed = now.recomputed.filter(|_| now.recomputed != before.recomputed);
+    let anew = |(first, last)| format!("has computed commands {first} to {last} anew");
+    let events = [
+        ("fault", problem),
+        ("recomputed", recomputed.map(anew)),
+        ("cured", (now.loads > before.loads).then(|| "has loaded the leader's state".into())),
+    ];
+    events.into_iter().filter_map(|(kind, text)| Some((kind, text?)))
 }
 
 fn failed(group: &GroupOverview) -> impl Iterator<Item = PeerId> {

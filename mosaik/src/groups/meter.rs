@@ -118,6 +118,9 @@ impl Metered for Meter {
         let (counts, seen) = (core.counts(), *core.leader_status().borrow());
         // A borrow in the list would last for the whole loop, and a nested one can deadlock.
         let bonds = core.bonds().borrow().len() as u64;
+        let results = core.results().report();
+        let recomputed =
+            results.recomputed.map_or(0, |(first, last)| last.saturating_sub(first) + 1);
         for (metric, value) in [
             (&telemetry::GROUP_BONDS, bonds),
             (&telemetry::GROUP_BYTES_SENT, traffic.sent.bytes()),
@@ -139,6 +142,12 @@ impl Metered for Meter {
             (&telemetry::GROUP_NON_VOTERS, learners),
             (&telemetry::GROUP_SIZE, voters + learners),
             (&telemetry::GROUP_TOLERATED_FAILURES, core.tolerated_failures().unwrap_or(0) as u64),
+            (&telemetry::RESULTS_CONFIRMED, u64::from(results.is_confirmed)),
+            (&telemetry::RESULTS_DIFFERS, u64::from(results.differs_at.is_some())),
+            (&telemetry::RESULTS_LOADS, results.loads),
+            (&telemetry::RESULTS_RECOMPUTED, recomputed),
+            (&telemetry::RESULTS_CLOSED, u64::from(results.is_closed)),
+            (&telemetry::RESULTS_PROBLEM, u64::from(results.problem.is_some())),
         ] {
             sample.of(group, metric, value);
         }

@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Groups, OperateError, UpgradeStatus,
+    Groups, OperateError, ResultsReport, UpgradeStatus,
     content::{CollectionContent, FieldReport},
     group::{MemberState, Operation},
     key::GroupKey,
@@ -61,6 +61,10 @@ pub struct MemberReport {
     /// Its services; `None` if none is in use.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub services: Option<ServicesReport>,
+    /// Its build, and how its state compares with the group's; `None` if the group has failed on it,
+    /// and from a node of a release that does not report it.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub results: Option<ResultsReport>,
 }
 
 /// The state of the [services](crate::guide::services) of a group, at one member.
@@ -204,6 +208,7 @@ impl MemberState {
             upgrade: self.formats().status(),
             services: Some(self.services(seen.leader == Some(self.local())))
                 .filter(|it| *it != ServicesReport::default()),
+            results: self.failure().is_none().then(|| self.results().report()),
         }
     }
 

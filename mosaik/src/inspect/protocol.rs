@@ -111,6 +111,8 @@ pub(super) enum GroupOperation {
     Write,
     /// Ends with `Done` when the group has switched to the member's types.
     Upgrade,
+    /// Ends with `Done` when the closed group has opened.
+    AcceptResults,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use super::{
     OutboxReport, ProducerReport, ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
-    groups::UpgradeStatus,
+    groups::{ResultsReport, UpgradeStatus},
     id::{GroupId, PeerId},
     schema,
 };
@@ -61,18 +61,22 @@ pub(super) struct ReportExtension {
     upgrades: BTreeMap<GroupId, UpgradeStatus>,
     #[serde(deserialize_with = "schema::or_default")]
     services: BTreeMap<GroupId, ServicesReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    results: BTreeMap<GroupId, ResultsReport>,
 }
 
 impl ReportExtension {
     pub(super) fn of(report: &NodeReport) -> Self {
         let upgrade = |it: &MemberReport| Some((it.declaration.id, it.upgrade.clone()?));
         let services = |it: &MemberReport| Some((it.declaration.id, it.services.clone()?));
+        let results = |it: &MemberReport| Some((it.declaration.id, it.results.clone()?));
         Self {
             node: report.health.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
             services: report.members.iter().filter_map(services).collect(),
+            results: report.members.iter().filter_map(results).collect(),
         }
     }
 
@@ -81,6 +85,7 @@ impl ReportExtension {
         for member in &mut report.members {
             member.upgrade = self.upgrades.remove(&member.declaration.id);
             member.services = self.services.remove(&member.declaration.id);
+            member.results = self.results.remove(&member.declaration.id);
         }
         let handlers = report.handlers.iter_mut().zip(self.handler_errors);
         handlers.for_each(|(it, errors)| it.errors = Some(errors));
@@ -151,6 +156,25 @@ mod tests {
 
         let status = schema::encode(&(1_u32, "old", 2_u32, "new", Vec::<u8>::new())).unwrap();
         extension.upgrades.insert(GroupId::zero(), schema::decode(&status).unwrap());
+        let bytes = schema::encode(&extension).unwrap();
+        assert_eq!(schema::decode_prefix(&bytes), Ok(extension));
+        assert_eq!(schema::decode_prefix(&bytes), Ok(earlier));
+    }
+
+    #[test]
+    fn extension_without_results_is_read_in_both_directions() {
+        let earlier = (
+            None::<NodeHealthReport>,
+            vec![MemberHealthReport::default()],
+            vec![7_u64],
+            BTreeMap::<GroupId, UpgradeStatus>::new(),
+            BTreeMap::from([(GroupId::zero(), ServicesReport::default())]),
+        );
+        let mut extension: ReportExtension =
+            schema::decode_prefix(&schema::encode(&earlier).unwrap()).unwrap();
+        assert!(extension.services.len() == 1 && extension.results.is_empty());
+
+        extension.results.insert(GroupId::zero(), ResultsReport::default());
         let bytes = schema::encode(&extension).unwrap();
         assert_eq!(schema::decode_prefix(&bytes), Ok(extension));
         assert_eq!(schema::decode_prefix(&bytes), Ok(earlier));

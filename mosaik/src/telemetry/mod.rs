@@ -247,6 +247,19 @@ metrics! {
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
         "Members that this one, while it led, has taken in, made voters or learners, or taken out; by `MembershipReason`";
 
+    RESULTS_CONFIRMED: Gauge "mosaik.groups.results.confirmed" Count Group
+        "1 if this member answers from its own state; 0 while it gets its results from the leader";
+    RESULTS_DIFFERS: Gauge "mosaik.groups.results.differs" Count Group
+        "1 while this member's state differs from the group's; expected of another build during a rollout";
+    RESULTS_LOADS: Counter "mosaik.groups.results.loads" Count Group
+        "Times that this member has replaced its state, which differed, with the leader's";
+    RESULTS_RECOMPUTED: Gauge "mosaik.groups.results.recomputed" Count Group
+        "Commands in the last range that this member has reported as computed anew";
+    RESULTS_CLOSED: Gauge "mosaik.groups.results.closed" Count Group
+        "1 while the group takes no commands because no member has the acknowledged state";
+    RESULTS_PROBLEM: Gauge "mosaik.groups.results.problem" Count Group
+        "1 while this member's results have a fault, which `mosaik doctor` names";
+
     MAP_SIZE: Gauge "mosaik.collections.map.size" Count Group
         "Entries of a map";
     VEC_SIZE: Gauge "mosaik.collections.vec.size" Count Group

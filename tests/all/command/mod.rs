@@ -2,6 +2,7 @@
 
 mod doctor;
 mod operating;
+mod results;
 mod running;
 mod services;
 mod storage;

@@ -6,6 +6,7 @@ mod console;
 mod health;
 mod operations;
 mod reports;
+pub(crate) mod results;
 mod upgrades;
 mod values;
 

@@ -3,6 +3,7 @@
 mod collections;
 mod dashboard;
 mod exporter;
+mod results;
 mod values;
 
 use std::net::SocketAddr;

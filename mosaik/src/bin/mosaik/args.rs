@@ -220,6 +220,8 @@ pub enum GroupCommand {
     Recover(GroupArgs),
     /// Switch to the newer types that all members have; the previous program cannot come back then
     Upgrade(GroupArgs),
+    /// Open a closed group with this build's results in place of the acknowledged ones; asks first
+    Accept(GroupArgs),
 }
 
 #[derive(Debug, clap::Args)]

@@ -103,7 +103,8 @@ pub fn report<'a>(
 }
 
 /// Returns the member that serves a backup, a restore, a recovery, an upgrade or a write: `wanted`, or
-/// else one that is online, writes, runs a release that can do it, and leads or has the most commands.
+/// else one that is online, writes, runs a release that can do it, is confirmed, and leads or has
+/// the most commands.
 pub fn operated_member(
     observer: &Observer,
     survey: &Survey,
@@ -116,7 +117,17 @@ pub fn operated_member(
     let best = reports.max_by_key(|(member, it)| {
         let fits = !matches!(member.status, MemberStatus::Failed | MemberStatus::Refused);
         let leads = member.role == MemberRole::Leader;
-        (fits, it.is_online, !it.is_observer, it.health.is_some(), leads, it.committed)
+        // A member that is still empty is no better than one that differs.
+        let is_confirmed = !group.is_unconfirmed(&member.peer) && it.committed > 0;
+        (
+            fits,
+            it.is_online,
+            !it.is_observer,
+            it.health.is_some(),
+            is_confirmed,
+            leads,
+            it.committed,
+        )
     });
     let Some((member, report)) = best else {
         match wanted {

@@ -12,7 +12,7 @@ import {
 
 /** @import { Child } from "./dom.js" */
 /** @import { Field } from "./feeds.js" */
-/** @import { Group, Peer, PeerRate, RemoteFunction, Services, Stream, Upgrade } from "./store.js" */
+/** @import { Group, Peer, PeerRate, RemoteFunction, Results, Services, Stream, Upgrade } from "./store.js" */
 
 /** The number of rows that a table in the panel shows at first. */
 const ROWS = 12;
@@ -153,8 +153,10 @@ function tap(stream) {
 /** @param {Group} group */
 function groupDetails(group) {
 	const reasons = byPeer(group.members).filter(({ peer }) => peer in group.reasons);
+	const results = byPeer(Object.entries(group.results).map(([peer, report]) => ({ peer, ...report })));
 	return [
 		...reasons.map(({ peer, status }) => problem(`${peerName(peer)} (${status}): ${group.reasons[peer]}`, peer)),
+		...results.flatMap(resultAlerts),
 		facts([
 			["Kind", group.kind],
 			["Leader", groupLeader(group)],
@@ -172,6 +174,31 @@ function groupDetails(group) {
 			{ title: "Status", cell: ({ status }) => roleLabel(status) },
 			{ title: "Lag", style: "number", cell: ({ lag }) => integer(lag) },
 		], ROWS)),
+		!group.is_collection && results.length > 0 &&
+			section("Builds", table("Builds", results, ({ peer }) => peer, [
+				{ title: "Peer", cell: ({ peer }) => peerLink(peer) },
+				{ title: "Build", style: "mono", cell: ({ build }) => h("span", { title: build }, build) },
+				{ title: "Results", cell: (it) => (it.differs_at !== null ? "differs" : it.is_confirmed ? "confirmed" : "unconfirmed") },
+				{ title: "Loads", style: "number", cell: ({ loads }) => integer(loads) },
+			], ROWS)),
+	];
+}
+
+/**
+ * Shows the fault in a member's results, or else its difference, and the commands that were computed anew.
+ * @param {Results & {peer: string}} results
+ */
+function resultAlerts({ peer, problem: fault, differs_at, is_other_build, recomputed }) {
+	const warning = (/** @type {string} */ text) => h("p", { key: peer, class: "caution" }, `${peerName(peer)}: ${text}`);
+	const advice = is_other_build
+		? "It runs another build, so this is expected during a rollout: finish it or roll back. " +
+			"Programs that share a group for good name one --build-id."
+		: "It loads the leader's state.";
+	return [
+		fault !== null && problem(`The group on ${peerName(peer)} ${fault}`, peer),
+		fault === null && differs_at !== null && warning(`differs after command ${differs_at}. ${advice}`),
+		recomputed !== null &&
+			warning(`commands ${recomputed.join(" to ")} were computed anew. Their results may not be the acknowledged ones.`),
 	];
 }
 

@@ -5,7 +5,8 @@ import { UNKNOWN, age, bytesRate, integer, largest, latency, nameOf, rate, short
 import { search } from "./route.js";
 import { peerName, rolesOf, store } from "./store.js";
 import {
-	errorsOf, eventList, groupLeader, groupState, groupVersion, link, nothing, paged, peerBadges, sparkline, table, tolerance,
+	errorsOf, eventList, groupLeader, groupState, groupVersion, link, nothing, paged, peerBadges, sparkline, stateName,
+	table, tolerance,
 } from "./widgets.js";
 
 /** @import { Column } from "./widgets.js" */
@@ -74,7 +75,7 @@ export function streamsView() {
  * @param {Group[]} all
  */
 function groupList(subjects, title, all) {
-	const groups = search(all, (group) => [group.id, nameOf(group), group.kind, group.status]);
+	const groups = search(all, (group) => [group.id, nameOf(group), group.kind, group.status, stateName(group)]);
 	return list(subjects, groups, [
 		{ title, style: "wide", cell: (group) => link("group", group.id, nameOf(group)) },
 		{ title: "Kind", style: "minor muted", cell: (group) => group.kind },

@@ -16,11 +16,13 @@ import { compareText, nameOf, shortId } from "./format.js";
  * @typedef {{agreed: Version, others: Record<string, Version>, holds: {peer: string, text: string}[]}} Upgrade
  * @typedef {{name: string, len: number, subscribers: number, lags: [string, number][]}} Outbox
  * @typedef {{client_requests: number, keys: number, timers: [string, string | null][], outboxes: Outbox[]}} Services
+ * @typedef {{build: string, is_confirmed: boolean, is_other_build: boolean, differs_at: number | null,
+ *   loads: number, recomputed: [number, number] | null, is_closed: boolean, problem: string | null}} Results
  * @typedef {{id: string, name: string | null, kind: string, is_collection: boolean,
  *   leader: string | null, term: number, committed: number, is_online: boolean,
  *   members: Member[], reported_by: string | null, status: string,
  *   tolerated_failures: number | null, reasons: Record<string, string>, upgrade: Upgrade | null,
- *   services: Services | null}} Group
+ *   services: Services | null, results: Record<string, Results>}} Group
  * @typedef {{peer: string, returned: number | null, failed: number}} HandlerErrors
  * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[],
  *   errors: HandlerErrors[]}} RemoteFunction

@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { counted, integer, largest, nameOf, rate, sum } from "./format.js";
 import { isSelected, route } from "./route.js";
 import { comparePeers, peerName, rolesOf, store } from "./store.js";
-import { groupState, link, selects } from "./widgets.js";
+import { groupState, link, selects, stateName } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Kind } from "./route.js" */
@@ -108,7 +108,7 @@ export function streamTile(stream) {
 export function groupTile(group) {
 	const lag = largest(group.members.map((member) => member.lag));
 	return tile("group", group, {
-		figure: group.status === "online" ? group.kind : groupState(group),
+		figure: stateName(group) === "online" ? group.kind : groupState(group),
 		from: group.leader ? [group.leader] : [],
 		fromStyle: "leader",
 		to: group.members.map(({ peer }) => peer).filter((peer) => peer !== group.leader),

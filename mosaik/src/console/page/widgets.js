@@ -101,16 +101,29 @@ export function peerBadges(peer) {
 }
 
 /**
- * Returns true if a group accepts no commands, or has failed on a node.
+ * Returns true if a group accepts no commands, has failed on a node, or has a fault in its results.
  * @param {Group} group
  */
-export function isDown({ status }) {
-	return status === "offline" || status === "failed";
+export function isDown({ status, results }) {
+	return status === "offline" || status === "failed" || Object.values(results).some(({ problem }) => problem !== null);
+}
+
+/**
+ * Returns a group's status, or a word for its results if they need attention.
+ * @param {Group} group
+ */
+export function stateName(group) {
+	const results = Object.values(group.results);
+	if (group.status === "offline" && results.some(({ is_closed }) => is_closed)) return "closed";
+	if (group.status !== "online") return group.status;
+	if (isDown(group)) return "fault";
+	return results.some(({ differs_at }) => differs_at !== null) ? "differs" : "online";
 }
 
 /** @param {Group} group */
 export function groupState(group) {
-	return badge(group.status, group.status === "online" ? "good" : isDown(group) ? "bad" : "");
+	const name = stateName(group);
+	return badge(name, isDown(group) ? "bad" : name === "online" ? "good" : name === "differs" ? "warning" : "");
 }
 
 /**

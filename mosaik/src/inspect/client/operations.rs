@@ -61,6 +61,21 @@ impl Inspector {
         self.operate(member, self.operation(member, group, key, GroupOperation::Upgrade)).await
     }
 
+    /// Has the leader of a closed group [accept its results](crate::Group::accept_results).
+    /// **They replace the acknowledged ones.**
+    ///
+    /// # Errors
+    /// As [`Inspector::recover`].
+    pub async fn accept_results(
+        &self,
+        leader: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+    ) -> Result<()> {
+        let request = self.operation(leader, group, key, GroupOperation::AcceptResults);
+        self.operate(leader, request).await
+    }
+
     /// Writes a member's [backup](crate::Group::backup), and returns the index of its last command.
     /// With [`Consistency::Weak`] it is a [local one](crate::Group::backup_local). The writer is
     /// flushed, and gets nothing if the request is refused.

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::{UpgradeOverview, by_name};
 use crate::{
     discovery::Catalog,
-    groups::majority::majority,
+    groups::{ResultsReport, majority::majority},
     id::{GroupId, PeerId},
     inspect::{MemberReport, ServicesReport, Survey},
 };
@@ -37,8 +37,8 @@ pub struct GroupOverview {
     pub is_online: bool,
     /// Its members and the nodes that want to join, the leader first.
     pub members: Vec<MemberOverview>,
-    /// The member whose report this is: the one to read a collection from. If it is `None`, only
-    /// the id and the announcing nodes are known.
+    /// The member whose report this is. If it is `None`, only the id and the announcing nodes are
+    /// known.
     pub reported_by: Option<PeerId>,
     /// Its condition in one word.
     pub status: GroupStatus,
@@ -52,6 +52,31 @@ pub struct GroupOverview {
     pub upgrade: Option<UpgradeOverview>,
     /// Its services; `None` if none is in use.
     pub services: Option<ServicesReport>,
+    /// The build and the results of each member that [reports them](MemberReport::results).
+    pub results: BTreeMap<PeerId, ResultsReport>,
+}
+
+impl GroupOverview {
+    /// Returns true if its leader takes no commands because no member has the acknowledged state.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.leader.and_then(|leader| self.results.get(&leader)).is_some_and(|it| it.is_closed)
+    }
+
+    /// Returns true if a member reports that it does not answer from its own state.
+    #[must_use]
+    pub fn is_unconfirmed(&self, member: &PeerId) -> bool {
+        self.results.get(member).is_some_and(|it| !it.is_confirmed)
+    }
+
+    /// Returns the member to read a collection from: [`Self::reported_by`], unless that one is
+    /// unconfirmed and a confirmed one is online.
+    #[must_use]
+    pub fn member_to_read(&self) -> Option<PeerId> {
+        let online = self.members.iter().filter(|it| it.status == MemberStatus::Online);
+        let mut candidates = self.reported_by.into_iter().chain(online.map(|it| it.peer));
+        candidates.find(|peer| !self.is_unconfirmed(peer)).or(self.reported_by)
+    }
 }
 
 /// The condition of a group.
@@ -294,6 +319,7 @@ impl<'a> GroupReports<'a> {
             _ if is_online => GroupStatus::Online,
             _ => GroupStatus::Offline,
         };
+        let results = |peer: &PeerId| Some((*peer, self.report(peer)?.results.clone()?));
         let mut reports = self.announcers.values().flatten();
         GroupOverview {
             id,
@@ -310,6 +336,7 @@ impl<'a> GroupReports<'a> {
             tolerated_failures: best.filter(|_| is_online).map(|it| tolerated(it, &members)),
             upgrade: self.upgrade(&members),
             services: best.and_then(|it| it.services.clone()),
+            results: self.announcers.keys().filter_map(results).collect(),
             members,
             reasons,
         }

@@ -1,4 +1,4 @@
-//! The responses to an operator's recovery, upgrade, backup, restore or write.
+//! The responses to an operator's recovery, upgrade, acceptance of results, backup, restore or write.
 
 use std::{fmt::Display, sync::Arc, time::Duration};
 
@@ -36,7 +36,10 @@ pub(super) fn start(
     operation: GroupOperation,
     upload: Option<DuplexStream>,
 ) -> Result<Feed, InspectRefusal> {
-    let has_values = !matches!(operation, GroupOperation::Recover | GroupOperation::Upgrade);
+    let has_values = !matches!(
+        operation,
+        GroupOperation::Recover | GroupOperation::Upgrade | GroupOperation::AcceptResults
+    );
     if member.config().zone.is_some() && has_values {
         return Err(InspectRefusal::InTrustZone);
     }
@@ -48,6 +51,9 @@ pub(super) fn start(
     let (request, work) = match (operation, upload) {
         (GroupOperation::Recover, _) => ("a recovery", operate(member, Operation::Recover).boxed()),
         (GroupOperation::Upgrade, _) => ("the switch", operate(member, Operation::Upgrade).boxed()),
+        (GroupOperation::AcceptResults, _) => {
+            ("that the new results are accepted", operate(member, Operation::AcceptResults).boxed())
+        }
         (GroupOperation::Backup { is_local }, _) => ("a backup", backup(member, is_local).boxed()),
         // The restore checks this too, but only after the upload.
         (GroupOperation::Restore, _) if !member.origin().is_new() => {

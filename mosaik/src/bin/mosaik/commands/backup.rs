@@ -137,9 +137,16 @@ impl<'a> BackupRun<'a> {
         let saving = async {
             let member = select::operated_member(self.observer, &self.survey, group, self.node)?;
             ensure!(
+                !group.is_closed() || consistency == Consistency::Weak,
+                "it is closed; --local saves a member's copy, which has the new results"
+            );
+            ensure!(
                 group.is_online || consistency == Consistency::Weak,
                 "it has no quorum; --local saves a member's copy, which may lack the last writes"
             );
+            if consistency == Consistency::Weak && group.is_unconfirmed(&member) {
+                self.out.note(format_args!("this copy of {name} is unconfirmed, and may differ"));
+            }
             let progress = ProgressLine::new(&name, None, self.out);
             let write = async |writer: &mut (dyn AsyncWrite + Unpin)| {
                 let backup = async |key| {

@@ -129,6 +129,10 @@ fn parts(observer: &Observer, peer: PeerId, report: &NodeReport, out: &Output) -
             detail("own", &list(upgrade.others.values()), out)?;
             detail("held back", &observer.holds(&upgrade.holds), out)?;
         }
+        if let Some(results) = &it.results {
+            detail("build", if it.fields.is_empty() { &results.build } else { "" }, out)?;
+            detail("results", &groups::remarks_on_results(results, it.is_online).join("; "), out)?;
+        }
         detail(
             "disk",
             if it.has_storage_failed { "has failed; see the node's log" } else { "" },

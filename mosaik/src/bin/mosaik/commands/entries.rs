@@ -24,7 +24,7 @@ use crate::{
 /// The pause before a watch that has ended goes to another member.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Opens the copy of the leader, or else of the most advanced member, and returns its entries.
+/// Opens the copy of a confirmed member, the leader if possible, and returns its entries.
 async fn open(
     observer: &Observer,
     overview: &Overview,
@@ -33,7 +33,7 @@ async fn open(
     out: &Output,
 ) -> anyhow::Result<(CollectionView, VersionedEntries)> {
     let group = select::collection(overview, &args.collection.name)?;
-    let member = group.reported_by.context("no member has responded")?;
+    let member = group.member_to_read().context("no member has responded")?;
     if !group.is_online
         && group.members.iter().any(|it| it.peer == member && it.status != MemberStatus::Failed)
     {

@@ -1,10 +1,11 @@
-//! `groups`, and its commands `step-down`, `evict` and `recover`.
+//! `groups`, and its commands `step-down`, `evict`, `recover` and `accept`.
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
+    groups::ResultsReport,
     inspect::{
         GroupOverview, GroupStatus, Inspector, MemberOverview, MemberRole, MemberStatus,
         UpgradeOverview,
@@ -24,7 +25,7 @@ use crate::{
 };
 
 /// The heading of [`member_cells`].
-pub const MEMBER_HEADING: [&str; 4] = ["member", "role", "lag", "status"];
+pub const MEMBER_HEADING: [&str; 5] = ["member", "role", "lag", "build", "status"];
 
 pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
     let groups = observer.overview_with_notes(&observer.survey().await, out).groups;
@@ -81,18 +82,37 @@ pub fn member_cells(
     observer: &Observer,
     group: &GroupOverview,
     member: &MemberOverview,
-) -> [Styled; 4] {
+) -> [Styled; 5] {
     let role = if member.role == MemberRole::Leader { Tone::Bold } else { Tone::Plain };
     let lag = member.lag.map_or("-".to_owned(), |lag| lag.to_string());
+    let results = group.results.get(&member.peer);
+    let build = results.filter(|_| !group.is_collection).map_or("", |it| &it.build);
     let tone = match member.status {
+        _ if results.is_some_and(|it| it.problem.is_some()) => Tone::Bad,
+        MemberStatus::Online if group.is_unconfirmed(&member.peer) => Tone::Warning,
         MemberStatus::Online => Tone::Plain,
         MemberStatus::Offline | MemberStatus::Unknown => Tone::Warning,
         _ => Tone::Bad,
     };
     let reason = group.reasons.get(&member.peer).map(|it| format!(": {it}")).unwrap_or_default();
     let upgrade = group.upgrade.as_ref().map(|it| part_in_upgrade(it, member.peer));
-    let status = tone.of(format_args!("{}{reason}{}", member.status, upgrade.unwrap_or_default()));
-    [observer.title(&member.peer).into(), role.of(member.role), lag.into(), status]
+    let mut status = vec![format!("{}{reason}{}", member.status, upgrade.unwrap_or_default())];
+    let is_online = member.status == MemberStatus::Online;
+    status.extend(results.into_iter().flat_map(|it| remarks_on_results(it, is_online)));
+    let status = tone.of(status.join("; "));
+    [observer.title(&member.peer).into(), role.of(member.role), lag.into(), build.into(), status]
+}
+
+/// Returns all that is unusual about a member's results.
+pub fn remarks_on_results(results: &ResultsReport, is_online: bool) -> Vec<String> {
+    let remarks = [
+        (is_online && !results.is_confirmed).then(|| "unconfirmed".into()),
+        results.differs_at.map(|index| format!("differs after command {index}")),
+        (results.loads > 0).then(|| format!("loads of the leader's state: {}", results.loads)),
+        results.recomputed.map(|(first, last)| format!("commands {first} to {last} computed anew")),
+        results.problem.as_ref().map(|_| "has a problem: see `mosaik doctor`".into()),
+    ];
+    remarks.into_iter().flatten().collect()
 }
 
 /// Returns the end of a member's status: its version if that is not the agreed one, and its holds.
@@ -105,8 +125,9 @@ fn part_in_upgrade(upgrade: &UpgradeOverview, member: PeerId) -> String {
 }
 
 pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> anyhow::Result<()> {
-    use GroupCommand::{Evict, Recover, StepDown, Upgrade};
-    let (StepDown(args) | Evict { group: args, .. } | Recover(args) | Upgrade(args)) = &change;
+    use GroupCommand::{Accept, Evict, Recover, StepDown, Upgrade};
+    let (StepDown(args) | Evict { group: args, .. } | Recover(args) | Upgrade(args) | Accept(args)) =
+        &change;
     let (keys, survey) = (GroupKeys::read(&args.keys, out)?, observer.survey().await);
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::group(&overview, &args.group)?;
@@ -132,6 +153,7 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             (json!({ "group": group.id, "evicted": peer }), text)
         }
         Recover(_) => {
+            ensure!(!group.is_closed(), "{name} has a quorum, and is closed; see `mosaik doctor`");
             // A majority that is only slow to reach must not be taken for dead.
             let patient = observer.overview(&observer.survey_patiently().await);
             let is_online = patient.groups.iter().any(|it| it.id == group.id && it.is_online);
@@ -146,6 +168,26 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             (json!({ "group": group.id, "member": member }), text)
         }
         Upgrade(_) => upgrade::run(observer, &survey, group, &keys, out).await?,
+        Accept(_) => {
+            let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
+            let title = observer.title(&leader);
+            ensure!(
+                select::report(&survey, &leader, group).is_some(),
+                "{title} leads {name}, and has not reported"
+            );
+            ensure!(group.is_closed(), "{name} is not closed, and has no results to accept");
+            out.confirm(format_args!(
+                "{name} goes on with the results of {title}, which replace acknowledged ones. To \
+                keep those, run the previous program instead, and give it time to stop"
+            ))
+            .await?;
+            let accept =
+                async |key| inspector.accept_results(leader, group.id, &GroupKey::new(key)).await;
+            let done = keys.try_each(group, accept).await;
+            done.with_context(|| format!("{name} has not opened"))?;
+            let text = format!("{name} is open, with the results of {title}");
+            (json!({ "group": group.id, "leader": leader }), text)
+        }
     };
     Ok(out.either(&value, || out.line(text))?)
 }

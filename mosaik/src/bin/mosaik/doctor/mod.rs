@@ -2,6 +2,7 @@
 
 mod machine;
 mod peers;
+mod results;
 mod settings;
 mod types;
 

@@ -12,7 +12,7 @@ use mosaik::{
     primitives::ShortFmtExt,
 };
 
-use super::{Finding, types};
+use super::{Finding, results, types};
 use crate::{
     observer::{Observer, is_command},
     select,
@@ -219,7 +219,7 @@ impl SettingsCheck<'_> {
         findings
     }
 
-    /// Reports a group that has failed, refuses a member, or has no quorum.
+    /// Reports a group that has failed, refuses a member, has no quorum, or whose results differ.
     fn group(&self, group: &GroupOverview) -> Vec<Finding> {
         const CHECK: &str = "groups";
         let (name, mut findings) = (select::name(&group.id, &group.name), Vec::new());
@@ -256,12 +256,17 @@ impl SettingsCheck<'_> {
                 text,
                 "start them; a dead node leaves the catalog after 5 min",
             ));
-        } else if group.reported_by.is_some() && !group.is_online && !has_failed {
+        } else if group.reported_by.is_some()
+            && !group.is_online
+            && !has_failed
+            && !group.is_closed()
+        {
             let text = format!("{name} accepts no commands; its nodes are {all}");
             let advice = "start enough members for a quorum; if they are gone for good, use \
                 `mosaik groups recover`";
             findings.push(Finding::problem(CHECK, text, advice));
         }
+        findings.extend(results::check(self.observer, group));
         findings
     }
 

@@ -1,0 +1,58 @@
+//! Finds members whose results differ from their group's.
+
+use std::collections::BTreeMap;
+
+use mosaik::{PeerId, groups::ResultsReport, inspect::GroupOverview};
+
+use super::{Finding, Severity};
+use crate::{observer::Observer, select};
+
+const CHECK: &str = "results";
+
+/// Returns a problem only for a fault that a member reports: a rollout waits for `status` to succeed.
+pub fn check(observer: &Observer, group: &GroupOverview) -> Vec<Finding> {
+    let name = select::name(&group.id, &group.name);
+    let mut findings = Vec::new();
+    for (problem, peers) in members_by(group, |it| it.problem.as_ref()) {
+        // The member's text includes the remedy.
+        let text = format!("{name} on {} {problem}", observer.titles(&peers));
+        findings.push(Finding { status: Severity::Problem, ..Finding::ok(CHECK, text) });
+    }
+    for ((first, last), peers) in members_by(group, |it| it.recomputed) {
+        let peers = observer.titles(&peers);
+        let text = format!("{name} on {peers}: commands {first} to {last} were computed anew");
+        let advice = "their results may not be the acknowledged ones; check what depends on them";
+        findings.push(Finding::warning(CHECK, text, advice));
+    }
+    let differing = members_by(group, |it| {
+        let index = it.differs_at.filter(|_| it.problem.is_none())?;
+        Some((index, it.is_other_build.then_some(&it.build)))
+    });
+    for ((index, other_build), peers) in differing {
+        let text = format!("{name} differs on {} after command {index}", observer.titles(&peers));
+        findings.push(match other_build {
+            Some(build) => Finding::warning(
+                CHECK,
+                format_args!("{text}, with another build ({build}); the leader's results count"),
+                "expected during a rollout: finish it or roll back. Programs that share a group \
+                for good name one --build-id",
+            ),
+            None => Finding::warning(CHECK, text, "wait until it has loaded the leader's state"),
+        });
+    }
+    findings
+}
+
+/// Groups the members by a value of their reports, and leaves out those without it.
+fn members_by<'a, K: Ord>(
+    group: &'a GroupOverview,
+    value: impl Fn(&'a ResultsReport) -> Option<K>,
+) -> BTreeMap<K, Vec<PeerId>> {
+    let mut members = BTreeMap::<K, Vec<PeerId>>::new();
+    for (peer, results) in &group.results {
+        if let Some(value) = value(results) {
+            members.entry(value).or_default().push(*peer);
+        }
+    }
+    members
+}
