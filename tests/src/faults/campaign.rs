@@ -37,7 +37,7 @@ pub async fn execute(options: &FaultOptions) -> Result<ExitCode> {
         return Ok(u8::from(!verdict.has_passed()).into());
     }
     options.validate()?;
-    if (!options.is_rollout() || options.rollout.faults.is_some())
+    if (!options.is_rollout() || options.rollout.has_partitions())
         && let Some(reason) = namespaces::refusal()
     {
         let needs = "the fault harness needs user and network namespaces, util-linux and iproute2";
@@ -124,7 +124,7 @@ async fn run(options: &FaultOptions, seed: u64) -> Result<FaultRunVerdict> {
     let dir = TempDir::with_prefix_in(format!("seed-{seed}-"), &options.dir)?;
     let verdict = if let Some(plan) = options.rollout_plan(seed, dir.path()) {
         let (limit, has_faults, role) = (plan.limit(), plan.has_faults, HarnessRole::Rollout(plan));
-        match has_faults {
+        match has_faults && options.rollout.has_partitions() {
             true => launch(&role, 0, limit).await,
             false => await_verdict(Command::new(OWN_PROGRAM), &role, limit).await,
         }
@@ -166,17 +166,17 @@ fn print_recoveries(verdicts: &BTreeMap<u64, FaultRunVerdict>) {
     print_times("from healing to one group", times().flat_map(|it| &it.healed_us));
 }
 
-/// Prints the longest times of rollouts, with and without busy cores or faults.
+/// Prints the longest times of rollouts, with and without disturbances.
 fn print_rollouts(options: &FaultOptions, verdicts: &BTreeMap<u64, FaultRunVerdict>) {
     for (is_disturbed, kind) in [(false, "without"), (true, "with")] {
         let is_counted = |seed| {
             let plan = options.rollout_plan(seed, &options.dir);
-            plan.is_some_and(|it| (it.is_busy || it.has_faults) == is_disturbed)
+            plan.is_some_and(|it| (it.is_busy || it.has_faults || it.has_outage()) == is_disturbed)
         };
         let runs = verdicts.values().filter(|it| is_counted(it.seed));
         let times = Vec::from_iter(runs.filter_map(|it| it.rollout));
         if let Some(longest) = times.iter().copied().reduce(RolloutTimes::max) {
-            println!("{} runs {kind} busy cores or faults: {longest}", times.len());
+            println!("{} runs {kind} busy cores, faults or an outage: {longest}", times.len());
         }
     }
 }

@@ -30,6 +30,7 @@ use anyhow::Result;
 use clap::Parser;
 
 pub(crate) use self::options::name;
+pub use self::rollout::{ShopBuild, serve_shop};
 use self::{options::FaultOptions, protocol::HarnessRole};
 
 /// Runs the role that the parent process has given this one, or else the command line's campaign.

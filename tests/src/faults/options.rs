@@ -19,7 +19,7 @@ use super::{
     model::WorkloadKind,
     plan::FaultScenario,
     protocol::{FaultRunSpec, RunWorkload},
-    rollout::{RolloutOptions, RolloutPlan},
+    rollout::{RolloutOptions, RolloutPlan, ShopBuild},
 };
 
 /// Runs a group in real processes under seeded faults, and checks its history.
@@ -78,8 +78,8 @@ pub struct ElasticOptions {
     /// Run only this scenario [default: two, by seed]
     #[arg(long, value_parser = ScenarioChoice::parser())]
     pub scenario: Option<ScenarioChoice>,
-    /// The number of members [default: 2, 3 or 5, by seed; 3 or 5 in a rollout]
-    #[arg(long, value_parser = value_parser!(u8).range(2..=64))]
+    /// The number of members [default: 2, 3 or 5, by seed; 3 or 5 in a rollout, or also 1]
+    #[arg(long, value_parser = value_parser!(u8).range(1..=64))]
     pub nodes: Option<u8>,
     /// The timing of consensus and connections [default: fast]
     #[arg(long)]
@@ -123,12 +123,17 @@ impl ElasticOptions {
 
 impl FaultOptions {
     pub fn validate(&self) -> Result<()> {
+        if let Some(bug) = self.inject {
+            let is_seen = !bug.is_of_results() || self.rollout.changes_behaviour();
+            ensure!(is_seen, "`--inject {}` needs `--change behaviour`", name(bug));
+        }
         if self.is_rollout() {
             return self.validate_rollout();
         }
         if let Some((option, _)) = self.rollout.given().next() {
             bail!("`--{option}` needs `--scenario rollout`");
         }
+        ensure!(self.elastic.nodes != Some(1), "`--nodes 1` needs `--change behaviour`");
         let is_elastic = self.quorum() == QuorumKind::Elastic;
         if let Some((option, _)) = self.elastic.given().next() {
             ensure!(is_elastic, "`--{option}` needs `--quorum elastic`");
@@ -162,6 +167,9 @@ impl FaultOptions {
         if let Some((option, _)) = self.deciding().find(|(option, _)| others.contains(option)) {
             bail!("`--scenario rollout` takes no `--{option}`");
         }
+        if self.rollout.changes_behaviour() {
+            return self.validate_behaviour();
+        }
         if let Some(bug) = self.inject {
             ensure!(bug.is_of_upgrades(), "`--scenario rollout` takes no `--inject {}`", name(bug));
             ensure!(self.rollout.change.is_some(), "`--inject {}` needs `--change`", name(bug));
@@ -170,6 +178,23 @@ impl FaultOptions {
         ensure!((3..=5).contains(&nodes), "`--scenario rollout` takes 3 to 5 nodes");
         if let Some(program) = &self.rollout.from {
             ensure!(program.is_file(), "`--from`: there is no program {}", program.display());
+        }
+        Ok(())
+    }
+
+    fn validate_behaviour(&self) -> Result<()> {
+        if let Some(bug) = self.inject {
+            ensure!(bug.is_of_results(), "`--change behaviour` takes no `--inject {}`", name(bug));
+        }
+        ensure!(self.quorum() == QuorumKind::Strict, "`--change behaviour` needs a strict quorum");
+        let nodes = self.elastic.nodes.unwrap_or(3);
+        ensure!([1, 3, 5].contains(&nodes), "`--change behaviour` takes 1, 3 or 5 nodes");
+        for program in [ShopBuild::Old.program()?, ShopBuild::New.program()?] {
+            ensure!(
+                program.is_file(),
+                "there is no program {}; build with `--bin 'shop-*'`",
+                program.display()
+            );
         }
         Ok(())
     }
@@ -239,7 +264,7 @@ impl FaultOptions {
     }
 }
 
-fn in_turn<T: Clone>(all: &[T], seed: u64) -> T {
+pub fn in_turn<T: Clone>(all: &[T], seed: u64) -> T {
     all[(seed % all.len() as u64) as usize].clone()
 }
 
@@ -277,11 +302,18 @@ pub enum InjectedBug {
     ItemSkipped,
     PeriodRepeated,
     TokenReused,
+    SkipsStopSnapshot,
+    AnswersUnconfirmed,
+    SkipsComparison,
 }
 
 impl InjectedBug {
     fn is_of_upgrades(self) -> bool {
         DeliberateFault::OF_UPGRADES.contains(&self.fault())
+    }
+
+    fn is_of_results(self) -> bool {
+        DeliberateFault::OF_RESULTS.contains(&self.fault())
     }
 
     const fn is_of_services(self) -> bool {
@@ -314,6 +346,9 @@ impl InjectedBug {
             Self::ItemSkipped => DeliberateFault::SkipsItems,
             Self::PeriodRepeated => DeliberateFault::RepeatsPeriods,
             Self::TokenReused => DeliberateFault::ReusesTokens,
+            Self::SkipsStopSnapshot => DeliberateFault::SkipsStopSnapshot,
+            Self::AnswersUnconfirmed => DeliberateFault::AnswersUnconfirmed,
+            Self::SkipsComparison => DeliberateFault::SkipsComparison,
         }
     }
 }

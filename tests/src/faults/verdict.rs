@@ -20,6 +20,9 @@ pub struct FaultRunVerdict {
     pub times: RecoveryTimes,
     #[serde(default)]
     pub rollout: Option<RolloutTimes>,
+    /// The summary of a rollout that changes behaviour.
+    #[serde(default)]
+    pub results: Option<String>,
     pub seconds: f64,
     pub violations: Vec<String>,
     /// The reasons why the run shows neither a violation nor the absence of one.
@@ -67,6 +70,7 @@ impl FaultRunVerdict {
 impl fmt::Display for FaultRunVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} operations, ", self.operations)?;
+        self.results.iter().try_for_each(|results| write!(f, "{results}, "))?;
         match (self.replays, self.rollout) {
             (Some(replays), _) => write!(f, "{replays} | "),
             (_, Some(times)) => write!(f, "{times} | "),

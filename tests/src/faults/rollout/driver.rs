@@ -1,5 +1,7 @@
 //! One rollout: stops a node, starts it, waits for `/readyz`, and goes on to the next.
 
+mod behaviour;
+
 use std::{
     collections::BTreeSet,
     hint,
@@ -11,6 +13,7 @@ use std::{
 use anyhow::{Result, anyhow, bail};
 
 use super::{
+    behaviour::shop::ShopBuild,
     checker::{ClientWait, RolloutTimes},
     node::{ClientTarget, Exchange, NodeRequest, ReplicaState, now},
     partitions,
@@ -25,6 +28,8 @@ use crate::{
 
 /// The longest wait of a client in a run that passes.
 const WAIT_LIMIT: Duration = secs(1);
+/// The largest state, in megabytes, whose handover to another build must keep to [`WAIT_LIMIT`].
+const HANDOVER_MEGABYTES: u64 = 10;
 /// The longest time for one step, plus a quarter of a second for each megabyte of the state.
 const STEP_LIMIT: Duration = secs(30);
 /// The time in which a checkpoint follows a write.
@@ -71,6 +76,9 @@ struct RolloutDriver<'a> {
 impl<'a> RolloutDriver<'a> {
     fn execute(&mut self) -> Result<()> {
         let plan = self.plan;
+        if let Some(behaviour) = &plan.behaviour {
+            return self.change_behaviour(behaviour);
+        }
         if plan.has_faults {
             partitions::prepare()?;
         }
@@ -115,7 +123,7 @@ impl<'a> RolloutDriver<'a> {
     fn require_guests(&mut self, delay: Duration) -> Result<()> {
         let since = now() + delay;
         self.guests().try_for_each(|guest| {
-            self.require(None, |Self { processes, .. }| {
+            self.require(|Self { processes, .. }| {
                 let has_served = processes.checker.has_served(processes.number(guest), since);
                 Ok(progress(has_served, || format!("node {guest} cannot write as a client")))
             })?;
@@ -127,6 +135,7 @@ impl<'a> RolloutDriver<'a> {
         match (self.plan.change, &self.plan.from) {
             (Some(change), _) => ServiceBuild::Versioned(is_new.then_some(change)),
             (None, Some(program)) if !is_new => ServiceBuild::Released(program),
+            _ if self.plan.behaviour.is_some() => ServiceBuild::Shop(ShopBuild::new(is_new)),
             _ => ServiceBuild::Today,
         }
     }
@@ -173,7 +182,7 @@ impl<'a> RolloutDriver<'a> {
         let (started, start) = (now(), Instant::now());
         self.processes.start(node, build)?;
         if let Some(StepFault::Isolate(_, span)) = fault {
-            self.require(None, |_| Ok(progress(cut.elapsed() > span, String::new)))?;
+            self.require(|_| Ok(progress(cut.elapsed() > span, String::new)))?;
             self.processes.note("the network heals")?;
             partitions::heal()?;
         }
@@ -211,7 +220,7 @@ impl<'a> RolloutDriver<'a> {
     fn start_migrated_clients(&mut self, last: usize) -> Result<()> {
         if !self.plan.has_faults {
             let all = self.plan.order.len().min(5);
-            self.require(None, |driver| {
+            self.require(|driver| {
                 let ReplicaState { is_upgraded, voters, .. } = driver.state(last)?;
                 Ok(progress(is_upgraded || voters >= all, || format!("{voters} nodes vote")))
             })?;
@@ -226,7 +235,7 @@ impl<'a> RolloutDriver<'a> {
         if self.state(node)?.is_upgraded {
             self.violation("the group has switched, although it is held by hand".into());
         }
-        self.require(None, |driver| {
+        self.require(|driver| {
             driver.processes.request(node, NodeRequest::Upgrade)?;
             Ok(progress(driver.state(node)?.is_upgraded, || "the switch is refused".into()))
         })
@@ -246,19 +255,24 @@ impl<'a> RolloutDriver<'a> {
         if self.unchecked.is_some_and(|(unchecked, _)| unchecked == node) {
             self.check_state_at_readiness()?;
         }
-        let stop = Instant::now();
-        self.processes.terminate(node)?;
-        self.require(Some(node), |driver| {
-            let has_ended = driver.processes.number(node) == 0;
-            Ok(progress(has_ended, || format!("node {node} does not end after SIGTERM")))
-        })?;
-        self.times.stop = self.times.stop.max(stop.elapsed());
+        self.stop_members(&[node])?;
         self.check_others_are_ready(node);
         self.check_state_at_readiness()
     }
 
+    fn stop_members(&mut self, nodes: &[usize]) -> Result<()> {
+        let stop = Instant::now();
+        nodes.iter().try_for_each(|node| self.processes.terminate(*node))?;
+        self.require(|driver| {
+            let have_ended = nodes.iter().all(|node| driver.processes.number(*node) == 0);
+            Ok(progress(have_ended, || format!("nodes {nodes:?} do not end after SIGTERM")))
+        })?;
+        self.times.stop = self.times.stop.max(stop.elapsed());
+        Ok(())
+    }
+
     fn await_ready(&mut self, node: usize, build: ServiceBuild<'_>) -> Result<()> {
-        self.require(None, |driver| {
+        self.require(|driver| {
             if let ServiceBuild::Released(_) = build {
                 // The `/readyz` of 6512ee7 says only that the socket is bound.
                 let (voters, all) = (driver.state(node)?.voters, driver.plan.order.len().min(5));
@@ -293,7 +307,7 @@ impl<'a> RolloutDriver<'a> {
         let hold = secs(if self.plan.quorum == QuorumKind::Elastic { 17 } else { 3 });
         let (start, [group, part], mut was_ready) =
             (Instant::now(), ["tests.versioned", "is_marked"], false);
-        self.require(None, |driver| {
+        self.require(|driver| {
             let Err(reason) = probe(node) else {
                 was_ready = true;
                 return Ok(Ok(()));
@@ -322,7 +336,7 @@ impl<'a> RolloutDriver<'a> {
         let pairs = others.filter(|other| *other != own).flat_map(|it| [(own, it), (it, own)]);
         let kinds = [Exchange::Items, Exchange::Response, Exchange::Report];
         let all = Vec::from_iter(pairs.flat_map(|(to, from)| kinds.map(|what| (to, what, from))));
-        self.require(None, |driver| {
+        self.require(|driver| {
             let lacking = all.iter().find(|it| !driver.processes.checker.exchanges.contains(it));
             Ok(lacking.map_or(Ok(()), |(to, what, from)| {
                 Err(format!("process {to} gets no {what:?} from process {from}"))
@@ -335,7 +349,7 @@ impl<'a> RolloutDriver<'a> {
         self.check_state_at_readiness()?;
         let order = &self.plan.order;
         for node in order.iter().filter(|_| self.plan.change.is_some()) {
-            self.require(None, |driver| {
+            self.require(|driver| {
                 let is_upgraded = driver.state(*node)?.is_upgraded;
                 Ok(progress(is_upgraded, || format!("node {node} does not work in its own types")))
             })?;
@@ -361,7 +375,7 @@ impl<'a> RolloutDriver<'a> {
     /// Waits until each node but `except` has acknowledged new writes to the group and to the map.
     fn require_service(&mut self, except: Option<usize>) -> Result<()> {
         let since = now();
-        self.require(None, |Self { plan, processes, .. }| {
+        self.require(|Self { plan, processes, .. }| {
             let has_served = |node| processes.checker.has_served(processes.number(node), since);
             let late = plan.order.iter().find(|node| Some(**node) != except && !has_served(**node));
             let Some(node) = late else { return Ok(Ok(())) };
@@ -375,7 +389,7 @@ impl<'a> RolloutDriver<'a> {
 
     /// Waits until a node has all writes that were acknowledged before this time.
     fn require_writes(&mut self, node: usize, before: Duration) -> Result<()> {
-        self.require(None, |driver| {
+        self.require(|driver| {
             let state = driver.state(node)?;
             let missing = driver.processes.checker.missing(&state, before);
             Ok(missing.map_or(Ok(()), |missing| Err(format!("node {node} lacks {missing}"))))
@@ -384,7 +398,7 @@ impl<'a> RolloutDriver<'a> {
 
     fn until_idle(&mut self, node: usize, request: NodeRequest) -> Result<()> {
         self.processes.request(node, request)?;
-        self.require(None, |Self { processes, .. }| {
+        self.require(|Self { processes, .. }| {
             let is_idle = processes.checker.idle.remove(&processes.number(node));
             Ok(progress(is_idle, || format!("node {node} does not finish {request:?}")))
         })
@@ -397,7 +411,7 @@ impl<'a> RolloutDriver<'a> {
 
     fn reported_state(&mut self, node: usize) -> Result<ReplicaState> {
         let mut state = None;
-        self.require(None, |Self { processes, .. }| {
+        self.require(|Self { processes, .. }| {
             state = processes.checker.states.remove(&processes.number(node));
             Ok(progress(state.is_some(), || format!("node {node} does not report its state")))
         })?;
@@ -405,16 +419,15 @@ impl<'a> RolloutDriver<'a> {
     }
 
     /// Collects reports until a condition holds, and fails if the time for a step ends first.
-    fn require(
-        &mut self,
-        stopping: Option<usize>,
-        mut condition: impl FnMut(&mut Self) -> Result<Progress>,
-    ) -> Result<()> {
+    fn require(&mut self, mut condition: impl FnMut(&mut Self) -> Result<Progress>) -> Result<()> {
         let (start, limit) = (Instant::now(), scaled(STEP_LIMIT + secs(self.plan.fill.0 / 4)));
         loop {
             thread::sleep(POLL);
-            self.processes.poll(stopping)?;
-            if self.plan.inject.is_some() && !self.processes.checker.violations.is_empty() {
+            self.processes.poll()?;
+            if self.plan.inject.is_some()
+                && !(self.processes.checker.violations.is_empty()
+                    && self.changed_results().is_empty())
+            {
                 bail!("the rollout stopped");
             }
             match condition(self)? {
@@ -432,12 +445,17 @@ impl<'a> RolloutDriver<'a> {
     }
 
     fn verdict(mut self, ended: Result<()>) -> FaultRunVerdict {
+        let mut violations = self.changed_results();
         let (plan, processes) = (self.plan, &mut self.processes);
-        plan.order.iter().for_each(|node| processes.checker.stop(processes.number(*node), now()));
+        (0..plan.guests().end)
+            .for_each(|node| processes.checker.stop(processes.number(node), now()));
         let checker = &mut processes.checker;
-        let mut violations = std::mem::take(&mut checker.violations);
+        violations.append(&mut checker.violations);
         // A node of 6512ee7 cuts its calls short, and may leave without handing over.
-        let is_graceful = plan.from.is_none() && !plan.has_faults;
+        let is_graceful = plan.from.is_none()
+            && !plan.has_faults
+            && !plan.has_outage()
+            && (plan.behaviour.is_none() || plan.fill.0 <= HANDOVER_MEGABYTES);
         if let Some(ClientWait { span, began, process, target }) = checker.longest_wait {
             self.times.wait = span;
             if span > scaled(WAIT_LIMIT) && is_graceful && !plan.is_busy {
@@ -454,6 +472,7 @@ impl<'a> RolloutDriver<'a> {
         FaultRunVerdict {
             operations: checker.operations,
             rollout: Some(self.times),
+            results: plan.behaviour.as_ref().map(|_| processes.shop.summary()),
             violations,
             ..ended.map_or_else(|error| FaultRunVerdict::undecided(&error), |()| Default::default())
         }

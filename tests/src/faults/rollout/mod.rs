@@ -2,8 +2,9 @@
 //!
 //! The `driver` does what an orchestrator does, as the seed's `plan` says. Each `node` is an
 //! ordinary program with clients, and the `checker` judges their reports. The nodes run on loopback,
-//! and need a namespace only for `partitions`.
+//! and need a namespace only for `partitions`. A change of `behaviour` has its own programs.
 
+mod behaviour;
 mod checker;
 mod driver;
 mod guest;
@@ -14,6 +15,7 @@ mod processes;
 mod versioned;
 
 pub use self::{
+    behaviour::{node::serve_shop, shop::ShopBuild},
     checker::RolloutTimes,
     driver::run,
     guest::serve_guest,

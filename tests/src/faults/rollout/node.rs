@@ -34,7 +34,7 @@ use tokio::{
 const LARGE_VALUE: u64 = 50_000;
 /// The time that a call takes, so that each stop finds some in progress.
 const CALL_TIME: Duration = Duration::from_millis(200);
-const RETRY_PAUSE: Duration = Duration::from_millis(10);
+pub const RETRY_PAUSE: Duration = Duration::from_millis(10);
 const TICK: Duration = Duration::from_millis(50);
 /// The consecutive items that show a stream to work.
 const TICKS_IN_A_ROW: u64 = 5;
@@ -85,7 +85,7 @@ pub enum NodeRequest {
     /// Let the clients finish their operations, and begin no more.
     StopClients,
     ReportState,
-    /// Ask for a switch that is held by hand.
+    /// Ask for a switch that is held by hand, or accept the new results of a closed group.
     Upgrade,
 }
 
@@ -365,7 +365,7 @@ pub fn now() -> Duration {
 }
 
 /// Reports an event in one write, so that an exit cannot leave half a line.
-pub fn report(event: NodeEvent) {
+pub fn report(event: impl Serialize) {
     let line = serde_json::to_string(&(now(), event));
     if !line.is_ok_and(|line| io::stdout().write_all((line + "\n").as_bytes()).is_ok()) {
         process::exit(2);

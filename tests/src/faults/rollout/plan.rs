@@ -9,7 +9,7 @@ use clap::{
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use serde::{Deserialize, Serialize};
 
-use super::node::ClientTarget;
+use super::{behaviour::plan::BehaviourPlan, node::ClientTarget};
 use crate::{
     campaign::groups::TypeChange,
     faults::options::{FaultOptions, InjectedBug, MemberStorage, QuorumKind, name},
@@ -22,13 +22,14 @@ const REFORMING: Duration = secs(22);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "With --scenario rollout")]
 pub struct RolloutOptions {
-    /// The size of the state [default: 100 in every fifth run]
+    /// The size of the state [default: 100 in every fifth run; 0 with --change behaviour]
     #[arg(long, value_parser = clap::value_parser!(u64).range(..=1000))]
     pub megabytes: Option<u64>,
     /// Keep two cores busy beside these runs, in which clients may wait longer than 1 s
     #[arg(long, value_name = "RUNS")]
     pub busy: Option<ChosenRuns>,
-    /// Roll out a change of the group's types; `each` takes all but `required` in turn
+    /// Roll out a change of the group's types or behaviour; `each` takes all but `required` and
+    /// `behaviour` in turn
     #[arg(long, value_parser = ChangeChoice::parser(), conflicts_with = "from")]
     pub change: Option<ChangeChoice>,
     /// Kill nodes and cut them off in these runs, in which clients may wait longer than 1 s
@@ -43,12 +44,21 @@ pub struct RolloutOptions {
 }
 
 impl RolloutOptions {
+    pub fn changes_behaviour(&self) -> bool {
+        self.change == Some(ChangeChoice::Behaviour)
+    }
+
+    /// Returns true if runs with faults cut nodes off, which needs a network namespace.
+    pub fn has_partitions(&self) -> bool {
+        self.faults.is_some() && !self.changes_behaviour()
+    }
+
     /// Returns the names and values of the options that are given.
     pub fn given(&self) -> impl Iterator<Item = (&'static str, String)> {
         let all = [
             ("megabytes", self.megabytes.map(|megabytes| megabytes.to_string())),
             ("busy", self.busy.map(name)),
-            ("change", self.change.map(|it| it.0.map_or("each".into(), name))),
+            ("change", self.change.map(ChangeChoice::name)),
             ("faults", self.faults.map(name)),
             ("from", self.from.as_ref().map(|program| program.display().to_string())),
             ("guests", self.guests.map(name)),
@@ -64,15 +74,32 @@ pub enum ChosenRuns {
     Half,
 }
 
-/// A change, or `None` for each in turn.
-#[derive(Clone, Copy, Debug)]
-pub struct ChangeChoice(Option<TypeChange>);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeChoice {
+    Types(TypeChange),
+    /// Each change of types in turn.
+    Each,
+    Behaviour,
+}
 
 impl ChangeChoice {
     fn parser() -> impl TypedValueParser<Value = Self> {
         let changes = TypeChange::value_variants().iter().flat_map(ValueEnum::to_possible_value);
-        PossibleValuesParser::new(changes.chain([PossibleValue::new("each")]))
-            .map(|name| Self(TypeChange::from_str(&name, false).ok()))
+        PossibleValuesParser::new(changes.chain(["each", "behaviour"].map(PossibleValue::new))).map(
+            |name| match TypeChange::from_str(&name, false) {
+                Ok(change) => Self::Types(change),
+                Err(_) if name == "each" => Self::Each,
+                Err(_) => Self::Behaviour,
+            },
+        )
+    }
+
+    fn name(self) -> String {
+        match self {
+            Self::Types(change) => name(change),
+            Self::Each => "each".into(),
+            Self::Behaviour => "behaviour".into(),
+        }
     }
 }
 
@@ -112,6 +139,7 @@ pub struct RolloutPlan {
     pub has_guests: bool,
     pub inject: Option<InjectedBug>,
     pub change: Option<TypeChange>,
+    pub behaviour: Option<BehaviourPlan>,
     /// The program of an earlier release, which the nodes run at first.
     pub from: Option<PathBuf>,
     /// The directory for the run's history, logs and data.
@@ -124,7 +152,11 @@ impl RolloutPlan {
     pub fn new(options: &FaultOptions, seed: u64, dir: PathBuf) -> Self {
         let (mut rng, bit) = (StdRng::seed_from_u64(seed), |bit: u32| (seed >> bit & 1) as usize);
         let RolloutOptions { megabytes, busy, change, faults, ref from, guests } = options.rollout;
-        let change = change.map(|it| it.0.unwrap_or(TypeChange::in_turn(seed)));
+        let change = match change {
+            Some(ChangeChoice::Types(change)) => Some(change),
+            Some(ChangeChoice::Each) => Some(TypeChange::in_turn(seed)),
+            Some(ChangeChoice::Behaviour) | None => None,
+        };
         let megabytes = megabytes.unwrap_or(if seed.is_multiple_of(5) { 100 } else { 0 });
         // A versioned journal holds only numbers.
         let target = if rng.random_bool(0.5) || change.is_some() {
@@ -149,9 +181,13 @@ impl RolloutPlan {
             has_guests: guests.is_some_and(|runs| runs == ChosenRuns::All || bit(0) == bit(1)),
             inject: options.inject,
             change,
+            behaviour: None,
             from: from.clone(),
             dir,
         };
+        if options.rollout.changes_behaviour() {
+            return plan.with_behaviour(options, seed, &mut rng);
+        }
         let deployments = match change {
             Some(change) => change.deployments(plan.order.len(), &mut rng),
             None => plan.order.iter().map(|node| (*node, true)).collect(),
@@ -181,9 +217,9 @@ impl RolloutPlan {
             [rng.random_range(0..4)]
     }
 
-    /// Returns the two nodes that follow the members.
+    /// Returns the two nodes that follow the members, and the successor of a single one.
     pub fn guests(&self) -> Range<usize> {
-        let first = self.order.len();
+        let first = self.order.len().max(2);
         first..first + 2
     }
 
@@ -208,6 +244,9 @@ impl fmt::Display for RolloutPlan {
         }
         if let Some(change) = self.change {
             write!(f, ", change {change}")?;
+        }
+        if let Some(behaviour) = &self.behaviour {
+            write!(f, ", change {behaviour}")?;
         }
         if let back @ 1.. = self.steps.iter().filter(|it| !it.is_new).count() {
             write!(f, ", {back} of {} steps back", self.steps.len())?;

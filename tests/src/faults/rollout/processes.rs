@@ -16,6 +16,7 @@ use anyhow::{Context, Result, bail};
 use mosaik::SecretKey;
 
 use super::{
+    behaviour::{checker::ShopChecker, node::ShopEvent, shop::ShopBuild},
     checker::RolloutChecker,
     node::{NodeEvent, NodeRequest, now},
     plan::RolloutPlan,
@@ -38,15 +39,18 @@ pub enum ServiceBuild<'a> {
     Released(&'a Path),
     /// The versioned service after a change, or its first version.
     Versioned(Option<TypeChange>),
+    Shop(ShopBuild),
 }
 
 #[derive(Debug)]
 pub struct ServiceProcesses<'a> {
     pub checker: RolloutChecker,
+    pub shop: ShopChecker,
     plan: &'a RolloutPlan,
     /// The number and the process of each node that runs.
     running: Vec<Option<(u64, Process)>>,
     started: u64,
+    terminated: BTreeSet<u64>,
     abandoned: BTreeSet<u64>,
     history: BufWriter<File>,
 }
@@ -55,9 +59,11 @@ impl<'a> ServiceProcesses<'a> {
     pub fn new(plan: &'a RolloutPlan) -> Result<Self> {
         Ok(Self {
             checker: RolloutChecker::default(),
+            shop: ShopChecker::default(),
             plan,
             running: (0..plan.guests().end).map(|_| None).collect(),
             started: 0,
+            terminated: BTreeSet::new(),
             abandoned: BTreeSet::new(),
             history: BufWriter::new(File::create(plan.dir.join("history.txt"))?),
         })
@@ -78,6 +84,7 @@ impl<'a> ServiceProcesses<'a> {
         let plan = self.plan;
         let mut command = match build {
             ServiceBuild::Released(program) => child_command(program),
+            ServiceBuild::Shop(build) => child_command(build.program()?),
             _ => child_command(OWN_PROGRAM),
         };
         let role = match plan.change {
@@ -94,6 +101,11 @@ impl<'a> ServiceProcesses<'a> {
         if let ServiceBuild::Versioned(Some(change)) = build {
             command.arg(format!("--change={change}"));
         }
+        if let Some(behaviour) = &plan.behaviour {
+            command.args(behaviour.kinds.iter().map(|kind| format!("--kind={}", name(*kind))));
+            let is_member = !plan.guests().contains(&node);
+            command.args(is_member.then(|| format!("--quorum={}", plan.order.len().min(3))));
+        }
         command.args(plan.inject.map(|bug| format!("--inject={}", name(bug))));
         let home = env::current_dir()?.join(&plan.dir).join(format!("node{node}"));
         fs::create_dir_all(&home)?;
@@ -107,7 +119,7 @@ impl<'a> ServiceProcesses<'a> {
             fs::write(&key, format!("{node:02x}").repeat(32))?;
             fs::set_permissions(&key, Permissions::from_mode(0o600))?;
             command.arg("--secret-key-file").arg(key);
-            for peer in 0..plan.order.len() {
+            for peer in 0..plan.guests().start {
                 let id = SecretKey::from_bytes(&[peer as u8; 32]).public();
                 command.arg(format!("--bootstrap={id}@{}", address(peer)));
             }
@@ -127,8 +139,9 @@ impl<'a> ServiceProcesses<'a> {
 
     /// Sends SIGTERM. The node runs until [`Self::poll`] has seen its exit.
     pub fn terminate(&mut self, node: usize) -> Result<()> {
-        self.poll(None)?;
+        self.poll()?;
         self.note(&format!("node {node} gets SIGTERM"))?;
+        self.terminated.insert(self.number(node));
         self.checker.stop(self.number(node), now());
         Ok(self.running[node].iter().try_for_each(|(_, process)| process.terminate())?)
     }
@@ -138,7 +151,7 @@ impl<'a> ServiceProcesses<'a> {
         self.note(&format!("node {node} gets SIGKILL"))?;
         self.abandon(node);
         self.running[node].iter_mut().for_each(|(_, process)| process.kill());
-        self.poll(None)
+        self.poll()
     }
 
     /// Lets a node's process end with any status, and ends the waits of its clients.
@@ -147,15 +160,24 @@ impl<'a> ServiceProcesses<'a> {
         self.abandoned.insert(self.number(node));
     }
 
-    /// Collects the nodes' reports. Fails if a node has exited, unless it is abandoned, or is `stopping`
+    /// Collects the nodes' reports. Fails if a node has exited, unless it is abandoned, or is terminated
     /// and succeeds.
-    pub fn poll(&mut self, stopping: Option<usize>) -> Result<()> {
+    pub fn poll(&mut self) -> Result<()> {
         for node in 0..self.running.len() {
             let Some((number, process)) = &mut self.running[node] else { continue };
             let exit = process.end_within(Duration::ZERO)?;
             // The output ends with the process, so the limit is not waited for.
             let limit = exit.map_or(Duration::ZERO, |_| secs(15));
             while let Some(line) = process.line_within(limit) {
+                if self.plan.behaviour.is_some()
+                    && let Ok((at, event)) = serde_json::from_str(&line)
+                {
+                    if !matches!(event, ShopEvent::Contents(_)) {
+                        writeln!(self.history, "{} process {number}: {event:?}", TimeOfDay(at))?;
+                    }
+                    self.shop.add(*number, event);
+                    continue;
+                }
                 let (at, event): (Duration, _) =
                     serde_json::from_str(&line).with_context(|| format!("in `{line}`"))?;
                 if !matches!(event, NodeEvent::State(_)) {
@@ -164,8 +186,8 @@ impl<'a> ServiceProcesses<'a> {
                 self.checker.add(*number, at, event);
             }
             if let Some(status) = exit {
-                let is_expected =
-                    self.abandoned.contains(number) || stopping == Some(node) && status.success();
+                let is_expected = self.abandoned.contains(number)
+                    || self.terminated.contains(number) && status.success();
                 self.running[node] = None;
                 self.note(&format!("node {node} has ended"))?;
                 if !is_expected {
