@@ -20,6 +20,7 @@ mod macros;
 mod metrics;
 mod network;
 mod released;
+mod results;
 mod services;
 mod sim;
 mod storage;

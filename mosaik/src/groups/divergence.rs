@@ -32,7 +32,10 @@ pub(crate) async fn compare_states(nodes: &[&Groups]) -> Result<(), String> {
         })?;
     }
     sleep(EXCHANGE).await;
-    members.iter().find_map(|member| member.divergence.get().cloned()).map_or(Ok(()), Err)
+    members
+        .iter()
+        .find_map(|member| member.results().read(|it| it.findings.first.clone()))
+        .map_or(Ok(()), Err)
 }
 
 async fn log_checkpoint(members: &[&Arc<MemberState>]) {

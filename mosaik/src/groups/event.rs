@@ -248,6 +248,21 @@ pub enum GroupEvent {
         /// The index of the command after which the states were compared.
         index: Index,
     },
+    /// This member has replaced its state, which differed, with the leader's.
+    #[non_exhaustive]
+    Cured {
+        /// The index of the last command in the state that it has loaded.
+        index: Index,
+    },
+    /// These commands were [computed anew](crate::guide::upgrading), so their results may not be those
+    /// that were acknowledged. The member that decides so emits it.
+    #[non_exhaustive]
+    Recomputed {
+        /// The index of the first.
+        first: Index,
+        /// The index of the last.
+        last: Index,
+    },
 }
 
 impl fmt::Display for MembershipReason {

@@ -45,6 +45,7 @@ mod redundancy;
 mod registry;
 mod replay;
 pub(crate) mod report;
+pub(crate) mod results;
 mod slow_members;
 mod state;
 mod storage;
@@ -80,13 +81,15 @@ pub use self::{
     key::GroupKey,
     link::{ClientOf, Connect, GroupLink, WithKey},
     machine::{
-        ApplyContext, Command, LeadershipPreference, Migration, NoOp, Query, QueryResult, Response,
-        StateMachine, StateMachineMessage, decode_state, digest_state, encode_state,
+        ApplyContext, Command, CommandRng, LeadershipPreference, Migration, NoOp, Query,
+        QueryResult, Response, StateMachine, StateMachineMessage, decode_state, digest_state,
+        encode_state,
     },
     outbox::{
         Delivery, Keep, Offset, Outbox, OutboxError, OutboxHandle, ParseOffsetError, Subscription,
     },
     replay::{ChangedCommand, DropReason, DroppedCalls},
+    results::ResultsReport,
     storage::StorageError,
     when::{CursorWatcher, Position, When},
 };
@@ -100,8 +103,8 @@ pub(crate) use self::{
     group::{CallAbort, InvalidCall, MemberState, Operation},
     key::KeyProof,
     machine::{
-        EarlierVersion, ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink,
-        machine_formats,
+        CallRecorder, EarlierVersion, ErasedMachine, FrozenMachine, MachinePanic, Reply,
+        ResponseSink, machine_formats,
     },
     outage::Title,
     raft::SNAPSHOT_LIMIT,
@@ -134,6 +137,8 @@ pub(crate) struct GroupsParts {
     pub(crate) clock: Clock,
     pub(crate) random: Random,
     pub(crate) config: Config,
+    /// The id of the program's build.
+    pub(crate) build: Arc<str>,
     /// The storage of groups that name none.
     pub(crate) storage: Storage,
     /// `None` without a data directory.
@@ -183,6 +188,17 @@ impl Groups {
     /// The zones that groups can be in.
     pub(crate) fn zones(&self) -> &Zones {
         self.0.zones()
+    }
+
+    /// Makes all state machines record their calls. Returns false if one runs already, or a recorder
+    /// is set.
+    pub(crate) fn set_recorder(&self, recorder: CallRecorder) -> bool {
+        self.0.members().iter().all(|member| member.config().is_collection())
+            && self.0.recorder.set(recorder).is_ok()
+    }
+
+    pub(crate) fn recorder(&self) -> Option<CallRecorder> {
+        self.0.recorder.get().cloned()
     }
 
     pub(crate) fn readiness(&self) -> &Readiness {

@@ -3,7 +3,7 @@
 use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use futures::FutureExt;
@@ -21,8 +21,9 @@ use super::{
     group::{Group, MemberHandle, MemberState, MemberStateParts, OperationRequest, TypedMember},
     health::{FailureCause, MemberHealth},
     key::GroupKey,
-    machine::{ErasedMachine, MachineHost, StateMachine},
+    machine::{CallRecorder, ErasedMachine, MachineHost, StateMachine},
     namesakes, outbox, readers,
+    results::MemberResults,
     state::Replica,
     storage::{DiskStore, StorageError, StoredMember},
     timers::{TimerSchedule, run_on_leader},
@@ -90,6 +91,9 @@ pub(super) struct Registry {
     grid: TickGrid,
     random: Random,
     config: Config,
+    build: Arc<str>,
+    /// Set if a test compares each command.
+    pub(super) recorder: OnceLock<CallRecorder>,
     pub(super) storage: Storage,
     store: Option<DiskStore>,
     local: PeerId,
@@ -126,6 +130,8 @@ impl Registry {
             grid: TickGrid::new(),
             random,
             config,
+            build: parts.build,
+            recorder: OnceLock::new(),
             storage: parts.storage,
             store: parts.store,
             local,
@@ -207,8 +213,12 @@ impl Registry {
             let published = MachineHost::begin(start.clone()).published();
             let state = published.clone();
             let zone = core.config().zone;
+            let recorder = self.recorder.get();
+            let recorder =
+                recorder.map(|it| it.add_member(core.config().clone(), self.local, &self.build));
             let factory: MachineFactory = Box::new(move || {
-                Box::new(MachineHost::again(start.clone(), state.clone()).in_zone(zone))
+                let host = MachineHost::again(start.clone(), state.clone());
+                Box::new(host.in_zone(zone).with_recorder(recorder.clone()))
             });
             let shared = Arc::new(TypedMember::new(core, published));
             if let Some(access) = clients {
@@ -301,6 +311,7 @@ impl Registry {
     ) -> (Arc<MemberState>, mpsc::Receiver<OperationRequest>) {
         let (core, operations) = MemberState::new(MemberStateParts {
             health: MemberHealth::new(&config, &self.readiness, self.telemetry.clone()),
+            results: MemberResults::new(self.build.clone(), &config, self.functions.clone()),
             config,
             local: self.local,
             discovery: self.discovery.clone(),

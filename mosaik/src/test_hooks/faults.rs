@@ -49,6 +49,14 @@ pub enum Fault {
     RepeatsPeriods,
     /// A lock's token is the time in seconds, whatever the last one was.
     ReusesTokens,
+    /// An orderly stop writes no snapshot.
+    SkipsStopSnapshot,
+    /// An unconfirmed member answers from its own state.
+    AnswersUnconfirmed,
+    /// A leader hands over to another build without comparing the states.
+    SkipsComparison,
+    /// A leader's digest stands against that of a majority.
+    OverrulesMajority,
 }
 
 impl Fault {
@@ -61,6 +69,14 @@ impl Fault {
 
     /// The faults that show only while types change.
     pub const OF_UPGRADES: [Self; 2] = [Self::SwitchesEarly, Self::DropsNewFields];
+
+    /// The faults that show only while members compute different results.
+    pub const OF_RESULTS: [Self; 4] = [
+        Self::SkipsStopSnapshot,
+        Self::AnswersUnconfirmed,
+        Self::SkipsComparison,
+        Self::OverrulesMajority,
+    ];
 
     /// Its name on command lines.
     #[must_use]
@@ -83,6 +99,10 @@ impl Fault {
             Self::SkipsItems => "skips-items",
             Self::RepeatsPeriods => "repeats-periods",
             Self::ReusesTokens => "reuses-tokens",
+            Self::SkipsStopSnapshot => "skips-stop-snapshot",
+            Self::AnswersUnconfirmed => "answers-unconfirmed",
+            Self::SkipsComparison => "skips-comparison",
+            Self::OverrulesMajority => "overrules-majority",
         }
     }
 
@@ -113,7 +133,11 @@ impl FromStr for Fault {
     type Err = UnknownFault;
 
     fn from_str(name: &str) -> Result<Self, UnknownFault> {
-        let mut all = Self::ALL.into_iter().chain(Self::OF_DISKS).chain(Self::OF_UPGRADES);
+        let mut all = Self::ALL
+            .into_iter()
+            .chain(Self::OF_DISKS)
+            .chain(Self::OF_UPGRADES)
+            .chain(Self::OF_RESULTS);
         let found = all.find(|fault| fault.name() == name);
         found.ok_or_else(|| UnknownFault(name.to_owned()))
     }

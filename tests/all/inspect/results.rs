@@ -73,8 +73,9 @@ async fn closed_group_is_reported_and_opens_only_with_its_key(mut nodes: [Networ
 async fn entries_are_read_from_a_confirmed_member(nodes: [Network; 3]) {
     let key = GroupKey::random();
     let tills = nodes.each_ref().map(|node| old::Till::join(node, key));
-    let is_confirmed = || tills.iter().all(|it| it.is_online() && it.results_report().is_confirmed);
-    eventually(secs(30), "the group", is_confirmed).await;
+    for till in &tills {
+        mosaik_tests::within(secs(30), "the group", till.when().online()).await;
+    }
     let mut group = only_group(&nodes).await;
     let members: Vec<_> = group.members.iter().map(|it| it.peer).collect();
     for member in members {

@@ -2,4 +2,5 @@
 
 mod campaign;
 mod faults;
+mod rollouts;
 mod upgrades;

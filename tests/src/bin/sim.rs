@@ -9,6 +9,8 @@
 //! `acks-before-sync`). It stops at the first seed that finds such a fault.
 //! `sim upgrades`: the same while the group's types change node by node (`switches-early`,
 //! `drops-new-fields`).
+//! `sim rollouts`: a build with other results is rolled out, with `--kills` among crashes
+//! (`skips-stop-snapshot`, `answers-unconfirmed`, `skips-comparison`, `overrules-majority`).
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 //! `sim crowds`: what 1,000 clients and 1,000 readers cost the writers of a map.
 
@@ -25,6 +27,7 @@ use mosaik_tests::{
     campaign::{
         Fault, Outcome, Plan, command,
         groups::{self, CampaignKind},
+        rollouts::{RolloutCampaign, RolloutOutcome},
         run_seeds,
     },
     converge::converge,
@@ -47,9 +50,11 @@ fn main() -> Result<ExitCode> {
     }
     let kind = arguments.peek().and_then(|name| CampaignKind::from_str(name, false).ok());
     let of_groups = arguments.next_if(|_| kind.is_some()).is_some();
+    let of_rollouts = arguments.next_if(|it| !of_groups && it == "rollouts").is_some();
     let kind = kind.unwrap_or_default();
     let (mut runs, mut seed, mut verbose, mut twice) = (100, 1, false, false);
     let mut deliberate = None;
+    let mut has_kills = false;
     while let Some(argument) = arguments.next() {
         let mut value =
             || arguments.next().with_context(|| format!("{argument} needs something after it"));
@@ -59,11 +64,20 @@ fn main() -> Result<ExitCode> {
         match argument.as_str() {
             "--runs" => runs = number(value()?)?,
             "--seed" => seed = number(value()?)?,
-            "--fault" if of_groups => deliberate = Some(value()?.parse()?),
+            "--kills" if of_rollouts => has_kills = true,
+            "--fault" if of_groups || of_rollouts => deliberate = Some(value()?.parse()?),
             "--verbose" => verbose = true,
-            "--twice" => twice = true,
+            "--twice" if !of_rollouts => twice = true,
             _ => bail!("unknown argument `{argument}`; see the top of tests/src/bin/sim.rs"),
         }
+    }
+    if of_rollouts {
+        return Ok(campaign_of_rollouts(
+            RolloutCampaign { has_kills, deliberate },
+            runs,
+            seed,
+            verbose,
+        ));
     }
     let groups = groups::Campaign { kind, deliberate };
     Ok(match (of_groups, twice) {
@@ -226,6 +240,45 @@ fn campaign_of_groups(
     }
     // A deliberate fault is to be found.
     if failed.is_empty() == campaign.deliberate.is_none() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
+}
+
+fn campaign_of_rollouts(
+    campaign: RolloutCampaign,
+    runs: u64,
+    first: u64,
+    verbose: bool,
+) -> ExitCode {
+    trace();
+    let begun = Instant::now();
+    let mut total = RolloutOutcome::default();
+    let mut failed = 0;
+    let mut ranges = 0;
+    campaign.run_seeds(first, runs, |seed, outcome| {
+        if verbose || runs == 1 || !outcome.findings.is_empty() {
+            println!("{}", campaign.describe(seed, &outcome));
+        }
+        failed += usize::from(!outcome.findings.is_empty());
+        ranges += outcome.recomputed.len();
+        total.compared += outcome.compared;
+        total.changed += outcome.changed;
+        total.unknown += outcome.unknown;
+        total.loads += outcome.loads;
+        total.reopened += outcome.reopened;
+        total.elapsed += outcome.elapsed;
+    });
+    let RolloutOutcome { compared, changed, unknown, loads, reopened, elapsed, .. } = total;
+    println!(
+        "{runs} seeds from {first}: {failed} failed; {compared} results compared, {changed} changed \
+         within {ranges} reported ranges, {unknown} orders without a response, {loads} loads, \
+         {reopened} closed groups opened, {elapsed:?} of virtual time; {:?}",
+        begun.elapsed()
+    );
+    // A deliberate fault is to be found.
+    if (failed == 0) == campaign.deliberate.is_none() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE

@@ -9,6 +9,7 @@ mod oracle;
 mod outages;
 mod panics;
 mod plan;
+pub mod rollouts;
 mod run;
 mod workload;
 

@@ -197,7 +197,7 @@ impl Autopilot {
             .filter(|it| fits(health::state(view, it).preference))
             .max_by_key(|it| {
                 let state = health::state(view, it);
-                (state.preference == VotingPreference::Normal, state.matched)
+                (!state.is_unconfirmed, state.preference == VotingPreference::Normal, state.matched)
             })
             .copied()
     }

@@ -22,7 +22,7 @@ use super::{
     raft::{RaftNode, SNAPSHOT_LIMIT, transmission_limit},
     replay::apply_log,
     state::{self, Replica, ServiceState, StartState},
-    worker::{catch_up, log_backup_part},
+    worker::{catch_up, log_backup_part, verify_state},
 };
 
 impl<M: StateMachine> Group<M> {
@@ -87,6 +87,8 @@ impl MemberState {
         if self.config().zone.is_some() {
             return Err(BackupError::InTrustZone);
         }
+        let was_exact = self.results().is_exact();
+        let replacements = self.results().read(|it| it.confirmation.replacements());
         let encoded = async {
             if consistency != Consistency::Strong
                 && let Some(frozen) = self.reader().freeze().await
@@ -104,6 +106,9 @@ impl MemberState {
             .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))?;
         let (index, version, state, has_services) = state::machine_state(&snapshot)
             .map_err(|error| BackupError::State(error.to_string()))?;
+        if consistency == Consistency::Strong && !(was_exact && self.results().is_exact()) {
+            verify_state(self, index, replacements).await?;
+        }
         // Without a quorum, the state may still wait for its migration.
         let base = self.formats().log().map(|log| log.base);
         let format = self.format_of(&snapshot, version, base).ok_or(BackupError::Offline)?;

@@ -56,6 +56,8 @@ pub(crate) struct CallTable<W> {
     lowest: u64,
     /// The number of calls in `sent` that were sent to the current leader.
     given: usize,
+    /// The most calls in `sent`.
+    window: usize,
     session: Option<SessionId>,
     /// The total size of the calls in `unsent` and `sent`.
     bytes: usize,
@@ -76,6 +78,7 @@ impl<W> Default for CallTable<W> {
             sent: VecDeque::new(),
             lowest: 1,
             given: 0,
+            window: usize::MAX,
             session: None,
             bytes: 0,
             deadlines: VecDeque::new(),
@@ -237,6 +240,10 @@ impl<W> CallTable<W> {
         self.format.up = up;
     }
 
+    pub(crate) fn set_window(&mut self, calls: usize) {
+        self.window = calls;
+    }
+
     pub(crate) fn set_refuses_keys(&mut self, refuses: bool) {
         self.format.refuses_keys = refuses;
     }
@@ -260,7 +267,7 @@ impl<W> CallTable<W> {
             RunBuilder::new(session, first, self.lowest).in_generation(self.format.generation);
         let (mut calls, mut bytes) = (0, 0);
         while calls < max_calls {
-            if self.given == self.sent.len() && !self.promote() {
+            if self.given == self.sent.len() && (self.given >= self.window || !self.promote()) {
                 break;
             }
             let call = self.format.translate(&self.sent[self.given].call);

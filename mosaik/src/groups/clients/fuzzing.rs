@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::protocol::{
-    CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, MemberGreeting, ServingStatus,
+    CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, MemberGreeting, RecallRequest,
+    ServingStatus,
 };
 use crate::{
     groups::{
@@ -37,6 +38,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         format: Some(format.encode()),
     };
     let requests = [
+        ClientRequest::Recall(RecallRequest {
+            incarnation,
+            index: Index(7),
+            session: SessionId(7),
+            first: 1,
+            last: 7,
+        }),
         ClientRequest::Run { incarnation, nonce: 7, run: Bytes::from_static(&[7; 40]) },
         ClientRequest::Read { format: id, command: Bytes::from_static(&[0, 7]) },
     ];

@@ -11,6 +11,7 @@
 //! | `format.rs` | the way between a client's types and the agreed ones |
 //! | `sender.rs` | sends a client's calls, as `worker/proposer.rs` does for a member |
 //! | `poll.rs` | requests that wait for news, on a member or a client |
+//! | `relay.rs` | an unconfirmed member's calls to its leader |
 //! | `handle.rs` | [`Client`] |
 //! | `untyped.rs` | an operator's calls, whose types a member describes |
 
@@ -21,6 +22,7 @@ pub(crate) mod fuzzing;
 mod handle;
 mod poll;
 pub(super) mod protocol;
+mod relay;
 mod sender;
 mod server;
 mod untyped;
@@ -28,7 +30,8 @@ mod untyped;
 pub use self::handle::Client;
 pub(crate) use self::{
     connection::{ClientConnection, ClientError, ReadError, exchange, malformed},
-    poll::{Poller, wait_for_news, wait_until_current},
+    poll::{Poller, poll_limit, wait_for_news, wait_until_current},
+    relay::{RelayError, call_leader, relay_responses},
     sender::{ClientHandle, start},
     server::{ClientAccess, serve, serve_queries},
     untyped::{CallTypes, MethodTypes, UntypedClient},

@@ -14,6 +14,11 @@ use crate::{
 /// The time for which a request waits. A client then asks again, and so notices a dead member.
 const WAIT: Duration = Duration::from_secs(3);
 
+/// Returns the time within which a member responds to such a request.
+pub(crate) fn poll_limit(core: &MemberState) -> Duration {
+    2 * WAIT + core.config().consensus().lease()
+}
+
 /// Waits a while for `has_news`. Returns `None` if the member is offline, and so may lack some.
 pub(crate) async fn wait_for_news(core: &MemberState, has_news: impl Fn() -> bool) -> Option<()> {
     let (mut applied, mut seen) =
@@ -74,7 +79,7 @@ impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
     {
         let (connection, core) = (client.connection.clone(), client.connection.core.clone());
         let caller = Arc::new(connection.caller(function));
-        let limit = 2 * WAIT + core.config().consensus().lease();
+        let limit = poll_limit(&core);
         let poll = move |request: Req| {
             let (connection, caller) = (connection.clone(), caller.clone());
             async move { connection.call(&caller, &request, limit).await }.boxed()

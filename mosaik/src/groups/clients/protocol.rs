@@ -19,6 +19,8 @@ use crate::{
 pub(super) const GREETING: &str = "greeting";
 pub(super) const CALLS: &str = "calls";
 pub(super) const QUERIES: &str = "queries";
+/// Like `QUERIES`, with the index of the state, for unconfirmed members.
+pub(crate) const MEMBER_QUERIES: &str = "member queries";
 
 /// The contexts of the two proofs of the key.
 pub(super) const CLIENT_PROOF: &str = "mosaik 2026-12 client";
@@ -70,6 +72,18 @@ pub(crate) enum ClientRequest {
     Run { incarnation: IncarnationId, nonce: u64, run: Bytes },
     /// To any member of a collection: runs a command on a copy of the current state.
     Read { format: FormatId, command: Bytes },
+    /// From an unconfirmed member to the leader.
+    Recall(RecallRequest),
+}
+
+/// Requests the kept outcomes of the sender's calls `first..=last`, which are applied by `index`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct RecallRequest {
+    pub(crate) incarnation: IncarnationId,
+    pub(crate) index: Index,
+    pub(crate) session: SessionId,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -85,4 +99,5 @@ pub(crate) enum ClientResponse {
     Outcomes(Index, Vec<(ApplyOutcome, Option<FormatId>)>),
     /// The response of a read; `None` if the collection refuses it.
     Read(Option<Bytes>),
+    Recalled(Vec<ApplyOutcome>),
 }

@@ -234,7 +234,9 @@ impl ClientSender {
                 Err(ClientError::Offline)
             }
             ClientResponse::Interrupted => Err(ClientError::Offline),
-            ClientResponse::Opened | ClientResponse::Read(_) => Err(malformed()),
+            ClientResponse::Opened | ClientResponse::Read(_) | ClientResponse::Recalled(_) => {
+                Err(malformed())
+            }
         }
     }
 

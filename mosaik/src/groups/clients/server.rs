@@ -8,9 +8,12 @@ use std::{
 use bytes::Bytes;
 use tokio::{sync::Semaphore, time::timeout};
 
-use super::protocol::{
-    CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
-    MemberGreeting, QUERIES, ServingStatus, function_id, session_id,
+use super::{
+    protocol::{
+        CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
+        MEMBER_QUERIES, MemberGreeting, QUERIES, ServingStatus, function_id, session_id,
+    },
+    relay::recall,
 };
 use crate::{
     discovery::PeerInfo,
@@ -71,7 +74,12 @@ impl ClientAccess {
 
     fn admits(&self, peer: &PeerInfo) -> bool {
         let has_proved = self.greeted.lock().get(peer.id()).copied();
+        // A member has proved the key and its tickets for its bond.
+        let is_bonded = |core: Arc<MemberState>| {
+            core.bonds().borrow().iter().any(|it| it.bond.peer() == *peer.id())
+        };
         has_proved.is_some_and(|has_proved| self.passes(peer, has_proved))
+            || self.core.upgrade().is_some_and(is_bonded)
     }
 
     /// Serves a function to clients until the member ends. `serve` returns `None` while the member
@@ -169,7 +177,10 @@ fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> 
         term: seen.term,
         incarnation: core.node()?.incarnation(),
         is_strict: core.config().quorum != Quorum::Elastic,
-        can_read: seen.online && !log.binding.is_partial,
+        // An unconfirmed member passes queries to the leader, but not the reads of a collection.
+        can_read: seen.online
+            && !log.binding.is_partial
+            && (core.collection().is_none() || core.results().is_confirmed()),
         generation: log.generation,
         format: (known != Some(agreed.id())).then(|| agreed.encode()),
     })
@@ -201,6 +212,15 @@ pub(crate) fn serve_queries<M: StateMachine>(
     member: &Arc<TypedMember<M>>,
 ) {
     let member = Arc::downgrade(member);
+    let relayed = member.clone();
+    access.serve_uncounted(MEMBER_QUERIES, move |query: M::Query, _| {
+        let member = relayed.upgrade();
+        async move {
+            let result = strong(member?, query).await?;
+            let index = result.state_position();
+            Some((result.into(), index))
+        }
+    });
     access.serve(QUERIES, move |query: M::Query, _| {
         let member = member.upgrade();
         async move { Some(strong(member?, query).await?.into()) }
@@ -217,6 +237,9 @@ async fn respond(
     let (incarnation, nonce, run) = match request {
         ClientRequest::Read { format, command } => {
             return Box::pin(read(core, evaluations, format, command)).await;
+        }
+        ClientRequest::Recall(request) => {
+            return Box::pin(recall(core, client, request)).await.map(ClientResponse::Recalled);
         }
         ClientRequest::Open { incarnation, nonce } => (incarnation, nonce, None),
         ClientRequest::Run { incarnation, nonce, run } => (incarnation, nonce, Some(run)),
@@ -273,7 +296,7 @@ async fn log(
         });
         outcomes.push((outcome, id));
     }
-    Some(ClientResponse::Outcomes(last, outcomes))
+    core.results().is_exact().then_some(ClientResponse::Outcomes(last, outcomes))
 }
 
 async fn read(
@@ -282,7 +305,7 @@ async fn read(
     format: FormatId,
     command: Bytes,
 ) -> Option<ClientResponse> {
-    let content = core.collection()?.clone();
+    let content = core.collection().filter(|_| core.results().is_confirmed())?.clone();
     let barrier = timeout(core.config().consensus().query_timeout, catch_up(core)).await.ok()??;
     let permit = evaluations.clone().acquire_owned().await.ok()?;
     let binding = core.formats().log()?.binding;

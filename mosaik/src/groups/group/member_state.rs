@@ -34,6 +34,7 @@ use crate::{
         readers::ReaderControl,
         redundancy::Redundancy,
         replay::ReportId,
+        results::MemberResults,
         state::{ReplicaFactory, SessionId, StateOrigin},
         when::When,
     },
@@ -78,6 +79,7 @@ pub(crate) enum Operation {
     Withdraw,
     Recover,
     Upgrade,
+    AcceptResults,
 }
 
 /// An operation and the channel for its result.
@@ -89,6 +91,7 @@ pub(crate) struct MemberStateParts {
     pub(crate) local: PeerId,
     pub(crate) discovery: Discovery,
     pub(crate) health: MemberHealth,
+    pub(crate) results: MemberResults,
     pub(crate) shutdown: Shutdown,
     pub(crate) random: Random,
     /// The member's tasks, which end with it.
@@ -136,8 +139,7 @@ pub(crate) struct MemberState {
     origin: ArcSwap<StateOrigin>,
     /// The recent replays that this member has emitted.
     pub(in crate::groups) reported: Mutex<BTreeSet<ReportId>>,
-    /// Describes the first divergence that this member has found.
-    pub(in crate::groups) divergence: OnceLock<String>,
+    results: MemberResults,
     storage_error: ArcSwapOption<StorageError>,
     /// The voters that the leader has blocked, for reports.
     pub(in crate::groups) blocked: ArcSwap<BTreeSet<MemberId>>,
@@ -149,7 +151,8 @@ pub(crate) struct MemberState {
 
 impl MemberState {
     pub(crate) fn new(parts: MemberStateParts) -> (Self, mpsc::Receiver<OperationRequest>) {
-        let MemberStateParts { config, local, discovery, health, shutdown, random, tasks } = parts;
+        let MemberStateParts { config, local, discovery, health, results, shutdown, random, tasks } =
+            parts;
         let (operations, requests) = mpsc::channel(OPERATIONS);
         let observer = config.preference == LeadershipPreference::Observer;
         let core = Self {
@@ -178,7 +181,7 @@ impl MemberState {
             reader: ReaderControl::default(),
             origin: ArcSwap::default(),
             reported: Default::default(),
-            divergence: OnceLock::new(),
+            results,
             storage_error: ArcSwapOption::empty(),
             blocked: ArcSwap::default(),
             health,
@@ -195,6 +198,10 @@ impl MemberState {
 
     pub(crate) fn formats(&self) -> &Arc<MemberFormats> {
         &self.formats
+    }
+
+    pub(crate) fn results(&self) -> &MemberResults {
+        &self.results
     }
 
     pub(crate) fn local(&self) -> PeerId {

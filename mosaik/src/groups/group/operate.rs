@@ -9,6 +9,7 @@ use crate::{
         format::UpgradeStatus,
         index::{Index, Term},
         machine::StateMachine,
+        results::ResultsReport,
     },
     id::PeerId,
 };
@@ -110,6 +111,24 @@ impl<M: StateMachine> Group<M> {
     /// [`OperateError::StorageFailed`] if the member waits for its disk.
     pub async fn recover(&self) -> Result<(), OperateError> {
         self.core().operate(Operation::Recover).await
+    }
+
+    /// Opens a group that is closed because this build computes another state from its log than the
+    /// one that was acknowledged. **The new results replace the acknowledged ones**; to keep those,
+    /// [run the previous program once](crate::guide::upgrading) instead. Call it on the leader.
+    ///
+    /// # Errors
+    /// [`OperateError::NotLeader`] if this node does not lead, [`OperateError::Unsuitable`] if the
+    /// group is not closed, [`OperateError::Timeout`] if it has not opened within `forward_timeout`,
+    /// [`OperateError::GroupTerminated`] if the group has ended on this node.
+    pub async fn accept_results(&self) -> Result<(), OperateError> {
+        self.core().operate(Operation::AcceptResults).await
+    }
+
+    /// Returns this member's build, and how its state compares with the group's.
+    #[must_use]
+    pub fn results_report(&self) -> ResultsReport {
+        self.core().results().report()
     }
 
     /// Does nothing: each member automatically skips a command that panics.

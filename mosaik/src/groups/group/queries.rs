@@ -8,6 +8,7 @@ use tokio::time::{sleep, timeout};
 use super::{Group, TypedMember, sync::SyncFuture};
 use crate::{
     groups::{
+        clients::{RelayError, call_leader, protocol::MEMBER_QUERIES},
         committed::QueryResultAt,
         config::Consistency,
         error::QueryError,
@@ -36,7 +37,7 @@ impl<M: StateMachine> Group<M> {
     /// With [`Consistency::Strong`] the result reflects every command that was acknowledged on any
     /// member before the future was first polled: the leader confirms its leadership with a quorum,
     /// and this member runs the query once it has caught up with the leader. Concurrent queries
-    /// share one confirmation.
+    /// share one confirmation. An [unconfirmed](crate::guide::upgrading) member lets the leader run it.
     ///
     /// Queries and commands exclude each other on a member. A query waits while up to 64 commands,
     /// or one batch, are applied, and while the state is rebuilt after a command has panicked. A
@@ -155,17 +156,30 @@ pub(crate) async fn strong<M: StateMachine>(
     shared: Arc<TypedMember<M>>,
     query: M::Query,
 ) -> Option<QueryResultAt<M>> {
+    let limit = shared.core().config().consensus().query_timeout;
     let pending = async {
         loop {
             let caught_up = catch_up(shared.core()).await?;
-            if let Some(result) = shared.query_after(&query, &caught_up) {
+            let results = shared.core().results();
+            let is_confirmed = results.is_confirmed();
+            if !is_confirmed {
+                match Box::pin(call_leader(shared.core(), MEMBER_QUERIES, query.clone(), limit))
+                    .await
+                {
+                    Ok((result, index)) => return Some(QueryResultAt::new(result, index)),
+                    Err(RelayError::Unavailable) => continue,
+                    Err(RelayError::Unanswerable) => {}
+                }
+            }
+            if let Some(result) = shared.query_after(&query, &caught_up)
+                && results.is_confirmed() == is_confirmed
+            {
                 return Some(result);
             }
-            // The member's state was reset meanwhile.
+            // The member's state was reset or became unconfirmed meanwhile.
             sleep(AGAIN).await;
         }
     };
-    let limit = shared.core().config().consensus().query_timeout;
     let in_time = async { timeout(limit, pending).await.ok().flatten() };
     shared.core().tasks().until_cancelled(in_time).await.flatten()
 }

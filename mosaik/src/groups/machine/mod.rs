@@ -179,9 +179,9 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     /// which gets a snapshot again.
     fn restore(bytes: &[u8]) -> Result<Self, DecodeError>;
 
-    /// Returns a digest of the state, which members compare periodically to detect divergence.
-    /// Equal states must have equal digests. If this fails or panics, the member is left out of
-    /// that comparison.
+    /// Returns a digest of the state, which members compare after writes; one that differs loads the
+    /// leader's state. Equal states must have equal digests, and the digest must cover all that a
+    /// command can change. If this fails or panics, the member is left out of that comparison.
     ///
     /// Default: the hash of the [`snapshot`](StateMachine::snapshot). That is unsuitable for a
     /// state with a `HashMap` or `HashSet`, whose order differs between members. For serde types:

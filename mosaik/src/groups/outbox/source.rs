@@ -18,7 +18,9 @@ use super::{
 use crate::{
     groups::{
         MemberState, StateMachineMessage,
-        clients::{ClientAccess, wait_for_news, wait_until_current},
+        clients::{
+            ClientAccess, RelayError, call_leader, poll_limit, wait_for_news, wait_until_current,
+        },
         timers::run_on_leader,
     },
     schema::{self, Schema, checked_schema_of, sealed},
@@ -150,6 +152,31 @@ impl<S: OutboxItem> OutboxSource<S> {
 
     /// Waits a while for items. Returns `None` if the member is offline, and so may lack some.
     pub(super) async fn read(
+        &self,
+        request: OutboxRead,
+        max_bytes: usize,
+    ) -> Option<OutboxBatch<S::Value>> {
+        let core = self.core.upgrade()?;
+        if core.results().is_confirmed() {
+            let batch = self.read_own(request.clone(), max_bytes).await;
+            if core.results().is_confirmed() {
+                return batch;
+            }
+        }
+        for name in self.names.iter().map(|name| function_name(name)) {
+            match Box::pin(call_leader(&core, &name, request.clone(), poll_limit(&core))).await {
+                Ok(batch) => return Some(batch),
+                Err(RelayError::Unavailable) => return None,
+                Err(RelayError::Unanswerable) => {}
+            }
+        }
+        // The leader's program lacks the outbox, so it has no items yet.
+        tokio::time::sleep(core.config().consensus().heartbeat_interval).await;
+        let after = request.after.unwrap_or(Offset::START);
+        Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim: None })
+    }
+
+    async fn read_own(
         &self,
         OutboxRead { after, holder }: OutboxRead,
         max_bytes: usize,

@@ -49,7 +49,6 @@ pub(crate) fn stored_voters(member: &StoredMember) -> usize {
 }
 
 /// Returns the entries that a stored member's replica would apply after its snapshot.
-#[cfg(feature = "cli")]
 pub(crate) fn stored_items(
     member: &StoredMember,
 ) -> Vec<(crate::groups::Term, crate::groups::state::LogPayload)> {
@@ -67,7 +66,7 @@ pub(super) fn load(
     logged: watch::Sender<LogEndTracker>,
 ) -> Result<(RaftLog, LatestSnapshot), RaftServeError> {
     let (mut log, latest) = (RaftLog::new(page_bytes, logged), LatestSnapshot::default());
-    let Some(StoredLog { disk, member, snapshot }) = stored else { return Ok((log, latest)) };
+    let Some(StoredLog { disk, member, snapshot, .. }) = stored else { return Ok((log, latest)) };
     let mut purged = None;
     if let Some((stored, bytes)) = member.snapshot.zip(snapshot) {
         let StoredSnapshotMeta { last, membership_at, membership, index } = decode(&stored.meta)?;
@@ -109,10 +108,15 @@ pub(super) fn stored_meta(
 
 impl RaftLog {
     /// Stores a snapshot if the log is on disk. That also purges the log there.
-    pub(super) async fn save_snapshot(&self, snapshot: &RaftSnapshot) -> Result<(), StorageError> {
+    pub(super) async fn save_snapshot(
+        &self,
+        snapshot: &RaftSnapshot,
+        provenance: bytes::Bytes,
+    ) -> Result<(), StorageError> {
         let RaftSnapshot { meta, snapshot: body } = snapshot;
         let (Some(disk), Some(last)) = (self.disk(), meta.last_log_id) else { return Ok(()) };
         let meta = stored_meta(snapshot, last);
-        Box::pin(disk.save_snapshot(last.index, meta, body.hash, body.bytes.clone())).await
+        Box::pin(disk.save_snapshot(last.index, meta, body.hash, body.bytes.clone(), provenance))
+            .await
     }
 }

@@ -4,6 +4,7 @@
 use std::{
     collections::VecDeque,
     future::poll_fn,
+    sync::atomic::Ordering,
     task::{Context, Poll, ready},
 };
 
@@ -147,6 +148,9 @@ impl AppendReceiver {
 
     /// Submits a request, or lets it wait.
     fn admit(&mut self, mut request: AppendRequest, cx: &mut Context<'_>) {
+        if self.node.holds().commit_term.load(Ordering::SeqCst) == request.vote.leader_id.term {
+            request.leader_commit = None;
+        }
         match self.validator.admit(&mut request, self.pending.is_empty()) {
             AppendAdmission::Admitted => self.submit(request, false, cx),
             AppendAdmission::Later => self.waiting = Some(request),

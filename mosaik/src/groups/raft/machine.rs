@@ -50,6 +50,8 @@ pub(super) struct Machine {
     current: LatestSnapshot,
     /// The last entry of the newest snapshot that openraft knows.
     announced: Option<EntryId>,
+    /// A snapshot that replaces the state once its last entry is applied.
+    replacement: Option<Box<RaftSnapshot>>,
     since: SinceSnapshot,
     limits: RaftLimits,
     tasks: Tasks,
@@ -109,6 +111,7 @@ impl Machine {
             log,
             current,
             announced: None,
+            replacement: None,
             since: SinceSnapshot::default(),
             limits,
             tasks,
@@ -184,8 +187,7 @@ impl Machine {
     /// Freezes the state and queues it for a snapshot, unless one is already queued.
     pub(super) fn begin_snapshot(&mut self) {
         let replicated = self.replicated.as_ref();
-        let is_partial = replicated.is_some_and(|state| state.is_beginning());
-        if is_partial || self.last.is_none() {
+        if replicated.is_some_and(|state| state.defers_snapshot()) || self.last.is_none() {
             return;
         }
         let Ok(permit) = self.outlets.drafts.try_reserve() else { return };
@@ -204,8 +206,30 @@ impl Machine {
             meta,
             index: replicated.index(),
             is_replaced,
+            provenance: replicated.provenance(),
             state: Mutex::new(replicated.freeze()),
         })
+    }
+
+    /// Keeps a snapshot until its last entry is applied, unless that has happened.
+    pub(super) fn replace_later(&mut self, snapshot: RaftSnapshot) {
+        if self.last < snapshot.meta.last_log_id {
+            self.replacement = Some(Box::new(snapshot));
+        }
+    }
+
+    async fn restore(&mut self, snapshot: RaftSnapshot) -> io::Result<()> {
+        let bytes = snapshot.snapshot.bytes.clone();
+        self.replace_blocking("raft-restore", move |state| state.restore(&bytes.to_bytes()))
+            .await?;
+        self.last = snapshot.meta.last_log_id;
+        self.set_membership(snapshot.meta.last_membership.clone())?;
+        let provenance = self.replicated()?.provenance();
+        let saved = self.log.save_snapshot(&snapshot, provenance).await;
+        saved.map_err(|error| self.fail(&error.to_string()))?;
+        self.current.offer(snapshot);
+        self.publish();
+        Ok(())
     }
 
     /// Runs `replace` on the state, on a blocking thread.
@@ -268,6 +292,12 @@ impl RaftStateMachine<Types> for Machine {
             }
             self.last = Some(entry.log_id);
             responders.extend(responder);
+            if let Some(snapshot) = self.replacement.take_if(|it| it.meta.last_log_id == self.last)
+            {
+                // The results so far must be published as those of the replaced state.
+                self.answer(&mut responders)?;
+                Box::pin(self.restore(*snapshot)).await?;
+            }
             let is_much = commands >= COMMANDS_AT_ONCE || bytes >= BYTES_AT_ONCE;
             if is_much || begun.elapsed() >= TIME_AT_ONCE {
                 self.answer(&mut responders)?;
@@ -304,18 +334,10 @@ impl RaftStateMachine<Types> for Machine {
         meta: &SnapshotMeta,
         snapshot: SnapshotBody,
     ) -> Result<(), io::Error> {
-        let bytes = snapshot.bytes.clone();
-        self.replace_blocking("raft-restore", move |state| state.restore(&bytes.to_bytes()))
-            .await?;
-        self.last = meta.last_log_id;
-        self.set_membership(meta.last_membership.clone())?;
         self.since = SinceSnapshot::default();
         self.announced = self.announced.max(meta.last_log_id);
-        let snapshot = RaftSnapshot { meta: meta.clone(), snapshot };
-        self.log.save_snapshot(&snapshot).await.map_err(|error| self.fail(&error.to_string()))?;
-        self.current.offer(snapshot);
-        self.publish();
-        Ok(())
+        self.replacement = None;
+        self.restore(RaftSnapshot { meta: meta.clone(), snapshot }).await
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot>, io::Error> {

@@ -193,6 +193,7 @@ impl MaintenanceTask {
 
     async fn take_snapshot(&self, draft: Draft) -> Option<PurgePlan> {
         let is_replaced = draft.is_replaced;
+        let provenance = draft.provenance.clone();
         let encoded = self.tasks.blocking("raft-snapshot", || draft.encode()).await;
         let snapshot = match encoded {
             Some(Ok(snapshot)) => snapshot,
@@ -212,7 +213,7 @@ impl MaintenanceTask {
             );
         }
         let last = snapshot.meta.last_log_id?;
-        match self.log.save_snapshot(&snapshot).await {
+        match self.log.save_snapshot(&snapshot, provenance).await {
             Ok(()) => self.announce(snapshot, last, is_replaced).await,
             Err(_) if self.tasks.token().is_cancelled() => None,
             Err(error) => {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     errors::RaftServeError,
+    snapshot::RaftSnapshot,
     type_config::{
         AppendResult, EntryId, LeaderId, RaftMembership, SnapshotMeta, StoredMembership, Types,
         Vote, entry_id,
@@ -354,6 +355,20 @@ pub(super) struct SnapshotHeader {
 }
 
 impl SnapshotHeader {
+    pub(super) fn new(address: Address, vote: &Vote, snapshot: &RaftSnapshot) -> Self {
+        let RaftSnapshot { meta, snapshot: body } = snapshot;
+        Self {
+            address,
+            vote: vote.into(),
+            last: meta.last_log_id.map(Into::into),
+            membership_at: meta.last_membership.log_id().map(Into::into),
+            membership: WireMembership::from(meta.last_membership.membership()),
+            index: body.index,
+            hash: body.hash,
+            len: body.bytes.len() as u64,
+        }
+    }
+
     /// Returns openraft's metadata for the snapshot. Fails unless the leader can have its last
     /// entry, and its membership entry is not after that one.
     pub(super) fn meta(&self) -> Result<SnapshotMeta, RaftServeError> {

@@ -19,6 +19,7 @@ mod early_ack;
 mod errors;
 mod export;
 mod follower;
+mod fresh;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod limits;
@@ -48,13 +49,12 @@ mod view;
 mod wire;
 
 pub(crate) use contact::Heartbeat;
-#[cfg(feature = "cli")]
-pub(crate) use disk::stored_items;
-pub(crate) use disk::stored_voters;
+pub(crate) use disk::{stored_items, stored_voters};
 #[cfg(test)]
 pub(crate) use errors::ProposeError;
 pub(crate) use errors::{ChangeError, RaftServeError};
 pub(crate) use export::{ExportedSnapshot, LogPage};
+pub(crate) use fresh::{CommitHold, FreshSnapshot};
 pub(crate) use limits::{RaftLimits, SNAPSHOT_LIMIT, Timing, transmission_limit};
 #[cfg(test)]
 pub(crate) use membership::InitializeOutcome;

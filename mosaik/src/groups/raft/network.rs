@@ -31,9 +31,7 @@ use super::{
     follower::vote_alone,
     limits::{RaftLimits, Timing},
     log::{RaftLog, content_len},
-    messages::{
-        Address, RaftRequest, RaftResponse, SnapshotHeader, WireMembership, decode, encode,
-    },
+    messages::{Address, RaftRequest, RaftResponse, SnapshotHeader, decode, encode},
     replication::{AppendStream, Replication, ReplicationContext},
     responses::{ResponseValidator, malformed},
     snapshot::{RaftSnapshot, SnapshotBody},
@@ -407,17 +405,8 @@ impl NetSnapshot<Types> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let head = SnapshotHeader::new(self.address, &vote, &snapshot);
         let RaftSnapshot { meta, snapshot: body } = snapshot;
-        let head = SnapshotHeader {
-            address: self.address,
-            vote: (&vote).into(),
-            last: meta.last_log_id.map(Into::into),
-            membership_at: meta.last_membership.log_id().map(Into::into),
-            membership: WireMembership::from(meta.last_membership.membership()),
-            index: body.index,
-            hash: body.hash,
-            len: body.bytes.len() as u64,
-        };
         let limit = option.hard_ttl();
         let (exchange, last) = (self.exchange(vote), meta.last_log_id);
         let (contact, term, to) =

@@ -1,6 +1,9 @@
 //! The Raft node: one member in one incarnation of a group.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64},
+};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -70,6 +73,15 @@ pub(crate) struct NodeParts {
 #[debug("RaftNode({:?})", _0.address)]
 pub(crate) struct RaftNode(Arc<RaftNodeState>);
 
+/// The progress that a member holds back on purpose.
+#[derive(Default)]
+pub(super) struct RaftHolds {
+    /// True while proposals that change the state machine are refused.
+    pub(super) commands: AtomicBool,
+    /// The term whose appends lose their commit index, or 0.
+    pub(super) commit_term: AtomicU64,
+}
+
 struct RaftNodeState {
     address: Address,
     timing: Timing,
@@ -77,6 +89,7 @@ struct RaftNodeState {
     log: RaftLog,
     latest: LatestSnapshot,
     rounds: ReadIndexRounds,
+    holds: RaftHolds,
     /// Held while the state is encoded for a backup, which goes on if its caller gives up.
     encoding: Arc<Mutex<()>>,
     network: Arc<RaftSender>,
@@ -161,6 +174,7 @@ impl RaftNode {
             log,
             latest: current,
             rounds,
+            holds: RaftHolds::default(),
             encoding: Arc::default(),
             network,
             view,
@@ -207,6 +221,10 @@ impl RaftNode {
 
     pub(super) fn log(&self) -> &RaftLog {
         &self.0.log
+    }
+
+    pub(super) fn holds(&self) -> &RaftHolds {
+        &self.0.holds
     }
 
     pub(super) fn rounds(&self) -> &ReadIndexRounds {

@@ -1,5 +1,7 @@
 //! Proposes log entries, and reports their outcomes.
 
+use std::sync::atomic::Ordering;
+
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use tokio::sync::oneshot;
 
@@ -54,6 +56,11 @@ impl ProposalHandle {
 }
 
 impl RaftNode {
+    /// Refuses the proposals that change the state machine, or accepts them again. Their senders retry.
+    pub(crate) fn hold_commands(&self, is_held: bool) {
+        self.holds().commands.store(is_held, Ordering::SeqCst);
+    }
+
     /// Proposes an item. The order of calls is the order in the log. It waits only if tens of
     /// thousands of proposals are queued.
     pub(crate) async fn propose(&self, item: LogPayload) -> Result<ProposalHandle, ProposeError> {
@@ -71,6 +78,9 @@ impl RaftNode {
             return Err(ProposeError::NotLeader { leader: None });
         }
         self.renew_lease().await;
+        if self.holds().commands.load(Ordering::SeqCst) && item.changes_machine() {
+            return Err(ProposeError::NotReady);
+        }
         let (outcome_tx, outcome) = oneshot::channel();
         let on_written = move |result: WriteResult| {
             drop(guard);

@@ -42,6 +42,10 @@ impl InitialSnapshot {
         Self { founder, last, snapshot: RaftSnapshot { meta, snapshot: body } }
     }
 
+    pub(crate) fn index(&self) -> crate::groups::Index {
+        self.snapshot.snapshot.index
+    }
+
     /// Writes the snapshot's file, and adds it to a member that is not stored yet.
     pub(crate) async fn store(
         self,
@@ -50,7 +54,9 @@ impl InitialSnapshot {
     ) -> Result<(), StorageError> {
         let meta = stored_meta(&self.snapshot, self.last);
         let SnapshotBody { bytes, hash, .. } = self.snapshot.snapshot;
-        member.snapshot = Some(store.write_snapshot(self.last.index, meta, hash, bytes).await?);
+        member.snapshot = Some(
+            store.write_snapshot(self.last.index, meta, hash, bytes, Default::default()).await?,
+        );
         member.vote = Some((term_of(&self.last).0, self.founder));
         member.committed = Some(self.last.index);
         Ok(())

@@ -1,6 +1,8 @@
 //! The interface between a Raft node and the state that it replicates.
 
 use super::view::MembershipConfig;
+use bytes::Bytes;
+
 use crate::{
     groups::{
         index::{Index, Term},
@@ -38,9 +40,14 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
         Ok(())
     }
 
-    /// Returns true while the start state is partly received; no snapshot is made meanwhile.
-    fn is_beginning(&self) -> bool {
+    /// Returns true while no snapshot may be made.
+    fn defers_snapshot(&self) -> bool {
         false
+    }
+
+    /// Returns the bytes that are stored beside a snapshot of the current state, and not sent with it.
+    fn provenance(&self) -> Bytes {
+        Bytes::new()
     }
 
     /// Receives the voters and learners of each applied membership.

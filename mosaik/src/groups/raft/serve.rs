@@ -9,6 +9,7 @@ use super::{
     contact::Heartbeat,
     errors::RaftServeError,
     follower::{AppendOrigin, AppendReceiver, vote_alone},
+    fresh::CommitHold,
     log::LogMatch,
     messages::{
         Address, RaftRequest, RaftResponse, SnapshotHeader, WireAppendResponse, WireVote, decode,
@@ -16,7 +17,7 @@ use super::{
     },
     node::RaftNode,
     snapshot::{RaftSnapshot, SnapshotBody},
-    type_config::{EntryId, Types},
+    type_config::{AppendRequest, EntryId, Types, Vote},
     wire::{MessageSink, MessageSource, WireError},
 };
 use crate::groups::member::MemberId;
@@ -183,16 +184,48 @@ impl RaftNode {
             return Ok(encode(&WireVote::from(&higher)));
         }
         self.check_snapshot_position(meta.last_log_id)?;
-        if let Some(last) = head.last {
-            // The log is purged up to an entry that it may never have held, so it needs the command
-            // index.
-            self.log().record_snapshot_end(last.index, head.index);
-        }
         let body = SnapshotBody { bytes: body.into(), hash: head.hash, index: head.index };
         let snapshot = RaftSnapshot { meta, snapshot: body };
+        if let Some(last) = snapshot.meta.last_log_id {
+            if self.log().id_at(last.index) == Some(last) {
+                let vote = Box::pin(self.install_within_log(vote, last, snapshot)).await?;
+                return Ok(encode(&WireVote::from(&vote)));
+            }
+            // The log is purged up to an entry that it does not hold, so it needs the command index.
+            self.log().record_snapshot_end(last.index, head.index);
+        }
         let answer =
             self.call_infallible(self.raft().install_full_snapshot(vote, snapshot)).await?;
         Ok(encode(&WireVote::from(&answer.vote)))
+    }
+
+    /// Commits the log up to a snapshot's `last` entry, and replaces the state there. Openraft cannot
+    /// install a snapshot that ends before its log does. Returns this member's vote.
+    async fn install_within_log(
+        &self,
+        vote: Vote,
+        last: EntryId,
+        snapshot: RaftSnapshot,
+    ) -> Result<Vote, RaftServeError> {
+        let kept = self.raft().with_state_machine(|machine| {
+            machine.replace_later(snapshot);
+            Box::pin(async {})
+        });
+        self.call_infallible(kept).await?;
+        CommitHold::release(self);
+        let commit = AppendRequest {
+            prev_log_id: Some(last),
+            leader_commit: Some(last),
+            ..vote_alone(vote)
+        };
+        match self.call_infallible(self.raft().append_entries(commit)).await? {
+            AppendEntriesResponse::HigherVote(higher) => Ok(higher),
+            AppendEntriesResponse::Success => {
+                self.wait_applied(last.index).await?;
+                Ok(vote)
+            }
+            _ => Err(RaftServeError::Malformed),
+        }
     }
 
     async fn hash(&self, body: Bytes) -> Option<[u8; 32]> {

@@ -51,6 +51,7 @@ pub(super) struct Draft {
     pub(super) index: Index,
     /// True if the state was replaced or converted since the previous snapshot.
     pub(super) is_replaced: bool,
+    pub(super) provenance: bytes::Bytes,
     /// The lock only makes the draft `Sync`, which openraft requires.
     pub(super) state: Mutex<Box<dyn SnapshotSource>>,
 }

@@ -162,10 +162,12 @@ async fn respond(
     }
 }
 
-/// Returns the Raft node of a member that is online, and holds all of the agreed format.
+/// Returns the Raft node of a member that is online and confirmed, and holds all of the agreed format.
 fn serving_node(core: &MemberState) -> Option<Arc<RaftNode>> {
     let is_whole = !core.formats().log()?.binding.is_partial;
-    core.node().filter(|_| is_whole && core.leader_status().borrow().online)
+    core.node().filter(|_| {
+        is_whole && core.results().is_confirmed() && core.leader_status().borrow().online
+    })
 }
 
 async fn start(

@@ -26,6 +26,8 @@ const REPLAY: u8 = 4;
 const SWITCH: u8 = 5;
 /// The generation and an optional period, in postcard, and a call of one command.
 const TIMER: u8 = 6;
+/// An entry of `groups/results`, which a replica skips.
+const RESULTS: u8 = 7;
 /// The size of the header: the kind, the number of commands and the time.
 const HEAD_BYTES: usize = 1 + 4 + 8;
 
@@ -125,6 +127,19 @@ impl LogPayload {
         let body = self.0.get(HEAD_BYTES..).filter(|_| self.is_replay());
         let word = body.and_then(<[u8]>::first_chunk).map_or(0, |it| u64::from_le_bytes(*it));
         split_generation(word).0.min(MAX_INDICES)
+    }
+
+    pub(crate) fn results(body: &[u8]) -> Self {
+        Self::part(RESULTS, 0, body)
+    }
+
+    pub(crate) fn results_body(&self) -> Option<&[u8]> {
+        self.0.get(HEAD_BYTES..).filter(|_| self.0.first() == Some(&RESULTS))
+    }
+
+    /// Returns true if the entry runs the user's code.
+    pub(crate) fn changes_machine(&self) -> bool {
+        !matches!(self.0.first(), Some(&(CONTROL | START | RESULTS)))
     }
 
     pub(crate) fn is_replay(&self) -> bool {

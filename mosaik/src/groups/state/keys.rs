@@ -163,6 +163,10 @@ impl KeyTable {
         table
     }
 
+    pub(super) fn responses(&self) -> impl Iterator<Item = &MachineResponse> {
+        self.records.values().map(|record| &record.response)
+    }
+
     /// Returns the part that members compare. Each encodes a hash map in a response differently.
     pub(super) fn expiries(&self) -> &OrdSet<(u64, KeyDigest)> {
         &self.expiries

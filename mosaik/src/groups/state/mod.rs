@@ -35,6 +35,7 @@ pub(crate) use run::{
     encode_commands,
 };
 pub(crate) use services::{ServiceState, TimerPeriod};
+pub(crate) use session::MAX_RESPONSES;
 pub(crate) use session_id::SessionId;
 pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, logged_format, machine_state};
 pub(crate) use start::StartState;

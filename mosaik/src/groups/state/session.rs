@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The most responses kept for one session. Beyond it, the oldest are dropped.
-pub(super) const MAX_RESPONSES: usize = 4096;
+pub(crate) const MAX_RESPONSES: usize = 4096;
 /// The most bytes of responses kept for one session. Beyond it, the oldest are dropped.
 pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 /// The most sessions of members. Beyond it, the least recently used one ends.

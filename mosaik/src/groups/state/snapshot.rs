@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use bytes::{BufMut, Bytes};
+use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -316,6 +316,20 @@ impl FrozenReplica {
                 head.derive(Digest::hash(&schema::encode(&(clients, keys.expiries(), periods))?));
         }
         Ok(head.derive(self.machine.digest()?))
+    }
+
+    /// Returns a hash of the responses that sessions and keys keep.
+    pub(crate) fn responses_digest(&self) -> Result<Digest, EncodeError> {
+        let sessions = self.status.sessions.open.values().flat_map(|it| &it.kept);
+        let keys = self.status.services.iter().flat_map(|it| it.keys.responses());
+        let mut hasher = blake3::Hasher::new();
+        let mut encoded = BytesMut::new();
+        for response in sessions.map(|it| &it.response).chain(keys) {
+            encoded.clear();
+            schema::encode_into(response, &mut encoded)?;
+            hasher.update(&encoded);
+        }
+        Ok(Digest::from_bytes(hasher.finalize().into()))
     }
 }
 

@@ -11,6 +11,7 @@ use super::{
     names::{NAME, TYPES},
     refusal::REFUSED,
     reserve::reserve_of,
+    results::PROVENANCE,
     snapshots::SNAPSHOT,
     wal::{SEGMENT, WalContent, head::HEAD_FILES},
 };
@@ -65,7 +66,7 @@ pub(super) async fn finish_setting_aside(folder: &StoreFolder) -> Result<(), Sto
         disk.create_dir(&aside).await.map_err(StorageError::io(&aside))?;
         let mut files = Vec::from(HEAD_FILES.map(|name| folder.path.join(name)));
         files.retain(|file| disk.open(file).is_ok());
-        for extension in [SEGMENT, SNAPSHOT, NAME, TYPES, REFUSED] {
+        for extension in [SEGMENT, SNAPSHOT, PROVENANCE, NAME, TYPES, REFUSED] {
             files.extend(folder.unused(extension, &|_| false)?);
         }
         for file in files {

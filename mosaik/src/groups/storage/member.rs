@@ -24,6 +24,9 @@ pub(crate) struct StoredLog {
     pub(crate) member: StoredMember,
     /// The verified content of the member's snapshot file.
     pub(crate) snapshot: Option<Bytes>,
+    /// The encoded provenance of that snapshot; empty if it has none.
+    pub(crate) provenance: Bytes,
+    pub(crate) has_stopped_in_order: bool,
 }
 
 /// Writes the changes of one member.
@@ -51,12 +54,15 @@ impl DiskStore {
         meta: Bytes,
         hash: [u8; 32],
         bytes: Rope,
+        provenance: Bytes,
     ) -> Result<StoredSnapshot, StorageError> {
         let snapshot =
             StoredSnapshot { file: u64::from_le_bytes(self.random.bytes()), index, hash, meta };
         let size = bytes.len();
-        let write =
-            |folder| async move { snapshot.write(&folder, &bytes).await.map(|()| snapshot) };
+        let write = |folder| async move {
+            snapshot.write(&folder, &bytes).await?;
+            snapshot.write_provenance(&folder, &provenance).await.map(|()| snapshot)
+        };
         self.write_file(size, write).await
     }
 
@@ -71,16 +77,21 @@ impl DiskStore {
         let written = self.write(group, new.into_iter().chain([start]).collect()).await;
         let member = written.and_then(|()| self.read(&group, StoredMember::clone));
         let member = member.ok_or_else(|| self.interrupted())?;
-        let snapshot = match member.snapshot.clone() {
-            Some(snapshot) => {
-                Some(self.in_folder(|folder| async move { snapshot.read(&folder) }).await?)
+        let (snapshot, provenance) = match member.snapshot.clone() {
+            Some(it) => {
+                self.in_folder(|folder| async move {
+                    Ok((Some(it.read(&folder)?), it.read_provenance(&folder)?))
+                })
+                .await?
             }
-            None => None,
+            None => (None, Bytes::new()),
         };
+        let has_stopped_in_order =
+            member.last_index().is_some() && self.take_stopped(member.id).await?;
         let (deferred, closed, snapshot_error) = Default::default();
         let disk =
             Arc::new(MemberDisk { store: self.clone(), group, deferred, closed, snapshot_error });
-        Ok(StoredLog { disk, member, snapshot })
+        Ok(StoredLog { disk, member, snapshot, provenance, has_stopped_in_order })
     }
 }
 
@@ -133,11 +144,12 @@ impl MemberDisk {
         meta: Bytes,
         hash: [u8; 32],
         bytes: Rope,
+        provenance: Bytes,
     ) -> Result<(), StorageError> {
         if self.read(StoredMember::snapshot_index).flatten() >= Some(index) {
             return Ok(());
         }
-        let written = self.store.write_snapshot(index, meta, hash, bytes).await;
+        let written = self.store.write_snapshot(index, meta, hash, bytes, provenance).await;
         self.snapshot_error.store(written.clone().err().map(Arc::new));
         self.write(StoredChange::Snapshot(written?)).await
     }

@@ -18,6 +18,7 @@ mod names;
 mod parallel;
 mod refusal;
 mod reserve;
+mod results;
 #[cfg(feature = "cli")]
 mod salvage;
 mod snapshots;

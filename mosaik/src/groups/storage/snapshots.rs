@@ -15,6 +15,7 @@ use super::{
     disk_step,
     folder::{StoreFolder, is_absent},
     parallel,
+    results::PROVENANCE,
 };
 use crate::{
     system::disk::{Disk, TEMPORARY, is_unreadable},
@@ -95,7 +96,8 @@ pub(super) fn leftovers(
     let used: BTreeSet<u64> =
         members.0.values().filter_map(|slot| Some(slot.member.snapshot.as_ref()?.file)).collect();
     let is_used = |number| used.contains(&number);
-    Ok([folder.unused(SNAPSHOT, &is_used)?, folder.unused(TEMPORARY, &is_used)?].concat())
+    let unused = |extension| folder.unused(extension, &is_used);
+    Ok([unused(SNAPSHOT)?, unused(PROVENANCE)?, unused(TEMPORARY)?].concat())
 }
 
 #[cfg(test)]

@@ -56,6 +56,7 @@ impl DiskWriter {
             super::formats::leftovers(&folder, &members)?,
             snapshots::leftovers(&folder, &members)?,
             refusal::leftovers(&folder, &members)?,
+            super::results::leftovers(&folder, &members)?,
         ]
         .concat();
         let members = Arc::new(Mutex::new(members));
@@ -75,8 +76,10 @@ impl DiskWriter {
         self.garbage.append(&mut self.leftovers);
         let mut members = self.members.lock();
         for (group, change) in changes.drain(..) {
-            let replaced = members.apply(position, group, change);
-            self.garbage.extend(replaced.map(|snapshot| snapshot.path(&self.folder)));
+            if let Some(replaced) = members.apply(position, group, change) {
+                self.garbage
+                    .extend([replaced.path(&self.folder), replaced.provenance_path(&self.folder)]);
+            }
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use crate::{
     groups::{
@@ -14,11 +14,12 @@ use crate::{
         member::{IncarnationId, MemberId},
         raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
         replay::Lineage,
+        results::ResultsState,
         state::{
             self, ApplyOutcome, ApplyOutcomeKind, LogPayload, Replica, RestoreError, SessionId,
             Step,
         },
-        worker::messages::CheckpointId,
+        worker::results::{ResultsTracker, report_excess},
     },
     id::{Digest, PeerId},
     system::random::Random,
@@ -48,9 +49,6 @@ impl IncarnationFlags {
     }
 }
 
-/// A state that was reached at a checkpoint.
-pub(super) type Checkpoint = (CheckpointId, Box<state::FrozenReplica>);
-
 /// Applies committed log entries to the replica and reports each result.
 pub(crate) struct ReplicaApplier {
     replica: Replica,
@@ -65,13 +63,16 @@ pub(crate) struct ReplicaApplier {
     out: Vec<ApplyOutcome>,
     /// The agreed format that was published last.
     binding: Option<Arc<FormatBinding>>,
+    /// `None` outside of Raft, where no states are compared.
+    tracker: Option<ResultsTracker>,
+    /// True if the last responses to this node's calls were left to the leader.
+    has_withheld: bool,
 }
 
 /// The channels on which the applier reports to the worker.
 pub(super) struct ReplicaApplierChannels {
     pub(super) flags: watch::Sender<IncarnationFlags>,
     pub(super) sessions: watch::Sender<SessionOwners>,
-    pub(super) checkpoints: mpsc::Sender<Checkpoint>,
 }
 
 /// The open client sessions, and the peer that owns each.
@@ -85,6 +86,7 @@ impl ReplicaApplier {
         core: Arc<MemberState>,
         random: Random,
         channels: ReplicaApplierChannels,
+        tracker: Option<ResultsTracker>,
     ) -> Self {
         let session = core.session();
         replica.report_to(session);
@@ -99,15 +101,18 @@ impl ReplicaApplier {
             channels,
             out: Vec::new(),
             binding: None,
+            tracker,
+            has_withheld: false,
         }
     }
 
     /// Creates an applier that reports to no worker, and whose owner reveals it.
     pub(crate) fn outside_raft(replica: Replica, core: Arc<MemberState>) -> Self {
         let (flags, sessions) = Default::default();
-        let channels = ReplicaApplierChannels { flags, sessions, checkpoints: mpsc::channel(1).0 };
+        let channels = ReplicaApplierChannels { flags, sessions };
+        core.results().begin(Default::default());
         let (me, random) = (MemberId::new(&core.local(), 0), core.random().clone());
-        Self::new(replica, me, core, random, channels)
+        Self::new(replica, me, core, random, channels, None)
     }
 
     pub(crate) fn flags(&self) -> IncarnationFlags {
@@ -122,6 +127,7 @@ impl ReplicaApplier {
     pub(crate) fn reveal(&mut self) {
         self.is_revealed = true;
         self.replica.reveal();
+        self.core.results().update(|state| state.shows_unconfirmed = false);
         let applied = self.replica.applied();
         // Reports the earlier state as reverted, without showing a lower index.
         self.core
@@ -237,6 +243,7 @@ impl ReplicaApplier {
         if self.out.iter().any(opened) && self.core.queue().session() != Some(session) {
             self.core.queue().open(session);
         }
+        self.withhold_responses();
         let last = self.replica.index();
         let mut out = std::mem::take(&mut self.out);
         let outcomes = out.drain(..).filter(|outcome| outcome.session == session);
@@ -259,6 +266,52 @@ impl ReplicaApplier {
         }
     }
 
+    /// Leaves the responses to this node's calls to the leader while they may be wrong.
+    fn withhold_responses(&mut self) {
+        let results = self.core.results();
+        if results.is_exact() {
+            // Calls complete in order, so those that still wait for the leader go first.
+            if std::mem::take(&mut self.has_withheld) {
+                let later = std::mem::take(&mut self.out);
+                self.replica.recall(self.session, &mut self.out);
+                self.out.extend(later);
+            }
+            return;
+        }
+        use ApplyOutcomeKind::{Executed, Forgotten, Repeated};
+        let is_response = |it: &mut ApplyOutcome| {
+            it.session == self.session && matches!(it.kind, Executed(_) | Repeated(_) | Forgotten)
+        };
+        if self.out.extract_if(.., is_response).count() > 0
+            && let Some(session) = self.replica.session(self.session)
+        {
+            self.has_withheld = true;
+            results.relay.withheld.send_replace(Some((self.session, session.next - 1)));
+        }
+    }
+
+    /// Returns the kept outcomes of a peer's session; `None` if they may be wrong.
+    pub(crate) fn recall(&self, session: SessionId, owner: PeerId) -> Option<Vec<ApplyOutcome>> {
+        self.replica
+            .session(session)
+            .filter(|it| it.peer == owner && self.core.results().is_exact())?;
+        let mut outcomes = Vec::new();
+        self.replica.recall(session, &mut outcomes);
+        Some(outcomes)
+    }
+
+    /// Completes this node's calls with recalled outcomes.
+    pub(crate) fn complete(&self, outcomes: Vec<ApplyOutcome>) {
+        self.core.queue().update(|calls, notifications| {
+            let session = calls.session();
+            for mut outcome in outcomes.into_iter().filter(|it| Some(it.session) == session) {
+                let index = outcome.index;
+                calls.translate_outcome(&mut outcome, || self.translation_at(index));
+                calls.resolve(outcome, self.replica.index(), notifications);
+            }
+        });
+    }
+
     /// Begins a new client session after the group has ended this node's previous one.
     fn begin_session(&mut self, fed: usize) {
         let group = self.core.config().group_id();
@@ -277,13 +330,11 @@ impl ReplicaApplier {
 
 impl ReplicatedState for ReplicaApplier {
     fn apply(&mut self, term: Term, payload: &LogPayload) -> Step {
-        let step = self.replica.apply(term, payload, &mut self.out);
-        if let Some(frozen) = self.replica.take_checkpoint() {
-            // If the digest task is still busy, this checkpoint is skipped.
-            let mark =
-                CheckpointId { index: self.replica.index(), term, time_us: payload.time_us() };
-            let _ = self.channels.checkpoints.try_send((mark, Box::new(frozen)));
-        }
+        let step = match &mut self.tracker {
+            Some(tracker) => tracker.apply(&mut self.replica, term, payload, &mut self.out),
+            None => self.replica.apply(term, payload, &mut self.out),
+        };
+        drop(self.replica.take_checkpoint());
         if payload.is_control() || payload.is_replay() {
             self.publish_sessions();
         }
@@ -308,6 +359,9 @@ impl ReplicatedState for ReplicaApplier {
         let knew_start = self.replica.start_digest().is_some();
         let restored = self.replica.restore(bytes, &mut self.out);
         restored.map_err(|error| self.fail(&error, error.to_string()))?;
+        if let Some(tracker) = &mut self.tracker {
+            tracker.on_restored(&self.replica);
+        }
         let (binding, generation) = self.replica.binding();
         // Digests of other types cannot be compared.
         if !knew_start
@@ -345,7 +399,7 @@ impl ReplicatedState for ReplicaApplier {
             self.fail(&error, format!("a state in the log is refused: {error}"))
         })?;
         if let Some(excess) = self.replica.take_excess() {
-            super::checkpoints::report_excess(&self.core, self.replica.index(), &excess);
+            report_excess(&self.core, self.replica.index(), &excess);
         }
         if is_another {
             let group = self.core.config().group_id();
@@ -373,8 +427,12 @@ impl ReplicatedState for ReplicaApplier {
         self.reveal();
     }
 
-    fn is_beginning(&self) -> bool {
-        self.replica.is_beginning()
+    fn defers_snapshot(&self) -> bool {
+        self.replica.is_beginning() || self.core.results().read(ResultsState::keeps_log)
+    }
+
+    fn provenance(&self) -> bytes::Bytes {
+        self.tracker.as_ref().map(ResultsTracker::provenance).unwrap_or_default()
     }
 
     fn index(&self) -> Index {

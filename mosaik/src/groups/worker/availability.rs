@@ -16,6 +16,7 @@ use crate::{
         health::Unready,
         outage::Outage,
         raft::{RaftView, Role},
+        results::{CLOSED, ResultsState},
     },
     id::PeerId,
     lifecycle::STARTUP_LIMIT,
@@ -31,6 +32,8 @@ pub(super) struct Availability<'a> {
     pub(super) tickets_expired: bool,
     /// True if this node is or has been in an incarnation.
     pub(super) was_member: bool,
+    /// True while the leader is not confirmed, or is about to hand over to this member's build.
+    pub(super) awaits_handover: bool,
 }
 
 impl Availability<'_> {
@@ -51,6 +54,7 @@ impl Availability<'_> {
             && !is_twin
             && !view.is_stalled
             && active.is_current()
+            && !self.cx.core.results().read(ResultsState::is_closed)
             && self.missing_voters(&view).is_none();
         let is_serving = in_touch && leader.is_some() && allowed && !active.is_behind(self.peers);
         let online = is_serving && !flags.outdated;
@@ -95,6 +99,9 @@ impl Availability<'_> {
         if statuses.any(|it| it.leading && it.open && it.incarnation != Some(node.incarnation())) {
             return Some("has two incarnations, which have not merged yet");
         }
+        if self.awaits_handover {
+            return Some("waits for the handover to this node's build");
+        }
         let members = active.view().committed.clone();
         let votes = !members.joint && members.voters.contains(&node.me());
         let bonded = members.voters.iter().filter(|it| self.cx.is_bonded(it)).count();
@@ -110,6 +117,9 @@ impl Availability<'_> {
         let (config, name) = (self.cx.config(), self.cx.name());
         if self.active.is_some_and(|active| active.view().is_stalled) {
             return Some(Unready::Waiting(format!("{name} waits for `apply` to return")));
+        }
+        if self.cx.core.results().read(ResultsState::is_closed) {
+            return Some(Unready::Waiting(format!("{name} {CLOSED}")));
         }
         let has_leader = self.peers.statuses().values().any(|status| status.leading);
         let is_twin = self.active.is_some_and(|active| self.is_twin(active));

@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use super::{
     Worker, WorkerExit,
-    checkpoints::Checkpoints,
     departure::MemberDeparture,
     handover::{contest_summary, initial_snapshot, report_merge, spawn_handover},
     incarnation::ActiveIncarnation,
     messages::{WorkerNotice, encode, encode_status},
     node::{LogStart, NodeStart},
+    results::{ResultsKeeper, report_recomputed},
     spec, upgrades,
 };
 use crate::groups::{
@@ -146,6 +146,14 @@ impl Worker {
             return Some(self.discard(DiscardReason::Failed).await);
         };
         self.upgrades.on_reformed(&self.cx);
+        if let Some(after) = self.cx.core.results().read(|it| it.confirmation.exact_until()) {
+            report_recomputed(
+                &self.cx.core,
+                after,
+                initial.index(),
+                "it has reformed from a member that was not confirmed",
+            );
+        }
         self.sessions.continue_in(incarnation);
         self.start(incarnation, timing, LogStart::Reformed(Some(Box::new(initial)))).await
     }
@@ -227,7 +235,7 @@ impl Worker {
         self.changes.set_fresh(spec::fresh(&timing));
         self.ticks.soon();
         self.reset_members();
-        self.checkpoints = Checkpoints::default();
+        self.results = ResultsKeeper::default();
         self.sessions.forget_orphans();
         Ok(node)
     }

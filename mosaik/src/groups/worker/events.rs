@@ -79,7 +79,7 @@ impl Worker {
     /// Returns a peer's status, unless it is malformed or names a format that only another handshake
     /// can bring.
     fn record_status(&mut self, peer: PeerId, status: &[u8]) -> Option<FormationStatus> {
-        let StatusWithFormats { formation, formats } = decode(status)?;
+        let StatusWithFormats { formation, formats, results } = decode(status)?;
         let mut ids = formats.iter().flat_map(|claim| claim.ids());
         if self.peers.claim(&peer) != formats
             && ids.any(|id| self.cx.core.formats().get(id).is_none())
@@ -88,6 +88,7 @@ impl Worker {
             return None;
         }
         self.peers.on_claim(peer, formats);
+        self.peers.on_results(peer, results);
         self.peers.on_status(peer, formation.clone());
         Some(formation)
     }
@@ -147,14 +148,27 @@ impl Worker {
             WorkerNotice::Refused { incarnation, index } => {
                 if self.raft.is_in(incarnation) && self.raft.has_member(&from) {
                     tracing::debug!(member = %from, %index, "a member has refused a command");
-                    self.checkpoints.request();
+                    self.results.checkpoints.schedule.request();
                 }
             }
             WorkerNotice::Digest { incarnation, mark, digest } => {
                 if self.raft.is_in(incarnation)
                     && let Some(peer) = from.peer()
                 {
-                    self.checkpoints.compare(&self.cx, peer, mark, digest);
+                    self.results.checkpoints.compare(&self.cx, peer, mark, digest);
+                }
+            }
+            WorkerNotice::Compare { incarnation } => {
+                if self.raft.is_in(incarnation) && self.raft.has_member(&from) {
+                    self.results.checkpoints.request_now();
+                }
+            }
+            WorkerNotice::Load { incarnation, nonce } => {
+                if let Some(active) = self.raft.active()
+                    && active.id() == incarnation
+                    && self.raft.has_member(&from)
+                {
+                    self.results.senders.start(&self.cx, active, from, nonce);
                 }
             }
         }
@@ -187,11 +201,12 @@ impl Worker {
     pub(super) async fn on_task_report(&mut self, report: WorkerTaskReport) {
         match report {
             WorkerTaskReport::Changed(result) => self.on_change_result(*result).await,
-            WorkerTaskReport::Digest { incarnation, mark, digest } => {
-                if self.raft.is_in(incarnation) {
-                    self.checkpoints.on_own_digest(&self.cx, incarnation, mark, digest);
+            WorkerTaskReport::Digest(member, hashed) => {
+                if let Some(active) = self.raft.active().filter(|it| it.node().me() == member) {
+                    self.results.checkpoints.on_own_digest(&self.cx, active.id(), *hashed);
                 }
             }
+            WorkerTaskReport::HandOver(successor) => self.results.hand_over(successor),
             WorkerTaskReport::Leaving(member) => {
                 if self.raft.has_member(&member) {
                     self.changes.request_leave(member);

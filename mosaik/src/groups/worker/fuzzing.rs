@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 
-use super::messages::{CheckpointId, MemberRequest, WorkerNotice, decode, encode};
+use super::messages::{MemberRequest, StatusWithFormats, WorkerNotice, decode, encode};
 use crate::{
     groups::{
         formation::{FormationStatus, FoundingQuorum, Message, Stage},
         index::{Index, Term},
         member::{IncarnationId, MemberId},
         raft::Timing,
-        state::SessionId,
+        results::{Build, CheckpointId, ReplicaDigest, ResultsClaim, ResultsEntry, StateSource},
+        state::{LogPayload, SessionId},
     },
     id::Digest,
     test_hooks::decoder::Decoder,
@@ -20,10 +21,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let timing = Timing::default();
     let join = Message::Join { incarnation, member };
     let mark = CheckpointId { index: Index(7), term: Term(7), time_us: 7 };
-    let digest = WorkerNotice::Digest { incarnation, mark, digest: Digest::zero() };
+    let digest = ReplicaDigest { state: Digest::zero(), responses: Some(Digest::zero()) };
     let notices = Decoder::new("groups/word", |bytes| decode::<WorkerNotice>(bytes).is_some())
         .sample(encode(&WorkerNotice::Formation(join)))
-        .sample(encode(&digest))
+        .sample(encode(&WorkerNotice::Digest { incarnation, mark, digest }))
+        .sample(encode(&WorkerNotice::Compare { incarnation }))
+        .sample(encode(&WorkerNotice::Load { incarnation, nonce: Some(7) }))
         .sample(encode(&WorkerNotice::Unwanted {
             incarnation,
             evict: vec![member],
@@ -58,9 +61,19 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         lineage: Default::default(),
         founding_quorum: FoundingQuorum::Members(11),
     };
-    let statuses = Decoder::new("groups/status", |bytes| {
-        decode::<super::messages::StatusWithFormats>(bytes).is_some()
+    let statuses =
+        Decoder::new("groups/status", |bytes| decode::<StatusWithFormats>(bytes).is_some())
+            .sample(encode(&status))
+            .sample(encode(&StatusWithFormats {
+                formation: status,
+                formats: None,
+                results: Some(ResultsClaim::default()),
+            }));
+    let source = Some(StateSource { member, compares_with: None });
+    let entries = Decoder::new("groups/results", |bytes| {
+        ResultsEntry::of(&LogPayload::results(bytes)).is_some()
     })
-    .sample(encode(&status));
-    vec![notices, requests, statuses]
+    .sample(encode(&ResultsEntry::Agreed(mark, digest)))
+    .sample(encode(&ResultsEntry::Lead { number: 7, build: Build::default(), source }));
+    vec![notices, requests, statuses, entries]
 }

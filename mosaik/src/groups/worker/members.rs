@@ -13,13 +13,15 @@ use super::{
     changes::{MemberChangeReport, MemberRoleChange, MembershipChangeResult},
     evictions::EvictionEffect,
     incarnation::ActiveIncarnation,
-    peers, spec,
+    peers,
+    results::needs_handover,
+    spec,
     tickets::{TicketQuorumChange, lacks_quorum},
 };
 use crate::{
     discovery::credential::Verdict,
     groups::{
-        autopilot::{AutopilotView, Member, VotingPreference},
+        autopilot::{Action, AutopilotView, Member, VotingPreference},
         error::Error,
         event::{GroupEvent, MembershipReason},
         formation::Input,
@@ -58,8 +60,12 @@ impl Worker {
             let effects = self.evictions.block(self.changes.autopilot().deferred_removals());
             self.execute_eviction_effects(effects);
         }
-        if let Some(action) = actions.into_iter().next() {
-            self.changes.start(&self.cx, node, action);
+        match actions.into_iter().next() {
+            Some(Action::Transfer { to, .. }) if needs_handover(&self.cx, &self.peers, &to) => {
+                self.results.hand_over(to)
+            }
+            Some(action) => self.changes.start(&self.cx, node, action),
+            None => {}
         }
     }
 
@@ -129,6 +135,7 @@ impl Worker {
                 acknowledged: progress.and_then(|it| it.acknowledged),
                 preference: self.preference_of(id).unwrap_or(unknown),
                 expired: !(alone && *id == node.me()) && self.is_expired(id),
+                is_unconfirmed: needs_handover(&self.cx, &self.peers, id),
                 leaving: self.changes.is_leaving(id),
                 evict: self.evictions.is_requested(id),
             };

@@ -10,13 +10,14 @@ use crate::{
         MemberState,
         format::FormatClaim,
         formation::{self, FormationStatus},
-        index::{Index, Term},
+        index::Index,
         member::{IncarnationId, MemberId},
         replay::ReplayBatch,
+        results::{CheckpointId, ReplicaDigest, ResultsClaim, ResultsState},
         state::SessionId,
         storage::DiskMark,
     },
-    id::{Digest, PeerId},
+    id::PeerId,
     schema,
     system::clock::Clock,
     transport::decode_message,
@@ -33,10 +34,17 @@ pub(super) struct StatusWithFormats {
     /// `None` from a release without formats.
     #[serde(deserialize_with = "schema::or_default")]
     pub(super) formats: Option<FormatClaim>,
+    /// `None` from a release without builds.
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(super) results: Option<ResultsClaim>,
 }
 
 pub(super) fn encode_status(core: &MemberState, formation: FormationStatus) -> Bytes {
-    encode(&StatusWithFormats { formation, formats: Some(core.formats().claim()) })
+    encode(&StatusWithFormats {
+        formation,
+        formats: Some(core.formats().claim()),
+        results: Some(core.results().read(ResultsState::claim)),
+    })
 }
 
 /// A one-way message to another member's worker.
@@ -45,7 +53,7 @@ pub(super) enum WorkerNotice {
     /// A message for the receiver's formation.
     Formation(formation::Message),
     /// The state at this checkpoint has this digest.
-    Digest { incarnation: IncarnationId, mark: CheckpointId, digest: Digest },
+    Digest { incarnation: IncarnationId, mark: CheckpointId, digest: ReplicaDigest },
     /// From the leader: the pending evictions, and the blocked voters, whose bonds are to be closed.
     /// Those keep their votes only because there would be too few voters without them.
     Unwanted { incarnation: IncarnationId, evict: Vec<MemberId>, blocked: Vec<MemberId> },
@@ -56,18 +64,11 @@ pub(super) enum WorkerNotice {
     Died { lives: DeadPeerStartTimes },
     /// The progress of the sender's disk.
     Mark(DiskMark),
-}
-
-/// Identifies a checkpoint. Successive leaders may each log one after the same command, and the
-/// states differ between them, for example in their time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CheckpointId {
-    /// The last command before it.
-    pub(super) index: Index,
-    /// The term of the leader that has logged it.
-    pub(super) term: Term,
-    /// That leader's time, in microseconds since 1970.
-    pub(super) time_us: u64,
+    /// To the leader: the sender is not confirmed, and needs a checkpoint.
+    Compare { incarnation: IncarnationId },
+    /// To the leader: the sender holds its commit index back, and needs a fresh snapshot. With a nonce
+    /// it also needs the digest of that.
+    Load { incarnation: IncarnationId, nonce: Option<u64> },
 }
 
 /// A request to the leader, preceded by the id of the incarnation. If the request is logged, the

@@ -18,7 +18,6 @@
 mod applier;
 mod availability;
 mod changes;
-mod checkpoints;
 mod context;
 mod dead_peers;
 mod departure;
@@ -42,6 +41,7 @@ mod proposer;
 mod reads;
 mod refusals;
 mod reports;
+mod results;
 mod rollback;
 #[cfg(test)]
 mod samples;
@@ -66,6 +66,7 @@ pub(crate) use self::{
     applier::ReplicaApplier,
     proposer::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls, log_backup_part},
     reads::{ReadBarrier, catch_up},
+    results::verify_state,
     service::{UncommittedLimit, fits},
     spec::agreement,
     supervisor::{WorkerParts, WorkerSuccession, announce, run, serve},
@@ -73,7 +74,6 @@ pub(crate) use self::{
 use self::{
     availability::Availability,
     changes::{MembershipChangeResult, MembershipChanges},
-    checkpoints::{CheckpointView, Checkpoints},
     context::WorkerContext,
     dead_peers::DeadPeerTracker,
     departure::MemberDeparture,
@@ -81,11 +81,12 @@ use self::{
     evictions::Evictions,
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
-    messages::{CheckpointId, DeadPeerStartTimes},
+    messages::DeadPeerStartTimes,
     node::LocalRaft,
     outages::OutageReporter,
     peers::KnownPeers,
     persistence::Persistence,
+    results::{HashedCheckpoint, ResultsInputs, ResultsKeeper},
     sessions::ClientSessions,
     tickets::TicketTracker,
     ticks::{FOLLOWING, OPENING, REST, REVOCATION, TICK, TickSchedule},
@@ -98,11 +99,11 @@ use super::{
     formation::{DiscardReason, Formation, Input},
     grid::TickGrid,
     group::OperationRequest,
-    member::{IncarnationId, MemberId},
+    member::MemberId,
     state::ReplicaFactory,
     storage::StorageError,
 };
-use crate::{discovery::PeerDeltas, id::Digest};
+use crate::discovery::PeerDeltas;
 
 /// The most task reports queued for the worker; further senders wait.
 const MAX_REPORTS: usize = 8;
@@ -121,7 +122,7 @@ struct Worker {
     changes: MembershipChanges,
     evictions: Evictions,
     tickets: TicketTracker,
-    checkpoints: Checkpoints,
+    results: ResultsKeeper,
     outages: OutageReporter,
     upgrades: Upgrades,
     departure: Option<MemberDeparture>,
@@ -144,12 +145,10 @@ enum WorkerExit {
 enum WorkerTaskReport {
     /// A membership change has succeeded or failed.
     Changed(Box<MembershipChangeResult>),
-    /// A checkpoint's digest.
-    Digest {
-        incarnation: IncarnationId,
-        mark: CheckpointId,
-        digest: Digest,
-    },
+    /// The digest of this member's replica.
+    Digest(MemberId, Box<HashedCheckpoint>),
+    /// Leadership is to go to this voter, which is not confirmed.
+    HandOver(MemberId),
     /// A member has announced that it leaves.
     Leaving(MemberId),
     /// A member has acknowledged that this one leaves.
@@ -190,7 +189,7 @@ impl Worker {
             dead_peers: DeadPeerTracker::default(),
             evictions: Evictions::default(),
             tickets: TicketTracker::default(),
-            checkpoints: Checkpoints::default(),
+            results: ResultsKeeper::default(),
             outages: OutageReporter::default(),
             upgrades: Upgrades::default(),
             departure: None,
@@ -206,6 +205,7 @@ impl Worker {
     ) -> WorkerExit {
         let leave = inputs.leave.clone();
         let mut applied = self.cx.core.applied_watch().subscribe();
+        let mut results = self.cx.core.results().subscribe();
         let mut own_record = OwnRecordWatch::new(&self.cx.core);
         loop {
             if let Some(exit) = self.exit.take() {
@@ -216,24 +216,26 @@ impl Worker {
             let next_wakeup = self.next_wakeup();
             let mut is_event = true;
             tokio::select! {
-                // Fixed priority: bond events are handled in order, ahead of the inputs below.
-                biased;
-                () = leave.cancelled(), if self.departure.is_none() => {
-                    self.begin_departure(!self.persistence.is_on_disk());
-                }
-                Some(event) = inputs.events.recv() => Box::pin(self.on_bond_event(event)).await,
-                Some(deltas) = inputs.peers.next() => Box::pin(self.on_peer_deltas(deltas)).await,
-                Some(request) = operations.recv(), if self.departure.is_none() => Box::pin(self.operate(request)).await,
-                Some(report) = inputs.reports.recv() => Box::pin(self.on_task_report(report)).await,
-                () = self.raft.changed() => Box::pin(self.poll_raft()).await,
-                // Commands make a checkpoint, a new status and a new mark due.
-                Ok(()) = applied.changed(), if is_resting => {}
-                Some(()) = own_record.changed() => {}
-                Some(()) = OptionFuture::from(next_wakeup.map(sleep_until)) => {
-                    is_event = false;
-                    Box::pin(self.tick()).await;
-                }
-            }
+                            // Fixed priority: bond events are handled in order, ahead of the inputs below.
+                            biased;
+                            () = leave.cancelled(), if self.departure.is_none() => {
+                                self.begin_departure(!self.persistence.is_on_disk());
+                            }
+                            Some(event) = inputs.events.recv() => Box::pin(self.on_bond_event(event)).await,
+                            Some(deltas) = inputs.peers.next() => Box::pin(self.on_peer_deltas(deltas)).await,
+                            Some(request) = operations.recv(), if self.departure.is_none() => Box::pin(self.operate(request)).await,
+                            Some(report) = inputs.reports.recv() => Box::pin(self.on_task_report(report)).await,
+                            () = self.raft.changed() => Box::pin(self.poll_raft()).await,
+                            Ok(()) = results.changed() => {}
+            // Commands make a checkpoint, a new status and a new mark due.
+                            Ok(()) = applied.changed(), if is_resting => {}
+                            Some(()) = own_record.changed() => {}
+                            Some(()) = OptionFuture::from(next_wakeup.map(sleep_until)) => {
+                                is_event = false;
+                                Box::pin(self.tick()).await;
+                            }
+                        }
+            Box::pin(self.keep_results()).await;
             if let Some(departure) = &self.departure {
                 // A renewed bond is reported as down, then up: in between, its peer seems gone.
                 if inputs.events.is_empty() || departure.is_overdue(Instant::now()) {
@@ -262,6 +264,26 @@ impl Worker {
         }
     }
 
+    async fn keep_results(&mut self) {
+        let Some(active) = self.raft.active() else { return };
+        let inputs = ResultsInputs {
+            cx: &self.cx,
+            active,
+            peers: &self.peers,
+            changes: &self.changes,
+            store: self.persistence.store(),
+        };
+        if let Some(pause) = self.results.step(inputs).await {
+            self.ticks.within(pause);
+        }
+        if self.results.take_change(&self.cx) {
+            self.cx
+                .bonds
+                .publish_status(messages::encode_status(&self.cx.core, self.formation.status()));
+            self.publish_status();
+        }
+    }
+
     fn next_wakeup(&self) -> Option<Instant> {
         [
             self.ticks.next(),
@@ -280,9 +302,9 @@ impl Worker {
             self.poll_raft().await;
             self.manage_members().await;
             if let Some(active) = self.raft.active()
-                && let Some(checkpoint) = self.checkpoints.tick(&self.cx, active)
+                && let Some(due) = self.results.checkpoints.tick(&self.cx, active).await
             {
-                self.cx.propose(active.node(), &checkpoint).await;
+                self.ticks.within(due - now);
             }
             self.check_tickets();
             self.check_own_tickets().await;
@@ -342,7 +364,7 @@ impl Worker {
         is_healthy
             && self.cx.is_online()
             && !self.evictions.has_callers()
-            && !self.checkpoints.is_pending(CheckpointView::new(&self.cx, active))
+            && !self.results.checkpoints.is_pending(&self.cx, active)
             && (active.is_following() || self.autopilot_view().is_some_and(is_final))
     }
 
@@ -379,7 +401,6 @@ impl Worker {
         }
         let Some(active) = self.raft.active() else { return };
         let is_online = self.cx.is_online();
-        self.checkpoints.set_mixed(&self.cx, upgrades::is_mixed(&self.cx, &self.peers));
         match Box::pin(self.upgrades.step(&self.cx, active, &self.peers)).await {
             UpgradeStep::Wait(None) => {}
             UpgradeStep::Wait(Some(until)) => self.ticks.within(until - Instant::now()),
@@ -406,6 +427,7 @@ impl Worker {
             has_log_on_disk: self.persistence.log().is_some(),
             tickets_expired: self.tickets.is_expired(),
             was_member: self.sessions.has_begun(),
+            awaits_handover: self.results.awaits_handover(),
         }
     }
 

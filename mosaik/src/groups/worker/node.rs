@@ -6,10 +6,10 @@ use tokio::sync::{mpsc, watch};
 
 use super::{
     applier::{IncarnationFlags, ReplicaApplier, ReplicaApplierChannels, SessionOwners},
-    checkpoints,
     context::WorkerContext,
     incarnation::ActiveIncarnation,
     opening::LocalInitialState,
+    results::{ResultsTracker, hash_checkpoints},
     spec,
 };
 use crate::groups::{
@@ -98,15 +98,19 @@ impl LocalRaft {
         let (checkpoint_sender, checkpoints) = mpsc::channel(1);
         self.sessions.send_replace(SessionOwners::default());
         let sessions = self.sessions.subscribe();
-        let channels = ReplicaApplierChannels {
-            flags: flags_sender,
-            sessions: self.sessions.clone(),
-            checkpoints: checkpoint_sender,
-        };
+        let channels =
+            ReplicaApplierChannels { flags: flags_sender, sessions: self.sessions.clone() };
         let replica = (cx.replica_factory)().with_base(cx.base_format());
         let initial_state = LocalInitialState::new(replica.own_start());
-        let mut applier =
-            ReplicaApplier::new(replica, me, cx.core.clone(), cx.random.clone(), channels);
+        let tracker = ResultsTracker::new(cx.core.clone(), me, stored.as_ref(), checkpoint_sender);
+        let mut applier = ReplicaApplier::new(
+            replica,
+            me,
+            cx.core.clone(),
+            cx.random.clone(),
+            channels,
+            Some(tracker),
+        );
         if let LogStart::Resumed = log_start {
             applier.reveal();
         }
@@ -126,11 +130,11 @@ impl LocalRaft {
             tasks: cx.core.tasks().child(),
         });
         let node = started.await.map_err(|error| StorageError::Machine(error.0))?;
+        cx.core.results().update(|state| state.has_started = true);
         cx.core.set_node(Some(Arc::new(node.clone())));
         cx.bonds.serve(Some(Arc::new(node.clone())));
         let tasks = cx.core.tasks();
-        let digests =
-            checkpoints::digest(incarnation, checkpoints, cx.core.clone(), cx.reports.clone());
+        let digests = hash_checkpoints(me, checkpoints, cx.core.clone(), cx.reports.clone());
         tasks.spawn("groups.checkpoints", digests);
         let is_founder = matches!(log_start, LogStart::Founded);
         self.active = Some(ActiveIncarnation::new(
@@ -149,6 +153,7 @@ impl LocalRaft {
         let node = cx.core.node();
         cx.bonds.serve(None);
         cx.core.set_node(None);
+        cx.core.results().update(|state| state.has_started = false);
         self.active = None;
         if let Some(node) = &node {
             node.silence();

@@ -14,6 +14,7 @@ use super::{
     departure::{DepartingRole, DepartureView, MemberDeparture},
     incarnation::ActiveIncarnation,
     messages::{MemberRequest, encode, encode_status},
+    results::{needs_handover, snapshot_at_stop},
     spec,
     ticks::OPENING,
 };
@@ -48,6 +49,7 @@ impl Worker {
             (Operation::Withdraw, _) => _ = self.begin_departure(true),
             (Operation::Recover, _) => self.recover(done).await,
             (Operation::Upgrade, _) => self.upgrade(done),
+            (Operation::AcceptResults, Some(_)) => self.results.accept(&self.cx, done),
             (Operation::Enlist, _) => {
                 self.enlist().await;
                 let _ = done.send(Ok(()));
@@ -169,11 +171,35 @@ impl Worker {
         let is_willing = |voter: &MemberId| {
             self.peers.preference(voter).unwrap_or_default() == VotingPreference::Normal
         };
-        let voters: BTreeMap<_, _> = voters.map(|voter| (voter, is_willing(&voter))).collect();
+        let voters: BTreeMap<_, _> = voters
+            .map(|voter| {
+                (
+                    voter,
+                    SuccessorRank {
+                        is_confirmed: !needs_handover(&self.cx, &self.peers, &voter),
+                        is_willing: is_willing(&voter),
+                    },
+                )
+            })
+            .collect();
+        let worker = self.cx.reports.clone();
+        let limit = self.cx.core.limit();
         let (mut seen, local) = (self.cx.core.leader_status().subscribe(), self.cx.core.local());
         self.cx.core.tasks().spawn("groups.transfer", async move {
             let result = match successor(&node, &voters).await {
-                Some(to) => transfer(&node, to, voters.len() == 1).await,
+                Some(to) if voters[&to].is_confirmed => {
+                    transfer(&node, to, voters.len() == 1).await
+                }
+                Some(to) => {
+                    // Fails only if the worker has ended.
+                    let _ = worker.send(WorkerTaskReport::HandOver(to)).await;
+                    let has_taken_over =
+                        |seen: &LeaderStatus| seen.leader.is_some_and(|it| to.is_of(&it));
+                    timeout(limit, seen.wait_for(has_taken_over))
+                        .await
+                        .map(drop)
+                        .or(Err(Error::Timeout))
+                }
                 None if node.view().borrow().role != Role::Leader => Err(Error::NotLeader),
                 None => Err(unsuitable),
             };
@@ -293,6 +319,9 @@ impl Worker {
         // A write that fails ends this worker, perhaps before it has queued the removal.
         self.persistence.log().iter().filter(|_| !is_removed).for_each(|log| log.flush());
         if let Some(node) = self.cx.core.node() {
+            if let Some(store) = self.persistence.store().filter(|_| !is_removed) {
+                Box::pin(snapshot_at_stop(&self.cx, &node, store)).await;
+            }
             node.shutdown().await;
         }
         self.persistence.close_log(&self.cx, is_removed, self.handover.is_retaining()).await;
@@ -342,9 +371,18 @@ fn describe_copy(cx: &WorkerContext) -> Option<String> {
     (entries > 0).then(|| format!("its {entries} entries"))
 }
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SuccessorRank {
+    is_confirmed: bool,
+    is_willing: bool,
+}
+
 /// Returns the most suitable of these voters that has responded recently. A newly elected leader
 /// waits for responses, at most for a lease.
-async fn successor(node: &RaftNode, voters: &BTreeMap<MemberId, bool>) -> Option<MemberId> {
+async fn successor(
+    node: &RaftNode,
+    voters: &BTreeMap<MemberId, SuccessorRank>,
+) -> Option<MemberId> {
     let timing = *node.timing();
     loop {
         let progress = node.progress().into_iter();

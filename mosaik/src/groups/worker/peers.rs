@@ -12,6 +12,7 @@ use crate::{
         format::FormatClaim,
         formation::{FormationStatus, NO_CAPACITY},
         member::{IncarnationId, MemberId},
+        results::ResultsClaim,
     },
     id::PeerId,
 };
@@ -25,6 +26,8 @@ pub(super) struct KnownPeers {
     statuses: BTreeMap<PeerId, Box<FormationStatus>>,
     /// The last claim of each bonded peer that makes one.
     claims: BTreeMap<PeerId, FormatClaim>,
+    /// The same for its results.
+    results: BTreeMap<PeerId, ResultsClaim>,
     refusals: PeerRefusals,
     /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
     no_capacity: Option<(PeerId, Instant)>,
@@ -52,6 +55,33 @@ impl KnownPeers {
         self.claims.extend(claim.map(|claim| (peer, claim)));
     }
 
+    pub(super) fn on_results(&mut self, peer: PeerId, claim: Option<ResultsClaim>) {
+        self.results.remove(&peer);
+        self.results.extend(claim.map(|claim| (peer, claim)));
+    }
+
+    /// Returns the claims of the bonded members that have started in an incarnation.
+    pub(super) fn results(
+        &self,
+        incarnation: IncarnationId,
+    ) -> impl Iterator<Item = (MemberId, ResultsClaim)> {
+        self.results.iter().filter_map(move |(peer, claim)| {
+            let status = self.statuses.get(peer)?;
+            (claim.has_started && status.incarnation == Some(incarnation))
+                .then_some((status.member, *claim))
+        })
+    }
+
+    pub(super) fn results_of(&self, member: &MemberId) -> Option<ResultsClaim> {
+        let (peer, _) = self.statuses.iter().find(|(_, status)| status.member == *member)?;
+        self.results.get(peer).copied().filter(|claim| claim.has_started)
+    }
+
+    /// Returns true if a member that may lead runs a release without builds.
+    pub(super) fn has_release_without_builds(&self) -> bool {
+        self.statuses.iter().any(|(peer, it)| !it.observer && !self.results.contains_key(peer))
+    }
+
     pub(super) fn refusals(&self) -> &PeerRefusals {
         &self.refusals
     }
@@ -76,6 +106,7 @@ impl KnownPeers {
     pub(super) fn on_unbonded(&mut self, peer: &PeerId) {
         self.statuses.remove(peer);
         self.claims.remove(peer);
+        self.results.remove(peer);
     }
 
     /// Records a refusal, and returns true if it is new. `is_founder` is true if this member has

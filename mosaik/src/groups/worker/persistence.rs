@@ -101,6 +101,10 @@ impl Persistence {
         self.store.is_some()
     }
 
+    pub(super) fn store(&self) -> Option<&DiskStore> {
+        self.store.as_ref()
+    }
+
     pub(super) fn log(&self) -> Option<&MemberDisk> {
         self.log.as_deref()
     }

@@ -22,6 +22,7 @@ use crate::{
     groups::{
         FailureCause, Storage,
         bonds::BondHandle,
+        clients::relay_responses,
         group::MemberState,
         index::{Index, Term},
         raft::{RaftNode, Role, transmission_limit},
@@ -73,7 +74,13 @@ pub(super) struct Proposer {
 impl Proposer {
     /// Runs until it is cancelled.
     pub(super) async fn run(self) {
-        let running = async { tokio::join!(self.follow_leaders(), expire_calls(&self.core)) };
+        let running = async {
+            tokio::join!(
+                self.follow_leaders(),
+                expire_calls(&self.core),
+                relay_responses(&self.core)
+            )
+        };
         if let Err(panic) = AssertUnwindSafe(running).catch_unwind().await {
             // Without this task no call would be sent, or time out.
             self.core.end(FailureCause::Panicked);

@@ -168,6 +168,7 @@ impl Replica {
     fn first_execution(&self, call: &RecordedCall<'_>, count: u32) -> Option<FirstExecution> {
         (call.first != RecordedResponse::Unrequested).then(|| FirstExecution {
             start: self.ctx.index(),
+            index: call.index,
             time_us: call.time_us,
             responses: responses(call.first, count)
                 .into_iter()

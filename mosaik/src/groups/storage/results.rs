@@ -1,0 +1,99 @@
+//! The files that keep acknowledged results across builds. Earlier releases ignore them.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+
+use super::{
+    DiskStore, StorageError,
+    change::{StoredMembers, StoredSnapshot},
+    folder::{StoreFolder, is_absent},
+};
+use crate::{groups::member::MemberId, util::rope::RopeBuilder};
+
+/// Has the number of its snapshot, and is written before the log names that.
+pub(super) const PROVENANCE: &str = "build";
+/// Is empty, and exists from an orderly stop of a member until its next start.
+const STOPPED: &str = "stopped";
+/// The state that a member had before its last load.
+const BACKUP: &str = "backup";
+
+impl StoredSnapshot {
+    pub(super) fn provenance_path(&self, folder: &StoreFolder) -> PathBuf {
+        folder.file(self.file, PROVENANCE)
+    }
+
+    pub(super) async fn write_provenance(
+        &self,
+        folder: &StoreFolder,
+        body: &[u8],
+    ) -> Result<(), StorageError> {
+        if body.is_empty() {
+            return Ok(());
+        }
+        folder
+            .replace(&self.provenance_path(folder), &[body, blake3::hash(body).as_bytes()].concat())
+            .await
+    }
+
+    /// Returns no bytes if the snapshot has no provenance. It blocks.
+    pub(super) fn read_provenance(&self, folder: &StoreFolder) -> Result<Bytes, StorageError> {
+        let path = self.provenance_path(folder);
+        let file = match folder.disk.read(&path) {
+            Err(error) if is_absent(&error) => return Ok(Bytes::new()),
+            file => file.map_err(StorageError::io(&path))?,
+        };
+        let sound =
+            file.split_last_chunk::<32>().filter(|(body, hash)| blake3::hash(body) == **hash);
+        let (body, _) =
+            sound.ok_or_else(|| StorageError::damaged(&path, "its checksum is wrong"))?;
+        Ok(Bytes::copy_from_slice(body))
+    }
+}
+
+impl DiskStore {
+    pub(crate) async fn mark_stopped(&self, member: MemberId) -> Result<(), StorageError> {
+        let path = self.folder.file(member.session(), STOPPED);
+        self.write_file(0, |folder| async move { folder.replace(&path, &[]).await }).await
+    }
+
+    /// Removes the mark of an orderly stop, and returns true if there was one.
+    pub(super) async fn take_stopped(&self, member: MemberId) -> Result<bool, StorageError> {
+        let path = self.folder.file(member.session(), STOPPED);
+        let take = |folder: StoreFolder| async move {
+            if folder.disk.open(&path).is_err() {
+                return Ok(false);
+            }
+            folder.disk.remove(&path).map_err(StorageError::io(&path))?;
+            folder.sync().await.map(|()| true)
+        };
+        self.write_file(0, take).await
+    }
+
+    /// Replaces the member's previous backup, and returns the path.
+    pub(crate) async fn keep_backup(
+        &self,
+        member: MemberId,
+        parts: [Bytes; 3],
+    ) -> Result<PathBuf, StorageError> {
+        let path = self.folder.file(member.session(), BACKUP);
+        let mut file = RopeBuilder::default();
+        parts.into_iter().for_each(|part| file.share(part));
+        let file = file.finish();
+        self.write_file(file.len(), |folder| async move {
+            let written = folder.disk.replace_with_rope(&path, &file, || Ok(())).await;
+            written.map_err(StorageError::io(&path))?;
+            Ok(path)
+        })
+        .await
+    }
+}
+
+/// Returns the files of members that have been replaced.
+pub(super) fn leftovers(
+    folder: &StoreFolder,
+    members: &StoredMembers,
+) -> Result<Vec<PathBuf>, StorageError> {
+    let is_used = |session| members.0.values().any(|it| it.member.id.session() == session);
+    Ok([folder.unused(STOPPED, &is_used)?, folder.unused(BACKUP, &is_used)?].concat())
+}

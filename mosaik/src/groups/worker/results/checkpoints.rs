@@ -1,0 +1,340 @@
+//! Checkpoints: members hash their states and compare the digests, and the leader logs the agreed one.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
+
+use super::{
+    ResultsInputs, report_recomputed,
+    schedule::{CheckpointSchedule, CheckpointView},
+};
+use crate::{
+    groups::{
+        BackupError, MemberState,
+        event::GroupEvent,
+        index::{Index, Term},
+        member::{IncarnationId, MemberId},
+        results::{
+            CheckpointId, DeferredComparison, DigestTable, OwnCheckpoint, ReplicaDigest,
+            ResultsEntry, ResultsState, UNSUITABLE_DIGEST, agreed_digest,
+        },
+        state::{Control, FrozenReplica},
+        worker::{
+            WorkerTaskReport,
+            context::WorkerContext,
+            incarnation::ActiveIncarnation,
+            messages::{WorkerNotice, encode},
+            upgrades,
+        },
+    },
+    id::PeerId,
+    schema::EncodeError,
+};
+
+/// The longest wait for the checkpoint that an unconfirmed member's backup needs.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A state that waits for its digest.
+pub(crate) struct FrozenCheckpoint {
+    pub(super) own: OwnCheckpoint,
+    pub(super) replica: FrozenReplica,
+    pub(super) clone_time: Arc<OnceLock<Duration>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct HashedCheckpoint {
+    own: OwnCheckpoint,
+    /// `None` if the user's `digest` has failed.
+    digest: Option<ReplicaDigest>,
+    hash_time: Duration,
+    /// May be set later, if the clone outlasts the hash.
+    clone_time: Arc<OnceLock<Duration>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Checkpoints {
+    pub(crate) schedule: CheckpointSchedule,
+    digests: DigestTable,
+    latest: Option<HashedCheckpoint>,
+    /// True until this member, as the leader, has logged the agreed digest of `latest`.
+    is_undecided: bool,
+    /// True if an unconfirmed member waits for a checkpoint.
+    is_urgent: bool,
+    /// True while members have different types.
+    pub(super) is_mixed: bool,
+    /// The last term in which this member has led.
+    led: Term,
+}
+
+fn view(cx: &WorkerContext, active: &ActiveIncarnation) -> CheckpointView {
+    CheckpointView {
+        leads: active.leads() && cx.core.results().read(|it| it.confirmation.is_confirmed()),
+        refused: active.flags().refused,
+        applied: cx.core.applied().index(),
+        interval: cx.config().snapshot_every(),
+    }
+}
+
+impl Checkpoints {
+    pub(crate) fn request_now(&mut self) {
+        self.is_urgent = true;
+    }
+
+    pub(crate) fn is_pending(&self, cx: &WorkerContext, active: &ActiveIncarnation) -> bool {
+        self.schedule.is_pending(view(cx, active))
+    }
+
+    /// Returns the time that the last digest took.
+    pub(super) fn hash_time(&self) -> Duration {
+        self.latest.as_ref().map_or(Duration::ZERO, |it| it.hash_time)
+    }
+
+    /// Logs a checkpoint if this member leads and one is due, and returns the time of the next. Another
+    /// member requests one after a command that it could not apply.
+    pub(crate) async fn tick(
+        &mut self,
+        cx: &WorkerContext,
+        active: &ActiveIncarnation,
+    ) -> Option<Instant> {
+        if let Some(clone_time) = self.latest.as_ref().and_then(|it| it.clone_time.get()) {
+            self.schedule.correct_cost(self.hash_time() + *clone_time);
+        }
+        let view = view(cx, active);
+        let notify = |index| {
+            notify_leader(&cx.core, &WorkerNotice::Refused { incarnation: active.id(), index })
+        };
+        if self.schedule.poll(view, Instant::now(), notify) {
+            self.log(cx, active).await;
+        }
+        self.schedule.due(view)
+    }
+
+    pub(super) async fn log(&self, cx: &WorkerContext, active: &ActiveIncarnation) {
+        let entry = if self.is_mixed { Control::MixedCheckpoint } else { Control::Checkpoint };
+        cx.propose(active.node(), &entry).await;
+    }
+
+    pub(super) async fn step(&mut self, inputs: ResultsInputs<'_>) {
+        let ResultsInputs { cx, active, peers, .. } = inputs;
+        self.is_mixed = upgrades::is_mixed(cx, peers);
+        self.schedule.is_eager = self.is_mixed && !cx.config().is_collection();
+        self.finish_deferred_comparison(cx);
+        let (state, hashing) = cx.core.results().read(|it| (it.confirmation.clone(), it.hashing));
+        if !active.leads() || !state.is_confirmed() || state.is_suspended {
+            return;
+        }
+        let term = active.view().term;
+        // The previous leader may have ended between a checkpoint and its digest.
+        if std::mem::replace(&mut self.led, term) != term
+            && state.agreed() < self.latest.as_ref().map(|it| it.own.id.index)
+        {
+            self.schedule.request();
+        }
+        if let Some(entry) = self.decide(inputs, term, state.has_unsuitable_digest) {
+            self.is_undecided = false;
+            inputs.propose(entry).await;
+        }
+        if hashing == 0 && std::mem::take(&mut self.is_urgent) {
+            self.log(cx, active).await;
+        }
+    }
+
+    /// Returns the entry with the agreed digest of the latest checkpoint, once that is known.
+    fn decide(
+        &self,
+        ResultsInputs { cx, active, peers, .. }: ResultsInputs<'_>,
+        term: Term,
+        is_unsuitable: bool,
+    ) -> Option<ResultsEntry> {
+        let latest = self
+            .latest
+            .as_ref()
+            .filter(|it| self.is_undecided && it.own.id.term == term && !is_unsuitable)?;
+        let id = latest.own.id;
+        let voters = active.members().voters;
+        let vote = |voter: &MemberId| {
+            let claim = peers.results_of(voter).filter(|it| !it.has_unsuitable_digest)?;
+            let digest = self.digests.get(id, &cx.core.peer_of(voter)?);
+            (digest.is_some() || claim.exact_until.is_none() && !active.node().is_silent(voter))
+                .then_some(digest)
+        };
+        let others: Vec<_> = voters.iter().filter_map(vote).collect();
+        Some(ResultsEntry::Agreed(id, agreed_digest(latest.digest?, &others, voters.len())?))
+    }
+
+    /// Reports a handover whose states have turned out to differ, or can no longer be compared.
+    fn finish_deferred_comparison(&self, cx: &WorkerContext) {
+        let results = cx.core.results();
+        let Some(DeferredComparison { with, after, last }) =
+            results.read(|it| it.confirmation.deferred.filter(|_| it.hashing == 0))
+        else {
+            return;
+        };
+        let own = self.latest.as_ref().filter(|it| it.own.id.index == last);
+        let is_equal = match own.map(|own| (own.digest, self.digests.get(own.own.id, &with))) {
+            Some((_, None)) if cx.bonds.get(&with).is_some() => return,
+            Some((own, theirs @ Some(_))) => own == theirs,
+            _ => false,
+        };
+        results.update(|it| it.confirmation.deferred = None);
+        if !is_equal {
+            report_recomputed(
+                &cx.core,
+                after,
+                last,
+                "its state was too large to be compared before the handover, and has not matched since",
+            );
+        }
+    }
+
+    /// Compares this member's digest with the agreed one. A confirmed member also sends it to its peers.
+    pub(crate) fn on_own_digest(
+        &mut self,
+        cx: &WorkerContext,
+        incarnation: IncarnationId,
+        hashed: HashedCheckpoint,
+    ) {
+        let HashedCheckpoint { own, digest, .. } = hashed;
+        let results = cx.core.results();
+        results.update(|it| it.hashing = it.hashing.saturating_sub(1));
+        let Some(digest) = digest else { return };
+        if own.id.is_of_load() {
+            return self.compare(cx, cx.core.local(), own.id, digest);
+        }
+        self.schedule.on_reached(own.id.index, Instant::now());
+        self.schedule.record_cost(hashed.hash_time);
+        self.latest = Some(hashed);
+        self.is_undecided = own.was_confirmed;
+        results.update(|it| it.confirmation.on_own_digest(own, digest));
+        if own.was_confirmed && !results.read(|it| it.confirmation.has_unsuitable_digest) {
+            // A peer that misses it compares at the next checkpoint.
+            cx.broadcast(&WorkerNotice::Digest { incarnation, mark: own.id, digest });
+            self.compare(cx, cx.core.local(), own.id, digest);
+        }
+    }
+
+    /// Records a digest, and reports the peers whose states differ from this member's.
+    pub(crate) fn compare(
+        &mut self,
+        cx: &WorkerContext,
+        from: PeerId,
+        id: CheckpointId,
+        digest: ReplicaDigest,
+    ) {
+        let index = id.index;
+        let results = cx.core.results();
+        for (peer, differs) in self.digests.add(cx.core.local(), from, id, digest) {
+            if !differs {
+                results.update(|it| it.findings.differing.remove(&peer));
+            } else if id.is_of_load() {
+                tracing::error!(group = %cx.group(), "{} {UNSUITABLE_DIGEST}", cx.name());
+                results.update(|it| it.confirmation.has_unsuitable_digest = true);
+            } else {
+                tracing::error!(group = %cx.group(), peer = %peer.fmt_short(), %index, "a member's state differs from that of this one");
+                let text = format!(
+                    "{} differs between the members {} and {} after command {index}; `apply` \
+                     must be deterministic, and change its effect only with `ctx.version()`",
+                    cx.name(),
+                    cx.core.local().fmt_short(),
+                    peer.fmt_short()
+                );
+                let is_suspended = results.update(|it| {
+                    it.findings.first.get_or_insert(text);
+                    it.findings
+                        .differing
+                        .extend(it.confirmation.is_suspended.then_some((peer, index)));
+                    it.confirmation.is_suspended
+                });
+                // The vote stays open if a member has skipped this checkpoint.
+                if self.is_undecided && !is_suspended {
+                    self.schedule.request();
+                }
+                cx.core.emit(GroupEvent::Diverged { peer, index });
+            }
+        }
+    }
+}
+
+/// Returns true if the notice is on its way.
+pub(super) fn notify_leader(core: &MemberState, notice: &WorkerNotice) -> bool {
+    let leader = core.node().and_then(|node| node.current_view().leader);
+    let bond = leader.and_then(|leader| core.bond_with(&leader));
+    bond.is_some_and(|bond| bond.send(encode(notice)).is_ok())
+}
+
+/// On an unconfirmed member: waits for a checkpoint that shows its state at `index` to be the group's.
+/// `replacements` is their number from before that state was read.
+pub(crate) async fn verify_state(
+    core: &MemberState,
+    index: Index,
+    replacements: u64,
+) -> Result<(), BackupError> {
+    let incarnation = core.node().ok_or(BackupError::Offline)?.incarnation();
+    if !notify_leader(core, &WorkerNotice::Compare { incarnation }) {
+        return Err(BackupError::Offline);
+    }
+    let differs = |it: &ResultsState| {
+        it.confirmation.differs_at().is_some() || it.confirmation.replacements() != replacements
+    };
+    let mut states = core.results().subscribe();
+    let decided = states.wait_for(|it| differs(it) || it.confirmation.matched() >= index);
+    match timeout(VERIFY_TIMEOUT, decided).await {
+        Ok(Ok(state)) if !differs(&state) => Ok(()),
+        _ => Err(BackupError::State(
+            "this member's state is not confirmed; make the backup on the leader".into(),
+        )),
+    }
+}
+
+/// Reports that the state has more than the agreed format holds. `excess` names that part.
+pub(crate) fn report_excess(core: &MemberState, index: Index, excess: &str) {
+    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    let text = format!(
+        "has used {excess} before the switch, and differs from members \
+         without it; change that only where `ctx.upgraded()` is true"
+    );
+    tracing::error!(%group, %index, "{name} {text}");
+    core.results().update(|it| {
+        it.findings.first.get_or_insert_with(|| format!("{name} {text}"));
+        it.findings.excess = Some(text);
+    });
+    core.emit(GroupEvent::Diverged { peer: core.local(), index });
+}
+
+/// It runs the user's code, and may block.
+pub(super) fn digest_of(replica: &FrozenReplica) -> Result<ReplicaDigest, EncodeError> {
+    Ok(ReplicaDigest { state: replica.digest()?, responses: Some(replica.responses_digest()?) })
+}
+
+/// Computes the digest of each checkpoint on a blocking thread, until the Raft node ends.
+pub(in crate::groups::worker) async fn hash_checkpoints(
+    me: MemberId,
+    mut checkpoints: mpsc::Receiver<Box<FrozenCheckpoint>>,
+    core: Arc<MemberState>,
+    reports: mpsc::Sender<WorkerTaskReport>,
+) {
+    while let Some(frozen) = checkpoints.recv().await {
+        let own = frozen.own;
+        let clone_time = frozen.clone_time.clone();
+        let hash = move || {
+            let started = Instant::now();
+            (digest_of(&frozen.replica), started.elapsed())
+        };
+        let Some((digest, hash_time)) = core.tasks().blocking("groups.digest", hash).await else {
+            return;
+        };
+        if let Err(EncodeError::Unreadable(excess)) = &digest {
+            report_excess(&core, own.id.index, excess);
+        }
+        let hashed = Box::new(HashedCheckpoint { own, digest: digest.ok(), hash_time, clone_time });
+        if reports.send(WorkerTaskReport::Digest(me, hashed)).await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! Keeps leadership with a confirmed member, and hands it over to another build.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use super::{ResultsInputs, checkpoints::Checkpoints, report_recomputed};
+use crate::groups::{
+    index::{Index, Term},
+    member::MemberId,
+    results::{Build, CLOSED, LeaderClaim, ResultsEntry, StateSource, Succession, SuccessionView},
+    worker::ticks::{OPENING, TICK},
+};
+
+/// The time after its start for which a member waits for absent voters, before it computes commands anew.
+const ABSENT_VOTERS: Duration = Duration::from_secs(10);
+/// The longest pause of writes for a handover, apart from `HASHES` times that of a hash. After a
+/// handover that exceeds it, writes go on for four times as long, and the next has twice the time.
+const HANDOVER: Duration = Duration::from_secs(10);
+const HASHES: u32 = 20;
+
+/// A handover that is under way. Commands are held.
+#[derive(Clone, Copy, Debug)]
+struct BuildHandover {
+    to: MemberId,
+    started_at: Instant,
+    /// True once the successor's build is proposed.
+    is_logged: bool,
+}
+
+/// The state of one term of this member as the leader.
+#[derive(Debug, Default)]
+pub(super) struct Leadership {
+    pub(super) term: Term,
+    pub(super) claim: LeaderClaim,
+    /// The build with a majority beside which this member was given the lead on purpose.
+    tolerated: Option<Build>,
+    /// True once an operator has accepted the results of a closed group.
+    pub(super) is_accepted: bool,
+    handover: Option<BuildHandover>,
+    /// The number of handovers that have run out of time, and the earliest time of the next.
+    failures: u32,
+    retry_at: Option<Instant>,
+    /// The number of the last change of build that was proposed, and the time to repeat it.
+    proposed: Option<(u64, Instant)>,
+    /// Alive while leadership is being transferred.
+    transfer: Weak<()>,
+    /// The last command that was reported as computed anew.
+    reported: Index,
+}
+
+impl Leadership {
+    pub(super) fn new(term: Term, tolerated: Option<Build>) -> Self {
+        Self { term, tolerated, ..Self::default() }
+    }
+
+    pub(super) fn holds_commands(&self) -> bool {
+        self.handover.is_some()
+    }
+
+    pub(super) fn hand_over(&mut self, to: MemberId) {
+        let now = Instant::now();
+        if self.retry_at.is_none_or(|at| at <= now) {
+            self.handover.get_or_insert(BuildHandover { to, started_at: now, is_logged: false });
+        }
+    }
+
+    /// Returns the time until the next step, if one is needed.
+    pub(super) async fn step(
+        &mut self,
+        inputs: ResultsInputs<'_>,
+        view: &SuccessionView,
+        checkpoints: &Checkpoints,
+    ) -> Option<Duration> {
+        let ResultsInputs { cx, active, .. } = inputs;
+        let is_confirmed = view.own.exact_until.is_none();
+        if !active.is_established_leader(&active.view()) {
+            return (!is_confirmed).then_some(OPENING);
+        }
+        let is_outstanding =
+            |(number, until)| number == next_number(view) && Instant::now() < until;
+        if self.transfer.strong_count() > 0 || self.proposed.is_some_and(is_outstanding) {
+            return Some(OPENING);
+        }
+        let was_closed = std::mem::take(&mut self.claim).is_closed;
+        if let Some(handover) = self.handover {
+            self.continue_handover(inputs, view, checkpoints, handover).await;
+            return Some(OPENING);
+        }
+        if !is_confirmed {
+            self.find_state(inputs, view).await;
+            if self.claim.is_closed && !was_closed {
+                tracing::error!(group = %cx.group(), "{} {CLOSED}", cx.name());
+            }
+            return Some(if self.claim.is_closed { TICK } else { OPENING });
+        }
+        if !cx.config().is_collection()
+            && view.own.leading.is_none_or(|it| it.build.version != inputs.agreed_version())
+        {
+            self.propose(inputs, view, view.own.build, None).await;
+            return Some(OPENING);
+        }
+        let challenger = view.challenger();
+        self.tolerated.take_if(|it| Some(*it) != challenger);
+        let challenger = challenger?;
+        let is_willing = view.others.iter().any(|it| it.claim.build == challenger && it.is_willing);
+        if self.tolerated.is_some() || !is_willing {
+            self.claim.declines = Some(challenger);
+            return None;
+        }
+        if let Some(to) = view.successor(challenger).filter(|_| inputs.has_stable_members()) {
+            self.hand_over(to);
+        }
+        Some(if self.handover.is_some() { Duration::ZERO } else { TICK })
+    }
+
+    async fn continue_handover(
+        &mut self,
+        inputs: ResultsInputs<'_>,
+        view: &SuccessionView,
+        checkpoints: &Checkpoints,
+        BuildHandover { to, started_at, is_logged }: BuildHandover,
+    ) {
+        let ResultsInputs { cx, active, .. } = inputs;
+        let node = active.node();
+        node.hold_commands(true);
+        let successor = view.others.iter().find(|it| it.member == to && it.may_respond);
+        let Some(successor) =
+            successor.filter(|_| is_logged || view.own.exact_until.is_none()).map(|it| it.claim)
+        else {
+            self.handover = None;
+            return;
+        };
+        let limit = (HANDOVER + checkpoints.hash_time() * HASHES) * (1 << self.failures.min(6));
+        if started_at.elapsed() > limit {
+            tracing::warn!(group = %cx.group(), successor = %to, "{} could not hand over within {limit:.0?}, and goes on \
+                with this build for now; see the log of the successor", cx.name());
+            self.failures += 1;
+            self.retry_at = Some(Instant::now() + limit * 4);
+            self.handover = None;
+            return;
+        }
+        let index = node.applied().cursor.index();
+        if index < node.last().index() {
+            return;
+        }
+        let is_confirmed = successor.exact_until.is_none() && successor.leading == view.own.leading;
+        if is_logged || is_confirmed {
+            self.claim.successor = Some(to);
+            if self.transfer_to(inputs, to) {
+                tracing::info!(group = %cx.group(), successor = %to, "{} is handed over after command {index}; \
+                    writes were held for {:.0?}", cx.name(), started_at.elapsed());
+            }
+            return;
+        }
+        let source = if successor.is_exact && successor.exact_until == Some(index) {
+            None
+        } else if skips_comparison() {
+            Some(StateSource { member: to, compares_with: None })
+        } else if checkpoints.hash_time() > cx.core.limit()
+            && !successor.differs
+            && !successor.build.runs(view.own.leading)
+        {
+            checkpoints.log(cx, active).await;
+            Some(StateSource { member: to, compares_with: Some(cx.core.local()) })
+        } else {
+            self.claim.successor = Some(to);
+            return;
+        };
+        self.claim.successor = source.is_none().then_some(to);
+        self.handover = Some(BuildHandover { to, started_at, is_logged: true });
+        self.propose(inputs, view, successor.build, source).await;
+    }
+
+    /// At a leader that is not confirmed: passes leadership on, goes on from its own state, or closes.
+    async fn find_state(&mut self, inputs: ResultsInputs<'_>, view: &SuccessionView) {
+        let ResultsInputs { cx, active, store, .. } = inputs;
+        let node = active.node();
+        let (range, hashing) =
+            cx.core.results().read(|it| (it.confirmation.unconfirmed(), it.hashing));
+        let index = node.applied().cursor.index();
+        match (view.decide(), range) {
+            (Succession::Transfer(to), _) => {
+                self.transfer_to(inputs, to);
+                return;
+            }
+            // The replay is still being checked, or commands are in flight.
+            _ if hashing > 0 && range.is_some() || index < node.last().index() => return,
+            (Succession::Recompute, Some(range)) => {
+                if range.is_of_other_build && store.is_some() && !self.is_accepted {
+                    if !view.has_all_voters() && cx.core.health().age() < ABSENT_VOTERS {
+                        return;
+                    }
+                    if range.differs_at.is_some() {
+                        self.claim.is_closed = true;
+                        return;
+                    }
+                }
+                if std::mem::replace(&mut self.reported, index) != index {
+                    report_recomputed(
+                        &cx.core,
+                        range.after,
+                        index,
+                        "no member with the acknowledged state is there",
+                    );
+                }
+            }
+            _ => {}
+        }
+        let source = range.map(|_| StateSource { member: node.me(), compares_with: None });
+        self.propose(inputs, view, view.own.build, source).await;
+    }
+
+    async fn propose(
+        &mut self,
+        inputs: ResultsInputs<'_>,
+        view: &SuccessionView,
+        build: Build,
+        source: Option<StateSource>,
+    ) {
+        let number = next_number(view);
+        self.proposed = Some((number, Instant::now() + inputs.active.node().timing().election_max));
+        let build = Build { version: inputs.agreed_version(), ..build };
+        inputs.propose(ResultsEntry::Lead { number, build, source }).await;
+    }
+
+    /// Begins a transfer once it can succeed, since one that fails takes two leases.
+    fn transfer_to(&mut self, inputs: ResultsInputs<'_>, to: MemberId) -> bool {
+        let node = inputs.active.node().clone();
+        if !inputs.has_stable_members()
+            || !node.progress().iter().any(|it| it.member == to && it.behind == 0)
+        {
+            return false;
+        }
+        let running = Arc::new(());
+        self.transfer = Arc::downgrade(&running);
+        inputs.cx.core.tasks().spawn("groups.transfer", async move {
+            if let Err(error) = node.transfer_to(to).await {
+                tracing::debug!(%to, %error, "a transfer of leadership has failed");
+            }
+            drop(running);
+        });
+        true
+    }
+}
+
+fn next_number(view: &SuccessionView) -> u64 {
+    view.own.leading.map_or(1, |it| it.number.saturating_add(1))
+}
+
+fn skips_comparison() -> bool {
+    #[cfg(any(test, feature = "faults"))]
+    if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SkipsComparison) {
+        return true;
+    }
+    false
+}

@@ -1,0 +1,268 @@
+//! Acts on what `groups/results` decides; its `protocol.md` has the rules.
+
+mod checkpoints;
+mod leadership;
+mod loading;
+mod schedule;
+mod stop;
+mod tracker;
+
+use std::time::Duration;
+
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
+
+pub(crate) use self::checkpoints::verify_state;
+use self::{
+    checkpoints::Checkpoints,
+    leadership::Leadership,
+    loading::{StateLoader, StateSenders},
+};
+pub(super) use self::{
+    checkpoints::{HashedCheckpoint, hash_checkpoints, report_excess},
+    stop::snapshot_at_stop,
+    tracker::ResultsTracker,
+};
+use super::{
+    changes::MembershipChanges, context::WorkerContext, incarnation::ActiveIncarnation,
+    peers::KnownPeers,
+};
+use crate::groups::{
+    Error, GroupEvent, Index, LeadershipPreference, MemberState,
+    autopilot::VotingPreference,
+    member::MemberId,
+    results::{
+        NOT_DETERMINISTIC, PeerResults, ResultsClaim, ResultsEntry, ResultsState, SuccessionView,
+        VoterResults,
+    },
+    state::MAX_RESPONSES,
+    storage::DiskStore,
+};
+
+/// The most log entries that a voter may lack when a handover to it begins.
+const MAX_BEHIND: u64 = 256;
+
+/// A read-only view of the worker's other parts.
+#[derive(Clone, Copy)]
+pub(super) struct ResultsInputs<'a> {
+    pub(super) cx: &'a WorkerContext,
+    pub(super) active: &'a ActiveIncarnation,
+    pub(super) peers: &'a KnownPeers,
+    pub(super) changes: &'a MembershipChanges,
+    /// `None` for a member in memory.
+    pub(super) store: Option<&'a DiskStore>,
+}
+
+impl ResultsInputs<'_> {
+    async fn propose(&self, entry: ResultsEntry) {
+        drop(Box::pin(self.active.node().propose(entry.payload())).await);
+    }
+
+    fn agreed_version(&self) -> u32 {
+        self.cx.core.formats().log().map_or(0, |log| log.binding.agreed.version())
+    }
+
+    fn has_stable_members(&self) -> bool {
+        let view = self.active.view();
+        !view.changing && !view.members.joint
+    }
+
+    /// Passes the claims of the peers to the replica.
+    fn share_claims(&self) {
+        let Self { cx, active, peers, .. } = self;
+        let leader = active.view().leader.and_then(|leader| peers.results_of(&leader));
+        let leading =
+            peers.results(active.id()).filter_map(|(_, it)| it.leading).max_by_key(|it| it.number);
+        let is_suspended = peers.has_release_without_builds();
+        let is_upgraded = cx.core.formats().is_upgraded();
+        let leads = active.leads();
+        cx.core.results().update(|it| {
+            it.peers = PeerResults { leading, leader };
+            it.confirmation.is_suspended = is_suspended;
+            leading.into_iter().for_each(|leading| it.confirmation.on_claim(leading));
+            it.was_led |= leader
+                .map_or(leads && it.confirmation.is_confirmed(), |it| it.exact_until.is_none());
+            it.findings
+                .differing
+                .retain(|peer, _| is_suspended && peers.statuses().contains_key(peer));
+            it.findings.excess.take_if(|_| is_upgraded);
+        });
+    }
+
+    fn succession(&self) -> SuccessionView {
+        let Self { cx, active, peers, changes, .. } = self;
+        let node = active.node();
+        let progress = node.progress();
+        let lease = node.timing().election_max;
+        let own = cx.core.results().read(ResultsState::claim);
+        let view = active.view();
+        let voter = |member: &MemberId| {
+            let responsive = progress
+                .iter()
+                .find(|it| it.member == *member && it.acknowledged.is_some_and(|age| age <= lease));
+            Some(VoterResults {
+                member: *member,
+                claim: peers.results_of(member)?,
+                may_respond: responsive.is_some()
+                    || view.led_since.is_some_and(|at| at.elapsed() < lease),
+                is_eligible: responsive.is_some_and(|it| it.behind <= MAX_BEHIND)
+                    && !changes.is_leaving(member),
+                is_willing: peers.preference(member) == Some(VotingPreference::Normal)
+                    || cx.config().preference != LeadershipPreference::Normal,
+            })
+        };
+        let voters = &view.members.voters;
+        SuccessionView {
+            own,
+            votes: voters.contains(&node.me()),
+            others: voters.iter().filter_map(voter).collect(),
+            voters: voters.len(),
+        }
+    }
+}
+
+/// Keeps the results of one Raft node final.
+#[derive(Debug, Default)]
+pub(super) struct ResultsKeeper {
+    pub(super) checkpoints: Checkpoints,
+    pub(super) senders: StateSenders,
+    loader: StateLoader,
+    leadership: Option<Leadership>,
+    /// True if the last leader has named this member as its successor.
+    is_successor: bool,
+    awaits_handover: bool,
+    /// The difference that was logged last.
+    differs_at: Option<Index>,
+    /// The last command that this member may have acknowledged as the leader.
+    led_until: Index,
+    /// The claim that was published last, and whether the group was closed.
+    published: Option<(ResultsClaim, bool)>,
+}
+
+impl ResultsKeeper {
+    /// Runs after each input of the worker. Returns the time until it must run again.
+    pub(super) async fn step(&mut self, inputs: ResultsInputs<'_>) -> Option<Duration> {
+        let ResultsInputs { cx, active, peers, .. } = inputs;
+        let results = cx.core.results();
+        inputs.share_claims();
+        self.log_difference(cx);
+        self.checkpoints.step(inputs).await;
+        let view = inputs.succession();
+        let is_confirmed = view.own.exact_until.is_none();
+        let term = active.view().term;
+        let leads = active.leads() && !peers.has_release_without_builds();
+        self.leadership.take_if(|it| !leads || it.term != term);
+        let pause = if leads {
+            let was_successor = std::mem::take(&mut self.is_successor);
+            let tolerated = view.challenger().filter(|_| was_successor);
+            let leadership =
+                self.leadership.get_or_insert_with(|| Leadership::new(term, tolerated));
+            self.awaits_handover = !is_confirmed;
+            if is_confirmed {
+                self.led_until = cx.core.applied().index();
+            }
+            leadership.step(inputs, &view, &self.checkpoints).await
+        } else {
+            let leader = results.read(|it| it.peers.leader);
+            self.is_successor = leader
+                .map_or(self.is_successor, |it| it.leader.successor == Some(active.node().me()));
+            let own = Some(view.own.build);
+            self.awaits_handover = leader.is_some_and(|it| {
+                it.exact_until.is_some() || view.challenger() == own && it.leader.declines != own
+            });
+            self.loader.step(inputs, &self.checkpoints)
+        };
+        let leadership = self.leadership.as_ref();
+        results.update(|it| it.leader = leadership.map(|it| it.claim).unwrap_or_default());
+        active
+            .node()
+            .hold_commands(!is_confirmed || leadership.is_some_and(Leadership::holds_commands));
+        pause
+    }
+
+    fn log_difference(&mut self, cx: &WorkerContext) {
+        let results = cx.core.results();
+        let state = results.read(|it| it.confirmation.clone());
+        let is_new = std::mem::replace(&mut self.differs_at, state.differs_at()) != self.differs_at;
+        let Some((range, index)) = state.unconfirmed().zip(self.differs_at).filter(|_| is_new)
+        else {
+            return;
+        };
+        let (group, name) = (cx.group(), cx.name());
+        if range.is_of_other_build {
+            return tracing::info!(%group, %index, "{name} has other results with this build than were acknowledged, \
+                and does not answer from them");
+        }
+        tracing::error!(%group, %index, "{name} differs from the agreed state on this node; {NOT_DETERMINISTIC}");
+        results.update(|it| it.findings.on_difference(Instant::now()));
+        if range.after < self.led_until {
+            report_recomputed(
+                &cx.core,
+                range.after,
+                state.applied(),
+                "this node has led it with a state that differs",
+            );
+        }
+    }
+
+    /// Returns true if the member's status is to be published again.
+    pub(super) fn take_change(&mut self, cx: &WorkerContext) -> bool {
+        let current = cx.core.results().read(|it| (it.claim(), it.is_closed()));
+        let has_changed = self.published.replace(current) != Some(current);
+        if has_changed {
+            // The leader must still have the responses when an unconfirmed member requests them.
+            let window = current.0.exact_until.map_or(usize::MAX, |_| MAX_RESPONSES);
+            cx.core.queue().update(|calls, _| calls.set_window(window));
+        }
+        has_changed
+    }
+
+    pub(super) fn awaits_handover(&self) -> bool {
+        self.awaits_handover
+    }
+
+    /// At the leader: begins a handover to a voter that [needs one](needs_handover).
+    pub(super) fn hand_over(&mut self, to: MemberId) {
+        self.leadership.iter_mut().for_each(|it| it.hand_over(to));
+    }
+
+    /// At the leader: opens a closed group. The caller may have stopped waiting.
+    pub(super) fn accept(&mut self, cx: &WorkerContext, done: oneshot::Sender<Result<(), Error>>) {
+        let Some(leadership) = self.leadership.as_mut().filter(|it| it.claim.is_closed) else {
+            return drop(
+                done.send(Err(Error::Unsuitable(cx.core.local(), "its group is not closed"))),
+            );
+        };
+        leadership.is_accepted = true;
+        let mut states = cx.core.results().subscribe();
+        let limit = cx.core.limit();
+        cx.core.tasks().spawn("groups.accept", async move {
+            let opened = timeout(limit, states.wait_for(|it| it.confirmation.is_confirmed())).await;
+            let _ = done.send(opened.map(drop).or(Err(Error::Timeout)));
+        });
+    }
+}
+
+/// Returns true if leadership can go to this member only after its state has been compared.
+pub(super) fn needs_handover(cx: &WorkerContext, peers: &KnownPeers, member: &MemberId) -> bool {
+    peers.results_of(member).is_some_and(|claim| {
+        cx.core.results().read(|it| {
+            !it.confirmation.is_suspended
+                && (claim.exact_until.is_some() || !claim.build.runs(it.confirmation.leading()))
+        })
+    })
+}
+
+/// Reports that the commands after `after`, up to `last`, may not have their acknowledged results.
+pub(super) fn report_recomputed(core: &MemberState, after: Index, last: Index, cause: &str) {
+    if after >= last {
+        return;
+    }
+    let first = after.next();
+    tracing::error!(group = %core.config().id.fmt_short(), "{} has computed commands {first} to {last} anew, because {cause}; \
+        their results may differ from the acknowledged ones", core.config().title.name);
+    core.results().update(|it| it.findings.recomputed = Some((first.0, last.0)));
+    core.emit(GroupEvent::Recomputed { first, last });
+}
