@@ -200,10 +200,12 @@ fn the_methods_of_a_group_are_known() {
     assert!(methods.len() > 15, "the methods are elsewhere: only {methods:?} are seen");
     // Newer than a release, whose programs may use these names. The user's method wins.
     let later = [
+        "accept_results",
         "backup_local",
         "execute_once",
         "failure",
         "once",
+        "results_report",
         "storage_error",
         "upgrade",
         "upgrade_status",

@@ -26,6 +26,11 @@ impl Lottery {
     }
 }
 
+/// Returns a name that is short enough for `Network::name` to keep it.
+fn short_name() -> String {
+    unique_name()[..48].into()
+}
+
 fn key() -> GroupKey {
     GroupKey::from_secret(SECRET)
 }
@@ -68,7 +73,7 @@ async fn assert_findings(node: &Network, code: i32, texts: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn differing_member_of_another_build_is_only_a_warning() {
-    let nodes = start(&unique_name(), ["v1", "v1", "v2"], None).await;
+    let nodes = start(&short_name(), ["v1", "v1", "v2"], None).await;
     let tills = [0, 1].map(|at| old::Till::join(&nodes[at], key()));
     let fixed = new::Till::join(&nodes[2], key());
     eventually(secs(30), "a leader of v1", || fixed.results_report().is_other_build).await;
@@ -87,7 +92,7 @@ async fn differing_member_of_another_build_is_only_a_warning() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nondeterministic_command_is_a_problem() {
-    let nodes = start(&unique_name(), ["v1"; 3], None).await;
+    let nodes = start(&short_name(), ["v1"; 3], None).await;
     let members: Vec<_> = nodes.iter().map(|node| Lottery::join(node, key())).collect();
     all_ready(&nodes).await;
     let reports = || members.iter().map(|it| it.results_report());
@@ -101,7 +106,7 @@ async fn nondeterministic_command_is_a_problem() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closed_group_opens_when_its_results_are_accepted() {
-    let name = unique_name();
+    let name = short_name();
     let directory = tempfile::tempdir().unwrap();
     let [live, crashed] = ["live", "crashed"].map(|it| directory.path().join(it));
     let nodes = start(&name, ["v1"; 3], Some(&live)).await;

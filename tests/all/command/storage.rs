@@ -50,6 +50,12 @@ async fn check_lists_groups_finds_damage_and_saves_what_is_left() {
     eventually(secs(10), "a snapshot", || has("snapshot")).await;
     execute_with_retry(&group, 1000).await.unwrap();
     fails(&mut check(&data), "a node runs on").await;
+    // The files as a crash leaves them, without the snapshot of a stop. The head is read first.
+    let groups = data.join("groups");
+    let mut files = Vec::from_iter(groups.read_dir().unwrap().map(|it| it.unwrap().path()));
+    files.sort();
+    let crashed =
+        Vec::from_iter(files.iter().rev().filter_map(|it| Some((it, fs::read(it).ok()?))));
     node.shutdown().await;
 
     assert_has(
@@ -60,6 +66,8 @@ async fn check_lists_groups_finds_damage_and_saves_what_is_left() {
     assert_eq!((&report["groups"][0]["voters"], &report["defects"][0]), (&1.into(), &().into()));
     assert_eq!(restored_total(&whole).await, 1025);
 
+    groups.read_dir().unwrap().for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
+    crashed.iter().for_each(|(file, bytes)| fs::write(file, bytes).unwrap());
     // The last command is the only place with its encoding, as a length and a varint.
     let log = data.join("groups/0000000000000000.log");
     let mut bytes = fs::read(&log).unwrap();

@@ -40,7 +40,8 @@ async fn cured_member_is_counted() {
     scrape_until(address(&nodes[0]), "cured", |scrape| {
         expected.iter().all(|(name, value)| {
             let name = format!("mosaik_groups_results_{name}");
-            scrape.value(&nodes[0], &name, &[("group", &group)]) == Some(*value)
+            scrape.value(&nodes[0], &name, &[("group", &group), ("intent", "tests.counter")])
+                == Some(*value)
         })
     })
     .await;

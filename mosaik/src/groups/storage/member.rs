@@ -56,10 +56,14 @@ impl DiskStore {
         bytes: Rope,
         provenance: Bytes,
     ) -> Result<StoredSnapshot, StorageError> {
-        let snapshot =
+        let mut snapshot =
             StoredSnapshot { file: u64::from_le_bytes(self.random.bytes()), index, hash, meta };
         let size = bytes.len();
-        let write = |folder| async move {
+        let write = |folder: super::folder::StoreFolder| async move {
+            // Seeded randomness repeats its numbers after a restart.
+            while folder.disk.open(&snapshot.path(&folder)).is_ok() {
+                snapshot.file = snapshot.file.wrapping_add(1);
+            }
             snapshot.write(&folder, &bytes).await?;
             snapshot.write_provenance(&folder, &provenance).await.map(|()| snapshot)
         };

@@ -39,9 +39,10 @@ impl LagWatch {
     }
 }
 
-/// Waits until the member has applied all that the group acknowledged before the call, and either that
-/// took no longer than a lease or little was added meanwhile. Returns `None` if the Raft node stops.
+/// Waits until the member has applied all that the group acknowledged before the call, and either little
+/// was added meanwhile, or it is within a lease and gets no closer. Returns `None` if the Raft node stops.
 pub(super) async fn catch_up(node: &RaftNode) -> Option<()> {
+    let mut last_missed = u64::MAX;
     loop {
         node.view()
             .wait_for(|view| view.leader.is_some() && view.is_healthy || view.role == Role::Leader)
@@ -53,7 +54,8 @@ pub(super) async fn catch_up(node: &RaftNode) -> Option<()> {
             continue;
         };
         let missed = node.wait_applied(index).await.ok()?.index().0.saturating_sub(before);
-        if missed <= MAX_LAG || started.elapsed() <= node.timing().election_max {
+        let is_gaining = missed < std::mem::replace(&mut last_missed, missed);
+        if missed <= MAX_LAG || !is_gaining && started.elapsed() <= node.timing().election_max {
             return Some(());
         }
     }

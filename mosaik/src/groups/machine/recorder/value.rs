@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{
     groups::machine::{FrozenMachine, StateMachine, digest_state, guarded},
     id::Digest,
-    schema::{self, DynamicValue, Schema, schema_of, sealed},
+    schema::{self, DynamicValue, Schema, checked_schema_of, sealed},
 };
 
 /// A state or a response. The digest decides equality; the rest describes a difference.
@@ -29,7 +29,7 @@ impl RecordedValue {
         Self {
             digest: guarded(|| sealed::locally(digest)).ok().flatten(),
             encoded: Bytes::copy_from_slice(encoded),
-            schema: Some(schema_of::<M::Response>()),
+            schema: Some(checked_schema_of::<M::Response>()),
         }
     }
 
