@@ -326,7 +326,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         let (current, tasks) = (self.current.clone(), self.tasks.clone());
-        Builder::Draft { draft: self.draft(), current, tasks }
+        Builder::Draft { draft: self.draft().map(Box::new), current, tasks }
     }
 
     async fn install_snapshot(

@@ -69,7 +69,7 @@ impl Draft {
 /// Hands openraft a finished snapshot, or builds one when openraft forces it.
 pub(super) enum Builder {
     Ready(Box<RaftSnapshot>),
-    Draft { draft: Option<Draft>, current: LatestSnapshot, tasks: Tasks },
+    Draft { draft: Option<Box<Draft>>, current: LatestSnapshot, tasks: Tasks },
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
