@@ -60,7 +60,7 @@ impl Formation {
         if !self.has_opened(view) {
             return self.leave_founding(state, view, lost);
         }
-        if !lost || self.config.strict.is_none() {
+        if !lost || !state.enrolled || self.config.strict.is_none() {
             state.loss_reported = false;
             return None;
         }

@@ -241,3 +241,14 @@ fn observer_leaves_once_all_voters_are_gone() {
     node.bonded(leading(1, OURS()));
     assert_eq!(discarded(&node.waits(ms(60_000))), None);
 }
+
+#[test]
+fn dead_voters_of_a_membership_from_before_a_join_are_no_lost_quorum() {
+    for (number, is_reported) in [(0, true), (5, false)] {
+        let mut node = Node::inside(number, strict(3), following(number, 1, OURS()));
+        let restarted = |it| FormationStatus { member: MemberId::new(&peer(it), 2), ..idle(it) };
+        let effects = [idle(1), idle(2), restarted(1), restarted(2)].map(|it| node.bonded(it));
+        let lost = FormationEvent::QuorumUnrecoverable { incarnation: OURS(), dead: 2, voters: 3 };
+        assert_eq!(effects.concat().contains(&Effect::Event(lost)), is_reported);
+    }
+}
