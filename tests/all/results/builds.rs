@@ -131,3 +131,16 @@ async fn raised_version_stays_confirmed_without_a_load(mut nodes: [Network; 3]) 
         assert_eq!((report.is_confirmed, report.loads, report.recomputed), (true, 0, None));
     }
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn member_of_the_leading_build_is_ready_only_after_its_load(mut nodes: [Network; 3]) {
+    let tills = start(&mut nodes).await;
+    tills[0].add(1).await.unwrap();
+    let mut upgraded = Vec::new();
+    for (step, node) in roles(&tills).into_iter().rev().enumerate() {
+        let till = deploy::<v2::Till>(&mut nodes, node, "v2").await;
+        ready(&nodes).await;
+        assert_eq!(till.results_report().is_confirmed, step > 0);
+        upgraded.push(till);
+    }
+}

@@ -7,11 +7,15 @@ use mosaik::{
     groups::{ApplyContext, Group, GroupEvent, StateMachine, decode_state, encode_state},
     primitives::encoding::{DecodeError, EncodeError},
     private::DeliberateFault,
+    testing::Deployments,
 };
 use mosaik_tests::{eventually, secs};
 use tokio::time::sleep;
 
-use super::{emitted, join, ready, recomputed, roles, start, v1::TillHandle};
+use super::{
+    deploy, emitted, join, ready, recomputed, roles, start,
+    v1::{Till, TillHandle},
+};
 
 fn has_problem<M: StateMachine>(member: &Group<M>, word: &str) -> bool {
     member.results_report().problem.is_some_and(|it| it.contains(word))
@@ -42,6 +46,7 @@ async fn clock_is_found_and_cured(nodes: &mut [Network]) {
     emitted(&mut events, |it| matches!(it, GroupEvent::Cured { .. })).await;
     assert_eq!(tills[follower].add(1).await.unwrap(), total + 1);
     assert_eq!(tills[follower].results_report().problem, None);
+    assert_eq!(tills[leader].results_report().recomputed, None);
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -69,6 +74,49 @@ fn clock_in_every_command_is_reported_and_costs_few_loads() {
         assert!(tills.iter().any(|it| has_problem(it, "deterministic")), "{reports:?}");
         assert!(nodes.iter().all(|it| it.readiness().is_ready()));
     });
+}
+
+/// Reads the clock just after a checkpoint. Returns the leader.
+async fn read_clock_after_checkpoint(tills: &[TillHandle]) -> &TillHandle {
+    let leader = &tills[roles(tills)[0]];
+    leader.add(1).await.unwrap();
+    sleep(secs(1)).await;
+    leader.read_clock().await.unwrap();
+    leader
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn next_leader_reports_a_command_that_has_read_the_clock(mut nodes: [Network; 3]) {
+    let tills = start(&mut nodes).await;
+    let leader = read_clock_after_checkpoint(&tills).await;
+    let next = roles(&tills)[1];
+    let mut events = tills[next].events();
+    leader.transfer_to(nodes[next].local().id()).await.unwrap();
+    recomputed(&mut events, leader.committed()).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn rebuild_reports_a_command_that_has_read_the_clock(mut nodes: [Network; 3]) {
+    let tills = start(&mut nodes).await;
+    let leader = read_clock_after_checkpoint(&tills).await;
+    let (mut events, index) = (leader.events(), leader.committed());
+    leader.fail().await.unwrap_err();
+    recomputed(&mut events, index).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn new_member_compares_the_last_of_many_checkpoints(mut nodes: [Network; 3]) {
+    let tills = start(&mut nodes).await;
+    let [leader, follower, _] = roles(&tills);
+    for _ in 0..5 {
+        tills[leader].add(1).await.unwrap();
+        sleep(secs(10)).await;
+    }
+    tills[leader].read_clock().await.unwrap();
+    sleep(secs(10)).await;
+    let total = tills[leader].read(|it| it.total);
+    let new = [deploy::<Till>(&mut nodes, follower, "v1").await];
+    eventually(secs(30), "the cure", || agree_on(&new, total)).await;
 }
 
 /// Adds 1, for which the leader alone computes 8. Returns the leader.
@@ -139,4 +187,17 @@ async fn unsuitable_digest_is_reported_and_ends_the_loads(nodes: [Network; 3]) {
         let report = set.results_report();
         assert!(has_problem(set, "digest") && report.loads <= 1, "{report:?}");
     }
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn unsuitable_digest_does_not_close_a_group_after_a_crash(mut nodes: [Network; 1]) {
+    let old = join::<UnorderedSet>(&nodes, 0);
+    ready(&nodes).await;
+    old.execute(50).await.unwrap();
+    sleep(secs(10)).await;
+    nodes.crash(0);
+    nodes.deploy(0, "next").await;
+    let new = join::<UnorderedSet>(&nodes, 0);
+    ready(&nodes).await;
+    assert!(has_problem(&new, "unsuitable") && new.read(|it| it.0.len()) == 50);
 }

@@ -2,6 +2,8 @@
 
 mod builds;
 mod cures;
+mod deferred;
+mod elastic;
 mod restarts;
 
 use std::{
@@ -55,7 +57,9 @@ macro_rules! till {
                     self.total += u64::from(now.subsec_nanos());
                 }
 
-                pub fn total(&self) -> u64 {
+                pub fn fail(&mut self) { panic!("the till has failed"); }
+
+pub fn total(&self) -> u64 {
                     self.total
                 }
 

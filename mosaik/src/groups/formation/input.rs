@@ -54,7 +54,8 @@ pub(crate) enum Input {
     Tick,
 }
 
-/// The effect of the peers that hold the group's key and refuse this node.
+/// What keeps this node from founding or reforming: peers that hold the group's key and refuse it, and
+/// its own state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Veto {
     /// A founding needs more nodes than this: the number of those peers while all are idle, and
@@ -63,6 +64,8 @@ pub(crate) struct Veto {
     /// True if some of them continue this node's incarnation with a quorum, or hold it in another
     /// version of the state machine.
     pub(crate) reforming: bool,
+    /// True if the group goes on from this member's state only by hand.
+    pub(crate) own_state: bool,
 }
 
 /// The end of a handover.

@@ -37,7 +37,7 @@ impl Formation {
     }
 
     pub(super) fn may_reform(&self) -> bool {
-        !self.config.observer && self.has_ticket
+        !self.config.observer && self.has_ticket && (!self.veto.own_state || self.is_recovering())
     }
 
     /// Returns the end of the log that this member would reform from.

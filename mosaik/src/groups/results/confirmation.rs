@@ -35,6 +35,7 @@ pub(crate) struct Provenance {
 pub(crate) struct OwnCheckpoint {
     pub(crate) id: CheckpointId,
     pub(crate) was_confirmed: bool,
+    was_exact: bool,
     /// See [`Confirmation::replacements`].
     replacements: u64,
 }
@@ -60,6 +61,9 @@ pub(crate) struct Confirmation {
     own: Option<(OwnCheckpoint, ReplicaDigest)>,
     agreed: Option<(CheckpointId, ReplicaDigest)>,
     pub(crate) deferred: Option<DeferredComparison>,
+    /// The commands after the first index, up to the second, that were acknowledged from another run of
+    /// this build: an earlier leader's, or that before a rebuild. The next checkpoint tests them.
+    pub(crate) repeated: Option<(Index, Index)>,
     /// True beside a member of an earlier release, which may lead without naming its build.
     pub(crate) is_suspended: bool,
     pub(crate) has_unsuitable_digest: bool,
@@ -90,6 +94,11 @@ impl Confirmation {
 
     pub(crate) fn differs_at(&self) -> Option<Index> {
         self.provenance.unconfirmed?.differs_at
+    }
+
+    /// Returns true if this build is known to have computed another state than the acknowledged one.
+    pub(crate) fn differs_by_build(&self) -> bool {
+        self.unconfirmed().is_some_and(|it| it.is_of_other_build && it.differs_at.is_some())
     }
 
     pub(crate) fn applied(&self) -> Index {
@@ -166,6 +175,10 @@ impl Confirmation {
         if !self.adopt(LeadingBuild { number, build, after: last }) {
             return false;
         }
+        // The first leading build has also acknowledged the commands before its entry.
+        if before.is_none() && self.matched < last && !self.runs_leading_build() {
+            self.unconfirm(self.matched, last, true);
+        }
         if let Some(StateSource { member, compares_with }) = source {
             self.forget_digests();
             if member == me && self.runs_leading_build() {
@@ -228,16 +241,28 @@ impl Confirmation {
         self.on_resumed(index);
     }
 
+    pub(crate) fn on_repeated(&mut self, after: Index, last: Index) {
+        let untested = self.repeated.filter(|(_, last)| self.matched < *last);
+        self.repeated =
+            Some(untested.map_or((after, last), |it| (it.0.min(after), it.1.max(last))));
+    }
+
     fn forget_digests(&mut self) {
         self.replacements += 1;
         self.own = None;
     }
 
     pub(crate) fn reach(&self, id: CheckpointId) -> OwnCheckpoint {
-        OwnCheckpoint { id, was_confirmed: self.is_confirmed(), replacements: self.replacements }
+        OwnCheckpoint {
+            id,
+            was_confirmed: self.is_confirmed(),
+            was_exact: self.unconfirmed().is_none(),
+            replacements: self.replacements,
+        }
     }
 
     pub(crate) fn on_own_digest(&mut self, checkpoint: OwnCheckpoint, digest: ReplicaDigest) {
+        self.repeated.take_if(|(_, last)| *last <= self.matched);
         if checkpoint.replacements == self.replacements {
             self.own = Some((checkpoint, digest));
             self.compare();
@@ -252,7 +277,9 @@ impl Confirmation {
     fn compare(&mut self) {
         let Some((id, agreed)) = self.agreed else { return };
         let Some((own, digest)) = self.own.take_if(|(own, _)| own.id == id) else { return };
-        if self.has_unsuitable_digest {
+        // Another build that has computed nothing has the acknowledged state, whatever its `digest` is.
+        let is_untouched = own.was_exact && !own.was_confirmed;
+        if self.has_unsuitable_digest || is_untouched && digest != agreed {
             return;
         }
         if digest.state != agreed.state {

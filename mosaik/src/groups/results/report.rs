@@ -21,7 +21,8 @@ pub(crate) const CLOSED: &str = "is closed, because this build computes other re
 pub(crate) const UNSUITABLE_DIGEST: &str = "has an unsuitable `digest`, which differs for equal \
     states, and is no longer compared on this node; use `digest_state`, or ordered collections";
 pub(crate) const NOT_DETERMINISTIC: &str = "commands must be deterministic: replace clocks and \
-    randomness with `ctx.timestamp()` and `ctx.rng()`, and depend on no setting or `HashMap` order";
+    randomness with `ctx.timestamp()` and `ctx.rng()`, depend on no setting or `HashMap` order, and \
+    give a changed program a new --build-id if it has one";
 
 /// A member's build, and how its state compares with the group's.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -171,3 +171,20 @@ fn build_challenges_with_a_majority_of_all_voters() {
     let view = three_voters(claim(OLD, 0), &[claim(NEW, 8), claim(NEW, 5)]);
     assert_eq!((view.challenger(), view.successor(NEW)), (Some(NEW), Some(member(1))));
 }
+
+#[test]
+fn commands_before_the_first_lead_belong_to_its_build() {
+    for (build, exact_until) in [(OLD, None), (NEW, Some(Index(0)))] {
+        let mut state = Confirmation::new(build, Provenance::default());
+        state.on_commands(Index(3));
+        state.on_lead(1, OLD, None, member(0));
+        assert_eq!(state.exact_until(), exact_until);
+    }
+}
+
+#[test]
+fn restored_state_stays_exact_under_another_digest_function() {
+    let mut state = resumed(NEW, 5);
+    compare(&mut state, digest("new function"), digest("old function"));
+    assert_eq!(state.unconfirmed(), None);
+}

@@ -385,6 +385,9 @@ impl ReplicatedState for ReplicaApplier {
     ) -> Result<(), StateError> {
         let rebuilt = self.replica.rebuild(panicked, snapshot, entries, &mut self.out);
         let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
+        if let Some(tracker) = &self.tracker {
+            tracker.on_rebuilt(entries, self.replica.index());
+        }
         self.publish_state();
         let group = self.core.config().group_id().fmt_short();
         for MachinePanic { index, message } in skipped {

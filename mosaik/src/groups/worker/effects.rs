@@ -14,7 +14,7 @@ use super::{
     incarnation::ActiveIncarnation,
     messages::{WorkerNotice, encode, encode_status},
     node::{LogStart, NodeStart},
-    results::{ResultsKeeper, report_recomputed},
+    results::{ResultsKeeper, awaits_other_state, report_recomputed},
     spec, upgrades,
 };
 use crate::groups::{
@@ -31,8 +31,9 @@ impl Worker {
     pub(super) async fn drive(&mut self, input: Input) {
         let history = contest_summary(&self.cx, self.raft.active(), &self.peers).await;
         self.formation.set_history(history);
-        let veto =
+        let mut veto =
             self.peers.refusals().veto(self.peers.candidates(), self.formation.incarnation());
+        veto.own_state = self.raft.active().is_some() && awaits_other_state(&self.cx);
         self.formation.set_veto(veto);
         self.formation.set_rival_types(upgrades::rival_types(&self.cx, &self.peers));
         if let Some(active) = self.raft.active().filter(|_| !matches!(input, Input::Raft(_))) {

@@ -9,7 +9,7 @@ use super::{
     context::WorkerContext,
     incarnation::ActiveIncarnation,
     opening::LocalInitialState,
-    results::{ResultsTracker, hash_checkpoints},
+    results::{ResultsTracker, spawn_hashing},
     spec,
 };
 use crate::groups::{
@@ -95,7 +95,7 @@ impl LocalRaft {
         let NodeStart { me, incarnation, timing, stored, mut log_start, commands } = start;
         let (flags_sender, flags) = watch::channel(IncarnationFlags::default());
         self.replica_flags = Some(flags.clone());
-        let (checkpoint_sender, checkpoints) = mpsc::channel(1);
+        let (checkpoint_sender, checkpoints) = mpsc::channel(2);
         self.sessions.send_replace(SessionOwners::default());
         let sessions = self.sessions.subscribe();
         let channels =
@@ -133,9 +133,7 @@ impl LocalRaft {
         cx.core.results().update(|state| state.has_started = true);
         cx.core.set_node(Some(Arc::new(node.clone())));
         cx.bonds.serve(Some(Arc::new(node.clone())));
-        let tasks = cx.core.tasks();
-        let digests = hash_checkpoints(me, checkpoints, cx.core.clone(), cx.reports.clone());
-        tasks.spawn("groups.checkpoints", digests);
+        spawn_hashing(cx, me, checkpoints);
         let is_founder = matches!(log_start, LogStart::Founded);
         self.active = Some(ActiveIncarnation::new(
             node.clone(),

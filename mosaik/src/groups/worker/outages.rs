@@ -40,7 +40,8 @@ impl OutageReporter {
     ) -> Option<String> {
         let due = self.outages.observe(outage, founds, Instant::now());
         let config = cx.config();
-        let (is_strict, is_on_disk) = (spec::strict(config).is_some(), spec::is_on_disk(config));
+        let is_strict = spec::strict(config).is_some() || super::results::awaits_other_state(cx);
+        let is_on_disk = spec::is_on_disk(config);
         let explain = |outage: Outage| outage.explain(&config.title, is_strict, is_on_disk);
         if let Some(outage) = due {
             tracing::warn!(group = %cx.group(), "{}", explain(outage));

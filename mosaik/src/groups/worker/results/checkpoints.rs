@@ -1,17 +1,13 @@
 //! Checkpoints: members hash their states and compare the digests, and the leader logs the agreed one.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::time::Duration;
 
-use tokio::{
-    sync::mpsc,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
 
 use super::{
-    ResultsInputs, report_recomputed,
+    ResultsInputs,
+    hashing::HashedCheckpoint,
+    report_recomputed,
     schedule::{CheckpointSchedule, CheckpointView},
 };
 use crate::{
@@ -21,12 +17,11 @@ use crate::{
         index::{Index, Term},
         member::{IncarnationId, MemberId},
         results::{
-            CheckpointId, DeferredComparison, DigestTable, OwnCheckpoint, ReplicaDigest,
-            ResultsEntry, ResultsState, UNSUITABLE_DIGEST, agreed_digest,
+            CheckpointId, DeferredComparison, DigestTable, ReplicaDigest, ResultsEntry,
+            ResultsState, UNSUITABLE_DIGEST, agreed_digest,
         },
-        state::{Control, FrozenReplica},
+        state::Control,
         worker::{
-            WorkerTaskReport,
             context::WorkerContext,
             incarnation::ActiveIncarnation,
             messages::{WorkerNotice, encode},
@@ -34,28 +29,10 @@ use crate::{
         },
     },
     id::PeerId,
-    schema::EncodeError,
 };
 
 /// The longest wait for the checkpoint that an unconfirmed member's backup needs.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A state that waits for its digest.
-pub(crate) struct FrozenCheckpoint {
-    pub(super) own: OwnCheckpoint,
-    pub(super) replica: FrozenReplica,
-    pub(super) clone_time: Arc<OnceLock<Duration>>,
-}
-
-#[derive(Debug)]
-pub(crate) struct HashedCheckpoint {
-    own: OwnCheckpoint,
-    /// `None` if the user's `digest` has failed.
-    digest: Option<ReplicaDigest>,
-    hash_time: Duration,
-    /// May be set later, if the clone outlasts the hash.
-    clone_time: Arc<OnceLock<Duration>>,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
@@ -130,11 +107,13 @@ impl Checkpoints {
             return;
         }
         let term = active.view().term;
-        // The previous leader may have ended between a checkpoint and its digest.
-        if std::mem::replace(&mut self.led, term) != term
-            && state.agreed() < self.latest.as_ref().map(|it| it.own.id.index)
-        {
-            self.schedule.request();
+        if std::mem::replace(&mut self.led, term) != term {
+            let last = active.node().last().index();
+            cx.core.results().update(|it| it.confirmation.on_repeated(state.matched(), last));
+            // The previous leader may have ended between a checkpoint and its digest.
+            if state.agreed() < self.latest.as_ref().map(|it| it.own.id.index) {
+                self.schedule.request();
+            }
         }
         if let Some(entry) = self.decide(inputs, term, state.has_unsuitable_digest) {
             self.is_undecided = false;
@@ -233,8 +212,7 @@ impl Checkpoints {
             if !differs {
                 results.update(|it| it.findings.differing.remove(&peer));
             } else if id.is_of_load() {
-                tracing::error!(group = %cx.group(), "{} {UNSUITABLE_DIGEST}", cx.name());
-                results.update(|it| it.confirmation.has_unsuitable_digest = true);
+                report_unsuitable_digest(&cx.core);
             } else {
                 tracing::error!(group = %cx.group(), peer = %peer.fmt_short(), %index, "a member's state differs from that of this one");
                 let text = format!(
@@ -256,6 +234,13 @@ impl Checkpoints {
                     self.schedule.request();
                 }
                 cx.core.emit(GroupEvent::Diverged { peer, index });
+                if id.term == self.led
+                    && let Some((after, last)) =
+                        results.update(|it| it.confirmation.repeated.take())
+                {
+                    let cause = "its members differ after a change of leader or a panic";
+                    report_recomputed(&cx.core, after, last, cause);
+                }
             }
         }
     }
@@ -307,34 +292,8 @@ pub(crate) fn report_excess(core: &MemberState, index: Index, excess: &str) {
     core.emit(GroupEvent::Diverged { peer: core.local(), index });
 }
 
-/// It runs the user's code, and may block.
-pub(super) fn digest_of(replica: &FrozenReplica) -> Result<ReplicaDigest, EncodeError> {
-    Ok(ReplicaDigest { state: replica.digest()?, responses: Some(replica.responses_digest()?) })
-}
-
-/// Computes the digest of each checkpoint on a blocking thread, until the Raft node ends.
-pub(in crate::groups::worker) async fn hash_checkpoints(
-    me: MemberId,
-    mut checkpoints: mpsc::Receiver<Box<FrozenCheckpoint>>,
-    core: Arc<MemberState>,
-    reports: mpsc::Sender<WorkerTaskReport>,
-) {
-    while let Some(frozen) = checkpoints.recv().await {
-        let own = frozen.own;
-        let clone_time = frozen.clone_time.clone();
-        let hash = move || {
-            let started = Instant::now();
-            (digest_of(&frozen.replica), started.elapsed())
-        };
-        let Some((digest, hash_time)) = core.tasks().blocking("groups.digest", hash).await else {
-            return;
-        };
-        if let Err(EncodeError::Unreadable(excess)) = &digest {
-            report_excess(&core, own.id.index, excess);
-        }
-        let hashed = Box::new(HashedCheckpoint { own, digest: digest.ok(), hash_time, clone_time });
-        if reports.send(WorkerTaskReport::Digest(me, hashed)).await.is_err() {
-            return;
-        }
-    }
+pub(super) fn report_unsuitable_digest(core: &MemberState) {
+    let config = core.config();
+    tracing::error!(group = %config.id.fmt_short(), "{} {UNSUITABLE_DIGEST}", config.title.name);
+    core.results().update(|it| it.confirmation.has_unsuitable_digest = true);
 }

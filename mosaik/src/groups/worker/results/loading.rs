@@ -13,7 +13,8 @@ use tokio::{
 
 use super::{
     ResultsInputs,
-    checkpoints::{Checkpoints, digest_of, notify_leader},
+    checkpoints::{Checkpoints, notify_leader},
+    hashing::digest_of,
 };
 use crate::{
     groups::{

@@ -1,6 +1,7 @@
 //! Acts on what `groups/results` decides; its `protocol.md` has the rules.
 
 mod checkpoints;
+mod hashing;
 mod leadership;
 mod loading;
 mod schedule;
@@ -21,13 +22,14 @@ use self::{
     loading::{StateLoader, StateSenders},
 };
 pub(super) use self::{
-    checkpoints::{HashedCheckpoint, hash_checkpoints, report_excess},
+    checkpoints::report_excess,
+    hashing::{HashedCheckpoint, spawn_hashing},
     stop::snapshot_at_stop,
     tracker::ResultsTracker,
 };
 use super::{
     changes::MembershipChanges, context::WorkerContext, incarnation::ActiveIncarnation,
-    peers::KnownPeers,
+    peers::KnownPeers, spec,
 };
 use crate::groups::{
     Error, GroupEvent, Index, LeadershipPreference, MemberState,
@@ -172,6 +174,13 @@ impl ResultsKeeper {
             self.awaits_handover = leader.is_some_and(|it| {
                 it.exact_until.is_some() || view.challenger() == own && it.leader.declines != own
             });
+            // Its calls would wait for its load, and the leader may be the only confirmed member.
+            self.awaits_handover |= results.read(|it| {
+                let state = &it.confirmation;
+                state.runs_leading_build()
+                    && state.unconfirmed().is_some_and(|it| it.is_of_other_build)
+            });
+            self.awaits_handover &= !peers.has_release_without_builds();
             self.loader.step(inputs, &self.checkpoints)
         };
         let leadership = self.leadership.as_ref();
@@ -253,6 +262,11 @@ pub(super) fn needs_handover(cx: &WorkerContext, peers: &KnownPeers, member: &Me
                 && (claim.exact_until.is_some() || !claim.build.runs(it.confirmation.leading()))
         })
     })
+}
+
+/// Returns true if this member reforms only by hand: the acknowledged state is on other disks.
+pub(super) fn awaits_other_state(cx: &WorkerContext) -> bool {
+    spec::is_on_disk(cx.config()) && cx.core.results().read(|it| it.confirmation.differs_by_build())
 }
 
 /// Reports that the commands after `after`, up to `last`, may not have their acknowledged results.

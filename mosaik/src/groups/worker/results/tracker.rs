@@ -1,21 +1,21 @@
 //! The part of the apply task that keeps the member's confirmation in step with its replica.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
 use tokio::{sync::mpsc, time::Instant};
 
-use super::checkpoints::FrozenCheckpoint;
+use super::hashing::{FrozenCheckpoint, QueuedCheckpoint};
 use crate::{
     groups::{
         MemberState,
-        index::Term,
+        index::{Index, Term},
         member::MemberId,
         raft::stored_items,
-        results::{CheckpointId, Provenance, ResultsEntry},
+        results::{CheckpointId, Provenance, ReplicaDigest, ResultsEntry},
         state::{ApplyOutcome, FrozenReplica, LogPayload, Replica, Step},
         storage::StoredLog,
     },
@@ -25,11 +25,13 @@ use crate::{
 pub(crate) struct ResultsTracker {
     core: Arc<MemberState>,
     me: MemberId,
-    checkpoints: mpsc::Sender<Box<FrozenCheckpoint>>,
+    checkpoints: mpsc::Sender<Arc<QueuedCheckpoint>>,
+    /// The checkpoint that a later one replaces while it waits in the queue.
+    replaceable: Weak<QueuedCheckpoint>,
     /// True until the member's own stored snapshot is restored.
     resumes: bool,
     /// The last checkpoint whose digest the stored log names. The replay skips those before it.
-    awaited: Option<CheckpointId>,
+    awaited: Option<(CheckpointId, ReplicaDigest)>,
     /// Takes the time of the first commands after a checkpoint, for which the state is cloned.
     clone_time: Option<Arc<OnceLock<Duration>>>,
 }
@@ -39,7 +41,7 @@ impl ResultsTracker {
         core: Arc<MemberState>,
         me: MemberId,
         stored: Option<&StoredLog>,
-        checkpoints: mpsc::Sender<Box<FrozenCheckpoint>>,
+        checkpoints: mpsc::Sender<Arc<QueuedCheckpoint>>,
     ) -> Self {
         let provenance = stored.and_then(|it| schema::decode_prefix(&it.provenance).ok());
         core.results().begin(provenance.unwrap_or_default());
@@ -47,11 +49,11 @@ impl ResultsTracker {
         core.results().update(|it| it.confirmation.has_stopped_in_order = has_stopped_in_order);
         let entries = stored.map(|it| stored_items(&it.member)).unwrap_or_default();
         let awaited = entries.iter().rev().find_map(|(_, entry)| match ResultsEntry::of(entry)? {
-            ResultsEntry::Agreed(id, _) => Some(id),
+            ResultsEntry::Agreed(id, digest) => Some((id, digest)),
             _ => None,
         });
         let resumes = stored.is_some_and(|it| it.snapshot.is_some());
-        Self { core, me, checkpoints, resumes, awaited, clone_time: None }
+        Self { core, me, checkpoints, replaceable: Weak::new(), resumes, awaited, clone_time: None }
     }
 
     /// See [`Replica::apply`].
@@ -74,15 +76,16 @@ impl ResultsTracker {
         let step = replica.apply(term, payload, out);
         if let Some(frozen) = replica.take_checkpoint() {
             let id = CheckpointId { index: replica.index(), term, time_us: payload.time_us() };
-            self.awaited.take_if(|it| *it == id || it.index < id.index || it.term < term);
+            let stored = self.awaited.take_if(|(it, _)| *it == id).map(|(_, digest)| digest);
+            self.awaited.take_if(|(it, _)| it.index < id.index || it.term < term);
             if self.awaited.is_none() {
-                self.hash(id, frozen);
+                self.hash(id, frozen, stored);
             }
         }
         let results = self.core.results();
         match ResultsEntry::of(payload).filter(|_| step == Step::Done) {
             Some(ResultsEntry::Agreed(id, digest)) => {
-                self.awaited.take_if(|it| *it == id);
+                self.awaited.take_if(|(it, _)| *it == id);
                 results.update(|it| it.confirmation.on_agreed(id, digest));
             }
             Some(ResultsEntry::Lead { number, build, source })
@@ -107,19 +110,37 @@ impl ResultsTracker {
             it.load_nonce.take()
         });
         if let Some(nonce) = nonce {
-            self.hash(CheckpointId::of_load(index, nonce), replica.freeze());
+            self.hash(CheckpointId::of_load(index, nonce), replica.freeze(), None);
         }
     }
 
-    /// Queues a state for the digest task. If that is still busy, the checkpoint is skipped.
-    fn hash(&mut self, id: CheckpointId, replica: FrozenReplica) {
-        let Ok(permit) = self.checkpoints.try_reserve() else { return };
-        let own = self.core.results().update(|it| {
-            it.hashing += 1;
-            it.confirmation.reach(id)
-        });
+    /// Records that a rebuild has applied these entries again, the last of which ends at `last`.
+    pub(crate) fn on_rebuilt(&self, entries: &[(Term, LogPayload)], last: Index) {
+        let count: u64 = entries.iter().map(|(_, payload)| payload.indices()).sum();
+        let after = Index(last.0.saturating_sub(count));
+        self.core.results().update(|it| it.confirmation.on_repeated(after, last));
+    }
+
+    /// Queues a state for the digest task. If that is busy, the earlier checkpoint is skipped, since
+    /// none may follow this one.
+    fn hash(&mut self, id: CheckpointId, replica: FrozenReplica, stored: Option<ReplicaDigest>) {
+        let results = self.core.results();
+        let own = results.read(|it| it.confirmation.reach(id));
         let clone_time = self.clone_time.insert(Arc::default()).clone();
-        permit.send(Box::new(FrozenCheckpoint { own, replica, clone_time }));
+        let frozen = FrozenCheckpoint { own, replica, stored, clone_time };
+        if let Some(queued) = self.replaceable.upgrade()
+            && let Some(waiting) = &mut *queued.lock()
+        {
+            *waiting = frozen;
+        } else if let Ok(permit) = self.checkpoints.try_reserve() {
+            results.update(|it| it.hashing += 1);
+            let queued = Arc::new(QueuedCheckpoint::new(Some(frozen)));
+            self.replaceable = Arc::downgrade(&queued);
+            permit.send(queued);
+        }
+        if stored.is_some() || id.is_of_load() {
+            self.replaceable = Weak::new();
+        }
     }
 
     /// Returns no bytes if there is nothing to store.
