@@ -39,3 +39,9 @@ fn injected_faults_are_found() {
         );
     }
 }
+
+#[test]
+fn subscription_survives_a_member_that_stops_just_after_its_greeting() {
+    let outcome = RolloutCampaign { has_kills: true, deliberate: None }.run_seed(149);
+    assert!(outcome.findings.is_empty(), "{:?}", outcome.findings);
+}

@@ -1,6 +1,6 @@
 //! A client's side: finds a member that has proved the key, and repeats reads until one answers.
 
-use std::{fmt::Debug, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt::Debug, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -256,6 +256,8 @@ impl ClientConnection {
             Backoff::new(RETRY_PAUSE, self.core.config().consensus().heartbeat_interval);
         // The members that cannot answer, and the reason of the last.
         let (mut unable, mut reason) = (Vec::new(), None);
+        // The members that have lacked the function once, as one that stops or starts does.
+        let mut suspects = BTreeSet::new();
         loop {
             let known = self.state.lock().source.clone().filter(|it| !unable.contains(&it.peer));
             let is_fresh = known.is_none();
@@ -281,11 +283,13 @@ impl ClientConnection {
                         Err(ClientError::Encoding(error)) => {
                             return Err(ReadError::Encoding(error));
                         }
-                        Err(ClientError::EarlierRelease) if !is_fresh => {
+                        Err(ClientError::EarlierRelease)
+                            if !is_fresh || suspects.insert(source.peer) =>
+                        {
                             self.state.lock().source = None;
                             continue;
                         }
-                        // It has just greeted, so it is its program that lacks the function.
+                        // It has greeted in between, so it is its program that lacks the function.
                         Err(
                             error @ (ClientError::Unanswerable(_) | ClientError::EarlierRelease),
                         ) => {
@@ -309,6 +313,7 @@ impl ClientConnection {
             };
             self.report(Some(&error));
             unable.clear();
+            suspects.clear();
             sleep(self.core.random().jittered(backoff.pause(), 0.5)).await;
         }
     }
