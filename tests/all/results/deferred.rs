@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use mosaik::{
-    Bytes, Digest, GroupKey, UniqueId,
-    groups::{ApplyContext, Quorum, StateMachine, decode_state, digest_state, encode_state},
+    Bytes, Digest, GroupKey, Network, UniqueId,
+    groups::{ApplyContext, Group, Quorum, StateMachine, decode_state, digest_state, encode_state},
     primitives::encoding::{DecodeError, EncodeError},
 };
-use mosaik_tests::{discover_all, lone, secs, unique_name, within};
+use mosaik_tests::{discover_all, eventually, lone, secs, unique_name, within};
 
 use super::{ready, recomputed};
 
@@ -49,16 +49,20 @@ impl<const FACTOR: u64> StateMachine for SlowSum<FACTOR> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_state_is_compared_after_the_handover() {
-    let (name, key) = (unique_name(), GroupKey::random());
+fn join<const FACTOR: u64>(node: &Network) -> Group<SlowSum<FACTOR>> {
+    let builder = node.groups().with_key(GroupKey::from_secret("slow"));
+    builder.with_quorum(Quorum::Elastic).with_state_machine(SlowSum(0)).join()
+}
+
+/// Returns an old leader with the sum 8, and a new follower with 13 that no checkpoint has found. The
+/// third node has the new build, and has not joined.
+async fn differ() -> ([Network; 3], Group<SlowSum<1>>, Group<SlowSum<2>>) {
+    let name = unique_name();
     let node = async |build: &str| lone(&name).with_build_id(build).build().await.unwrap();
-    let nodes = [node("old").await, node("new").await];
+    let nodes = [node("old").await, node("new").await, node("new").await];
     discover_all(&nodes).await;
-    let builder = |at: usize| nodes[at].groups().with_key(key).with_quorum(Quorum::Elastic);
-    let old = builder(0).with_state_machine(SlowSum::<1>(0)).join();
-    let new = builder(1).with_state_machine(SlowSum::<2>(0)).join();
-    ready(&nodes).await;
+    let (old, new) = (join(&nodes[0]), join(&nodes[1]));
+    ready(&nodes[..2]).await;
     if new.is_leader() {
         new.transfer_to(nodes[0].local().id()).await.unwrap();
     }
@@ -69,6 +73,23 @@ async fn slow_state_is_compared_after_the_handover() {
         new.backup(&mut Vec::new()).await.unwrap();
     }
     old.execute(5).await.unwrap();
+    (nodes, old, new)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_state_is_compared_before_the_handover_to_a_new_majority() {
+    let (nodes, _old, second) = differ().await;
+    let new = [second, join(&nodes[2])];
+    let is_confirmed = || new.iter().all(|it| it.results_report().is_confirmed);
+    eventually(secs(60), "the handover", is_confirmed).await;
+    for member in &new {
+        assert_eq!((member.read(|it| it.0), member.results_report().recomputed), (8, None));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_state_is_compared_after_a_transfer() {
+    let (nodes, old, new) = differ().await;
     let mut events = new.events();
     old.transfer_to(nodes[1].local().id()).await.unwrap();
     recomputed(&mut events, old.committed()).await;

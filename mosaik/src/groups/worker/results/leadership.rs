@@ -41,6 +41,8 @@ pub(super) struct Leadership {
     /// True once an operator has accepted the results of a closed group.
     pub(super) is_accepted: bool,
     handover: Option<BuildHandover>,
+    /// The index of the checkpoint before the handover of a large state, and the end of the wait for it.
+    trial: Option<(Index, Instant)>,
     /// The number of handovers that have run out of time, and the earliest time of the next.
     failures: u32,
     retry_at: Option<Instant>,
@@ -105,16 +107,40 @@ impl Leadership {
         }
         let challenger = view.challenger();
         self.tolerated.take_if(|it| Some(*it) != challenger);
+        self.trial.take_if(|_| challenger.is_none());
         let challenger = challenger?;
         let is_willing = view.others.iter().any(|it| it.claim.build == challenger && it.is_willing);
         if self.tolerated.is_some() || !is_willing {
             self.claim.declines = Some(challenger);
             return None;
         }
-        if let Some(to) = view.successor(challenger).filter(|_| inputs.has_stable_members()) {
+        if let Some(to) = view.successor(challenger).filter(|_| inputs.has_stable_members())
+            && !self.awaits_trial(inputs, checkpoints, to).await
+        {
             self.hand_over(to);
         }
         Some(if self.handover.is_some() { Duration::ZERO } else { TICK })
+    }
+
+    /// Compares a state whose hash is too slow for a handover, while writes go on. Its last regular
+    /// checkpoint may be hours old. Returns true until the result is known.
+    async fn awaits_trial(
+        &mut self,
+        ResultsInputs { cx, active, peers, .. }: ResultsInputs<'_>,
+        checkpoints: &Checkpoints,
+        to: MemberId,
+    ) -> bool {
+        let (now, hash_time) = (Instant::now(), checkpoints.hash_time());
+        let successor = peers.results_of(&to).filter(|it| !it.differs && !it.is_exact);
+        let Some(successor) = successor.filter(|_| hash_time > cx.core.limit()) else {
+            return false;
+        };
+        let Some((index, until)) = self.trial else {
+            self.trial = Some((cx.core.applied().index(), now + HANDOVER + hash_time * 2));
+            checkpoints.log(cx, active).await;
+            return true;
+        };
+        successor.exact_until < Some(index) && now < until
     }
 
     async fn continue_handover(
@@ -162,6 +188,7 @@ impl Leadership {
             Some(StateSource { member: to, compares_with: None })
         } else if checkpoints.hash_time() > cx.core.limit()
             && !successor.differs
+            && self.trial.is_none_or(|(index, _)| successor.exact_until >= Some(index))
             && !successor.build.runs(view.own.leading)
         {
             checkpoints.log(cx, active).await;
