@@ -1,6 +1,9 @@
 //! Building blocks that every part shares: schemas, the encoding, and the short form of ids.
 
-pub use crate::util::fmt::{Short, ShortFmtExt};
+pub use crate::{
+    schema::json,
+    util::fmt::{Short, ShortFmtExt},
+};
 
 // The paths of mosaik 0.4.
 #[doc(hidden)]

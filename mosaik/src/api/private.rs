@@ -5,7 +5,9 @@ pub use ::{core, serde, std};
 pub use core::primitive::{bool, str, u8, u32, u128};
 
 #[cfg(feature = "macros")]
-pub use mosaik_macros::{__declare_collection, __declare_function, __declare_stream, __id};
+pub use mosaik_macros::{
+    __SerdeAttributes, __declare_collection, __declare_function, __declare_stream, __id,
+};
 
 #[cfg(feature = "cli")]
 pub use crate::runtime::command;
@@ -21,6 +23,37 @@ pub mod collections {
         StateOf, StoreRole, StructDeclaration, Transaction, TxCore, TxError, Vec, Version, When,
         Writing, field, is_strict, online,
     };
+}
+
+/// Checks a type once for a whole expansion: a `Checked` with a failed constant causes no further error.
+pub mod checks {
+    /// The type `T`.
+    pub type Checked<T, const CHECK: bool> = <T as Same<CHECK>>::Type;
+
+    /// Names the implementing type.
+    pub trait Same<const CHECK: bool> {
+        /// That type.
+        type Type;
+    }
+
+    impl<T> Same<true> for T {
+        type Type = T;
+    }
+
+    /// For a parameter or a result of a function.
+    pub const fn sent<T: crate::schema::Sent>() -> bool {
+        true
+    }
+
+    /// For an element of a collection.
+    pub const fn element<T: crate::collections::Value>() -> bool {
+        true
+    }
+
+    /// For a field of a replicated struct.
+    pub const fn field<T: crate::collections::Collection>() -> bool {
+        true
+    }
 }
 
 /// For `#[function]`.
@@ -50,7 +83,7 @@ pub use crate::{
     runtime::testing::{self, lock},
     schema::{
         Datum, DecodeError, EncodeError, Identity, Schema, checked_schema_of, decode,
-        encode_sent as encode, encode_sent_into as encode_into,
+        encode_sent as encode, encode_sent_into as encode_into, mirror,
     },
     streams::{
         Consumer, Producer, StreamConsumer, StreamProducer,

@@ -1,17 +1,17 @@
 //! The positions of the values in the commands, responses, notes and states of each kind.
 //!
-//! An opcode that is not listed carries no value.
+//! An opcode that is not listed carries no element that members decode.
 
 use super::{
     cell::{self, CellKind},
     element::Opaque,
-    locks::LockKind,
+    locks::{self, LockKind},
     map::MapKind,
     once::{self, OnceKind},
     queue,
     set::SetKind,
     store::{
-        EncodingPart::{self, Bare, Compared, Optional, Repeated, Skip, Value},
+        EncodingPart::{self, Bare, Compared, Key, Optional, Repeated, Skip, Value},
         EncodingParts, FieldKind, KindEncoding, VALUE,
     },
     table,
@@ -43,15 +43,16 @@ pub(crate) fn roles_of(kind: &str) -> &'static [&'static str] {
 }
 
 const NUMBER: EncodingPart = Skip(|input| input.number().map(drop));
-/// A key, a priority or the head of a topic, with its length in front.
-const KEY: EncodingPart = Skip(|input| input.bytes().map(drop));
+/// A byte string with its length in front.
+const BYTES: EncodingPart = Skip(|input| input.bytes().map(drop));
+const KEY: EncodingPart = Key(0);
+const EXPIRY: EncodingPart = Skip(|input| table::take_expiry(input).map(drop));
 const OPTIONAL_VALUE: EncodingPart = Optional(&[Value]);
 const VALUES: EncodingParts = &[Repeated(&[Value])];
 /// An `Option` of the only element type.
 const ELEMENT: EncodingParts = &[Optional(&[Bare(0)])];
 
-const MAP_ENTRIES: EncodingParts =
-    &[Repeated(&[KEY, Value, Skip(|input| table::take_expiry(input).map(drop))])];
+const MAP_ENTRIES: EncodingParts = &[Repeated(&[KEY, Value, EXPIRY])];
 
 const MAP: KindEncoding = {
     use table::op::*;
@@ -82,11 +83,15 @@ const MAP: KindEncoding = {
 const SET: KindEncoding = KindEncoding {
     roles: &["element"],
     overwrites: false,
-    arguments: |_| &[],
+    arguments: |op| match op & !table::op::RETURN_PREVIOUS {
+        table::op::INSERT | table::op::INSERT_FOR | table::op::INSERT_WHILE_MEMBER => &[KEY],
+        table::op::EXTEND => &[Repeated(&[KEY, BYTES])],
+        _ => &[],
+    },
     response: |_| &[],
     note: &[],
     entries: &[],
-    state: &[],
+    state: &[Repeated(&[KEY, BYTES, EXPIRY])],
     empty_state: &[],
     opaque: Some(FieldKind::of::<SetKind<Opaque>>()),
 };
@@ -151,7 +156,7 @@ const ONCE: KindEncoding = {
     }
 };
 
-const QUEUE_ENTRIES: EncodingParts = &[Repeated(&[KEY, KEY, Value])];
+const QUEUE_ENTRIES: EncodingParts = &[Repeated(&[Key(0), Key(1), Value])];
 
 const QUEUE: KindEncoding = {
     use queue::op::*;
@@ -160,8 +165,10 @@ const QUEUE: KindEncoding = {
         roles: &["priority", "key", VALUE],
         arguments: |op| match op {
             INSERT | EXTEND => QUEUE_ENTRIES,
-            UPDATE_VALUE => &[KEY, Value],
-            COMPARE_EXCHANGE => &[KEY, Compared, OPTIONAL_VALUE],
+            UPDATE_PRIORITY => &[Key(1), Key(0)],
+            REMOVE_RANGE => &[Optional(&[Key(0)]), Optional(&[Key(0)])],
+            UPDATE_VALUE => &[Key(1), Value],
+            COMPARE_EXCHANGE => &[Key(1), Compared, OPTIONAL_VALUE],
             _ => &[],
         },
         response: |op| match op {
@@ -206,13 +213,15 @@ const TOPIC: KindEncoding = KindEncoding {
     response: |_| &[],
     note: &[],
     entries: &[],
-    state: &[KEY, Repeated(&[NUMBER, Value])],
+    state: &[BYTES, Repeated(&[NUMBER, Value])],
     empty_state: &[4, 0, 0, 0, 0],
     opaque: Some(FieldKind::of::<TopicKind<Opaque>>()),
 };
 
 const LOCKS: KindEncoding = KindEncoding {
     roles: &["key"],
+    arguments: |op| if matches!(op, locks::op::LOCK | locks::op::TRY_LOCK) { &[KEY] } else { &[] },
+    state: &[NUMBER, Repeated(&[KEY, Skip(locks::skip_holding)])],
     empty_state: &[0],
     opaque: Some(FieldKind::of::<LockKind<Opaque>>()),
     ..SET

@@ -159,6 +159,9 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     {
         let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
+        for part in Res::schemas().iter().filter_map(|(_, schema)| schema.unreadable()) {
+            tracing::warn!("function {name} has a type with unreadable values: {}", part.text);
+        }
         let service = Arc::new(ServedFunction {
             intent: self.contract.intent(),
             profile: FunctionProfile::of::<Req, Res, E>(zone, self.max_concurrent),

@@ -20,7 +20,7 @@ use crate::{
     discovery::PeerDeltas,
     eligibility::{Preferences, Require, Roster},
     id::{FunctionId, PeerId},
-    schema::{Fingerprint, Schema, Sent, sealed::ZoneLabel},
+    schema::{Fingerprint, Schema, Sent, evolution::Fidelity, sealed::ZoneLabel},
 };
 
 /// A function that is set up at its first call, since that traces its types.
@@ -148,6 +148,8 @@ impl HandlerPool {
         let mut core =
             CallerState::new::<Req, Res, E>(&self.functions, id, name, self.zone, candidates);
         core.validators.clone_from(&self.validators);
+        // A query without its filter is another query.
+        core.fidelity = Fidelity::Lossless;
         PeerCaller(Arc::new(core), PhantomData)
     }
 

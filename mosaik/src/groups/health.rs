@@ -12,8 +12,13 @@ use super::{StorageError, config::GroupConfig};
 use crate::{
     id::GroupId,
     lifecycle::{Readiness, ReadinessGuard},
+    schema::UnreadablePart,
     telemetry::{self, Metered, Meters, Sample},
+    util::sync::Mutex,
 };
+
+/// The shortest time between two log lines about rejected commands.
+const REJECTION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reason why a group or collection has ended on this node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -95,6 +100,11 @@ pub(crate) struct MemberHealth {
     unready: ArcSwapOption<Unready>,
     failure: OnceLock<Arc<GroupFailure>>,
     meters: Meters,
+    /// Held for a command that no call can ever succeed with.
+    _unusable_command: Option<ReadinessGuard>,
+    /// The reason why the latest snapshot has failed.
+    snapshot_error: ArcSwapOption<String>,
+    rejection_logged_at: Mutex<Option<Instant>>,
 }
 
 impl MemberHealth {
@@ -105,10 +115,29 @@ impl MemberHealth {
             opened_at: Instant::now(),
             unready: ArcSwapOption::empty(),
             failure: OnceLock::new(),
+            _unusable_command: report_unreadable(config).map(|reason| readiness.hold(reason)),
+            snapshot_error: ArcSwapOption::empty(),
+            rejection_logged_at: Mutex::default(),
             meters,
         };
         health.set(Some(Unready::Waiting(format!("{} is being opened", config.title.name))));
         health
+    }
+
+    pub(crate) fn set_snapshot_error(&self, error: Option<String>) {
+        self.snapshot_error.store(error.map(Arc::new));
+    }
+
+    pub(crate) fn snapshot_error(&self) -> Option<Arc<String>> {
+        self.snapshot_error.load_full()
+    }
+
+    pub(crate) fn should_log_rejection(&self) -> bool {
+        let mut logged_at = self.rejection_logged_at.lock();
+        logged_at.take_if(|at| at.elapsed() >= REJECTION_INTERVAL);
+        let is_due = logged_at.is_none();
+        logged_at.get_or_insert_with(Instant::now);
+        is_due
     }
 
     pub(crate) fn age(&self) -> Duration {
@@ -160,4 +189,19 @@ impl MemberHealth {
     pub(crate) fn failure(&self) -> Option<&GroupFailure> {
         self.failure.get().map(|failure| &**failure)
     }
+}
+
+/// Logs each type with a part that cannot be read back. Returns the reason why the node is not ready,
+/// if all calls of some command have that part.
+fn report_unreadable(config: &GroupConfig) -> Option<String> {
+    let (group, name, mut reason) = (config.id.fmt_short(), &config.title.name, None);
+    for (role, schema) in config.schemas() {
+        let Some(UnreadablePart { text, variants }) = schema.unreadable() else { continue };
+        tracing::warn!(%group, "{name} has a type with unreadable values: {text}");
+        // The outermost variant is the method.
+        if *variants == 1 && role != "state" && config.formats.own.is_of_machine() {
+            reason = Some(format!("{name} has a command that cannot be called: {text}"));
+        }
+    }
+    reason.filter(|_| config.holds_readiness)
 }

@@ -425,9 +425,10 @@ impl Registry {
         clients.retain(|_, client| client.strong_count() > 0);
         clients.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
             let tasks = self.tasks.for_group(&config.id).child();
+            let readiness = config.holds_readiness.then(|| self.readiness.guard());
             let (core, _) =
                 self.new_member(GroupConfig { holds_readiness: false, ..config }, tasks);
-            let client = Arc::new(clients::start(core, &self.functions, key));
+            let client = Arc::new(clients::start(core, &self.functions, key, readiness));
             clients.insert(id, Arc::downgrade(&client));
             client
         })

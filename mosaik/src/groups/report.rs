@@ -170,6 +170,11 @@ impl MemberState {
         let (profile, agreed) = (&config.profile, agreement(config));
         let declaration = declarations
             .declare((config.id, config.title.intent.as_deref()), config.zone, (profile.schemas)())
+            .options(
+                Declaration::UNREADABLE,
+                config.schemas().find_map(|it| Some(it.1.unreadable()?.text.clone())),
+            )
+            .options(Declaration::UNRESTORABLE, self.health().snapshot_error())
             .option("quorum", agreed.quorum)
             .option("storage", agreed.storage)
             .options("tickets", config.validators.iter().map(|it| it.name()))

@@ -10,6 +10,7 @@ use futures::future::Either;
 pub use super::{
     builder::GroupBuilder,
     calls::OnceKey,
+    clients::Client,
     config::{Consistency, OnRivals, Quorum, Storage},
     error::{CommandError, QueryError},
     format::Upgrade,
@@ -101,6 +102,34 @@ pub trait GroupStateImplBlock: StateMachine {
 
     /// Wraps a link in the generated handle.
     fn __over<L: GroupLink<Machine = Self>>(link: L) -> Self::HandleOver<L>;
+}
+
+/// Implemented by each `#[group_state] impl`, so that the conflict of two explains itself.
+#[expect(non_camel_case_types)]
+pub trait Keep_one_group_state_impl_block_and_call_plain_impl_blocks_from_it {}
+
+/// Implemented by nothing. For a missing method the compiler shows only the name of a bound.
+#[expect(non_camel_case_types)]
+pub trait Write_ClientOf_instead_of_Client {}
+
+/// Like [`Write_ClientOf_instead_of_Client`].
+#[expect(non_camel_case_types)]
+pub trait Put_the_attribute_outbox_on_this_field {}
+
+/// Gives every other type that is named `Outbox` the constant by which mosaik's warns.
+pub trait OtherOutbox {
+    /// Nothing.
+    const __WITHOUT_ATTRIBUTE: () = ();
+}
+
+impl<T> OtherOutbox for T {}
+
+impl<T: Clone> super::Outbox<T> {
+    #[doc(hidden)]
+    #[deprecated(
+        note = "put `#[outbox]` on this field: without it nobody can subscribe, and it is never trimmed"
+    )]
+    pub const __WITHOUT_ATTRIBUTE: () = ();
 }
 
 /// Returns the migration of `migrate = convert`.

@@ -1,33 +1,51 @@
 //! Values to bytes and back: postcard's format.
 
+use std::{any::type_name, cell::Cell};
+
 use bytes::{Bytes, BytesMut};
 use postcard::ser_flavors::Flavor;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::decode::{BoundedDecoder, DecodeError};
+use super::{
+    decode::{BoundedDecoder, DecodeError},
+    json::CURE,
+};
 
 /// A value that could not be encoded. Nothing was sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodeError {
     /// A sequence or map whose length is not known in advance. Collect it first.
-    #[error("a sequence or map of unknown length cannot be encoded")]
+    #[error("a sequence or map of unknown length cannot be encoded; for `flatten`, {CURE}")]
     LengthUnknown,
 
     /// The type's own `Serialize` refused the value, or something in it could not be printed.
     #[error("the type refused to be encoded")]
     Refused,
 
-    /// The value would decode as a different one. The text says what to change in the type.
+    /// The value would not decode as itself. The text says what to change in the type.
     #[error("{0}")]
     Unreadable(String),
+}
+
+thread_local! {
+    /// The text of the error that postcard is returning, which has no room for one.
+    static CAUSE: Cell<Option<String>> = const { Cell::new(None) };
+}
+
+/// Returns an error of `Serialize` whose text reaches the [`EncodeError`].
+pub(super) fn explained<E: serde::ser::Error>(cause: String) -> E {
+    if type_name::<E>() == type_name::<postcard::Error>() {
+        CAUSE.set(Some(cause.clone()));
+    }
+    E::custom(cause)
 }
 
 impl From<postcard::Error> for EncodeError {
     fn from(error: postcard::Error) -> Self {
         match error {
             postcard::Error::SerializeSeqLengthUnknown => Self::LengthUnknown,
-            _ => Self::Refused,
+            _ => CAUSE.take().map_or(Self::Refused, Self::Unreadable),
         }
     }
 }

@@ -105,6 +105,8 @@ impl Declarations {
         zone: Option<&ZoneLabel>,
         types: impl IntoIterator<Item = (R, Arc<Schema>)>,
     ) -> Declaration {
+        let types = Vec::from_iter(types);
+        let unreadable = types.iter().find_map(|(_, it)| it.unreadable()).map(|it| it.text.clone());
         let types = types.into_iter().map(|(role, schema)| self.type_report(id, role, &schema));
         Declaration {
             id,
@@ -113,6 +115,7 @@ impl Declarations {
             options: BTreeMap::new(),
             types: types.collect(),
         }
+        .options(Declaration::UNREADABLE, unreadable)
     }
 
     pub(crate) fn type_report(
@@ -131,6 +134,11 @@ impl Declarations {
 }
 
 impl Declaration {
+    /// The option that names a part of the types which cannot be read back, and its cure.
+    pub const UNREADABLE: &str = "unreadable";
+    /// The option that says why the latest snapshot of a group's member cannot be restored.
+    pub const UNRESTORABLE: &str = "unrestorable";
+
     /// Returns the intent, or else the first digits of the id.
     #[must_use]
     pub fn name(&self) -> String {

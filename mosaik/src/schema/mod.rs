@@ -13,12 +13,15 @@ mod fingerprint;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod identity;
+pub mod json;
+pub mod mirror;
 mod reflect;
 pub(crate) mod sealed;
 mod shape;
 mod std_types;
 mod symmetry;
 mod text;
+mod type_code;
 mod type_name;
 pub(crate) mod varint;
 
@@ -37,6 +40,6 @@ pub use encoded::Encoded;
 pub use identity::Identity;
 pub use reflect::schema_of;
 pub use shape::{Fingerprint, Schema};
-pub(crate) use symmetry::{Sent, check_sent};
+pub(crate) use symmetry::{Sent, UnreadablePart, check_sent};
 pub use symmetry::{checked_schema_of, encode_sent, encode_sent_into};
 pub(crate) use type_name::released_type_name;

@@ -6,10 +6,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    codec,
-    evolution::Layout,
-    fingerprint,
-    reflect::{EncodingPass, trace_layout},
+    UnreadablePart, codec, evolution::Layout, fingerprint, json::TEXT_FIELD, reflect::trace_layout,
+    type_code::TypeCode,
 };
 use crate::id::UniqueId;
 
@@ -33,15 +31,15 @@ pub type Fingerprint = UniqueId;
 pub struct Schema {
     parts: Parts,
     fingerprint: Fingerprint,
-    /// The reason that values do not round-trip, if any. Known only for local types.
-    fault: Option<Arc<str>>,
+    /// Known only for local types.
+    unreadable: Option<Arc<UnreadablePart>>,
     layout: LazyLayout,
 }
 
 /// The layout of a local type that is checked, which is traced when it is first needed.
 #[derive(Clone, Default, derive_more::Debug)]
 #[debug("..")]
-struct LazyLayout(Option<(EncodingPass, OnceLock<Arc<Layout>>)>);
+struct LazyLayout(Option<(TypeCode, OnceLock<Arc<Layout>>)>);
 
 /// It says nothing about the schema.
 impl PartialEq for LazyLayout {
@@ -55,24 +53,44 @@ impl Eq for LazyLayout {}
 impl Schema {
     /// The parts must be consistent: each [`Shape::Named`] is the index of a type.
     pub(super) fn new(parts: Parts) -> Self {
-        Self { fingerprint: fingerprint::of(&parts), parts, fault: None, layout: LazyLayout(None) }
+        Self {
+            fingerprint: fingerprint::of(&parts),
+            parts,
+            unreadable: None,
+            layout: LazyLayout(None),
+        }
     }
 
-    /// Returns a copy that marks the type's values as failing to round-trip.
-    pub(super) fn with_fault(&self, fault: String) -> Self {
-        Self { fault: Some(fault.into()), ..self.clone() }
+    pub(super) fn with_unreadable(self, part: Option<UnreadablePart>) -> Self {
+        Self { unreadable: part.map(Arc::new), ..self }
     }
 
     /// Returns a copy that has a [layout](Self::layout).
-    pub(super) fn with_layout(&self, pass: EncodingPass) -> Self {
-        Self { layout: LazyLayout(Some((pass, OnceLock::new()))), ..self.clone() }
+    pub(super) fn with_layout(&self, code: TypeCode) -> Self {
+        Self { layout: LazyLayout(Some((code, OnceLock::new()))), ..self.clone() }
     }
 
     /// Returns the layout by which other versions of the type are read. Only the schemas of
     /// [`checked_schema_of`](super::checked_schema_of) have one. The first call runs the type's code.
     pub(crate) fn layout(&self) -> Option<&Arc<Layout>> {
-        let (pass, layout) = self.layout.0.as_ref()?;
-        Some(layout.get_or_init(|| Arc::new(trace_layout(self, *pass))))
+        let (code, layout) = self.layout.0.as_ref()?;
+        Some(layout.get_or_init(|| Arc::new(trace_layout(self, *code))))
+    }
+
+    /// Checks that the local type decodes these bytes, and runs its code for that. The error has the
+    /// type's message, and the path of the value that it refuses.
+    #[inline]
+    pub(crate) fn check(&self, bytes: &[u8]) -> Result<(), String> {
+        let Some((code, _)) = &self.layout.0 else { return Ok(()) };
+        (code.decode)(bytes).map_err(|(error, read)| match self.path_at(&bytes[..read], &error) {
+            Some(path) => format!("`{path}`: {error}"),
+            None => error.to_string(),
+        })
+    }
+
+    /// Returns true if a part of the type must stay in its trust zone, and so out of messages.
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.parts.types.iter().any(|ty| ty.name == "Sealed")
     }
 
     /// Returns [`Layout::id`], which for most types needs no layout.
@@ -92,7 +110,12 @@ impl Schema {
     /// Returns the reason that the type's values do not round-trip, if any, with advice on what to
     /// change. Callers must refuse to write such values.
     pub(crate) fn fault(&self) -> Option<&str> {
-        self.fault.as_deref()
+        self.unreadable().filter(|it| it.variants == 0).map(|it| &*it.text)
+    }
+
+    /// Like [`Self::fault`], and also a part that only some values have. Sending those fails.
+    pub(crate) fn unreadable(&self) -> Option<&UnreadablePart> {
+        self.unreadable.as_deref()
     }
 
     pub(super) fn parts(&self) -> &Parts {
@@ -218,7 +241,7 @@ impl Parts {
     }
 
     /// Calls `visit` for every shape, at every depth.
-    fn each_shape(&self, visit: &mut dyn FnMut(&Shape)) {
+    pub(super) fn each_shape(&self, visit: &mut dyn FnMut(&Shape)) {
         self.root.each(visit);
         for ty in &self.types {
             match &ty.content {
@@ -232,6 +255,12 @@ impl Parts {
 }
 
 impl Content {
+    /// Returns true for a value that travels as [JSON](super::json).
+    pub(super) fn is_json(&self) -> bool {
+        let is_text = |it: &Field| it.name == TEXT_FIELD && it.shape == Shape::Leaf(Leaf::Str);
+        matches!(self, Self::Struct(fields) if matches!(&fields[..], [only] if is_text(only)))
+    }
+
     fn has_unknown_variant(&self) -> bool {
         let Self::Enum(variants) = self else { return false };
         variants.iter().any(|variant| variant.content == VariantContent::Unknown)

@@ -2,7 +2,10 @@
 
 use std::fmt::{self, Display};
 
-use super::shape::{Content, Field, Leaf, Parts, Schema, Shape, VariantContent};
+use super::{
+    dynamic::FORM_TABLE,
+    shape::{Content, Field, Leaf, Parts, Schema, Shape, VariantContent},
+};
 
 /// Displays a shape; structs and enums by their names.
 pub(super) struct ShapeText<'a>(pub(super) &'a Shape, pub(super) &'a Parts);
@@ -56,7 +59,11 @@ impl Display for Schema {
         let parts = self.parts();
         write!(f, "{}", ShapeText(&parts.root, parts))?;
         let is_detailed = f.alternate();
-        for named in parts.types.iter().filter(|_| is_detailed) {
+        for named in parts
+            .types
+            .iter()
+            .filter(|it| is_detailed && it.name != FORM_TABLE && !it.content.is_json())
+        {
             let keyword = if matches!(named.content, Content::Enum(_)) { "enum" } else { "struct" };
             write!(f, "\n{keyword} {}", named.name)?;
             match &named.content {

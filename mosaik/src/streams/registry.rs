@@ -199,6 +199,9 @@ impl ProducerRegistry {
         if let Some(found) = found {
             return Err(found.into_error(stream, codec));
         }
+        if let Some(part) = codec.schema().as_deref().and_then(|schema| schema.unreadable()) {
+            tracing::warn!("stream {name} has a type with unreadable values: {}", part.text);
+        }
         // Conditions and descriptions are the user's code, and handles lock the registry when they
         // are dropped: both without the lock.
         let description = codec.description();

@@ -10,7 +10,7 @@ mod tests;
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::state::op;
+pub(super) use self::state::{op, skip_holding};
 pub use self::{
     claim::{LockError, LockGuard},
     state::{LockChange, LockKind, LockState},

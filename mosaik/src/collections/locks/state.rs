@@ -46,6 +46,23 @@ pub(in crate::collections) mod op {
     pub(in crate::collections) const TOKEN: u8 = 3;
 }
 
+/// Reads the token, the deadline and the claims that follow a lock's key in a state.
+fn take_holding(input: &mut CommandReader<'_>) -> Result<(u64, u64, Vector<LockClaim>), Malformed> {
+    let (token, deadline_us, count) = (input.number()?, input.number()?, input.number()?);
+    let claim = |_| {
+        Ok(LockClaim {
+            owner: take_owner(input)?,
+            number: input.number()?,
+            lease_us: input.number()?,
+        })
+    };
+    Ok((token, deadline_us, (0..count).map(claim).collect::<Result<_, _>>()?))
+}
+
+pub(in crate::collections) fn skip_holding(input: &mut CommandReader<'_>) -> Result<(), Malformed> {
+    take_holding(input).map(drop)
+}
+
 /// The state of one claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum LockStatus {
@@ -253,16 +270,7 @@ impl<K: Key> LockState<K> {
     }
 
     fn take_lock(&mut self, input: &mut CommandReader<'_>) -> Result<(), Malformed> {
-        let (key, token, deadline_us) = (input.bytes()?, input.number()?, input.number()?);
-        let count = input.number()?;
-        let claim = |_| {
-            Ok(LockClaim {
-                owner: take_owner(input)?,
-                number: input.number()?,
-                lease_us: input.number()?,
-            })
-        };
-        let claims: Vector<_> = (0..count).map(claim).collect::<Result<_, _>>()?;
+        let (key, (token, deadline_us, claims)) = (input.bytes()?, take_holding(input)?);
         if claims.is_empty() || self.locks.contains_key(key) {
             return Err(Malformed);
         }

@@ -21,16 +21,27 @@ pub(crate) type EncodingParts = &'static [EncodingPart];
 pub(crate) enum EncodingPart {
     /// Bytes without a value, which the function reads.
     Skip(fn(&mut CommandReader<'_>) -> Result<(), Malformed>),
+    /// An element of the type with this number, with its length in front, whose bytes never change.
+    Key(usize),
     /// A value with its length in front.
     Value,
     /// Like `Value`, for one that is only compared by its bytes.
     Compared,
     /// An element of the type with this number, without its length.
     Bare(usize),
-    /// A flag, and these parts if it is set.
+    /// A byte, and these parts unless it is 0.
     Optional(EncodingParts),
     /// These parts, until the input ends.
     Repeated(EncodingParts),
+}
+
+impl EncodingPart {
+    pub(super) fn has_value(&self) -> bool {
+        match self {
+            Self::Optional(parts) | Self::Repeated(parts) => parts.iter().any(Self::has_value),
+            part => matches!(part, Self::Value),
+        }
+    }
 }
 
 /// The encodings of a kind of collection, whatever its element types.
@@ -137,6 +148,7 @@ impl FieldTranslator {
                     read(input)?;
                     out.extend_from_slice(&before[..before.len() - input.0.len()]);
                 }
+                EncodingPart::Key(_) => put_bytes(out, input.bytes()?),
                 EncodingPart::Value => put_bytes(out, &self.value(input.bytes()?, fidelity)?),
                 // Members without a translator do not decode it, and find it equal to no value.
                 EncodingPart::Compared => match self.value(input.bytes()?, fidelity) {
@@ -147,9 +159,9 @@ impl FieldTranslator {
                     input.0 = self.conversions[at].convert_prefix(input.0, fidelity, out)?;
                 }
                 EncodingPart::Optional(parts) => {
-                    let is_set = input.flag()?;
-                    out.put_u8(is_set.into());
-                    if is_set {
+                    let tag = input.byte()?;
+                    out.put_u8(tag);
+                    if tag != 0 {
                         self.convert_prefix(parts, input, fidelity, out)?;
                     }
                 }

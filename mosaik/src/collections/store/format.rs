@@ -6,6 +6,7 @@ use super::{
     encoding::{FieldTranslator, KindEncoding, VALUE},
     spec::FieldSpec,
     translator::{ReaderField, STRUCT, StoreTranslator, WriterField},
+    values::StoreValues,
 };
 use crate::{
     collections::encodings::encoding_of,
@@ -38,6 +39,7 @@ pub(crate) fn declared_formats(version: u32, fields: &[FieldSpec]) -> DeclaredFo
     let own = Arc::new(Format::new(machine, fields.iter().map(part)));
     DeclaredFormats {
         own,
+        values: Arc::new(StoreValues::new(fields)),
         earlier: Vec::new(),
         translate: translate_store,
         role: Default::default(),

@@ -10,8 +10,9 @@ use super::{
     expiry::{Owner, put_owner},
     machine::StoreMachine,
     root::{PublishedStore, Root},
-    spec::FieldKind,
+    spec::{FieldKind, FieldSpec},
     transaction::{self, RecordedStep, digest},
+    values::StoreValues,
     wire::{EXPIRE, GONE},
 };
 use crate::{
@@ -28,7 +29,7 @@ use crate::{
     },
     groups::{
         ApplyContext, Cursor, EncodedRun, ErasedMachine, Index, MachineResponse, RunBuilder,
-        SessionId, Term,
+        SessionId, Term, format::ValueCheck,
     },
     id::{GroupId, NetworkId},
     system::tasks::Tasks,
@@ -53,13 +54,15 @@ const FIELDS: [FieldKind; 6] = [
 pub(super) struct Member {
     pub(super) machine: StoreMachine,
     published: Arc<PublishedStore>,
+    values: StoreValues,
 }
 
 impl Member {
     pub(super) fn new(kinds: &[FieldKind]) -> Self {
         let published = Arc::new(FieldKind::publish(kinds));
         let machine = StoreMachine::new(kinds, published.clone(), Tasks::new());
-        Self { machine, published }
+        let fields = Vec::from_iter(kinds.iter().map(|kind| FieldSpec { name: "", kind: *kind }));
+        Self { machine, published, values: StoreValues::new(&fields) }
     }
 
     /// Returns the published state.
@@ -84,6 +87,7 @@ impl Member {
         ctx.set_caller(origin().caller);
         let mut responses = Vec::new();
         if let Some(run) = run.view() {
+            run.calls.flatten().for_each(|command| _ = self.values.command(command));
             let on_response = &mut |index, response, note: &[u8]| {
                 responses.push((index, response, note.to_vec()))
             };
@@ -175,9 +179,11 @@ fn take_calls(bytes: &[u8]) -> bool {
 
 fn take_snapshot(bytes: &[u8]) -> bool {
     let mut member = Member::new(&FIELDS);
+    let checked = member.values.state(bytes);
     if !member.restore(bytes, Index(7)) {
         return false;
     }
+    assert_eq!(checked, Ok(()), "it was restored");
     member.apply(&calls([of_all(EXPIRE, &[])]));
     let mut other = Member::new(&FIELDS);
     assert!(other.restore(&member.snapshot(), member.root().version()), "it was encoded");

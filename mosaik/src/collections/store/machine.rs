@@ -417,7 +417,7 @@ fn restate(root: &Root, owner: Option<PeerId>) -> Vec<Bytes> {
 }
 
 /// Runs user code (decoding, comparing) and returns the message if it panics.
-fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+pub(super) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).map_err(|panic| panic_text(&*panic).to_owned())
 }
 

@@ -11,7 +11,7 @@ use super::{
     spec::{FieldKind, FieldSpec},
 };
 use crate::{
-    groups::{EarlierVersion, ErasedMachine, FrozenMachine, Index},
+    groups::{EarlierVersion, ErasedMachine, FrozenMachine, Index, format::DeclaredFormats},
     schema::sealed::{self, ZoneLabel},
     system::tasks::Tasks,
 };
@@ -92,7 +92,8 @@ impl StoreMigration {
     }
 
     pub(super) fn erase(&self, zone: Option<&'static ZoneLabel>) -> EarlierVersion {
-        let format = declared_formats(self.version, &self.fields).own;
+        let DeclaredFormats { own: format, values, .. } =
+            declared_formats(self.version, &self.fields);
         let (host, step) = (self.clone(), self.clone());
         let convert = move |state: &[u8]| {
             let (mut machine, published) = step.machine(zone);
@@ -102,7 +103,7 @@ impl StoreMigration {
             root.encode().map_err(|error| error.to_string())
         };
         let host = move || Box::new(host.machine(zone).0.hide()) as Box<dyn ErasedMachine>;
-        EarlierVersion { format, host: Arc::new(host), convert: Arc::new(convert) }
+        EarlierVersion { format, values, host: Arc::new(host), convert: Arc::new(convert) }
     }
 
     /// Creates a machine of this version, with a published state that no handle reads.

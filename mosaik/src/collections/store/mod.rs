@@ -11,7 +11,7 @@
 //! - the handles' side: `member`, `open`, `conflict`, `pending`, `port`, `execute`, `tx`,
 //!   `transacting`.
 //!
-//! `format`, `encoding`, `translator` and `field_formats` let members with different versions of the
+//! `format`, `encoding`, `translator`, `values` and `field_formats` let members with different versions of the
 //! element types share a store; `groups/format/protocol.md` describes how.
 
 mod change_buffer;
@@ -46,6 +46,7 @@ mod transacting;
 mod transaction;
 mod translator;
 mod tx;
+mod values;
 mod wire;
 
 pub(crate) use self::{

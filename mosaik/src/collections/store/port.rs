@@ -215,6 +215,10 @@ impl Store {
     ) -> Writing<R, T> {
         let submitted = match command {
             Ok(command) => self.core.submit_once(EncodedCall::One(command), key, kind),
+            // The failure that has closed the store says more than one value does.
+            Err(_) if self.core.queue().is_closed() || self.core.failure().is_some() => {
+                return Writing::new(async { (Err(Error::NetworkDown), None) });
+            }
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
         // The future of a write keeps the collection open.

@@ -5,7 +5,7 @@ use std::{any::Any, sync::Arc};
 use bytes::{BufMut, BytesMut};
 
 use super::{
-    encoding::{FieldTranslator, KindEncoding},
+    encoding::{EncodingPart, FieldTranslator, KindEncoding},
     transaction::{self, DIGEST, IS_TRANSLATED, digest},
     wire::{ADOPT, TRANSACTION, take_field_state},
 };
@@ -220,8 +220,8 @@ impl Translator for StoreTranslator {
     fn erased_by(&self, command: &[u8]) -> Option<&ReadLimit> {
         let erased = |number: usize, command: &[u8]| {
             let (field, op) = (self.source(number)?, *command.first()?);
-            let overwrites =
-                field.encoding.overwrites && !(field.encoding.arguments)(op).is_empty();
+            let overwrites = field.encoding.overwrites
+                && (field.encoding.arguments)(op).iter().any(EncodingPart::has_value);
             field.values().limits().iter().find(|it| overwrites && it.kind == ReadLimitKind::Field)
         };
         let mut input = CommandReader(command);

@@ -116,7 +116,11 @@ impl CallerState {
             HandlerVersion::Other(resolution) => &**resolution,
         };
         let converted = conversions.clone().map_err(HandlerSkipReason::OtherTypes).and_then(|it| {
-            Ok((it.convert_request(request).map_err(HandlerSkipReason::Unsupported)?, Some(it)))
+            Ok((
+                it.convert_request(request, self.fidelity)
+                    .map_err(HandlerSkipReason::Unsupported)?,
+                Some(it),
+            ))
         });
         match converted {
             Ok((body, conversions)) => {
@@ -161,11 +165,11 @@ impl CallConversions {
     }
 
     /// Returns the request in the handler's encoding, or the reason why it has none.
-    fn convert_request(&self, request: &Bytes) -> Result<Bytes, String> {
+    fn convert_request(&self, request: &Bytes, fidelity: Fidelity) -> Result<Bytes, String> {
         if self.request.is_identity() {
             return Ok(request.clone());
         }
-        match convert(&self.request, request) {
+        match convert(&self.request, request, fidelity) {
             Ok(request) if request.len() <= MAX_BYTES => Ok(request),
             Ok(_) => Err("it would be longer than 64 MiB".into()),
             Err(ConvertError::Exceeds(limit)) => Err(shown(format!("it needs {limit}"))),
@@ -174,9 +178,13 @@ impl CallConversions {
     }
 }
 
-fn convert(conversion: &Conversion, value: &[u8]) -> Result<Bytes, ConvertError> {
+fn convert(
+    conversion: &Conversion,
+    value: &[u8],
+    fidelity: Fidelity,
+) -> Result<Bytes, ConvertError> {
     let mut out = BytesMut::with_capacity(value.len());
-    conversion.convert(value, Fidelity::Lossy, &mut out)?;
+    conversion.convert(value, fidelity, &mut out)?;
     Ok(out.freeze())
 }
 
@@ -196,7 +204,8 @@ impl ResponseDecoder {
         let is_error = kind == CallResponseKind::Failed;
         let conversion =
             self.conversions.as_ref().map(|it| if is_error { &it.error } else { &it.response });
-        let converted = conversion.filter(|it| !it.is_identity()).map(|it| convert(it, value));
+        let converted =
+            conversion.filter(|it| !it.is_identity()).map(|it| convert(it, value, Fidelity::Lossy));
         let converted = converted.transpose()?;
         sealed::within(self.zone, || schema::decode(converted.as_deref().unwrap_or(value)))
     }

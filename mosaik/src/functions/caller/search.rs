@@ -26,7 +26,7 @@ use crate::{
         report::FunctionProfile,
     },
     id::{FunctionId, PeerId},
-    schema::{Fingerprint, Schema, sealed::ZoneLabel},
+    schema::{Fingerprint, Schema, evolution::Fidelity, sealed::ZoneLabel},
     system::spans,
     trace::{self, TraceContext},
     transport::{
@@ -64,6 +64,8 @@ pub(in crate::functions) struct CallerState {
     pub(super) candidates: watch::Receiver<Vec<HandlerCandidate>>,
     pub(in crate::functions) call_timeout: Duration,
     pub(in crate::functions) is_idempotent: bool,
+    /// The treatment of a request's fields that the handler lacks.
+    pub(in crate::functions) fidelity: Fidelity,
     pub(in crate::functions) validators: Validators,
     /// The trust zone in which the function is.
     pub(in crate::functions) zone: Option<&'static ZoneLabel>,
@@ -151,6 +153,7 @@ impl CallerState {
             candidates,
             call_timeout: functions.0.config.call_timeout,
             is_idempotent: false,
+            fidelity: Fidelity::Lossy,
             validators: Vec::new(),
             zone,
             meter: Arc::new(CallerMeter::new(id, None)),

@@ -112,6 +112,15 @@ impl MemberState {
         // Without a quorum, the state may still wait for its migration.
         let base = self.formats().log().map(|log| log.base);
         let format = self.format_of(&snapshot, version, base).ok_or(BackupError::Offline)?;
+        // A local backup rescues what there is.
+        if consistency == Consistency::Strong && !self.config().is_collection() {
+            let (declared, format, state) =
+                (self.config().formats.clone(), format.clone(), state.clone());
+            let check = move || declared.check_state(&declared.bind(&format).ok()?, &state).err();
+            if let Some(error) = self.tasks().blocking("groups.backup", check).await.flatten() {
+                return Err(unreadable(error));
+            }
+        }
         let (content, body) = match has_services {
             true => (BackupContent::Log, BackupFile::encode_log(Some(&snapshot), &[])),
             false => (BackupContent::State(index), state),
@@ -163,7 +172,9 @@ impl MemberState {
             let from = declared.bind(&format).expect("the format has been checked or applied");
             declared.convert_state(state, &from, to)
         };
-        Ok((index, limited(state.map_err(BackupError::State)?)?, services))
+        let state = limited(state.map_err(BackupError::State)?)?;
+        declared.check_state(to, &state).map_err(unreadable)?;
+        Ok((index, state, services))
     }
 
     /// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
@@ -251,6 +262,10 @@ fn state_after(replica: Replica, log: Bytes) -> Result<state::FrozenReplica, Bac
     let malformed = BackupError::Damaged("its log is malformed");
     let (snapshot, entries) = BackupFile::decode_log(log).ok_or(malformed)?;
     apply_log(replica, snapshot.as_deref(), &entries).map_err(|error| log_error(&error))
+}
+
+fn unreadable(error: String) -> BackupError {
+    BackupError::State(format!("this program's types cannot read the state: {error}"))
 }
 
 fn log_error(error: &dyn Display) -> BackupError {

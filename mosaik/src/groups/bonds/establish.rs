@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     groups::{
-        format::{Format, FormatClaim, MAX_FORMAT_BYTES, MemberFormats},
+        format::{Format, FormatClaim, FormatRefusal, MAX_FORMAT_BYTES, MemberFormats},
         member::MemberId,
     },
     id::{PeerId, UniqueId},
@@ -83,6 +83,7 @@ impl LocalBondHello {
             agreement.schema = agreement.schema.derive("evolved");
         }
         let hello = Hello {
+            sets: group.formats.as_ref().map(|formats| formats.declared.own.sets_digest()),
             formats: group.formats.as_ref().map(|formats| formats.claim()),
             session: me.session,
             observer: me.observer,
@@ -306,11 +307,16 @@ impl BondHandshake {
     ) -> Result<Option<Mismatch>, CloseReason> {
         let mut mismatch = ours.agreement.differs_from(&theirs.agreement);
         let is_unexplained = mismatch.as_ref().is_some_and(|it| it.field == Mismatch::SCHEMA);
+        let has_other_sets = theirs.sets.is_some() && theirs.sets != ours.sets;
         if let (Some(formats), Some(ours), Some(theirs)) =
             (&group.formats, ours.formats, theirs.formats)
             && mismatch.as_ref().is_none_or(Mismatch::is_of_format)
         {
-            let Err(detail) = self.compare_formats(formats, side, ours, theirs).await? else {
+            let mut verdict = self.compare_formats(formats, side, ours, theirs).await?;
+            if has_other_sets && ours.own == theirs.own {
+                verdict = verdict.and(self.compare_sets(&formats.declared.own, side).await?);
+            }
+            let Err(detail) = verdict else {
                 return Ok(None);
             };
             let (field, ours, theirs) =
@@ -364,6 +370,22 @@ impl BondHandshake {
         let shown =
             |it: String| it.replace(char::is_control, " ").chars().take(VERDICT_CHARS).collect();
         Ok(detail.map_or(Ok(()), |detail| Err(detail.map(shown))))
+    }
+
+    /// Like [`Self::compare_formats`], for two formats of one id.
+    async fn compare_sets(
+        &mut self,
+        ours: &Format,
+        side: HandshakeSide,
+    ) -> Result<Result<(), Option<String>>, CloseReason> {
+        self.reader.set_limit(MAX_FORMAT_BYTES + MESSAGE_LIMIT);
+        let theirs = self.exchange(side, &ours.encode()).await?;
+        self.reader.set_limit(MESSAGE_LIMIT);
+        let theirs = Format::decode(&theirs).filter(|it| it.id() == ours.id());
+        let theirs = theirs.ok_or(CloseReason::ProtocolViolation)?;
+        let read = ours.check_sets(&theirs).map_err(FormatRefusal::Unreadable);
+        let written = theirs.check_sets(ours).map_err(FormatRefusal::Unwritable);
+        Ok(read.and(written).map_err(|it| it.describe("here", "there")))
     }
 
     /// Sends this side's message and returns the peer's. The opener sends only if the accepter has.

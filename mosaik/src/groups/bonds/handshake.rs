@@ -215,6 +215,9 @@ pub(super) struct Hello {
     /// `None` from a release without formats.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) formats: Option<FormatClaim>,
+    /// The `sets_digest` of its own format; `None` from an earlier release.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) sets: Option<UniqueId>,
 }
 
 /// The response to a claim.

@@ -7,6 +7,7 @@ pub(super) fn hello() -> Hello {
     Hello {
         testimony: Some(Default::default()),
         formats: None,
+        sets: None,
         session: u64::MAX,
         observer: true,
         agreement: agreement(),

@@ -18,6 +18,7 @@ use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
     groups::{CallOutcome, GroupKey, MemberState, Quorum, format::Format, key::KeyProof},
     id::PeerId,
+    lifecycle::ReadinessGuard,
     schema::{self, EncodeError, Sent, evolution::Fidelity},
     transport::{CloseReason, decode_message},
     util::{backoff::Backoff, sync::Mutex},
@@ -104,6 +105,8 @@ pub(crate) struct ClientConnection {
     greetings: PeerCaller<Bytes, Bytes, ()>,
     calls: PeerCaller<Bytes, Bytes, ()>,
     state: Mutex<ClientConnectionState>,
+    /// `None` if the declaration has opted out of the node's readiness.
+    readiness: Option<ReadinessGuard>,
 }
 
 #[derive(Default)]
@@ -121,13 +124,14 @@ impl ClientConnection {
         core: Arc<MemberState>,
         functions: &Functions,
         key: Option<GroupKey>,
+        readiness: Option<ReadinessGuard>,
     ) -> Self {
         let config = core.config();
         let (name, deltas) = (config.title.name.clone(), core.discovery().group_members(config.id));
         let members = functions.handler_pool(name, deltas, config.validators.clone(), config.zone);
         let [greetings, calls] =
             [GREETING, CALLS].map(|it| members.caller(function_id(&config.id, it)));
-        Self { core, members, key, greetings, calls, state: Mutex::default() }
+        Self { core, members, key, greetings, calls, state: Mutex::default(), readiness }
     }
 
     /// Returns the caller of a function that the members serve with [`ClientAccess::serve`](super::ClientAccess::serve).
@@ -168,8 +172,27 @@ impl ClientConnection {
             Format::decode(&bytes).map(|agreed| Arc::new(ClientFormat::new(config, &agreed)))
         });
         let format = format.ok_or_else(malformed)?;
-        self.state.lock().format = Some(format.clone());
+        let before = self.state.lock().format.replace(format.clone());
+        self.report_misfit(before.and_then(|it| it.misfit.clone()) != format.misfit);
         Ok(MemberContact { peer, status, format })
+    }
+
+    /// Returns the reason why this client's version cannot call the group, as of the latest greeting.
+    pub(super) fn misfit(&self) -> Option<String> {
+        let format = self.state.lock().format.clone()?;
+        Some(format!("{} {}", self.core.config().title.name, format.misfit.as_ref()?))
+    }
+
+    fn report_misfit(&self, is_new: bool) {
+        let (group, misfit) = (self.core.config().id, self.misfit());
+        if let Some(misfit) = misfit.as_ref().filter(|_| is_new) {
+            tracing::warn!(group = %group.fmt_short(), "this client cannot call its group: {misfit}");
+        }
+        // A member must be ready, or the rollout would never reach the migration.
+        let is_member = || self.core.discovery().me().groups().contains(&group);
+        if let Some(readiness) = &self.readiness {
+            readiness.set(misfit.filter(|_| !is_member()));
+        }
     }
 
     /// Greets the members, the best first, until one fits. It does not wait for a slow one before it

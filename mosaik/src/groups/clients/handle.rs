@@ -132,7 +132,10 @@ impl<M: StateMachine> Client<M> {
                 Some(Ok(Err(ReadError::Unanswerable(why)))) => {
                     Err(QueryError::Unanswerable(query, why))
                 }
-                Some(Err(_)) => Err(QueryError::Offline(query)),
+                Some(Err(_)) => Err(match connection.misfit() {
+                    Some(why) => QueryError::Unanswerable(query, why),
+                    None => QueryError::Offline(query),
+                }),
                 None => Err(QueryError::GroupTerminated),
             }
         })

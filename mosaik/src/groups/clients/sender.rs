@@ -24,6 +24,7 @@ use crate::{
         state::{ApplyOutcome, ApplyOutcomeKind},
         worker::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls},
     },
+    lifecycle::ReadinessGuard,
     util::backoff::Backoff,
 };
 
@@ -44,8 +45,9 @@ pub(crate) fn start(
     core: Arc<MemberState>,
     functions: &Functions,
     key: Option<GroupKey>,
+    readiness: Option<ReadinessGuard>,
 ) -> ClientHandle {
-    let connection = Arc::new(ClientConnection::new(core.clone(), functions, key));
+    let connection = Arc::new(ClientConnection::new(core.clone(), functions, key, readiness));
     let sender = ClientSender {
         connection: connection.clone(),
         leader: None,
@@ -83,7 +85,12 @@ impl ClientSender {
         let mut backoff = Backoff::new(RETRY_PAUSE, consensus.heartbeat_interval / 2);
         loop {
             while queue.is_empty() && self.leader.is_some() {
-                queue.woken().await;
+                tokio::select! {
+                    biased;
+                    () = queue.woken() => {}
+                    // An unready node gets no calls by which it would learn of the migration.
+                    () = sleep(consensus.heartbeat_interval * 2), if connection.misfit().is_some() => break,
+                }
             }
             queue.gather_if_busy().await;
             let members_changed = connection.members.changed();

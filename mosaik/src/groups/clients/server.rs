@@ -27,7 +27,7 @@ use crate::{
         member::IncarnationId,
         raft::RaftNode,
         state::{ApplyOutcomeKind, Control, EncodedRun, LogPayload, SessionId},
-        worker::{MAX_ENTRY_BYTES, UncommittedLimit, catch_up, fits},
+        worker::{MAX_ENTRY_BYTES, UncommittedLimit, accept_run, catch_up, fits},
     },
     id::PeerId,
     schema::{self, Sent, evolution::Fidelity},
@@ -257,7 +257,7 @@ async fn respond(
     };
     let is_own = |run: &EncodedRun| run.view().is_some_and(|run| run.session == session);
     let run = EncodedRun::parse(run).filter(fits).filter(is_own)?;
-    let logged = log(core, &node, uncommitted, session, LogPayload::of_runs(core.now_us(), &[run]));
+    let logged = log(core, &node, uncommitted, session, accept_run(core, core.now_us(), &run));
     Some(logged.await.unwrap_or(ClientResponse::Interrupted))
 }
 

@@ -82,9 +82,13 @@ impl GroupConfig {
 
     /// Returns the types of a group or collection, by which a difference in its format is named.
     pub(crate) fn types(&self) -> Vec<TypeReport> {
+        Declarations::within(SCHEMA_BYTES).declare((self.id, None), None, self.schemas()).types
+    }
+
+    /// Returns the schemas of a group or collection, each with its role.
+    pub(crate) fn schemas(&self) -> impl Iterator<Item = (String, Arc<crate::schema::Schema>)> {
         let schemas = (self.profile.schemas)().into_iter().map(|(role, it)| (role.to_owned(), it));
-        let types = schemas.chain(self.profile.columns.iter().cloned());
-        Declarations::within(SCHEMA_BYTES).declare((self.id, None), None, types).types
+        schemas.chain(self.profile.columns.iter().cloned())
     }
 
     /// Returns the format of a stored state, if the state machine can continue from it. `format` is the

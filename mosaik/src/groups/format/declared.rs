@@ -4,7 +4,10 @@ use std::{cmp::Ordering, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{Format, RoleIncompatibility, Translate, Translation, translate_machine};
+use super::{
+    Format, MachineValues, RoleIncompatibility, Translate, Translation, ValueCheck,
+    translate_machine,
+};
 use crate::{
     groups::{
         machine::{EarlierVersion, migrate},
@@ -20,6 +23,7 @@ use crate::{
 #[debug("DeclaredFormats({own})")]
 pub(crate) struct DeclaredFormats {
     pub(crate) own: Arc<Format>,
+    pub(crate) values: Arc<dyn ValueCheck>,
     /// Oldest first.
     pub(crate) earlier: Vec<EarlierVersion>,
     pub(crate) translate: Translate,
@@ -91,7 +95,12 @@ impl FormatRefusal {
                 format!("run version {other} {ours} too")
             }
             Self::Version { theirs: other, .. } => {
-                format!("the program {ours} needs `compatible_with = {other}` or `migrate`")
+                let unset = if *other == 0 {
+                    ", since a declaration without `version` has version 0"
+                } else {
+                    ""
+                };
+                format!("the program {ours} needs `compatible_with = {other}` or `migrate`{unset}")
             }
             Self::Unreadable(RoleIncompatibility(role, it)) => {
                 let (path, advice) = (&it.path, it.advice);
@@ -114,7 +123,7 @@ impl FormatRefusal {
             }
             Self::NeedsVersion(limit) => format!(
                 "in the state, {limit} is new {ours}; raise `version`, set `compatible_with` to the \
-                 previous one, and use it only where `ctx.version()` is the new one"
+                 previous one (0 if there was none), and use it only where `ctx.version()` is the new one"
             ),
         })
     }
@@ -124,7 +133,14 @@ impl DeclaredFormats {
     /// Declares version 0 of a machine whose types are not known.
     pub(crate) fn unknown() -> Self {
         let own = Arc::new(Format::new(MachineFormat::new(0, UniqueId::zero(), None), []));
-        Self { own, earlier: Vec::new(), translate: translate_machine, role: Mutex::default() }
+        let values = Arc::new(MachineValues::default());
+        Self {
+            own,
+            values,
+            earlier: Vec::new(),
+            translate: translate_machine,
+            role: Mutex::default(),
+        }
     }
 
     /// Lets a reader of a collection bind formats of which it holds only a part.
@@ -159,6 +175,31 @@ impl DeclaredFormats {
     /// Returns the declaration that holds the agreed format of a binding.
     pub(crate) fn holder(&self, binding: &FormatBinding) -> &Arc<Format> {
         binding.earlier.map_or(&self.own, |at| &self.earlier[at].format)
+    }
+
+    /// Returns the types of that declaration.
+    pub(crate) fn values_of(&self, binding: &FormatBinding) -> &dyn ValueCheck {
+        binding.earlier.map_or(&*self.values, |at| &*self.earlier[at].values)
+    }
+
+    /// Checks that this program's types accept a state in the agreed format. It may block.
+    pub(crate) fn check_state(&self, binding: &FormatBinding, state: &Bytes) -> Result<(), String> {
+        let own = binding.up.as_ref().map(|up| up.whole_state(state, Fidelity::Lossy));
+        let own = own.transpose().map_err(|error| error.to_string())?;
+        self.values_of(binding).state(own.as_ref().unwrap_or(state))
+    }
+
+    /// Checks that this program's types accept a command in the agreed format.
+    #[inline]
+    pub(crate) fn check_command(
+        &self,
+        binding: &FormatBinding,
+        command: &[u8],
+    ) -> Result<(), String> {
+        let Some(up) = &binding.up else { return self.values_of(binding).command(command) };
+        // What does not fit the agreed layout is rejected by every program.
+        let own = up.commands([command], Fidelity::Lossy);
+        own.map_or(Ok(()), |own| self.values_of(binding).command(&own[0]))
     }
 
     /// Finds the newest declaration that holds all of a format, which may be untrusted. Failing that, a
@@ -207,7 +248,9 @@ impl DeclaredFormats {
         agreed: &Format,
         is_partial: bool,
     ) -> Result<Option<(Translation, Translation)>, FormatRefusal> {
+        declared.check_sets(agreed).map_err(FormatRefusal::Unreadable)?;
         let Some(up) = self.translation(declared, agreed)? else { return Ok(None) };
+        agreed.check_sets(declared).map_err(FormatRefusal::Unwritable)?;
         if let Some((role, limit)) = if is_partial { up.reading_limit() } else { up.first_limit() }
         {
             return Err(FormatRefusal::Lacks(role.into(), limit.clone()));

@@ -5,8 +5,10 @@ use std::{fmt, ops::Deref, sync::Arc};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::RoleIncompatibility;
 use crate::{
     groups::storage::MachineFormat,
+    id::Digest,
     schema::{self, Schema, evolution::Layout},
 };
 
@@ -58,10 +60,41 @@ impl Format {
     }
 
     pub(crate) fn id(&self) -> FormatId {
-        let layouts = self.parts.iter().flat_map(|part| &part.layouts);
-        let id = layouts.fold(self.machine.schema, |id, layout| id.derive(layout.id()));
+        let id = self.layouts().fold(self.machine.schema, |id, layout| id.derive(layout.id()));
         let id = id.derive(self.version().to_le_bytes());
         FormatId(id.as_bytes().first_chunk().copied().unwrap_or_default())
+    }
+
+    /// Returns true for a `#[group_state]`, whose layouts are those of commands, responses and state.
+    pub(crate) fn is_of_machine(&self) -> bool {
+        matches!(&self.parts[..], [part] if part.kind == "group" && part.layouts.len() == 3)
+    }
+
+    fn layouts(&self) -> impl Iterator<Item = &SharedLayout> {
+        self.parts.iter().flat_map(|part| &part.layouts)
+    }
+
+    /// Returns a digest that differs between formats of one id if [`Self::check_sets`] may fail.
+    pub(crate) fn sets_digest(&self) -> Digest {
+        if self.layouts().any(|it| it.has_set()) {
+            Digest::hash(&self.encode())
+        } else {
+            Digest::zero()
+        }
+    }
+
+    /// Fails if a stored sequence of `writer` is a set in this format.
+    pub(crate) fn check_sets(&self, writer: &Self) -> Result<(), RoleIncompatibility> {
+        let (role, unstored) = if self.is_of_machine() { ("state", 2) } else { ("entries", 0) };
+        let shared = self.parts.iter().filter_map(|ours| {
+            Some(
+                ours.layouts
+                    .iter()
+                    .zip(&writer.parts.iter().find(|it| it.name == ours.name)?.layouts),
+            )
+        });
+        let new = shared.flatten().skip(unstored).find_map(|(ours, theirs)| ours.new_set(theirs));
+        new.map_or(Ok(()), |it| Err(RoleIncompatibility(role.into(), Box::new(it))))
     }
 
     pub(crate) fn version(&self) -> u32 {

@@ -7,6 +7,7 @@ mod description;
 mod member;
 mod switch;
 mod translate;
+mod values;
 
 pub(crate) use declared::{DeclaredFormats, FormatBinding, FormatRefusal};
 pub(crate) use description::{Format, FormatId, FormatPart, MAX_FORMAT_BYTES};
@@ -17,3 +18,4 @@ pub(crate) use switch::{SwitchDecision, SwitchView};
 pub(crate) use translate::{
     ConvertResult, RoleIncompatibility, Translate, Translation, Translator, translate_machine,
 };
+pub(crate) use values::{MachineValues, ValueCheck};

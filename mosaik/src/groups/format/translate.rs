@@ -198,7 +198,7 @@ pub(crate) fn translate_machine(
         );
         verdict.map_err(|it| RoleIncompatibility(ROLES[at].into(), Box::new(it)))
     };
-    let conversions = [conversion(0)?, conversion(1)?, conversion(2)?];
+    let conversions = [conversion(0)?, conversion(1)?, conversion(2)?.for_state()];
     let state = Arc::clone(&reader.parts[0].layouts[2]);
     Ok(Translation(Arc::new(MachineTranslator(conversions, state))))
 }
@@ -233,6 +233,9 @@ impl Translator for MachineTranslator {
     }
 
     fn unversioned_limit(&self) -> Option<&ReadLimit> {
-        self.0[2].limits().iter().find(|limit| limit.kind != ReadLimitKind::Field)
+        self.0[2]
+            .limits()
+            .iter()
+            .find(|limit| matches!(limit.kind, ReadLimitKind::Variant | ReadLimitKind::Range))
     }
 }

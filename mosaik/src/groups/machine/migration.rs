@@ -7,7 +7,9 @@ use bytes::Bytes;
 use super::{ErasedMachine, MachineHost, StateMachine, host::guarded};
 use crate::{
     groups::{
-        format::{DeclaredFormats, Format, FormatPart, translate_machine},
+        format::{
+            DeclaredFormats, Format, FormatPart, MachineValues, ValueCheck, translate_machine,
+        },
         storage::MachineFormat,
     },
     id::UniqueId,
@@ -36,6 +38,7 @@ impl<M: StateMachine> Migration<M> {
         let chain = (TypeId::of::<Previous>() != TypeId::of::<M>()).then(Previous::migration);
         let mut earlier = chain.flatten().map(|chain| chain.earlier).unwrap_or_default();
         earlier.push(EarlierVersion {
+            values: values_of::<Previous>(),
             format: Arc::new(format_of::<Previous>(previous.version(), previous.schema())),
             host: Arc::new(move || Box::new(MachineHost::new(previous.clone()))),
             convert: Arc::new(move |state| {
@@ -51,10 +54,18 @@ impl<M: StateMachine> Migration<M> {
 pub(crate) fn machine_formats<M: StateMachine>(version: u32, schema: UniqueId) -> DeclaredFormats {
     DeclaredFormats {
         own: Arc::new(format_of::<M>(version, schema)),
+        values: values_of::<M>(),
         earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
         translate: translate_machine,
         role: Default::default(),
     }
+}
+
+fn values_of<M: StateMachine>() -> Arc<dyn ValueCheck> {
+    Arc::new(MachineValues {
+        command: Some(checked_schema_of::<M::Command>()),
+        state: M::__state_schema(),
+    })
 }
 
 fn format_of<M: StateMachine>(version: u32, schema: UniqueId) -> Format {
@@ -76,6 +87,7 @@ type ConvertState = dyn Fn(&[u8]) -> Result<Bytes, String> + Send + Sync;
 #[derive(Clone)]
 pub(crate) struct EarlierVersion {
     pub(crate) format: Arc<Format>,
+    pub(crate) values: Arc<dyn ValueCheck>,
     pub(crate) host: Arc<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>,
     /// Converts an encoded state to the next version.
     pub(crate) convert: Arc<ConvertState>,

@@ -166,7 +166,7 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
 
     /// Encodes the state, on a thread of its own. For serde types: [`encode_state`].
     ///
-    /// If this fails or panics, no snapshot is taken, and the next attempt follows after another
+    /// If this fails or panics, or `restore` refuses the result, no snapshot is taken, and the next attempt follows after another
     /// `snapshot_every` commands. The log is not compacted until one succeeds.
     fn snapshot(&self) -> Result<Bytes, EncodeError>;
 

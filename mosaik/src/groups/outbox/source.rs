@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::{FutureExt, future::BoxFuture};
 use serde::{Deserialize, Serialize};
 
@@ -21,9 +21,10 @@ use crate::{
         clients::{
             ClientAccess, RelayError, call_leader, poll_limit, wait_for_news, wait_until_current,
         },
+        format::MAX_FORMAT_BYTES,
         timers::run_on_leader,
     },
-    schema::{self, Schema, checked_schema_of, sealed},
+    schema::{self, Schema, checked_schema_of, evolution::Fidelity, sealed},
 };
 
 /// The most items in one read.
@@ -114,6 +115,62 @@ pub(super) fn function_name(outbox: &str) -> String {
     format!("outbox {outbox}")
 }
 
+/// Names the function that responds with an [`EncodedBatch`].
+pub(super) fn encoded_function_name(outbox: &str) -> String {
+    format!("encoded outbox {outbox}")
+}
+
+/// Items that a subscriber decodes one by one, so that one which it cannot hold does not hide the others.
+#[derive(Serialize, Deserialize)]
+pub(super) struct EncodedBatch {
+    /// The encoded layout of the items.
+    layout: Bytes,
+    batch: OutboxBatch<Bytes>,
+}
+
+/// An item, or the reason why this program's type cannot hold it.
+pub(super) type DecodedItem<T> = Result<T, String>;
+
+impl EncodedBatch {
+    fn new<T: StateMachineMessage>(batch: OutboxBatch<T>) -> Option<Self> {
+        let layout = schema::encode(&**checked_schema_of::<T>().layout()?).ok()?;
+        Some(Self { layout, batch: batch.encode()? })
+    }
+
+    /// Returns `None` if the types are incompatible as a whole.
+    pub(super) fn decode<T: StateMachineMessage>(self) -> Option<OutboxBatch<DecodedItem<T>>> {
+        let theirs = (self.layout.len() <= MAX_FORMAT_BYTES)
+            .then(|| schema::decode(&self.layout).ok())??;
+        let conversion = checked_schema_of::<T>().layout()?.can_read(&Arc::new(theirs)).ok()?;
+        Some(self.batch.map(|item| {
+            let mut own = BytesMut::new();
+            conversion.convert(&item, Fidelity::Lossy, &mut own).map_err(|it| it.to_string())?;
+            schema::decode(&own).map_err(|it| it.to_string())
+        }))
+    }
+}
+
+impl<T> OutboxBatch<T> {
+    pub(super) fn map<U>(self, map: impl Fn(T) -> U) -> OutboxBatch<U> {
+        let Self { after, lost, items, claim } = self;
+        OutboxBatch {
+            after,
+            lost,
+            items: items.into_iter().map(|(at, it)| (at, map(it))).collect(),
+            claim,
+        }
+    }
+
+    fn encode(self) -> Option<OutboxBatch<Bytes>>
+    where
+        T: Serialize,
+    {
+        let Self { after, lost, items, claim } = self;
+        let items = items.iter().map(|(at, it)| Some((*at, schema::encode(it).ok()?)));
+        Some(OutboxBatch { after, lost, items: items.collect::<Option<_>>()?, claim })
+    }
+}
+
 impl<S: OutboxItem> OutboxSource<S> {
     pub(crate) fn new(
         core: &Arc<MemberState>,
@@ -134,20 +191,25 @@ impl<S: OutboxItem> OutboxSource<S> {
         let (Some(core), keep) = (self.core.upgrade(), keep.to_vec()) else { return };
         for name in &*self.names {
             let source = self.clone();
-            access.serve(&function_name(name), move |request, _| {
-                let source = source.clone();
-                async move {
-                    // It would drop the fields that its own types lack.
-                    let log = source.core.upgrade()?.formats().log();
-                    log.filter(|log| !log.binding.is_partial)?;
-                    source.read(request, BATCH_BYTES).await
-                }
+            access.serve(&function_name(name), move |request, _| source.clone().serve(request));
+            let (source, zone) = (self.clone(), core.config().zone);
+            access.serve(&encoded_function_name(name), move |request, _| {
+                source
+                    .clone()
+                    .serve(request)
+                    .map(move |it| sealed::within(zone, || EncodedBatch::new(it?)))
             });
         }
         core.add_outbox(Arc::new(self.clone()));
         run_on_leader(&core.clone(), "groups.outbox", move || {
             Trimmer::new(core.clone(), self.clone(), OutboxRetention::new(&keep))
         });
+    }
+
+    async fn serve(self, request: OutboxRead) -> Option<OutboxBatch<S::Value>> {
+        // It would drop the fields that its own types lack.
+        self.core.upgrade()?.formats().log().filter(|log| !log.binding.is_partial)?;
+        self.read(request, BATCH_BYTES).await
     }
 
     /// Waits a while for items. Returns `None` if the member is offline, and so may lack some.
@@ -250,12 +312,6 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
     }
 
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {
-        let encode = |OutboxBatch::<S::Value> { after, lost, items, claim }| {
-            let items = items.iter().map(|(at, it)| Some((*at, schema::encode(it).ok()?)));
-            Some(OutboxBatch { after, lost, items: items.collect::<Option<_>>()?, claim })
-        };
-        self.read(OutboxRead { after, holder: None }, BATCH_BYTES)
-            .map(move |it| encode(it?))
-            .boxed()
+        self.read(OutboxRead { after, holder: None }, BATCH_BYTES).map(|it| it?.encode()).boxed()
     }
 }

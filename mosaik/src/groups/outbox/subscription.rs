@@ -20,7 +20,9 @@ use super::{
     Offset, OutboxField, OutboxItem, OutboxSource,
     command::{OutboxAddress, OutboxOperation, OutboxResponse},
     field::PublishedField,
-    source::{OutboxBatch, OutboxRead, function_name},
+    source::{
+        DecodedItem, EncodedBatch, OutboxBatch, OutboxRead, encoded_function_name, function_name,
+    },
     value::{ClaimStatus, MAX_NAME_BYTES},
 };
 use crate::{
@@ -30,6 +32,7 @@ use crate::{
         clients::{ClientHandle, Poller, ReadError},
         link::GroupRoute,
     },
+    schema::sealed,
     util::sync::Mutex,
 };
 
@@ -38,7 +41,7 @@ const MAX_PENDING: usize = 65_536;
 /// The shortest time between two writes of a cursor, and the pause before a command is repeated.
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An error of an [`OutboxHandle`] or a [`Subscription`]. All but `Trimmed` end a subscription.
+/// An error of an [`OutboxHandle`] or a [`Subscription`]. All but `Trimmed` and `Undecodable` end a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OutboxError {
@@ -49,6 +52,18 @@ pub enum OutboxError {
     Trimmed {
         /// Their number.
         lost: u64,
+    },
+    /// This program's type cannot hold one item, such as a new variant. Polling again passes it, and
+    /// marks it as done. A subscriber that ends here gets it again.
+    #[error(
+        "the item {offset} cannot be read: {reason}; run types that hold it, or poll again to pass it"
+    )]
+    #[non_exhaustive]
+    Undecodable {
+        /// The item's offset.
+        offset: Offset,
+        /// The part that the type lacks, or its own message.
+        reason: String,
     },
     /// A later subscription has taken the name.
     #[error("another subscription has taken this subscriber's name")]
@@ -83,6 +98,8 @@ impl From<OutboxError> for ErrorText {
 pub struct OutboxHandle<T> {
     address: OutboxAddress,
     reads: Arc<Poller<OutboxRead, OutboxBatch<T>>>,
+    /// On a client: for the batches that it cannot decode whole.
+    encoded_reads: Option<Arc<Poller<OutboxRead, EncodedBatch>>>,
 }
 
 impl<T: StateMachineMessage> OutboxHandle<T> {
@@ -110,11 +127,17 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             let source = source.clone();
             async move { source.read(request, usize::MAX).await }
         };
-        Self { address, reads: Arc::new(Poller::local(core, owner, read)) }
+        Self { address, reads: Arc::new(Poller::local(core, owner, read)), encoded_reads: None }
     }
 
     pub(crate) fn of_client(client: Arc<ClientHandle>, name: &str, address: OutboxAddress) -> Self {
-        Self { address, reads: Arc::new(Poller::remote(client, &function_name(name))) }
+        let encoded_reads =
+            Some(Arc::new(Poller::remote(client.clone(), &encoded_function_name(name))));
+        Self {
+            address,
+            reads: Arc::new(Poller::remote(client, &function_name(name))),
+            encoded_reads,
+        }
     }
 
     /// Subscribes under a name, whose cursor the group keeps: the items begin with the first that was
@@ -156,6 +179,12 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         })
     }
 
+    /// Like [`Self::read`], with a result for each item. `None` if no member offers that.
+    async fn read_each(&self, request: OutboxRead) -> Option<OutboxBatch<DecodedItem<T>>> {
+        let batch = self.encoded_reads.as_ref()?.poll(request).await?.ok()?;
+        sealed::within(self.reads.core.config().zone, || batch.decode())
+    }
+
     async fn execute(&self, operation: OutboxOperation) -> Result<OutboxResponse, OutboxError> {
         let lacking = || OutboxError::Unreadable("the group's version lacks it".into());
         match self.reads.core.execute_encoded(self.address.command(&operation)).await {
@@ -190,11 +219,16 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             name: name.zip(cursor.clone()),
             holder: None,
             items: VecDeque::new(),
+            reads_each: false,
+            undecodable: None,
         };
         let items = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;
             let next = reader.next().await;
-            let goes_on = matches!(next, Ok(_) | Err(OutboxError::Trimmed { .. }));
+            let goes_on = matches!(
+                next,
+                Ok(_) | Err(OutboxError::Trimmed { .. } | OutboxError::Undecodable { .. })
+            );
             Some((next, goes_on.then_some(reader)))
         });
         Subscription { items: items.fuse().boxed(), cursor, limit: self.reads.core.limit() }
@@ -210,7 +244,11 @@ struct OutboxReader<T> {
     name: Option<(String, Arc<CursorTracker>)>,
     /// Its number as the holder of that name; `None` before its claim.
     holder: Option<u64>,
-    items: VecDeque<(Offset, T)>,
+    items: VecDeque<(Offset, DecodedItem<T>)>,
+    /// True once a batch has had an item that this program cannot hold.
+    reads_each: bool,
+    /// Such an item, if it was the last one that was reported.
+    undecodable: Option<Offset>,
 }
 
 impl<T: StateMachineMessage> OutboxReader<T> {
@@ -219,14 +257,19 @@ impl<T: StateMachineMessage> OutboxReader<T> {
         if self.holder.is_none() {
             self.claim().await?;
         }
+        if let Some((offset, cursor)) = self.undecodable.take().zip(cursor.as_ref()) {
+            cursor.finish(offset)?;
+        }
         loop {
             if let Some((offset, item)) = self.items.pop_front() {
                 cursor.iter().try_for_each(|cursor| cursor.add(offset))?;
+                self.undecodable = item.is_err().then_some(offset);
+                let item = item.map_err(|reason| OutboxError::Undecodable { offset, reason })?;
                 return Ok(Delivery { offset, item, cursor });
             }
             let holder = self.name.as_ref().map(|(name, _)| name.clone()).zip(self.holder);
             let request = OutboxRead { after: Some(self.position), holder };
-            let OutboxBatch { after, lost, items, claim } = self.outbox.read(request).await?;
+            let OutboxBatch { after, lost, items, claim } = self.read(request).await?;
             match claim.zip(cursor.as_ref()) {
                 Some((ClaimStatus::Displaced, cursor)) => {
                     cursor.written.send_modify(|written| *written = Err(OutboxError::Displaced));
@@ -246,6 +289,23 @@ impl<T: StateMachineMessage> OutboxReader<T> {
                 cursor.iter().try_for_each(|it| it.add(after).and_then(|()| it.finish(after)))?;
                 return Err(OutboxError::Trimmed { lost });
             }
+        }
+    }
+
+    async fn read(
+        &mut self,
+        request: OutboxRead,
+    ) -> Result<OutboxBatch<DecodedItem<T>>, OutboxError> {
+        if self.reads_each
+            && let Some(batch) = self.outbox.read_each(request.clone()).await
+        {
+            return Ok(batch);
+        }
+        let whole = self.outbox.read(request.clone()).await;
+        self.reads_each = whole.is_err();
+        match whole {
+            Ok(batch) => Ok(batch.map(Ok)),
+            Err(error) => self.outbox.read_each(request).await.ok_or(error),
         }
     }
 
@@ -357,7 +417,7 @@ impl CursorTracker {
 /// The items of an outbox, in order and each once, also across the loss of a leader or a member.
 ///
 /// It reads only as fast as it is polled, and waits while the group is offline. It ends after any error
-/// but [`OutboxError::Trimmed`]. Polling it is cancel safe.
+/// but [`OutboxError::Trimmed`] and [`OutboxError::Undecodable`]. Polling it is cancel safe.
 #[derive(derive_more::Debug)]
 #[debug("Subscription {{ .. }}")]
 #[must_use = "a subscription does nothing unless it is polled"]

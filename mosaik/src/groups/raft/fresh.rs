@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     RaftNode, ReplicatedState, StateError, WireError,
     messages::{Address, SnapshotHeader, encode},
-    snapshot::{Draft, RaftSnapshot},
+    snapshot::{Draft, RaftSnapshot, SnapshotPurpose},
 };
 use crate::groups::{
     index::{Index, Term},
@@ -75,17 +75,16 @@ impl FreshSnapshot<FrozenSnapshot> {
     }
 
     /// Call it on a blocking thread.
-    pub(crate) fn encode(self) -> Result<FreshSnapshot<EncodedSnapshot>, StateError> {
+    pub(crate) fn encode(
+        self,
+        purpose: SnapshotPurpose,
+    ) -> Result<FreshSnapshot<EncodedSnapshot>, StateError> {
         let Self { node, provenance, state } = self;
-        Ok(FreshSnapshot { node, provenance, state: EncodedSnapshot(state.0.encode()?) })
+        Ok(FreshSnapshot { node, provenance, state: EncodedSnapshot(state.0.encode(purpose)?) })
     }
 }
 
 impl FreshSnapshot<EncodedSnapshot> {
-    pub(crate) fn to_bytes(&self) -> Bytes {
-        self.state.0.snapshot.bytes.to_bytes()
-    }
-
     /// Stores it in place of the log. The node may have stopped.
     pub(crate) async fn store(self) -> Result<(), StorageError> {
         self.node.log().save_snapshot(&self.state.0, self.provenance).await

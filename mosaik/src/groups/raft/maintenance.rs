@@ -16,7 +16,7 @@ use super::{
     log::{PurgePlan, RaftLog},
     node::Raft,
     shutdown::RaftShutdown,
-    snapshot::{Draft, LatestSnapshot, RaftSnapshot},
+    snapshot::{Draft, LatestSnapshot, RaftSnapshot, SnapshotPurpose},
     stall::StallDetector,
     type_config::EntryId,
     view::{AppliedPosition, RaftView, Role},
@@ -194,7 +194,10 @@ impl MaintenanceTask {
     async fn take_snapshot(&self, draft: Draft) -> Option<PurgePlan> {
         let is_replaced = draft.is_replaced;
         let provenance = draft.provenance.clone();
-        let encoded = self.tasks.blocking("raft-snapshot", || draft.encode()).await;
+        let encoded = self
+            .tasks
+            .blocking("raft-snapshot", || draft.encode(SnapshotPurpose::Compaction))
+            .await;
         let snapshot = match encoded {
             Some(Ok(snapshot)) => snapshot,
             Some(Err(error)) => {

@@ -61,6 +61,11 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
 pub(crate) trait SnapshotSource: Send {
     /// Encodes the state as a snapshot. Runs on a blocking thread.
     fn encode(self: Box<Self>) -> Result<Rope, StateError>;
+
+    /// Like `encode`, for a snapshot that replaces the log. It fails unless that can be restored.
+    fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
+        self.encode()
+    }
 }
 
 /// A state could not be encoded, restored or rebuilt.

@@ -56,10 +56,21 @@ pub(super) struct Draft {
     pub(super) state: Mutex<Box<dyn SnapshotSource>>,
 }
 
+#[derive(Clone, Copy)]
+pub(crate) enum SnapshotPurpose {
+    /// Its receiver restores it before it gives anything up.
+    Transfer,
+    /// It replaces this member's log.
+    Compaction,
+}
+
 impl Draft {
     /// Encodes and hashes the state. Call it on a blocking thread.
-    pub(super) fn encode(self) -> Result<RaftSnapshot, StateError> {
-        let bytes = self.state.into_inner().encode()?;
+    pub(super) fn encode(self, purpose: SnapshotPurpose) -> Result<RaftSnapshot, StateError> {
+        let bytes = match purpose {
+            SnapshotPurpose::Transfer => self.state.into_inner().encode()?,
+            SnapshotPurpose::Compaction => self.state.into_inner().encode_restorable()?,
+        };
         let hash = bytes.hash();
         let snapshot = SnapshotBody { bytes, hash, index: self.index };
         Ok(RaftSnapshot { meta: self.meta, snapshot })
@@ -80,7 +91,9 @@ impl RaftSnapshotBuilder<Types> for Builder {
             Self::Ready(snapshot) => Ok((**snapshot).clone()),
             Self::Draft { draft, current, tasks } => {
                 let draft = draft.take().ok_or_else(|| io::Error::other("made already"))?;
-                let encoded = tasks.blocking("raft-snapshot", || draft.encode()).await;
+                let encoded = tasks
+                    .blocking("raft-snapshot", || draft.encode(SnapshotPurpose::Compaction))
+                    .await;
                 let snapshot = encoded
                     .unwrap_or_else(|| Err(StateError("the state panicked".into())))
                     .map_err(io::Error::other)?;

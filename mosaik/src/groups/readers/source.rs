@@ -42,7 +42,8 @@ pub(super) struct TailSource {
 
 impl TailSource {
     pub(super) fn new(core: &Arc<MemberState>, functions: &Functions) -> Self {
-        let connection = ClientConnection::new(core.clone(), functions, Some(core.config().key));
+        let connection =
+            ClientConnection::new(core.clone(), functions, Some(core.config().key), None);
         Self {
             caller: connection.caller(TAIL),
             connection,

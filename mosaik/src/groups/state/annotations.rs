@@ -4,9 +4,18 @@
 //! annotation. Only the lengths decide whether a run is valid, so that members agree on the log
 //! whatever they make of a trace context.
 
-use bytes::BufMut;
+use bytes::{BufMut, BytesMut};
 
-use crate::{schema::varint, trace::MAX_ENCODED_BYTES};
+use crate::{
+    schema::varint,
+    trace::{MAX_ENCODED_BYTES, TraceContext},
+};
+
+/// The bit in the flags of a run's first trace context which says that the leader's types accept all
+/// its commands. Without a context, the flags stand alone. Earlier releases ignore both.
+const ACCEPTED: u8 = 0x80;
+/// The position of the flags in an encoded context.
+const FLAGS_AT: usize = 24;
 
 /// Collects the annotations of a run. It allocates nothing until it gets one.
 #[derive(Debug, Default)]
@@ -56,6 +65,37 @@ impl<'a> AnnotationReader<'a> {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+
+    /// Returns true if these trace contexts are more than the leader's mark.
+    pub(super) fn has_context(mut self) -> bool {
+        self.any(|it| it.len() > FLAGS_AT)
+    }
+
+    /// Returns true if these trace contexts have the leader's mark.
+    pub(super) fn is_accepted(mut self) -> bool {
+        let first = self.next().unwrap_or_default();
+        first.get(FLAGS_AT).map_or(first == [ACCEPTED], |flags| flags & ACCEPTED != 0)
+    }
+
+    /// Appends these trace contexts of `calls` calls, with or without the leader's mark.
+    pub(super) fn write_marked(mut self, calls: u32, is_accepted: bool, out: &mut BytesMut) {
+        let (mark, first) = (if is_accepted { ACCEPTED } else { 0 }, self.next());
+        match first.and_then(|it| Some((it, *it.get(FLAGS_AT)?))) {
+            Some((context, flags)) => {
+                varint::put(out, context.len() as u64);
+                out.put_slice(&context[..FLAGS_AT]);
+                out.put_u8(flags & !ACCEPTED | mark);
+                out.put_slice(&context[FLAGS_AT + 1..]);
+            }
+            None => out.put_slice(&[1, mark]),
+        }
+        out.put_bytes(0, if first.is_none() { calls as usize - 1 } else { 0 });
+        self.write(out);
+    }
+
+    pub(super) fn write(self, out: &mut BytesMut) {
+        out.put_slice(self.0);
+    }
 }
 
 impl<'a> Iterator for AnnotationReader<'a> {
@@ -67,6 +107,13 @@ impl<'a> Iterator for AnnotationReader<'a> {
         self.0 = rest;
         Some(annotation)
     }
+}
+
+/// Decodes a logged trace context.
+pub(super) fn trace_context(trace: &[u8]) -> Option<TraceContext> {
+    let mut trace = trace.to_vec();
+    *trace.get_mut(FLAGS_AT)? &= !ACCEPTED;
+    TraceContext::decode(&trace)
 }
 
 /// Returns the bytes that a trace context adds to the size of its call. An empty one adds none: its byte
@@ -103,6 +150,31 @@ mod tests {
         let traces: Vec<_> = traced.view().unwrap().traces.collect();
         assert_eq!(traces, [&b""[..], b"abc", b""]);
         assert_eq!(plain.view().unwrap().traces.count(), 0);
+    }
+
+    #[test]
+    fn leader_marks_a_run_and_keeps_its_contexts() {
+        let (trace, forged) = (trace(), traced_run(1, &CALLS, &[&[ACCEPTED]]));
+        let contexts = |run: &EncodedRun| {
+            Vec::from_iter(
+                run.view().unwrap().traces.filter_map(trace_context).map(|it| it.encode()),
+            )
+        };
+        for run in [run(1, &CALLS), traced_run(1, &CALLS, &[&trace, b"", &trace]), forged] {
+            for is_checked in [false, true] {
+                let mut out = BytesMut::new();
+                run.write_checked(
+                    is_checked.then_some(|it: &[u8]| it.last() != Some(&2)),
+                    &mut out,
+                );
+                let logged = EncodedRun::parse(out.freeze()).unwrap();
+                let view = logged.view().unwrap();
+                assert_eq!(view.traces.is_accepted(), is_checked);
+                assert_eq!(contexts(&logged), contexts(&run));
+                let emptied = Vec::from_iter(view.calls.flatten().map(<[u8]>::is_empty));
+                assert_eq!(emptied, [false, is_checked, false, false]);
+            }
+        }
     }
 
     #[test]

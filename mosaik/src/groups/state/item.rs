@@ -56,7 +56,21 @@ pub(crate) enum DecodedPayload<'a> {
 }
 
 impl LogPayload {
-    /// Encodes the runs of several callers. Empty runs are left out.
+    /// Encodes a run; see [`EncodedRun::write_checked`].
+    pub(crate) fn of_checked_run(
+        time_us: u64,
+        run: &EncodedRun,
+        accepts: Option<impl FnMut(&[u8]) -> bool>,
+    ) -> Self {
+        let mut out =
+            BytesMut::with_capacity(HEAD_BYTES + run.bytes().len() + run.commands() as usize + 1);
+        head(&mut out, COMMANDS, run.commands(), time_us);
+        run.write_checked(accepts, &mut out);
+        Self(out.freeze())
+    }
+
+    /// Encodes runs as they are. Empty runs are left out.
+    #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn of_runs(time_us: u64, runs: &[EncodedRun]) -> Self {
         let commands: u32 = runs.iter().fold(0, |sum, run| sum.saturating_add(run.commands()));
         let bytes: usize = runs.iter().map(|run| run.bytes().len()).sum();

@@ -137,6 +137,33 @@ impl EncodedRun {
         Runs::new(&self.bytes).head().is_some_and(|(_, [_, keyed])| keyed > 0)
     }
 
+    /// Appends the run as a leader logs it. With `accepts`, it is marked as accepted, and each command
+    /// that fails that check is emptied, so that every program rejects it.
+    pub(super) fn write_checked(
+        &self,
+        mut accepts: Option<impl FnMut(&[u8]) -> bool>,
+        out: &mut BytesMut,
+    ) {
+        let Some(run) = self.view().filter(|_| self.commands > 0) else { return };
+        out.put_slice(&self.bytes[..HEAD_BYTES - 1]);
+        out.put_u8(self.bytes[HEAD_BYTES - 1] | HAS_TRACES.to_le_bytes()[3]);
+        for call in run.calls {
+            varint::put(out, call.left.into());
+            for command in call {
+                let command =
+                    if accepts.as_mut().is_none_or(|it| it(command)) { command } else { &[] };
+                varint::put(out, command.len() as u64);
+                out.put_slice(command);
+            }
+        }
+        run.traces.write_marked(run.calls.left, accepts.is_some(), out);
+        run.keys.write(out);
+    }
+
+    pub(crate) fn generation(&self) -> Option<u8> {
+        Runs::new(&self.bytes).head().map(|(run, _)| run.generation)
+    }
+
     /// Returns the run's session, sequence numbers and calls.
     pub(crate) fn view(&self) -> Option<Run<'_>> {
         Runs::new(&self.bytes).next()

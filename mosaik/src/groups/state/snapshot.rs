@@ -58,9 +58,27 @@ pub(crate) enum RestoreError {
     PanicsAgain(Index),
     #[error("{0}")]
     Migration(String),
+    /// The text names the value, and has the message of its type.
+    #[error(
+        "this program cannot read what the group has accepted: {0}; run types that accept it, or raise \
+        `version` and add `migrate`"
+    )]
+    Unreadable(String),
+    #[error(
+        "the state has a value that was stored without JSON, and that is no decimal; migrate from the \
+        previous declaration, with `json::stored_as` on that field"
+    )]
+    StoredWithoutJson,
     /// The program does not hold a format of this version.
     #[error("{}", unheld(*.0, .1))]
     Format(u32, FormatRefusal),
+}
+
+impl RestoreError {
+    /// Returns true if only a program with other types can go on.
+    pub(crate) fn is_of_types(&self) -> bool {
+        matches!(self, Self::Format(..) | Self::Unreadable(_) | Self::StoredWithoutJson)
+    }
 }
 
 fn unheld(version: u32, refusal: &FormatRefusal) -> String {

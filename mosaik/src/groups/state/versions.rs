@@ -19,7 +19,8 @@ use crate::{
     id::{Digest, PeerId},
     schema::{
         DecodeError, EncodeError,
-        evolution::{ConvertError, Fidelity},
+        evolution::{ConvertError, Fidelity, ReadLimitKind},
+        sealed,
     },
 };
 
@@ -32,8 +33,8 @@ pub(super) struct VersionedMachine {
     /// The format of the log until its first switch.
     base: Arc<Format>,
     binding: Arc<FormatBinding>,
-    /// Set until a snapshot replaces a beginning of the log that this program does not hold, or once a
-    /// reader has met a value that it cannot hold.
+    /// Set until a snapshot replaces a beginning of the log that this program does not hold, or once it
+    /// has met a value that it cannot hold.
     refusal: Option<RestoreError>,
 }
 
@@ -124,7 +125,10 @@ impl VersionedMachine {
     ) -> Result<(), RestoreError> {
         let own =
             binding.machine_translations().map(|(up, _)| up.whole_state(state, Fidelity::Lossless));
-        let own = own.transpose().map_err(DecodeError::from)?;
+        let own = own.transpose().map_err(|error| match error.into() {
+            DecodeError::SelfDescribing => RestoreError::StoredWithoutJson,
+            error => error.into(),
+        })?;
         self.load_own(binding, own.as_deref().unwrap_or(state), index, is_same)
     }
 
@@ -139,10 +143,27 @@ impl VersionedMachine {
         let mut outdated = binding.earlier.map(|at| (self.declared.earlier[at].host)());
         let machine = outdated.as_mut().unwrap_or(&mut self.current);
         let loaded = machine.load(&binding, state, index, is_same);
-        loaded.map_err(|error| refusal_of(&**machine, &binding).unwrap_or(error.into()))?;
+        let unreadable = || {
+            let values = (!binding.is_partial).then(|| self.declared.values_of(&binding))?;
+            sealed::locally(|| values.state(state)).err().map(RestoreError::Unreadable)
+        };
+        loaded.map_err(|error| {
+            refusal_of(&**machine, &binding).or_else(unreadable).unwrap_or(error.into())
+        })?;
         self.outdated = outdated;
         self.set_binding(binding);
         Ok(())
+    }
+
+    /// Refuses to go on if this program's types do not accept all of these calls, as the leader's have.
+    #[cold]
+    pub(super) fn check_accepted(&mut self, calls: CallsReader<'_>, first: Index) {
+        let mut accepted = (first.0..).zip(calls.flatten()).filter(|(_, it)| !it.is_empty());
+        let refusal = accepted.find_map(|(index, command)| {
+            let error = self.declared.check_command(&self.binding, command).err()?;
+            Some(RestoreError::Unreadable(format!("in command {index}, {error}")))
+        });
+        self.refusal = self.refusal.take().or(refusal);
     }
 
     /// Prepares the replay of calls that may have run in these formats.
@@ -203,6 +224,8 @@ impl VersionedMachine {
             return Ok((own, None));
         };
         let (state, excess) = match down.whole_state(&own, Fidelity::Lossless) {
+            // The previous program has held it too, and only could not store it.
+            Err(ConvertError::Exceeds(limit)) if limit.kind == ReadLimitKind::Json => (None, None),
             Err(ConvertError::Exceeds(limit)) => {
                 (down.whole_state(&own, Fidelity::Lossy).ok(), Some(limit.to_string()))
             }
@@ -380,8 +403,10 @@ impl FrozenMachine for ComparedState {
 
 fn unreadable(error: ConvertError) -> EncodeError {
     match error {
-        ConvertError::Exceeds(limit) => EncodeError::Unreadable(limit.to_string()),
-        ConvertError::Malformed(_) => EncodeError::Refused,
+        ConvertError::Exceeds(limit) if limit.kind != ReadLimitKind::Json => {
+            EncodeError::Unreadable(limit.to_string())
+        }
+        _ => EncodeError::Refused,
     }
 }
 

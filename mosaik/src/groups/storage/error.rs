@@ -70,7 +70,7 @@ pub enum StorageError {
     },
     /// The stored state is of a `version` from which the state machine has no migration.
     #[error("the stored state has version {stored}, and this program has version {current}: run \
-        version {stored}{}", upgrade(stored < current, *is_collection))]
+        version {stored}{}", upgrade(*stored, *current, *is_collection))]
     #[non_exhaustive]
     MachineVersion {
         /// The version of the stored state.
@@ -119,11 +119,14 @@ impl StorageError {
 pub(in crate::groups) const AS_STORED: &str = "declare the types as they were; change them in the next \
     deployment, or in a higher `version` with `migrate`";
 
-fn upgrade(is_newer: bool, is_collection: bool) -> &'static str {
-    match (is_newer, is_collection) {
-        (false, _) => "",
-        (true, false) => ", or migrate the state (`migrate = path` in #[group_state])",
-        (true, true) => ", or migrate the contents (`migrate`)",
+fn upgrade(stored: u32, current: u32, is_collection: bool) -> String {
+    match (stored < current, is_collection) {
+        (false, _) => String::new(),
+        (true, false) => format!(
+            ", declare `compatible_with = {stored}` if the types are compatible, or migrate the state \
+            (`migrate = path` in #[group_state])"
+        ),
+        (true, true) => ", or migrate the contents (`migrate`)".into(),
     }
 }
 

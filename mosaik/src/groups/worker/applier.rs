@@ -203,9 +203,9 @@ impl ReplicaApplier {
         }
     }
 
-    /// Returns the error that stops the Raft node. One of a format also ends the member.
+    /// Returns the error that stops the Raft node. One of the types also ends the member.
     fn fail(&self, error: &RestoreError, text: String) -> StateError {
-        if let RestoreError::Format(..) = error {
+        if error.is_of_types() {
             self.core.formats().set_refusal(error.to_string());
         }
         StateError(text)
@@ -349,9 +349,12 @@ impl ReplicatedState for ReplicaApplier {
         #[cfg(any(test, feature = "faults"))]
         if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsSessions)
         {
-            return Box::new(ReplicaSnapshotEncoder(self.replica.freeze().without_sessions()));
+            return Box::new(ReplicaSnapshotEncoder(
+                self.replica.freeze().without_sessions(),
+                self.core.clone(),
+            ));
         }
-        Box::new(ReplicaSnapshotEncoder(self.replica.freeze()))
+        Box::new(ReplicaSnapshotEncoder(self.replica.freeze(), self.core.clone()))
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
@@ -443,10 +446,28 @@ impl ReplicatedState for ReplicaApplier {
     }
 }
 
-struct ReplicaSnapshotEncoder(state::FrozenReplica);
+struct ReplicaSnapshotEncoder(state::FrozenReplica, Arc<MemberState>);
 
 impl SnapshotSource for ReplicaSnapshotEncoder {
     fn encode(self: Box<Self>) -> Result<Rope, StateError> {
         self.0.encode().map_err(|error| StateError(error.to_string()))
+    }
+
+    fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
+        let (core, format) = (self.1.clone(), self.0.format().clone());
+        // A collection keeps the bytes that it has decoded.
+        let factory = core.replica_factory.get().filter(|_| !core.config().is_collection());
+        let snapshot = self.encode().and_then(|snapshot| {
+            let Some(factory) = factory else { return Ok(snapshot) };
+            match factory().with_base(format).restore(&snapshot.to_bytes(), &mut Vec::new()) {
+                Ok(()) => Ok(snapshot),
+                Err(RestoreError::Unreadable(error)) => Err(error),
+                Err(RestoreError::Machine(error)) => Err(error.to_string()),
+                Err(error) => Err(error.to_string()),
+            }
+            .map_err(|error| StateError(format!("the state cannot be read back: {error}")))
+        });
+        core.health().set_snapshot_error(snapshot.as_ref().err().map(ToString::to_string));
+        snapshot
     }
 }

@@ -15,6 +15,7 @@
 //! `supervisor.rs` starts and restarts the worker. Commands do not pass through it, but through
 //! `proposer.rs`, the leader's `service.rs`, and `applier.rs`.
 
+mod acceptance;
 mod applier;
 mod availability;
 mod changes;
@@ -63,6 +64,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
+    acceptance::accept_run,
     applier::ReplicaApplier,
     proposer::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls, log_backup_part},
     reads::{ReadBarrier, catch_up},

@@ -177,8 +177,7 @@ impl Proposer {
                 if batch.run.has_keys() {
                     self.core.formats().use_services().ok()?;
                 }
-                let payload =
-                    LogPayload::of_runs(now_us(&self.clock), std::slice::from_ref(&batch.run));
+                let payload = super::accept_run(&self.core, now_us(&self.clock), &batch.run);
                 let mut proposal = node.propose(payload).await.ok()?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await.ok()?.index();

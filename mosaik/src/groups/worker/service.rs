@@ -93,7 +93,7 @@ impl MemberService {
                     self.core.formats().use_services().ok()?;
                 }
                 node.requested_by(from);
-                (Some(run.view()?.session), LogPayload::of_runs(now_us, &[run]))
+                (Some(run.view()?.session), super::accept_run(&self.core, now_us, &run))
             }
             MemberRequest::History => {
                 let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());

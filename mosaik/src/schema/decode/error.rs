@@ -4,6 +4,8 @@ use std::fmt::{self, Display, Write};
 
 use serde::de;
 
+use crate::schema::json::CURE;
+
 /// Maximum length of a type's own error message, in bytes. Longer ones are truncated.
 const MAX_COMPLAINT: usize = 256;
 
@@ -51,8 +53,8 @@ pub enum DecodeError {
     TooDeep,
 
     /// The type needs a self-describing format (`flatten`, `untagged`, tagged enums,
-    /// `serde_json::Value`), which this one is not. Use another type on the wire.
-    #[error("the type can only be read from a self-describing format")]
+    /// `serde_json::Value`), which this one is not. Carry it as [JSON](crate::primitives::json).
+    #[error("the type can only be read from a self-describing format; {CURE}")]
     SelfDescribing,
 
     /// A variant that the enum does not have: the sender may be of a later version.

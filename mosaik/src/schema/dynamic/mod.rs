@@ -1,5 +1,6 @@
 //! Values of types that this program was not compiled with, read and written by their schemas.
 
+mod forms;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,10 @@ use serde::{
 
 pub(crate) use self::read::ValueBudget;
 pub use self::write::ShapeError;
+pub(super) use self::{
+    forms::{BARE_DECIMAL, FORM_TABLE, TextForm, TextForms, add_variant_names},
+    write::write_value,
+};
 
 /// The deepest nesting of a value, as in the decoder for known types.
 const MAX_DEPTH: usize = 128;
@@ -22,9 +27,11 @@ const MAX_DEPTH: usize = 128;
 ///
 /// [`Schema::decode`](super::Schema::decode) makes one from bytes, and
 /// [`Schema::encode`](super::Schema::encode) turns one into bytes. The form is that of
-/// `serde_json`, with three exceptions:
+/// `serde_json`, with these exceptions:
 ///
-/// - Byte strings and arrays of 16 or more bytes, such as ids, are hexadecimal text.
+/// - Byte strings and arrays of 16 or more bytes, such as peer ids, are hexadecimal text.
+/// - A type that has another form in JSON than on the wire keeps the latter, unless it is a `Uuid`, an
+///   IP or socket address or an IP network.
 /// - A map whose keys are not text, numbers or `bool`s is a list of `[key, value]` pairs.
 /// - `NaN`, `inf` and `-inf` are text.
 ///

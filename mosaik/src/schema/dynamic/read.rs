@@ -2,13 +2,13 @@
 
 use serde::de::{DeserializeOwned, Error as _};
 
-use super::{DynamicValue, MAX_DEPTH};
+use super::{DynamicValue, MAX_DEPTH, TextForms};
 use crate::{
     schema::{
         DecodeError, Schema, codec,
         shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
     },
-    util::hex::hex,
+    util::{fmt::shown, hex::hex},
 };
 
 /// The memory that a value may take for each of its bytes, and beyond that, in bytes. A crafted schema
@@ -19,6 +19,8 @@ const BUDGET_BASE: usize = 16 * 1024;
 const MAX_BUDGET: usize = 256 * 1024 * 1024;
 /// The length from which an array of bytes is shown as hexadecimal text.
 const HEX_FROM: u32 = 16;
+/// The most elements of a key that a path shows.
+const KEY_PARTS: usize = 8;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
@@ -30,6 +32,19 @@ impl Schema {
     /// [does not know](Schema::is_complete), or would take more than 256 MiB.
     pub fn decode(&self, bytes: &[u8]) -> Result<DynamicValue> {
         ValueBudget::default().decode(self, bytes)
+    }
+
+    /// Returns the path of the value at which a decoder has failed, after it had read these bytes.
+    #[cold]
+    pub(in crate::schema) fn path_at(&self, read: &[u8], error: &DecodeError) -> Option<String> {
+        // Without its last byte, the refused value ends the walk.
+        let input = if *error == DecodeError::SelfDescribing { read } else { read.split_last()?.1 };
+        let (parts, budget) = (self.parts(), ValueBudget::of(input).0);
+        let mut reader = ValueReader::new(parts, TextForms::of(parts), input, budget);
+        reader.is_locating = true;
+        reader.value(&parts.root).err()?;
+        reader.path.reverse();
+        (!reader.path.is_empty() && !self.is_sealed()).then(|| shown(reader.path.join(".")))
     }
 }
 
@@ -57,6 +72,26 @@ impl Default for ValueBudget {
 }
 
 impl ValueBudget {
+    /// Returns the budget that these bytes pay for.
+    pub(in crate::schema) fn of(bytes: &[u8]) -> Self {
+        Self(bytes.len().saturating_mul(BUDGET_PER_BYTE).saturating_add(BUDGET_BASE))
+    }
+
+    /// Decodes the value at the start of `input`, and advances that.
+    pub(in crate::schema) fn take(
+        &mut self,
+        (parts, forms): (&Parts, TextForms),
+        shape: &Shape,
+        input: &mut &[u8],
+    ) -> Result<DynamicValue> {
+        let budget = Self::of(input).0.min(self.0).min(MAX_BUDGET);
+        let mut reader = ValueReader::new(parts, forms, input, budget);
+        let value = reader.value(shape);
+        self.0 -= budget - reader.budget;
+        *input = &input[input.len() - reader.input.len()..];
+        value
+    }
+
     /// Returns `None` if less is left.
     pub(crate) fn spend(&mut self, bytes: usize) -> Option<()> {
         self.0 = self.0.checked_sub(bytes)?;
@@ -73,13 +108,11 @@ impl ValueBudget {
         })
     }
 
-    fn decode(&mut self, schema: &Schema, bytes: &[u8]) -> Result<DynamicValue> {
-        let budget = bytes.len().saturating_mul(BUDGET_PER_BYTE).saturating_add(BUDGET_BASE);
-        let budget = budget.min(self.0);
-        let mut reader = ValueReader { parts: schema.parts(), input: bytes, depth: 0, budget };
-        let value = reader.value(&schema.parts().root);
-        self.0 -= budget - reader.budget;
-        match (value?, reader.input.len()) {
+    fn decode(&mut self, schema: &Schema, mut bytes: &[u8]) -> Result<DynamicValue> {
+        self.spend(1).ok_or(DecodeError::TooLong)?;
+        let (parts, forms) = (schema.parts(), TextForms::of(schema.parts()));
+        self.0 = self.0.saturating_sub(forms.work);
+        match (self.take((parts, forms), &parts.root, &mut bytes)?, bytes.len()) {
             (value, 0) => Ok(value),
             (_, count) => Err(DecodeError::TrailingBytes { count }),
         }
@@ -92,9 +125,28 @@ struct ValueReader<'a> {
     depth: usize,
     /// The memory that the rest of the value may take, in bytes.
     budget: usize,
+    forms: TextForms,
+    /// After an error: the path to it, innermost first.
+    path: Vec<String>,
+    /// True to drop the entries of maps and long lists, since only the path is needed.
+    is_locating: bool,
 }
 
 impl<'a> ValueReader<'a> {
+    fn new(parts: &'a Parts, forms: TextForms, input: &'a [u8], budget: usize) -> Self {
+        Self { parts, input, depth: 0, budget, forms, path: Vec::new(), is_locating: false }
+    }
+
+    fn part(&mut self, name: impl ToString, shape: &Shape) -> Result<DynamicValue> {
+        self.value(shape).inspect_err(|_| self.path.push(name.to_string()))
+    }
+
+    fn json(&mut self) -> Result<DynamicValue> {
+        let text: String = self.take()?;
+        self.spend(text.len().saturating_mul(size_of::<DynamicValue>()))?;
+        serde_json::from_str(&text).map_err(DecodeError::custom)
+    }
+
     fn spend(&mut self, bytes: usize) -> Result<()> {
         self.budget = self.budget.checked_sub(bytes).ok_or(DecodeError::TooLong)?;
         Ok(())
@@ -122,6 +174,10 @@ impl<'a> ValueReader<'a> {
         if self.depth > MAX_DEPTH {
             return Err(DecodeError::TooDeep);
         }
+        if let Some((text, rest)) = self.forms.get(shape).and_then(|form| (form.read)(self.input)) {
+            self.input = rest;
+            return Ok(DynamicValue::Text(text));
+        }
         self.depth += 1;
         let value = match shape {
             Shape::Unknown => Err(unknown()),
@@ -145,6 +201,7 @@ impl<'a> ValueReader<'a> {
             Shape::Named(index) => {
                 let parts: &'a Parts = self.parts;
                 match &parts.types.get(*index as usize).ok_or_else(unknown)?.content {
+                    content if content.is_json() => self.json(),
                     Content::Newtype(inner) => self.value(inner),
                     Content::Tuple(shapes) => self.list(shapes.iter()),
                     Content::Struct(fields) => self.fields(fields),
@@ -185,18 +242,29 @@ impl<'a> ValueReader<'a> {
     }
 
     fn list<'s>(&mut self, shapes: impl Iterator<Item = &'s Shape>) -> Result<DynamicValue> {
-        shapes.map(|shape| self.value(shape)).collect::<Result<_>>().map(DynamicValue::List)
+        let mut items = Vec::new();
+        for (at, shape) in shapes.enumerate() {
+            items.extend(
+                Some(self.part(at, shape)?).filter(|_| !self.is_locating || at < KEY_PARTS),
+            );
+        }
+        Ok(DynamicValue::List(items))
     }
 
     fn fields(&mut self, fields: &[Field]) -> Result<DynamicValue> {
-        let read = |field: &Field| Ok((self.name(&field.name)?, self.value(&field.shape)?));
+        let read =
+            |field: &Field| Ok((self.name(&field.name)?, self.part(&field.name, &field.shape)?));
         fields.iter().map(read).collect::<Result<_>>().map(DynamicValue::Object)
     }
 
     fn map(&mut self, key: &Shape, value: &Shape) -> Result<DynamicValue> {
         let count: usize = self.take()?;
-        let pairs = (0..count).map(|_| Ok((self.value(key)?, self.value(value)?)));
-        let pairs: Vec<_> = pairs.collect::<Result<_>>()?;
+        let mut pairs = Vec::new();
+        for _ in 0..count {
+            let key = self.value(key)?;
+            let value = self.part(&key, value)?;
+            pairs.extend((!self.is_locating).then_some((key, value)));
+        }
         let is_scalar = |key: &DynamicValue| {
             !matches!(key, DynamicValue::Null | DynamicValue::List(_) | DynamicValue::Object(_))
         };
@@ -214,14 +282,16 @@ impl<'a> ValueReader<'a> {
     fn variant(&mut self, variants: &[Variant]) -> Result<DynamicValue> {
         let index: u32 = self.take()?;
         let variant = variants.get(index as usize).ok_or(DecodeError::UnknownVariant { index })?;
-        let name = self.name(&variant.name)?;
+        let name = self.forms.name(variant).to_owned();
+        self.spend(size_of::<String>() + name.len())?;
         let content = match &variant.content {
             VariantContent::Unknown => return Err(unknown()),
             VariantContent::Unit => return Ok(DynamicValue::Text(name)),
-            VariantContent::Newtype(inner) => self.value(inner)?,
-            VariantContent::Tuple(shapes) => self.list(shapes.iter())?,
-            VariantContent::Struct(fields) => self.fields(fields)?,
+            VariantContent::Newtype(inner) => self.value(inner),
+            VariantContent::Tuple(shapes) => self.list(shapes.iter()),
+            VariantContent::Struct(fields) => self.fields(fields),
         };
+        let content = content.inspect_err(|_| self.path.push(name.clone()))?;
         Ok(DynamicValue::Object(vec![(name, content)]))
     }
 }

@@ -139,3 +139,28 @@ fn a_schema_is_shown_as_rust() {
     ];
     assert_eq!(lines, expected);
 }
+
+#[test]
+fn addresses_and_variants_with_aliases_have_their_json_forms_at_any_position() {
+    use std::net::{Ipv4Addr, Ipv6Addr};
+
+    #[derive(Serialize, Deserialize)]
+    enum Route {
+        #[serde(alias = "Direct")]
+        Local,
+        Via([Ipv4Addr; 3], [u8; 4], Option<Ipv6Addr>, BTreeMap<Ipv4Addr, u8>),
+    }
+
+    let host = Ipv4Addr::new(192, 0, 2, 1);
+    let routes = vec![
+        Route::Local,
+        Route::Via([host; 3], [1; 4], Some(Ipv6Addr::LOCALHOST), [(host, 1)].into()),
+    ];
+    let own = crate::schema::checked_schema_of::<Vec<Route>>();
+    let schema: Schema = crate::schema::decode(&own.to_send().unwrap()).unwrap();
+    assert_eq!(schema.fingerprint(), schema_of::<Vec<Route>>().fingerprint());
+    assert_eq!(schema_of::<Ipv4Addr>().fingerprint(), schema_of::<[u8; 4]>().fingerprint());
+    let (text, bytes) = (serde_json::to_string(&routes).unwrap(), encode(&routes).unwrap());
+    assert_eq!(schema.decode(&bytes).unwrap().to_string(), text);
+    assert_eq!(schema.encode(&json(&text)).unwrap(), bytes);
+}

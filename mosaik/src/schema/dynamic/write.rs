@@ -5,10 +5,11 @@ use std::str::FromStr;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::Serialize;
 
-use super::{DynamicValue, MAX_DEPTH};
+use super::{DynamicValue, MAX_DEPTH, TextForms};
 use crate::{
     schema::{
         Schema, codec,
+        json::canonical_text,
         shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
         text::ShapeText,
         varint,
@@ -38,10 +39,7 @@ impl Schema {
     /// # Errors
     /// [`ShapeError`] names the first part that does not fit.
     pub fn encode(&self, value: &DynamicValue) -> Result<Bytes> {
-        let (path, out) = (vec!["value".to_owned()], BytesMut::new());
-        let mut writer = ValueWriter { parts: self.parts(), path, depth: 0, out };
-        writer.value(&self.parts().root, value)?;
-        Ok(writer.out.freeze())
+        write_value((self.parts(), TextForms::of(self.parts())), &self.parts().root, value)
     }
 
     /// Encodes the variant with this number of an enum, from the values of its fields in their order.
@@ -73,7 +71,19 @@ impl Schema {
     }
 }
 
+pub(in crate::schema) fn write_value(
+    (parts, forms): (&Parts, TextForms),
+    shape: &Shape,
+    value: &DynamicValue,
+) -> Result<Bytes> {
+    let (path, out) = (vec!["value".to_owned()], BytesMut::new());
+    let mut writer = ValueWriter { parts, forms, path, depth: 0, out };
+    writer.value(shape, value)?;
+    Ok(writer.out.freeze())
+}
+
 struct ValueWriter<'a> {
+    forms: TextForms,
     parts: &'a Parts,
     path: Vec<String>,
     depth: usize,
@@ -96,13 +106,23 @@ impl<'a> ValueWriter<'a> {
         if self.depth > MAX_DEPTH {
             return self.refuse("is nested too deeply");
         }
+        if let (Some(form), DynamicValue::Text(text)) = (self.forms.get(shape), value) {
+            match (form.write)(text) {
+                Some(bytes) => {
+                    self.out.put(bytes);
+                    return Ok(());
+                }
+                // Hexadecimal digits fit any array of bytes.
+                None if matches!(shape, Shape::Array(..)) && from_hex(text).is_some() => {}
+                None => return self.refuse(format!("must be a valid {}", form.name)),
+            }
+        }
         self.depth += 1;
         let parts: &'a Parts = self.parts;
         let misfit = |this: &Self| this.refuse(format!("must be {}", ShapeText(shape, parts)));
         match (shape, value) {
-            (Shape::Unknown | Shape::Dynamic, _) => {
-                self.refuse("is not described by the schema")?
-            }
+            (Shape::Unknown | Shape::Dynamic, _) => self
+                .refuse("is not described by the schema; `mosaik doctor` says if it needs JSON")?,
             (Shape::Leaf(leaf), _) => self.leaf(*leaf, value).map_or_else(|| misfit(self), Ok)?,
             (Shape::Option(_), DynamicValue::Null) => self.out.put_u8(0),
             (Shape::Option(inner), _) => {
@@ -142,6 +162,9 @@ impl<'a> ValueWriter<'a> {
             }
             (Shape::Named(index), _) => {
                 match parts.types.get(*index as usize).map(|it| &it.content) {
+                    Some(content) if content.is_json() => {
+                        self.put(canonical_text(value).ok()).map_or_else(|| misfit(self), Ok)?;
+                    }
                     Some(Content::Newtype(inner)) => self.value(inner, value)?,
                     Some(Content::Tuple(shapes)) => self.list(shapes.iter(), value)?,
                     Some(Content::Struct(fields)) => self.fields(fields, value)?,
@@ -228,8 +251,10 @@ impl<'a> ValueWriter<'a> {
             DynamicValue::Object(one) if one.len() == 1 => (Some(&one[0].0), &one[0].1),
             other => (None, other),
         };
-        let Some(index) = variants.iter().position(|variant| Some(&variant.name) == name) else {
-            let names: Vec<_> = variants.iter().map(|it| it.name.as_str()).collect();
+        let is_named =
+            |it: &Variant| name.is_some_and(|name| *name == it.name || name == self.forms.name(it));
+        let Some(index) = variants.iter().position(is_named) else {
+            let names: Vec<_> = variants.iter().map(|it| self.forms.name(it)).collect();
             return self.refuse(format!("must be one of the variants {}", names.join(", ")));
         };
         varint::put(&mut self.out, index as u64);
@@ -256,6 +281,8 @@ fn parse<T: FromStr>(value: &DynamicValue) -> Option<T> {
 fn bytes_of(value: &DynamicValue) -> Option<Vec<u8>> {
     match value {
         DynamicValue::List(items) => items.iter().map(parse).collect(),
+        // The schemas of earlier releases do not mark a UUID.
+        DynamicValue::Text(text) if text.len() == 36 => from_hex(&text.replace('-', "")),
         DynamicValue::Text(text) => from_hex(text),
         _ => None,
     }

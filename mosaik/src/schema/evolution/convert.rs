@@ -5,8 +5,11 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use smallvec::SmallVec;
 
-use super::{ConvertError, Layout, NodeId, ReadLimit, cursor::ValueCursor};
-use crate::schema::{DecodeError, shape::Leaf, varint};
+use super::{
+    ConvertError, Layout, NodeId, ReadLimit, ReadLimitKind, cursor::ValueCursor,
+    json_bridge::JsonBridge,
+};
+use crate::schema::{DecodeError, ValueBudget, shape::Leaf, varint};
 
 /// The bytes of defaults that a value may gain, and as many again for each MiB of its own. Beyond them
 /// it fails with [`DecodeError::TooLong`], since the reader's layout may be untrusted too.
@@ -21,6 +24,9 @@ pub(crate) struct Conversion {
     /// The first converts the whole value.
     pub(super) steps: Vec<Step>,
     pub(super) limits: Vec<ReadLimit>,
+    /// Set if a step of that name needs it.
+    pub(super) to_json: Option<JsonBridge>,
+    pub(super) from_json: Option<JsonBridge>,
 }
 
 /// The treatment of what the reader's type cannot hold.
@@ -50,6 +56,12 @@ pub(super) enum Step {
         order: Option<Vec<usize>>,
     },
     Enum(Vec<VariantStep>),
+    ToJson(NodeId),
+    /// `node` is the reader's.
+    FromJson {
+        node: NodeId,
+        limit: usize,
+    },
 }
 
 #[derive(Debug)]
@@ -126,6 +138,23 @@ impl Integer {
 }
 
 impl Conversion {
+    /// Makes it read the decimals that a group's state has stored without JSON.
+    pub(crate) fn for_state(mut self) -> Self {
+        self.to_json.iter_mut().chain(&mut self.from_json).for_each(|it| it.reads_decimals = true);
+        self
+    }
+
+    /// Makes it drop an outermost field only at its default.
+    pub(super) fn for_parameters(mut self) -> Self {
+        let Step::Parts { parts, .. } = &self.steps[0] else { return self };
+        for part in parts {
+            if let PartStep::Drop { limit, .. } = part {
+                self.limits[*limit].kind = ReadLimitKind::Parameter;
+            }
+        }
+        self
+    }
+
     /// Returns true if the writer's bytes are the reader's.
     pub(crate) fn is_identity(&self) -> bool {
         matches!(self.steps[0], Step::Copy(_))
@@ -162,8 +191,8 @@ impl Conversion {
         out: &mut BytesMut,
     ) -> Result<&'a [u8], ConvertError> {
         let fill_left = MAX_FILLED.saturating_add(input.len().saturating_mul(MAX_FILLED >> 20));
-        let mut input = ValueCursor::new(input);
-        Converter { plan: self, fidelity, out, fill_left }.step(0, &mut input)?;
+        let (json_left, mut input) = (ValueBudget::of(input), ValueCursor::new(input));
+        Converter { plan: self, fidelity, out, fill_left, json_left }.step(0, &mut input)?;
         Ok(input.rest)
     }
 }
@@ -174,6 +203,7 @@ struct Converter<'a> {
     fidelity: Fidelity,
     out: &'a mut BytesMut,
     fill_left: usize,
+    json_left: ValueBudget,
 }
 
 impl Converter<'_> {
@@ -215,6 +245,16 @@ impl Converter<'_> {
             Step::Parts { parts, order: Some(order) } => {
                 input.nested(|input| self.reorder(parts, order, input))
             }
+            Step::ToJson(node) => {
+                let bridge = plan.to_json.as_ref().ok_or(DecodeError::SelfDescribing)?;
+                Ok(bridge.write_json(*node, &mut input.rest, &mut self.json_left, self.out)?)
+            }
+            Step::FromJson { node, limit } => {
+                let text = input.length().and_then(|length| input.take(length))?;
+                let read =
+                    plan.from_json.as_ref().and_then(|it| it.read_json(*node, text, self.out));
+                read.ok_or_else(|| self.exceeds(*limit))
+            }
             Step::Enum(variants) => input.nested(|input| {
                 let variant = input.variant(variants)?;
                 self.variant(variant, input)
@@ -234,7 +274,9 @@ impl Converter<'_> {
             }
             PartStep::Drop { node, default, limit } => {
                 let dropped = input.value(&self.plan.writer, *node)?;
-                if self.fidelity == Fidelity::Lossless && default.as_deref() != Some(dropped) {
+                let is_needed = self.fidelity == Fidelity::Lossless
+                    || self.plan.limits[*limit].kind == ReadLimitKind::Parameter;
+                if is_needed && default.as_deref() != Some(dropped) {
                     return Err(self.exceeds(*limit));
                 }
             }

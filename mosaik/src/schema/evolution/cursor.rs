@@ -1,8 +1,10 @@
 //! Walks untrusted bytes by an untrusted layout, within the decoder's limits.
 
+use std::ops::Range;
+
 use bytes::BytesMut;
 
-use super::{Layout, Node, NodeId};
+use super::{Layout, Member, Node, NodeId};
 use crate::schema::{
     DecodeError,
     decode::{MAX_DEPTH, SPARE_EMPTY_ELEMENTS},
@@ -212,12 +214,12 @@ impl Layout {
         Ok(out)
     }
 
-    /// Returns the encoded fields of the first struct `wanted` in a value.
-    pub(in crate::schema) fn fields_in<'a>(
+    /// Returns the positions of the fields of the first struct `wanted` in a value.
+    pub(in crate::schema) fn fields_in(
         &self,
-        value: &'a [u8],
+        value: &[u8],
         wanted: NodeId,
-    ) -> Option<Vec<&'a [u8]>> {
+    ) -> Option<Vec<Range<usize>>> {
         let Node::Struct { fields, .. } = self.node(wanted) else { return None };
         let mut found = None;
         // Parts after the struct may be unknown.
@@ -225,6 +227,10 @@ impl Layout {
             found = found.or((id == wanted).then_some(rest));
         });
         let mut cursor = ValueCursor::new(found?);
-        fields.iter().map(|field| cursor.value(self, field.node).ok()).collect()
+        let position = |field: &Member| {
+            let start = value.len() - cursor.rest.len();
+            Some(start..start + cursor.value(self, field.node).ok()?.len())
+        };
+        fields.iter().map(position).collect()
     }
 }

@@ -18,6 +18,8 @@ struct Written {
     count: u8,
     #[serde(default)]
     parts: BTreeMap<String, Written>,
+    /// It is written as text, and traced as unknown.
+    prices: Vec<serde_json::Value>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -35,6 +37,8 @@ struct Read {
     #[serde(default)]
     kinds: Vec<Kind>,
     note: Option<String>,
+    #[serde(default, with = "crate::schema::json")]
+    prices: Vec<serde_json::Value>,
 }
 
 fn read(bytes: &[u8]) -> Option<()> {
@@ -42,7 +46,7 @@ fn read(bytes: &[u8]) -> Option<()> {
     let (reader, writer) = (checked_schema_of::<Read>(), Arc::new(writer));
     let _ = writer.sorted(value);
     let conversion = reader.layout()?.can_read_parameters(&writer).ok()?;
-    conversion.convert(value, Fidelity::Lossy, &mut BytesMut::new()).ok()
+    conversion.for_state().convert(value, Fidelity::Lossy, &mut BytesMut::new()).ok()
 }
 
 /// Returns the layout of [`Read`] with one more field, which is node `first` of those that `nodes` makes.
@@ -58,7 +62,12 @@ fn with_field(nodes: impl FnOnce(NodeId) -> Vec<Node>) -> Vec<u8> {
 
 pub(in crate::schema) fn decoder() -> Decoder {
     let kinds = vec![Kind::Plain, Kind::Sized(-3, Some(900))];
-    let value = Written { kinds, count: 200, parts: [("a".into(), Written::default())].into() };
+    let value = Written {
+        kinds,
+        count: 200,
+        prices: vec!["1.5".into()],
+        parts: [("a".into(), Written::default())].into(),
+    };
     let layout = encoded(&checked_schema_of::<Written>().layout().expect("it is checked").as_ref());
     let mut decoder = Decoder::new("schema/conversion", |bytes| read(bytes).is_some())
         .sample([layout, encoded(&value)].concat());

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     id::UniqueId,
-    schema::{difference, shape::Leaf},
+    schema::{difference, json::TEXT_FIELD, shape::Leaf},
 };
 
 /// The longest name of a type, field or variant in a received layout, in bytes.
@@ -64,7 +64,7 @@ pub(in crate::schema) enum FieldDefault {
     Required,
     /// In the canonical encoding.
     Value(Bytes),
-    /// It differs from one value to the next.
+    /// It may differ from one value to the next.
     Varying,
     /// No sample of the struct could be built.
     Untraced,
@@ -93,12 +93,20 @@ impl Layout {
         &self.nodes[id as usize]
     }
 
-    /// Returns the first part of a path.
     /// Returns true if a part of the type is unknown, so that a value's end cannot be found.
     pub(crate) fn has_unknown_part(&self) -> bool {
         self.nodes.iter().any(|node| matches!(node, Node::Unknown))
     }
 
+    pub(crate) fn has_set(&self) -> bool {
+        self.nodes.iter().any(|node| matches!(node, Node::Set(_)))
+    }
+
+    pub(super) fn is_json(&self, id: NodeId) -> bool {
+        matches!(self.node(id), Node::Struct { fields, .. } if matches!(&fields[..], [it] if it.names[0] == TEXT_FIELD))
+    }
+
+    /// Returns the first part of a path.
     pub(super) fn root_name(&self) -> &str {
         match self.node(self.root) {
             Node::Struct { name, .. } | Node::Enum { name, .. } => name,
@@ -108,6 +116,7 @@ impl Layout {
 
     pub(super) fn describe(&self, id: NodeId) -> String {
         match self.node(id) {
+            _ if self.is_json(id) => "JSON".into(),
             Node::Unknown => "unknown".into(),
             Node::Leaf(leaf) => difference::name(*leaf).into(),
             Node::Option(_) => "an option".into(),
@@ -147,6 +156,18 @@ impl Layout {
 }
 
 impl Node {
+    pub(super) fn parts(&self) -> Vec<NodeId> {
+        match self {
+            Self::Unknown | Self::Leaf(_) => Vec::new(),
+            Self::Option(id) | Self::Seq(id) | Self::Set(id) | Self::Newtype(id) => vec![*id],
+            Self::Map(key, value) => vec![*key, *value],
+            Self::Tuple(parts) | Self::TupleStruct(parts) => parts.clone(),
+            Self::Struct { fields: members, .. } | Self::Enum { variants: members, .. } => {
+                members.iter().map(|it| it.node).collect()
+            }
+        }
+    }
+
     fn is_valid(&self, count: usize) -> bool {
         let exists = |id: &NodeId| (*id as usize) < count;
         let is_name = |name: &String| name.len() <= MAX_NAME && !name.contains(char::is_control);

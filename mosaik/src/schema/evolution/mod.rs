@@ -8,6 +8,7 @@ mod convert;
 mod cursor;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
+mod json_bridge;
 mod layout;
 mod plan;
 #[cfg(test)]

@@ -1,11 +1,15 @@
 //! Compares two layouts, and plans the conversion between them.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use super::{
     Conversion, FieldDefault, Incompatibility, Layout, Member, Node, NodeId, ReadLimit,
     ReadLimitKind,
     convert::{Integer, PartStep, Step, StepId, VariantStep},
+    json_bridge::JsonBridge,
 };
 
 /// The most parts and names that are compared for one pair of layouts. A larger pair is refused.
@@ -31,6 +35,18 @@ impl Layout {
         Planner::new(self, writer).into_conversion(writer)
     }
 
+    /// Returns a sequence of `writer` that this type reads as a set. Ids and bytes do not show that.
+    pub(crate) fn new_set(&self, writer: &Self) -> Option<Incompatibility> {
+        let mut planner = (self != writer && self.has_set()).then(|| Planner::new(self, writer))?;
+        // Other differences are for `can_read` to report.
+        let _ = planner.plan();
+        let is_new = |it: &&NodePair| {
+            matches!((self.node(it.reader), writer.node(it.writer)), (Node::Set(_), Node::Seq(_)))
+        };
+        let advice = "a set loses order and duplicates, so keep the type";
+        Some(planner.differ(planner.pairs.iter().find(is_new)?, advice))
+    }
+
     /// Like [`Self::can_read`], for a type that is compared by its bytes, so that those must not change.
     pub(crate) fn can_read_key(&self, writer: &Arc<Self>) -> Verdict<Conversion> {
         let mut planner = Planner::new(self, writer);
@@ -44,7 +60,7 @@ impl Layout {
         self.can_read(writer).or_else(|whole| {
             let as_lists = |(ours, theirs)| {
                 let writer = Arc::new(writer.as_parameters(theirs)?);
-                self.as_parameters(ours)?.can_read(&writer).ok()
+                self.as_parameters(ours)?.can_read(&writer).ok().map(Conversion::for_parameters)
             };
             [(true, true), (true, false), (false, true)].into_iter().find_map(as_lists).ok_or(whole)
         })
@@ -100,7 +116,12 @@ impl<'a> Planner<'a> {
             true => vec![Step::Copy(writer.root)],
             false => self.plan()?,
         };
-        Ok(Conversion { writer: writer.clone(), steps, limits: self.limits })
+        let bridge = |layout, uses: fn(&Step) -> bool| {
+            steps.iter().any(uses).then(|| JsonBridge::new(layout))
+        };
+        let to_json = bridge(self.writer, |it| matches!(it, Step::ToJson(_)));
+        let from_json = bridge(self.reader, |it| matches!(it, Step::FromJson { .. }));
+        Ok(Conversion { writer: writer.clone(), steps, limits: self.limits, to_json, from_json })
     }
 
     fn plan(&mut self) -> Verdict<Vec<Step>> {
@@ -179,11 +200,38 @@ impl<'a> Planner<'a> {
         self.limits.len() - 1
     }
 
+    /// Plans a pair of which one side is JSON. That is compatible only as the cure of the other.
+    fn json(&mut self, pair: &NodePair) -> Verdict<Step> {
+        let is_cured = self.reader.is_json(pair.reader);
+        let (bare, root) =
+            if is_cured { (self.writer, pair.writer) } else { (self.reader, pair.reader) };
+        let (mut ahead, mut seen) = (vec![root], HashSet::new());
+        while let Some(node) = ahead.pop().filter(|_| self.work_left > 0).map(|it| bare.node(it)) {
+            if *node == Node::Unknown {
+                self.changing.push(self.current);
+                return Ok(match is_cured {
+                    true => Step::ToJson(root),
+                    false => {
+                        Step::FromJson { node: root, limit: self.limit("", ReadLimitKind::Json) }
+                    }
+                });
+            }
+            let parts = node.parts();
+            self.work_left = self.work_left.saturating_sub(parts.len());
+            ahead.extend(parts.into_iter().filter(|it| seen.insert(*it)));
+        }
+        Err(self.differ(pair, self.advice_on_type()))
+    }
+
     fn step(&mut self, pair: &NodePair) -> Verdict<Step> {
+        if self.reader.is_json(pair.reader) != self.writer.is_json(pair.writer) {
+            return self.json(pair);
+        }
         let in_order = |parts| Step::Parts { parts, order: None };
         Ok(match (self.reader.node(pair.reader), self.writer.node(pair.writer)) {
             (Node::Unknown, _) | (_, Node::Unknown) => {
-                let advice = "a type cannot change while a part of it refuses all sample values";
+                let advice = "a type cannot change while a part of it refuses all sample values, or lacks \
+                    the JSON that it needs";
                 return Err(self.differ(pair, advice));
             }
             (Node::Leaf(ours), Node::Leaf(theirs)) if ours == theirs => Step::Copy(pair.writer),
@@ -326,7 +374,9 @@ impl<'a> Planner<'a> {
         let advice = match &field.default {
             FieldDefault::Value(default) => return Ok(PartStep::Fill(default.clone())),
             FieldDefault::Required => MAKE_OPTIONAL,
-            FieldDefault::Varying => "give it a default that is always the same",
+            FieldDefault::Varying => {
+                "give it a default that is always the same, and that no `#[serde(from)]` computes"
+            }
             FieldDefault::Untraced => {
                 "its default is unknown, since a type beside it refuses all sample values"
             }

@@ -139,7 +139,8 @@ fn compare(reader: &Version, writer: &Version, rng: &mut StdRng) -> Option<usize
     for _ in 0..200 {
         let (mut value, mut out) = (BytesMut::new(), BytesMut::new());
         generate(&writer.layout, writer.layout.root, rng, &mut value);
-        let json = (writer.to_json)(&value).unwrap();
+        // A type may refuse random values.
+        let Some(json) = (writer.to_json)(&value) else { continue };
         let converted = conversion.convert(&value, Fidelity::Lossy, &mut out);
         let read = converted.ok().map(|()| (reader.to_json)(&out).unwrap());
         let old = with_old_names(&json);
@@ -239,14 +240,67 @@ fn reordered_variants_with_aliases_differ_although_their_fingerprints_do_not() {
     assert_eq!(convert(&One::A, Fidelity::Lossless), Ok(Other::A));
 }
 
-#[test]
-fn default_that_varies_is_refused() {
-    fn next() -> u64 {
-        static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
-        NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
+/// Compares each kind of default beside a field of type `T` with serde's value.
+fn assert_defaults_beside<T: Sent + Clone>(rng: &mut StdRng) {
+    fn coin() -> bool {
+        thread_local!(static RNG: std::cell::RefCell<StdRng> = StdRng::seed_from_u64(1).into());
+        RNG.with_borrow_mut(|rng| rng.random())
     }
-    types! { struct Counted { id: u16, kind: Kind, #[serde(default = "next")] serial: u64 } }
-    assert!(refusal::<Counted, Base>().contains("always the same"));
+    types! {
+        struct Old<T> { beside: T }
+        struct Constant<T> { beside: T, #[serde(default = "seven")] fee: Option<u8> }
+        struct Random<T> { beside: T, #[serde(default = "coin")] fee: bool }
+        #[serde(from = "Constant<T>")]
+        struct Validated<T> { beside: T, fee: Option<u8> }
+        struct Stored<T, F: Default> { beside: T, #[serde(default)] fee: F }
+        #[serde(from = "Stored<T, F>")]
+        struct Computed<T: Serialize, F: Default + PartialEq + From<u8>, const SCALE: u8> { beside: T, fee: F }
+    }
+    impl<T> From<Constant<T>> for Validated<T> {
+        fn from(Constant { beside, fee }: Constant<T>) -> Self {
+            Self { beside, fee }
+        }
+    }
+    impl<T: Serialize, F: Default + PartialEq + From<u8>, const SCALE: u8> From<Stored<T, F>>
+        for Computed<T, F, SCALE>
+    {
+        fn from(Stored { beside, fee }: Stored<T, F>) -> Self {
+            let computed = encode(&beside).unwrap()[0] / SCALE + u8::from(SCALE > 1);
+            Self { beside, fee: if fee == F::default() { computed.into() } else { fee } }
+        }
+    }
+    assert!(refusal::<Random<T>, Old<T>>().contains("always the same"));
+    let old = version::<Old<T>>();
+    for constant in [version::<Constant<T>>(), version::<Validated<T>>()] {
+        assert!(compare(&constant, &old, rng).is_some());
+    }
+    // With the larger scale, all samples give one fee.
+    compare(&version::<Computed<T, Option<u8>, 1>>(), &old, rng);
+    compare(&version::<Computed<T, Option<u8>, 200>>(), &old, rng);
+    compare(&version::<Computed<T, u16, 1>>(), &old, rng);
+    compare(&version::<Computed<T, u16, 200>>(), &old, rng);
+}
+
+#[test]
+fn default_is_serdes_or_is_refused_whatever_is_beside_it() {
+    let rng = &mut StdRng::seed_from_u64(1);
+    assert_defaults_beside::<u8>(rng);
+    assert_defaults_beside::<Result<(), String>>(rng);
+    assert_defaults_beside::<Vec<u8>>(rng);
+    assert_defaults_beside::<(bool, chrono::NaiveDate)>(rng);
+    assert_defaults_beside::<crate::schema::json::Json<Value>>(rng);
+}
+
+#[test]
+fn sequence_that_becomes_a_set_is_found_at_any_depth() {
+    macro_rules! assert_found {
+        ($($outer:ident),*) => {$(
+            let (list, set) = (layout::<$outer<Vec<u8>>>(), layout::<$outer<BTreeSet<u8>>>());
+            assert!(set.new_set(&list).is_some() && list.new_set(&set).is_none());
+            assert!(layout::<$outer<std::collections::HashSet<u8>>>().new_set(&set).is_none());
+        )*};
+    }
+    assert_found!(Box, Option, Vec, Base, Nested, Wrapped);
 }
 
 #[test]
@@ -254,13 +308,14 @@ fn parameters_may_differ_by_trailing_options() {
     fn read<R: Sent, W: Sent>(value: W) -> Option<R> {
         let mut out = BytesMut::new();
         let conversion = layout::<R>().can_read_parameters(&layout::<W>()).ok()?;
-        conversion.convert(&encode(&value).unwrap(), Fidelity::Lossy, &mut out).unwrap();
+        conversion.convert(&encode(&value).unwrap(), Fidelity::Lossy, &mut out).ok()?;
         decode(&out).ok()
     }
     assert_eq!(read(()), Some(None::<u8>));
     assert_eq!(read(5_u8), Some((5_u8, None::<String>)));
     assert_eq!(read((5_u8, 6_u8)), Some(((5_u8, 6_u8), None::<u8>)));
-    assert_eq!(read((5_u8, 6_u8, Some(7_u8))), Some((5_u8, 6_u8)));
+    assert_eq!(read((5_u8, 6_u8, None::<u8>)), Some((5_u8, 6_u8)));
+    assert_eq!(read::<(u8, u8), _>((5_u8, 6_u8, Some(7_u8))), None);
     assert_eq!(read::<(u8, u8), _>(5_u8), None);
     assert_eq!(read::<u8, _>((5_u8, 6_u8)), None);
 }

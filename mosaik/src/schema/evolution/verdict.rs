@@ -51,6 +51,10 @@ pub(crate) enum ReadLimitKind {
     Variant,
     /// The reader fails on a value that does not fit its narrower integer.
     Range,
+    /// The reader fails if this parameter is set, since it would answer another request.
+    Parameter,
+    /// The reader fails on a value that needs JSON.
+    Json,
 }
 
 impl fmt::Display for ReadLimit {
@@ -59,6 +63,8 @@ impl fmt::Display for ReadLimit {
             ReadLimitKind::Field => "the field",
             ReadLimitKind::Variant => "the variant",
             ReadLimitKind::Range => "the range of",
+            ReadLimitKind::Parameter => "the parameter",
+            ReadLimitKind::Json => "JSON for",
         };
         write!(f, "{what} {}", self.path)
     }

@@ -7,11 +7,13 @@ use super::plan::{
 };
 use crate::schema::{
     Schema,
+    dynamic::TextForm,
     shape::{Content, Field, NamedType, Parts, Shape, Variant, VariantContent},
 };
 
 pub(super) fn schema(plan: &Plan) -> Schema {
-    let mut builder = Builder { plan, numbers: HashMap::new(), order: Vec::new() };
+    let mut builder =
+        Builder { plan, numbers: HashMap::new(), order: Vec::new(), forms: Vec::new() };
     let root = builder.shape(PositionGroup::Root, 0);
     let mut types = Vec::new();
     // Each type may mention further ones, which get the next numbers.
@@ -19,6 +21,7 @@ pub(super) fn schema(plan: &Plan) -> Schema {
         let name = plan.types[ty].key.name.to_owned();
         types.push(NamedType { name, content: builder.content(ty) });
     }
+    types.extend(TextForm::table(&builder.forms));
     Schema::new(Parts { root, types })
 }
 
@@ -28,6 +31,8 @@ struct Builder<'a> {
     numbers: HashMap<TypeId, u32>,
     /// The types by number.
     order: Vec<TypeId>,
+    /// The text form of each shape so far, outermost first.
+    forms: Vec<Option<TextForm>>,
 }
 
 impl Builder<'_> {
@@ -97,8 +102,9 @@ impl Builder<'_> {
     }
 
     fn shape(&mut self, group: PositionGroup, index: u32) -> Shape {
-        let Some(position) = self.plan.find_position(group, index) else { return Shape::Unknown };
-        self.shape_at(position)
+        let position = self.plan.find_position(group, index);
+        self.forms.push(position.and_then(|it| self.plan.positions[it].form));
+        position.map_or(Shape::Unknown, |it| self.shape_at(it))
     }
 
     fn shape_at(&mut self, position: PositionId) -> Shape {
@@ -112,7 +118,14 @@ impl Builder<'_> {
             Some(RequestedShape::Map) => {
                 Shape::Map(self.shape(inside, 0).into(), self.shape(inside, 1).into())
             }
-            Some(RequestedShape::Tuple(len)) => tuple(self.shapes(inside, len)),
+            Some(RequestedShape::Tuple(len)) => {
+                let start = self.forms.len();
+                let shape = tuple(self.shapes(inside, len));
+                if let Shape::Array(..) = shape {
+                    self.forms.truncate(start + (self.forms.len() - start) / len as usize);
+                }
+                shape
+            }
             Some(RequestedShape::Named(ty)) => Shape::Named(self.number(ty)),
         }
     }

@@ -14,8 +14,12 @@ use crate::{
         Schema, codec,
         evolution::{FieldDefault, Layout, Member, Node, NodeId},
         shape::Leaf,
+        type_code::TypeCode,
     },
 };
+
+/// The number of values in which a default must be the same, beside equal and beside varied fields.
+const DEFAULT_PROBES: u8 = 25;
 
 /// Runs one pass over a type, and returns the encoding of the value that it has built.
 pub(in crate::schema) type EncodingPass = fn(&TracePlan) -> Option<Bytes>;
@@ -23,14 +27,14 @@ pub(in crate::schema) type EncodingPass = fn(&TracePlan) -> Option<Bytes>;
 /// The state of a trace.
 pub(in crate::schema) struct TracePlan(pub(super) RefCell<Plan>);
 
-pub(in crate::schema) fn trace_layout(schema: &Schema, pass: EncodingPass) -> Layout {
+pub(in crate::schema) fn trace_layout(schema: &Schema, code: TypeCode) -> Layout {
     let plan = TracePlan(RefCell::new(Plan::with_all_samples()));
     while plan.0.borrow_mut().begin_pass() {
-        pass(&plan);
+        (code.pass)(&plan);
     }
     let mut builder = LayoutBuilder {
         plan: &plan,
-        pass,
+        code,
         layout: Layout { id: schema.fingerprint(), root: 0, nodes: Vec::new() },
         unnamed: HashMap::new(),
         named: Vec::new(),
@@ -72,7 +76,7 @@ struct TracedStruct {
 
 struct LayoutBuilder<'a> {
     plan: &'a TracePlan,
-    pass: EncodingPass,
+    code: TypeCode,
     layout: Layout,
     unnamed: HashMap<Node, NodeId>,
     named: Vec<(TypeId, NodeId, Route)>,
@@ -190,7 +194,7 @@ impl LayoutBuilder<'_> {
     fn offer(&self, route: &Route, kind: ProbeKind) -> Option<u64> {
         [false, true].into_iter().find_map(|is_wide| {
             self.plan.0.borrow_mut().begin_probe(Route { is_wide, ..route.clone() }, kind);
-            (self.pass)(self.plan);
+            (self.code.pass)(self.plan);
             self.plan.0.borrow().probe.as_ref()?.accepted
         })
     }
@@ -229,28 +233,40 @@ impl LayoutBuilder<'_> {
         is_whole.then(|| (grouped, position(other).map(|at| at as u32)))
     }
 
+    /// Returns true if the type also puts a field's default in place of `None`, zero or an empty value, as
+    /// a `#[serde(from)]` does. No number of samples shows that such a default is constant.
+    fn is_computed(&self, value: &[u8], node: NodeId, at: usize) -> Option<bool> {
+        let field = self.layout.fields_in(value, node)?.swap_remove(at);
+        let emptied = [&value[..field.start], &[0], &value[field.end..]].concat();
+        Some(emptied != value && (self.code.round_trip)(&emptied)? == value)
+    }
+
     /// Builds values in which a struct lacks one field each, and reads that field from their encodings.
     fn probe_defaults(&mut self, TracedStruct { node, group, fields, route }: TracedStruct) {
-        let build = |is_wide, field, is_varied| {
+        let build = |is_wide, field, variation| {
             let route = Route { is_wide, ..route.clone() };
             self.plan
                 .0
                 .borrow_mut()
-                .begin_probe(route, ProbeKind::Omit { group, field, is_varied });
-            let value = (self.pass)(self.plan)?;
-            let fields = self.layout.fields_in(&value, node)?;
-            Some(fields.into_iter().map(Bytes::copy_from_slice).collect::<Vec<_>>())
+                .begin_probe(route, ProbeKind::Omit { group, field, variation });
+            let value = (self.code.pass)(self.plan)?;
+            Some((self.layout.fields_in(&value, node)?, value))
         };
-        let Some(is_wide) = [false, true].into_iter().find(|it| build(*it, None, false).is_some())
+        let Some(is_wide) = [false, true].into_iter().find(|it| build(*it, None, 0).is_some())
         else {
             return;
         };
         let default = |(at, field): (usize, u32)| {
-            let value = |is_varied| Some(build(is_wide, Some(field), is_varied)?.swap_remove(at));
-            match value(false) {
-                None => FieldDefault::Required,
-                Some(first) if value(true).is_some_and(|it| it != first) => FieldDefault::Varying,
-                Some(first) => FieldDefault::Value(first),
+            let Some((fields, value)) = build(is_wide, Some(field), 0) else {
+                return FieldDefault::Required;
+            };
+            let first = Bytes::copy_from_slice(&value[fields[at].clone()]);
+            let variations = (1..=DEFAULT_PROBES).flat_map(|it| [0, it]);
+            let mut others = variations.filter_map(|it| build(is_wide, Some(field), it));
+            let varies = others.any(|(fields, value)| value[fields[at].clone()] != first);
+            match varies || self.is_computed(&value, node, at) == Some(true) {
+                true => FieldDefault::Varying,
+                false => FieldDefault::Value(first),
             }
         };
         let defaults: Vec<_> = fields.into_iter().enumerate().map(default).collect();

@@ -16,6 +16,7 @@
 
 mod access;
 mod build;
+mod json_sample;
 mod layout;
 mod plan;
 mod samples;
@@ -26,7 +27,7 @@ mod tracer;
 mod tests;
 
 use std::{
-    any::TypeId,
+    any::{TypeId, type_name},
     cell::RefCell,
     collections::HashMap,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -34,10 +35,11 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserializer, Serialize, de::DeserializeOwned};
 
 use super::{Schema, encode_canonical_into};
 use crate::{schema::sealed, util::sync::RwLock};
+pub(super) use json_sample::json_sample;
 use layout::TracePlan;
 pub(super) use layout::{EncodingPass, trace_layout};
 use plan::Plan;
@@ -61,6 +63,11 @@ pub fn schema_of<T: DeserializeOwned + 'static>() -> Arc<Schema> {
     let schema = Arc::new(trace::<T>());
     let mut traced = TRACED.write();
     Arc::clone(traced.entry(id).or_insert(schema))
+}
+
+/// Returns true if this deserializer supplies samples, and no real value.
+pub(super) fn is_tracer<'de, D: Deserializer<'de>>() -> bool {
+    type_name::<D::Error>() == type_name::<TraceError>()
 }
 
 fn trace<T: DeserializeOwned>() -> Schema {
@@ -109,7 +116,7 @@ pub(super) fn encoding_pass<T: Serialize + DeserializeOwned>(plan: &TracePlan) -
 }
 
 fn pass<T: DeserializeOwned>(plan: &RefCell<Plan>, see: impl FnOnce(T)) {
-    let pass = AssertUnwindSafe(|| T::deserialize(Tracer::at_root(plan)).map(see));
+    let pass = AssertUnwindSafe(|| T::deserialize(Tracer::at_root(plan).building::<T>()).map(see));
     match catch_unwind(|| sealed::locally(pass)) {
         Ok(Err(TraceError::Refused)) => plan.borrow_mut().blame_value_since(0),
         Ok(_) => {}

@@ -13,7 +13,7 @@ use variants::VariantPlan;
 pub(super) use probe::{ProbeKind, Route};
 pub(super) use variants::{RequestedVariant, VariantState};
 
-use crate::schema::{canonical::own_name, shape::Leaf};
+use crate::schema::{canonical::own_name, dynamic::TextForm, shape::Leaf};
 
 /// Maximum passes; an enum takes about one per variant. Beyond it the trace ends incomplete.
 const MAX_PASSES: u32 = 4096;
@@ -57,6 +57,7 @@ pub(super) struct TracedPosition {
     pub(super) requested: Option<RequestedShape>,
     /// True for a sequence whose type is named as a set.
     pub(super) is_set: bool,
+    pub(super) form: Option<TextForm>,
     /// An option or a list whose content cannot be built.
     left_empty: bool,
     /// True once a pass has supplied the alternative value: `None`, an empty list or `true`.
@@ -272,8 +273,7 @@ impl Plan {
         if sample >= samples {
             return None;
         }
-        let is_varied = matches!(self.probe_kind(), Some(ProbeKind::Omit { is_varied: true, .. }));
-        let sample = (sample + usize::from(is_varied)).min(samples - 1);
+        let sample = (sample + self.variation(position)) % samples;
         self.given = Some(LastSample { position, time: self.time, sample, samples });
         Some(sample)
     }
@@ -305,6 +305,26 @@ impl Plan {
         let Some(given) = self.given.filter(|given| given.time >= time) else { return };
         if self.sample_after(given.position, given.sample) < given.samples {
             self.sample_refused(given.position, given.sample);
+        } else if self.takes_all_samples {
+            self.replace_zeros_beside(given.position);
+        }
+    }
+
+    /// Supplies 1 for each small number beside `last`, once: a date refuses day 0 wherever that stands.
+    fn replace_zeros_beside(&mut self, last: PositionId) {
+        let group = self.position_ids.iter().find(|it| *it.1 == last).map(|((group, _), _)| *group);
+        let is_zero = |it: &PositionId| {
+            let TracedPosition { requested, sample, .. } = self.positions[*it];
+            sample.is_none()
+                && matches!(requested, Some(RequestedShape::Leaf(Leaf::U8 | Leaf::U16 | Leaf::U32)))
+        };
+        let beside = (0..).map_while(|index| self.find_position(group?, index));
+        let zeros = Vec::from_iter(beside.filter(is_zero));
+        if !zeros.is_empty() {
+            self.change(|plan| {
+                plan.positions[last].sample = Some(0);
+                zeros.iter().for_each(|it| plan.positions[*it].sample = Some(1));
+            });
         }
     }
 

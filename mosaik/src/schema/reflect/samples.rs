@@ -59,6 +59,7 @@ pub(super) const TEXTS: &[&str] = &[
     "DEU",
     "0.0",
     "AAAA",
+    "1970-01-01T00:00:00+00:00[+00:00]",
 ];
 
 /// Lengths of byte strings: empty, ids, keys, hashes, signatures.

@@ -10,7 +10,7 @@ use super::{
     samples::{BYTE_STRINGS, TEXTS, count_for_schema, integers},
     stop::TraceError,
 };
-use crate::schema::shape::Leaf;
+use crate::schema::{dynamic::TextForm, shape::Leaf};
 
 /// Maximum nesting depth of a sample. A type that needs more is treated as having no finite value.
 const MAX_DEPTH: u8 = 64;
@@ -54,7 +54,7 @@ impl<'a> Scope<'a> {
         read: impl FnOnce(Tracer<'a>) -> Result<T>,
     ) -> Result<T> {
         let since = self.plan.borrow().now();
-        let result = read(self.child(index)?);
+        let result = read(self.child(index)?.building::<T>());
         if let Err(TraceError::Refused) = result {
             self.plan.borrow_mut().blame_value_since(since);
         }
@@ -78,6 +78,14 @@ impl<'a> Tracer<'a> {
     pub(super) fn at_root(plan: &'a RefCell<Plan>) -> Self {
         let position = plan.borrow_mut().position(PositionGroup::Root, 0);
         Self { plan, position, explore: true, depth: 0 }
+    }
+
+    /// Records the text form of the type that is built from this position, if it has one.
+    pub(super) fn building<T>(self) -> Self {
+        if let Some(form) = TextForm::of(type_name::<T>()) {
+            self.plan.borrow_mut().positions[self.position].form = Some(form);
+        }
+        self
     }
 
     fn note(&self, requested: RequestedShape) {
@@ -126,7 +134,7 @@ impl<'a> Tracer<'a> {
     ) -> Result<V::Value> {
         let key = TypeKey { rust_name: type_name::<V::Value>(), name, form };
         let (ty, explore) = self.plan.borrow_mut().enter_type(key, self.explore);
-        self.note(RequestedShape::Named(ty));
+        self.building::<V::Value>().note(RequestedShape::Named(ty));
         let group = PositionGroup::Type(ty);
         read(Scope { plan: self.plan, group, explore, depth: self.depth }, ty)
     }
@@ -195,7 +203,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.leaf(Leaf::Bytes, BYTE_STRINGS, visitor, |visitor, len| {
+        self.building::<V::Value>().leaf(Leaf::Bytes, BYTE_STRINGS, visitor, |visitor, len| {
             visitor.visit_byte_buf(vec![0; len])
         })
     }

@@ -10,6 +10,7 @@ use serde::{Serialize, Serializer, ser};
 use super::{
     differences::{AsymmetryKind, AsymmetryReport, fields, variant},
     expected::{ExpectedShape, MemberShapes},
+    self_describing,
 };
 use crate::schema::{
     difference::name,
@@ -59,13 +60,20 @@ impl Display for ValueLocation {
 
 impl<'a> ShapeChecker<'a> {
     /// Describes the most informative mismatch, if there is one.
-    pub(super) fn examine<T: Serialize>(value: &T, parts: &'a Parts) -> Option<String> {
-        let found = RefCell::default();
-        let (expected, location) =
-            (ExpectedShape::at(parts, &parts.root), ValueLocation::whole("the type"));
-        let written = value.serialize(ShapeChecker { parts, found: &found, expected, location });
+    pub(super) fn examine<T: Serialize>(
+        value: &T,
+        parts: &'a Parts,
+    ) -> Option<(AsymmetryKind, String)> {
+        Self::report(value, parts)?.into_first()
+    }
+
+    pub(super) fn report<T: Serialize>(value: &T, parts: &'a Parts) -> Option<AsymmetryReport> {
+        let (found, location) = (RefCell::default(), ValueLocation::whole("the type"));
+        let outside =
+            ShapeChecker { parts, found: &found, expected: ExpectedShape::Anything, location };
+        let written = value.serialize(outside.at(Some(&parts.root), location));
         // A value that fails to serialize is never sent.
-        written.ok().and_then(|()| found.into_inner().into_text())
+        written.ok().map(|()| found.into_inner())
     }
 
     /// Records that `written` is not the shape that is read here.
@@ -89,7 +97,12 @@ impl<'a> ShapeChecker<'a> {
 
     fn at(self, shape: Option<&'a Shape>, location: ValueLocation) -> Self {
         let expected =
-            shape.map_or(ExpectedShape::Anything, |shape| ExpectedShape::at(self.parts, shape));
+            shape.map_or(Some(ExpectedShape::Anything), |it| ExpectedShape::at(self.parts, it));
+        let expected = expected.unwrap_or_else(|| {
+            let text = self_describing::describe(location);
+            self.found.borrow_mut().add(AsymmetryKind::SelfDescribing, text);
+            ExpectedShape::Anything
+        });
         Self { expected, location, ..self }
     }
 
@@ -137,7 +150,10 @@ impl<'a> ShapeChecker<'a> {
                 read => {
                     let (kind, text) = variant(ty, written, read, variants);
                     self.found.borrow_mut().add(kind, text);
-                    None
+                    read.filter(|it| it.name == index.to_string()).and_then(|read| {
+                        self.found.borrow_mut().numbered_variants.push((ty, index, written));
+                        MemberShapes::of_variant(&read.content)
+                    })
                 }
             },
             ExpectedShape::Anything => None,

@@ -1,7 +1,7 @@
 //! Describes mismatches between serialization and deserialization, with advice on fixing them.
 
 use super::expected::MemberShapes;
-use crate::schema::shape::Variant;
+use crate::schema::{json::CURE, shape::Variant};
 
 /// The kind of a mismatch, ordered from least to most informative about the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,21 +11,33 @@ pub(super) enum AsymmetryKind {
     OtherEncoding,
     /// Variants or fields are written at other positions than they are read from.
     Shifted,
+    SelfDescribing,
 }
 
 /// Keeps the first mismatch of the most informative kind.
 #[derive(Debug, Default)]
-pub(super) struct AsymmetryReport(Option<(AsymmetryKind, String)>);
+pub(super) struct AsymmetryReport {
+    first: Option<(AsymmetryKind, String)>,
+    /// The enum, number and name of each written variant of which the schema has only the number.
+    pub(super) numbered_variants: Vec<(&'static str, u32, &'static str)>,
+}
 
 impl AsymmetryReport {
     pub(super) fn add(&mut self, kind: AsymmetryKind, text: String) {
-        if self.0.as_ref().is_none_or(|(known, _)| *known < kind) {
-            self.0 = Some((kind, text));
+        if self.first.as_ref().is_none_or(|(known, _)| *known < kind) {
+            // The content of a numbered variant also differs if that is read as another one.
+            let is_ambiguous =
+                kind == AsymmetryKind::OtherEncoding && !self.numbered_variants.is_empty();
+            let text = match self.first.take() {
+                Some((_, earlier)) if is_ambiguous => format!("{text}. Or {earlier}"),
+                _ => text,
+            };
+            self.first = Some((kind, text));
         }
     }
 
-    pub(super) fn into_text(self) -> Option<String> {
-        self.0.map(|(_, text)| text)
+    pub(super) fn into_first(self) -> Option<(AsymmetryKind, String)> {
+        self.first
     }
 }
 
@@ -82,7 +94,7 @@ pub(super) fn fields(
     let text = format!(
         "`{ty}` is {how}: fields travel by their position, so both sides must have the same (no \
          `skip_serializing`, `skip_serializing_if`, `skip_deserializing` or `tag`; `skip` is for \
-         both sides)"
+         both sides). Otherwise {CURE}"
     );
     Some((kind, text))
 }

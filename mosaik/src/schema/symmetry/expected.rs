@@ -1,5 +1,6 @@
 //! The shape that deserialization expects at the position being serialized.
 
+use super::self_describing::is_self_describing;
 use crate::schema::{
     difference::name,
     shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
@@ -63,19 +64,22 @@ impl<'a> MemberShapes<'a> {
 }
 
 impl<'a> ExpectedShape<'a> {
-    pub(super) fn at(parts: &'a Parts, mut shape: &'a Shape) -> Self {
+    /// Returns `None` if only a self-describing format could be read here.
+    pub(super) fn at(parts: &'a Parts, mut shape: &'a Shape) -> Option<Self> {
         // A newtype may hold itself; it has no values then.
         for _ in 0..=parts.types.len() {
+            if is_self_describing(parts, shape) {
+                return None;
+            }
             let Shape::Named(ty) = shape else { break };
-            match parts.types.get(*ty as usize).map(|ty| &ty.content) {
-                Some(Content::Newtype(inner)) => shape = inner,
-                Some(Content::Tuple(shapes)) => return Self::Fixed(MemberShapes::Tuple(shapes)),
-                Some(Content::Struct(fields)) => return Self::Fixed(MemberShapes::Fields(fields)),
-                Some(Content::Enum(variants)) => return Self::Enum(variants),
-                None => return Self::Anything,
+            match &parts.types[*ty as usize].content {
+                Content::Newtype(inner) => shape = inner,
+                Content::Tuple(shapes) => return Some(Self::Fixed(MemberShapes::Tuple(shapes))),
+                Content::Struct(fields) => return Some(Self::Fixed(MemberShapes::Fields(fields))),
+                Content::Enum(variants) => return Some(Self::Enum(variants)),
             }
         }
-        match shape {
+        Some(match shape {
             Shape::Unknown | Shape::Dynamic | Shape::Named(_) => Self::Anything,
             Shape::Leaf(Leaf::Unit) => Self::Fixed(MemberShapes::Tuple(&[])),
             Shape::Leaf(leaf) => Self::Leaf(*leaf),
@@ -84,7 +88,7 @@ impl<'a> ExpectedShape<'a> {
             Shape::Map(key, value) => Self::Map(key, value),
             Shape::Tuple(shapes) => Self::Fixed(MemberShapes::Tuple(shapes)),
             Shape::Array(len, shape) => Self::Fixed(MemberShapes::Array(*len, shape)),
-        }
+        })
     }
 
     /// Returns true if the `written` leaf has the encoding that is expected here.

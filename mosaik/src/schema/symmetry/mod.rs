@@ -16,6 +16,7 @@
 mod checker;
 mod differences;
 mod expected;
+mod self_describing;
 mod sent;
 
 #[cfg(test)]
@@ -23,7 +24,7 @@ mod tests;
 
 use std::{
     any::TypeId,
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, LazyLock},
 };
@@ -32,16 +33,20 @@ use bytes::BytesMut;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    Schema,
+    DecodeError, Schema,
     canonical::encode_canonical_into,
     codec::{EncodeError, decode},
+    dynamic::add_variant_names,
     reflect, schema_of,
     shape::Parts,
+    type_code::TypeCode,
 };
 use checker::ShapeChecker;
+use differences::AsymmetryKind;
 use sent::SendTimeCheck;
 
 use crate::util::sync::RwLock;
+pub(crate) use self_describing::UnreadablePart;
 pub(crate) use sent::check_sent;
 pub use sent::{Sent, encode_sent, encode_sent_into};
 
@@ -54,7 +59,7 @@ static CHECKED: LazyLock<RwLock<HashMap<TypeId, CheckedType>>> = LazyLock::new(R
 #[derive(Clone)]
 struct CheckedType {
     schema: Arc<Schema>,
-    /// Set if the samples did not cover the whole type.
+    /// Set unless the samples show that all values round-trip.
     unseen: Option<Arc<SendTimeCheck>>,
 }
 
@@ -70,22 +75,49 @@ fn checked<T: Sent>() -> CheckedType {
     if let Some(checked) = CHECKED.read().get(&id) {
         return checked.clone();
     }
-    let schema = Arc::new(schema_of::<T>().with_layout(reflect::encoding_pass::<T>));
+    let schema = schema_of::<T>();
     let read = match schema.is_complete() {
         true => schema.clone(),
         false => Arc::new(reflect::schema_by_all_samples::<T>()),
     };
-    let new = match fault_of::<T>(read.parts()) {
-        Ok(()) => CheckedType { schema, unseen: None },
-        Err(SymmetryFailure::Fault(fault)) => {
-            CheckedType { schema: Arc::new(schema.with_fault(fault)), unseen: None }
-        }
-        Err(SymmetryFailure::Unseen) => {
-            CheckedType { schema, unseen: Some(SendTimeCheck::new(read)) }
-        }
+    let failure = fault_of::<T>(read.parts()).err();
+    let part = self_describing::find(read.parts(), has_self_describing_sample::<T>);
+    let unseen = (failure.is_some() || part.is_some()).then(|| SendTimeCheck::new(read));
+    let fault = match failure {
+        Some(SymmetryFailure::Fault(text)) => Some(UnreadablePart { text, variants: 0 }),
+        _ => None,
     };
+    let part = part.into_iter().chain(fault).min_by_key(|it| it.variants);
+    let schema = if schema.has_numbered_variants() {
+        Arc::new(with_variant_names::<T>(&schema))
+    } else {
+        schema
+    };
+    let schema = Arc::new(schema.with_layout(TypeCode::of::<T>()).with_unreadable(part));
+    let new = CheckedType { schema, unseen };
     let mut known = CHECKED.write();
     known.entry(id).or_insert(new).clone()
+}
+
+fn has_self_describing_sample<T: Sent>() -> bool {
+    let mut has_failed = false;
+    reflect::each_value::<T>(&mut |value| {
+        has_failed = written(&value)
+            .is_ok_and(|it| decode::<T>(&it).err() == Some(DecodeError::SelfDescribing));
+        !has_failed
+    });
+    has_failed
+}
+
+/// Learns the names of variants with aliases, which serde reveals only when it writes them.
+fn with_variant_names<T: Sent>(schema: &Schema) -> Schema {
+    let (mut parts, mut names) = (schema.parts().clone(), BTreeSet::new());
+    reflect::each_value::<T>(&mut |value| {
+        names.extend(ShapeChecker::report(&value, &parts).unwrap_or_default().numbered_variants);
+        true
+    });
+    add_variant_names(&mut parts, &names);
+    Schema::new(parts)
 }
 
 /// The reason that a type is not known to round-trip.
@@ -112,8 +144,9 @@ fn fault_of<T: Sent>(parts: &Parts) -> Result<(), SymmetryFailure> {
 }
 
 fn examine<T: Serialize + DeserializeOwned>(value: &T, parts: &Parts) -> Option<String> {
-    let difference = ShapeChecker::examine(value, parts)?;
-    (!round_trips(value)).then_some(difference)
+    let (kind, difference) = ShapeChecker::examine(value, parts)?;
+    // That may be in a variant which the program never writes.
+    (kind != AsymmetryKind::SelfDescribing && !round_trips(value)).then_some(difference)
 }
 
 /// Returns true if the value and its mutations round-trip. A value that cannot be encoded passes,

@@ -29,6 +29,11 @@ const MAX_DIFFERENCES: usize = 256;
 static ANY: AtomicBool = AtomicBool::new(false);
 
 /// A serde type whose values are encoded on one node and decoded on another.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot travel between nodes: it lacks serde's `Serialize` or `Deserialize`",
+    note = "put `#[mosaik::data]` on a type of your own, and turn on the feature `serde` for another crate's",
+    note = "for an error such as `anyhow::Error`, give `#[mosaik::function]` the option `errors = \"text\"`"
+)]
 pub trait Sent: Serialize + DeserializeOwned + 'static {}
 
 #[diagnostic::do_not_recommend]
@@ -49,7 +54,7 @@ impl SendTimeCheck {
     }
 
     fn check<T: Sent>(&self, value: &T) -> Result<(), EncodeError> {
-        let Some(difference) = ShapeChecker::examine(value, self.schema.parts()) else {
+        let Some((_, difference)) = ShapeChecker::examine(value, self.schema.parts()) else {
             return Ok(());
         };
         let before = self.differences.lock().get(&difference).copied();

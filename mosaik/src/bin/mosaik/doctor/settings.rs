@@ -165,6 +165,7 @@ impl SettingsCheck<'_> {
         };
         let declared: Vec<_> = members().map(|(peer, it)| (peer, &it.declaration)).collect();
         let mut findings = self.compare_ids(CHECK, &declared, "key, kind and trust zone");
+        findings.extend(types::unreadable(self.observer, CHECK, &declared));
         let names: BTreeMap<_, _> =
             self.overview.groups.iter().map(|it| (it.id, select::name(&it.id, &it.name))).collect();
         let name = |id: &UniqueId| names.get(id).cloned().unwrap_or_else(|| id.short().to_string());

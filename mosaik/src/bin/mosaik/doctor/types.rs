@@ -28,7 +28,7 @@ pub async fn check(
     for (peer, it) in all.iter().filter(|(_, it)| !it.types.is_empty()) {
         by_id.entry(it.id).or_default().push((*peer, *it));
     }
-    let mut findings = Vec::new();
+    let mut findings = unreadable(observer, check, all);
     for (id, ends) in by_id {
         let (_, first) = ends[0];
         if ends.iter().all(|(_, it)| it.types == first.types) {
@@ -58,6 +58,35 @@ pub async fn check(
         findings.push(compare(observer, check, &name, &versions));
     }
     findings
+}
+
+/// Returns findings about the values and snapshots that cannot be read back.
+pub fn unreadable(
+    observer: &Observer,
+    check: &'static str,
+    all: &[(PeerId, &Declaration)],
+) -> Vec<Finding> {
+    let with_option = |option: &str| {
+        let mut peers = BTreeMap::<_, BTreeSet<PeerId>>::new();
+        for (peer, it) in all {
+            if let Some(text) = it.options.get(option) {
+                peers.entry((it.name(), text)).or_default().insert(*peer);
+            }
+        }
+        peers.into_iter().map(|((name, text), peers)| (name, observer.titles(&peers), text))
+    };
+    let types = with_option(Declaration::UNREADABLE).map(|(name, peers, text)| {
+        Finding::warning(
+            check,
+            format_args!("{name} has a type with unreadable values on {peers}"),
+            text,
+        )
+    });
+    let snapshots = with_option(Declaration::UNRESTORABLE).map(|(name, peers, text)| {
+        let text = format!("{name} has no new snapshot on {peers}, and its log grows: {text}");
+        Finding::problem(check, text, "correct that type, or remove the value by a command; this clears with the next snapshot or restart")
+    });
+    types.chain(snapshots).collect()
 }
 
 fn compare(observer: &Observer, check: &'static str, name: &str, versions: &Versions) -> Finding {

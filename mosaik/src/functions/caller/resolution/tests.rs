@@ -176,7 +176,9 @@ async fn sealed_items_and_a_trailing_parameter_are_converted() {
     let _handler = handler.serve_stream(repeat).unwrap();
     let caller = b.functions().caller::<(Sealed<New>, Option<u8>), Streamed<Sealed<New>>, ()>();
     let (caller, order) = (caller.with_function_id("f").zone(&zone).build(), zone.seal(new(3)));
-    let items = caller.stream((order.clone(), Some(1))).await.unwrap();
+    let refused = caller.stream((order.clone(), Some(1))).await;
+    assert!(matches!(refused, Err(CallError::Unsupported(why)) if why.contains("parameter")));
+    let items = caller.stream((order.clone(), None)).await.unwrap();
     assert_eq!(items.map(Result::unwrap).collect::<Vec<_>>().await, [order.clone(), order]);
 }
 

@@ -10,11 +10,13 @@ use crate::{
         replay::RecordedCall,
         state::{
             AnnotationReader, ApplyOutcome, ApplyOutcomeKind, CallKey, CallsReader,
-            MachineResponse, Run, Runs, SessionId, TimerPeriod, snapshot::ReplicaStatus,
+            MachineResponse, Run, Runs, SessionId, TimerPeriod, annotations::trace_context,
+            snapshot::ReplicaStatus,
         },
     },
+    schema::sealed,
     system::spans::{self, SpanIds},
-    trace::{self, TraceContext},
+    trace,
 };
 
 impl Replica {
@@ -94,7 +96,11 @@ impl Replica {
             history.include((id, session.peer), due..due + count, commands, *time_us);
         }
         history.confirm(id, session.lowest);
+        let first_index = self.ctx.index();
         self.apply_calls(id, calls, (traces, keys), out)?;
+        if self.refused >= first_index && run.traces.is_accepted() {
+            sealed::within(self.zone, || self.machine.check_accepted(calls, first_index));
+        }
         self.status.sessions.limit_client_bytes(id);
         Ok(())
     }
@@ -113,7 +119,7 @@ impl Replica {
         let ReplicaStatus { sessions, history, time_us, services, .. } = status;
         let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
         ctx.set_caller(session.peer);
-        let is_traced = !traces.is_empty() && spans::may_be_enabled();
+        let is_traced = spans::may_be_enabled() && traces.has_context();
         let span_ids = span_ids.filter(|_| is_traced).map(|ids| ids.with_peer(&session.peer));
         let mut keep = |index, response: MachineResponse, note: &[u8]| {
             if let Some(commands) = recorded.as_mut().and_then(CallsReader::next_encoded) {
@@ -204,7 +210,7 @@ impl Replica {
 
 /// Enters the span of the call at `index`, if its encoded trace context is valid.
 fn enter_span(ids: &SpanIds, index: Index, trace: &[u8]) -> Option<EnteredSpan> {
-    let parent = TraceContext::decode(trace)?;
+    let parent = trace_context(trace)?;
     let span = spans::apply(ids, index.0, &parent);
     trace::set_parent(&span, &parent);
     Some(span.entered())

@@ -134,8 +134,8 @@ impl Replica {
                         let owner = (SessionId::derive(&backup.digest()), unknown_caller());
                         self.status.history.include_gap(owner, 1..2, self.status.time_us);
                     }
-                    // Only this reader refuses it.
-                    Err(error @ RestoreError::Format(..)) => return Err(error),
+                    // The types of the member that restores it have accepted it.
+                    Err(error) if error.is_of_types() => return Err(error),
                     Err(error) => tracing::warn!(%error, "the state machine refused a backup"),
                 }
             }
@@ -148,6 +148,7 @@ impl Replica {
         let Some(own) = self.machine.start() else { return Ok(false) };
         let binding = self.machine.binding();
         let is_comparable = binding.up.is_none() && binding.earlier.is_none();
+        let migrates = binding.earlier.is_some();
         let is_same_version = is_comparable && start.version == binding.agreed.version();
         let is_own = is_same_version && own.encode().is_ok_and(|own| own == start.bytes);
         if is_own {
@@ -155,7 +156,14 @@ impl Replica {
             self.machine.reset();
         } else {
             let format = self.machine.format_of(start.version)?;
-            self.machine.load(&format, &start.bytes, Index::zero())?;
+            match self.machine.load(&format, &start.bytes, Index::zero()) {
+                // No member has ever read it, so each has begun with its own.
+                Err(RestoreError::StoredWithoutJson) => self.machine.reset(),
+                Err(_) if migrates && own.encode().is_ok_and(|it| it == start.bytes) => {
+                    self.machine.reset()
+                }
+                loaded => loaded?,
+            }
         }
         self.status.began = Some(start.digest());
         // Compares digests, since each member encodes a hash map in a different order.

@@ -21,7 +21,7 @@ use crate::{
         Consistency, GroupEvent, MemberState,
         index::Term,
         member::MemberId,
-        raft::{CommitHold, FreshSnapshot, RaftNode},
+        raft::{CommitHold, FreshSnapshot, RaftNode, SnapshotPurpose},
         results::{CheckpointId, ResultsEntry},
         storage::DiskStore,
         worker::{
@@ -243,7 +243,11 @@ async fn send_state(
         move |applier: &ReplicaApplier| nonce.map(|nonce| (nonce, applier.replica().freeze()));
     let (snapshot, frozen) =
         FreshSnapshot::freeze(node, freeze).await.filter(|_| core.results().is_exact())?;
-    let sent = match core.tasks().blocking("groups.load", || snapshot.encode()).await? {
+    let sent = match core
+        .tasks()
+        .blocking("groups.load", || snapshot.encode(SnapshotPurpose::Transfer))
+        .await?
+    {
         Ok(snapshot) => snapshot.send(to).await.map_err(|error| error.to_string()),
         Err(error) => Err(error.0),
     };

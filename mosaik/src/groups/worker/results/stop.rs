@@ -3,7 +3,7 @@
 use tokio::time::{timeout, timeout_at};
 
 use crate::groups::{
-    raft::{FreshSnapshot, RaftNode, Role},
+    raft::{FreshSnapshot, RaftNode, Role, SnapshotPurpose},
     storage::DiskStore,
     worker::{ReplicaApplier, context::WorkerContext},
 };
@@ -52,13 +52,7 @@ async fn store_state(cx: &WorkerContext, node: &RaftNode, store: &DiskStore) -> 
         results.read(|it| it.confirmation.unconfirmed().is_some_and(|it| it.is_of_other_build));
     match frozen {
         Some((snapshot, ())) if snapshot.has_new_commands() && !is_of_other_build => {
-            let mut replica = (cx.replica_factory)().with_base(cx.base_format());
-            let encode = move || {
-                let snapshot = snapshot.encode().map_err(|error| error.0)?;
-                // It replaces the log, from which a state that cannot be decoded still opens.
-                let restored = replica.restore(&snapshot.to_bytes(), &mut Vec::new());
-                restored.map(|()| snapshot).map_err(|error| error.to_string())
-            };
+            let encode = || snapshot.encode(SnapshotPurpose::Compaction).map_err(|error| error.0);
             let snapshot = cx
                 .core
                 .tasks()

@@ -1,6 +1,6 @@
 //! Passes that put one question to a traced type: which names it takes, and what it does without one.
 
-use super::{Plan, PositionGroup, PositionId, TypeId};
+use super::{Plan, PositionGroup, PositionId, RequestedVariant, TypeId};
 
 /// The way from the outermost value to a struct or an enum.
 #[derive(Clone, Debug, Default)]
@@ -13,8 +13,8 @@ pub(crate) struct Route {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeKind {
-    /// Builds a value without this field. `is_varied` changes the samples of the others.
-    Omit { group: PositionGroup, field: Option<u32>, is_varied: bool },
+    /// Builds a value without this field. Each `variation` above 0 changes some of the other samples.
+    Omit { group: PositionGroup, field: Option<u32>, variation: u8 },
     /// Offers a struct a field that it does not have.
     UnknownField(PositionGroup),
     /// Offers an enum the variant with this number.
@@ -46,11 +46,33 @@ impl Plan {
         self.probe.iter_mut().for_each(|probe| probe.accepted = accepted);
     }
 
+    /// Returns the distance from the usual sample of a position or an enum. Most stay, since a type may
+    /// refuse all others.
+    pub(super) fn variation(&self, of: usize) -> usize {
+        match self.probe_kind() {
+            Some(ProbeKind::Omit { variation: 1, .. }) => 1,
+            Some(ProbeKind::Omit { variation: round @ 2.., .. })
+                if of % 8 == usize::from(round % 8) =>
+            {
+                1 + usize::from(round - 2) / 8
+            }
+            _ => 0,
+        }
+    }
+
     /// Returns false if a probe needs only the smallest value at this position.
     pub(crate) fn explores(&self, position: PositionId) -> bool {
         self.probe
             .as_ref()
             .is_none_or(|it| it.route.is_wide || it.route.positions.contains(&position))
+    }
+
+    /// Varies only among variants without content, since another may hold its own enum.
+    fn varied_variant(&self, ty: TypeId) -> Option<u32> {
+        let base = self.types[ty].base?;
+        let varied = base as usize + self.variation(ty);
+        let requested = self.types[ty].variants.get(varied).and_then(|it| it.requested);
+        Some(if requested == Some(RequestedVariant::Unit) { varied as u32 } else { base })
     }
 
     /// Returns the variant that a probe needs of this enum; `None` outside of probes.
@@ -60,7 +82,7 @@ impl Plan {
             ProbeKind::VariantAt(it, _) | ProbeKind::VariantNamed(it, _) if *it == ty => Some(0),
             _ => {
                 let on_route = route.variants.iter().find(|(it, _)| explore && *it == ty);
-                on_route.map(|(_, variant)| *variant).or(self.types[ty].base)
+                on_route.map(|(_, variant)| *variant).or_else(|| self.varied_variant(ty))
             }
         })
     }

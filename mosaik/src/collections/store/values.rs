@@ -1,0 +1,152 @@
+//! Decodes the elements in the commands and states of a store, without applying them.
+
+use std::sync::Arc;
+
+use super::{
+    encoding::{EncodingPart, EncodingParts, KindEncoding},
+    machine::guarded,
+    spec::FieldSpec,
+    transaction::take_step,
+    wire::{TRANSACTION, take_field_state},
+};
+use crate::{
+    collections::{
+        encodings::encoding_of,
+        wire::{CommandReader, Malformed},
+    },
+    groups::format::ValueCheck,
+    schema::{DynamicValue, Schema},
+    util::fmt::shown,
+};
+
+pub(super) struct StoreValues(Vec<FieldValues>);
+
+struct FieldValues {
+    name: &'static str,
+    encoding: &'static KindEncoding,
+    schemas: Vec<Arc<Schema>>,
+}
+
+/// Names the refused element; `None` for malformed bytes, which no program accepts.
+struct ElementRefusal(Option<String>);
+
+type CheckResult = Result<(), ElementRefusal>;
+
+impl From<Malformed> for ElementRefusal {
+    fn from(Malformed: Malformed) -> Self {
+        Self(None)
+    }
+}
+
+impl StoreValues {
+    pub(super) fn new(fields: &[FieldSpec]) -> Self {
+        let field = |FieldSpec { name, kind }: &FieldSpec| {
+            Some(FieldValues {
+                name,
+                encoding: encoding_of(&(kind.name)())?,
+                schemas: (kind.schemas)(),
+            })
+        };
+        Self(fields.iter().map(field).collect::<Option<_>>().unwrap_or_default())
+    }
+
+    fn check_command(&self, mut input: CommandReader<'_>) -> CheckResult {
+        let number = input.index()?;
+        if number as u64 != self.0.len() as u64 + TRANSACTION {
+            return self.check_step(number, input);
+        }
+        input.byte()?;
+        while !input.is_empty() {
+            let (number, _, command) = take_step(&mut input)?;
+            self.check_step(number, CommandReader(command))?;
+        }
+        Ok(())
+    }
+
+    fn check_step(&self, number: usize, mut input: CommandReader<'_>) -> CheckResult {
+        let field = self.0.get(number).ok_or(Malformed)?;
+        field.check((field.encoding.arguments)(input.byte()?), &mut input, EntryName::Only)
+    }
+}
+
+impl ValueCheck for StoreValues {
+    fn command(&self, command: &[u8]) -> Result<(), String> {
+        self.check_command(CommandReader(command)).or_else(|it| it.0.map_or(Ok(()), Err))
+    }
+
+    fn state(&self, mut state: &[u8]) -> Result<(), String> {
+        let check = |field: &FieldValues| {
+            let mut input = CommandReader(take_field_state(&mut state).or(Err(Malformed))?);
+            field.check(field.encoding.state, &mut input, EntryName::Only)
+        };
+        self.0.iter().try_for_each(check).or_else(|it| it.0.map_or(Ok(()), Err))
+    }
+}
+
+/// Identifies an entry in a message.
+#[derive(Clone, Copy)]
+enum EntryName<'a> {
+    Only,
+    Position(usize),
+    /// The number of the key's type, and its encoding.
+    Key(usize, &'a [u8]),
+}
+
+impl FieldValues {
+    fn check<'a>(
+        &self,
+        parts: EncodingParts,
+        input: &mut CommandReader<'a>,
+        mut entry: EntryName<'a>,
+    ) -> CheckResult {
+        for part in parts {
+            match *part {
+                EncodingPart::Skip(read) => read(input)?,
+                EncodingPart::Compared => _ = input.bytes()?,
+                EncodingPart::Key(ty) => {
+                    let key = input.bytes()?;
+                    entry = EntryName::Key(ty, key);
+                    self.decode(ty, key, entry)?;
+                }
+                EncodingPart::Value => {
+                    self.decode(self.schemas.len() - 1, input.bytes()?, entry)?
+                }
+                // In a state it is the last part.
+                EncodingPart::Bare(ty) => self.decode(ty, std::mem::take(&mut input.0), entry)?,
+                EncodingPart::Optional(parts) if input.byte()? != 0 => {
+                    self.check(parts, input, entry)?
+                }
+                EncodingPart::Optional(_) => {}
+                EncodingPart::Repeated(parts) => {
+                    let mut position = 0;
+                    while !input.is_empty() {
+                        self.check(parts, input, EntryName::Position(position))?;
+                        position += 1;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn decode(&self, ty: usize, element: &[u8], entry: EntryName<'_>) -> CheckResult {
+        guarded(|| self.schemas[ty].check(element)).flatten().map_err(|error| {
+            let entry = match entry {
+                EntryName::Key(ty, key) if !self.schemas[ty].is_sealed() => {
+                    format!(
+                        "entry {}",
+                        shown(DynamicValue::shown(Some(&self.schemas[ty]), key).to_string())
+                    )
+                }
+                EntryName::Position(position) => format!("entry {position}"),
+                _ => "the entry".into(),
+            };
+            let field =
+                if self.name.is_empty() { String::new() } else { format!(" of `{}`", self.name) };
+            ElementRefusal(Some(format!(
+                "the {} of {entry}{field} ({error})",
+                self.encoding.roles[ty]
+            )))
+        })
+    }
+}
