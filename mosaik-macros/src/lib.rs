@@ -22,6 +22,7 @@ mod ids;
 mod intent;
 mod lockable;
 mod main;
+mod mirror;
 mod network_test;
 mod options;
 mod replicated;
@@ -30,6 +31,7 @@ mod skipped_variants;
 mod stream;
 #[cfg(test)]
 mod testing;
+mod type_checks;
 mod type_item;
 mod values;
 mod variant;
@@ -134,7 +136,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `version = 2` | raise it when a command's effect changes, or the state gains a variant or a wider integer; 0 if not given. Members of different versions refuse each other, unless the later one has `compatible_with` or `migrate` |
-/// | `compatible_with = 1` | the lowest version that this one shares a group with; below `version`. Commands keep the effect of the version that `ctx.version()` returns |
+/// | `compatible_with = 0` | the lowest version that this one shares a group with; below `version`, which is 0 unless it is set. Commands keep the effect of the version that `ctx.version()` returns |
 /// | `migrate = from_v1` | a `fn(Previous) -> Self` for a state of a lower version whose types are not compatible; `Previous` is the group state as it was declared then, and has a `Default`. It runs once a majority of the voters is new |
 /// | `on_upgrade = fill_new_fields` | a deterministic `fn(&mut Self)` that each member runs when the group switches to this declaration |
 /// | `upgrade = "by-hand"` | the switch to newer, compatible types waits for `Group::upgrade` or `mosaik groups upgrade`; with `"automatic"` only until all members have them. Default: the node's setting |
@@ -227,8 +229,9 @@ pub fn replicated(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// pub struct Position { pub x: f32, pub y: f32 }
 /// ```
 ///
-/// The only option is `crate = ::path`. What the binary format cannot carry is refused:
-/// `skip_serializing_if`, `flatten`, `untagged`, `tag` and borrowed fields. Variants with
+/// With `json`, the type travels as JSON text. Without it, what the binary format cannot carry is
+/// refused: `skip_serializing_if`, `flatten`, `untagged` and `tag`. `crate = ::path` names a renamed
+/// mosaik. Fields cannot borrow. Variants with
 /// `#[serde(skip)]` may stand anywhere: with serde's derives alone, each that is not the last has the
 /// next one read in place of those behind it.
 #[proc_macro_attribute]
@@ -357,4 +360,11 @@ pub fn __declare_function(tokens: TokenStream) -> TokenStream {
 #[proc_macro]
 pub fn __declare_collection(tokens: TokenStream) -> TokenStream {
     declare_collection::collection(tokens.into()).into()
+}
+
+/// Keeps serde's attributes valid on a type whose derives are on its copy.
+#[doc(hidden)]
+#[proc_macro_derive(__SerdeAttributes, attributes(serde, __mosaik_json))]
+pub fn serde_attributes(_: TokenStream) -> TokenStream {
+    TokenStream::new()
 }

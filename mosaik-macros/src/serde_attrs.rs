@@ -10,7 +10,12 @@ use syn::{
 };
 
 use crate::{
-    crate_path::CratePath, errors::Errors, skipped_variants, type_item::TypeItem, values::literal,
+    crate_path::CratePath,
+    errors::Errors,
+    mirror::{self, Mirror},
+    skipped_variants,
+    type_item::TypeItem,
+    values::literal,
 };
 
 /// serde implements its traits for arrays up to this length.
@@ -29,9 +34,13 @@ enum Form {
     Derived { set_crate: bool },
     /// By impls without content, after an error that serde's derives would repeat in other words.
     StandIns,
+    /// By impls that write JSON.
+    Json,
 }
 
 impl Derives {
+    pub(crate) const JSON: Self = Self { serialize: true, deserialize: true, form: Form::Json };
+
     /// Looks at an item, and reports what cannot travel.
     pub(crate) fn plan(
         input: &DeriveInput,
@@ -39,6 +48,9 @@ impl Derives {
         krate: &CratePath,
         errors: &mut Errors,
     ) -> Self {
+        if input.attrs.iter().any(is_json) {
+            return Self { serialize: false, deserialize: false, form: Form::Json };
+        }
         check_attributes(input, errors);
         skipped_variants::check(input, krate, errors);
         let derived = derived_names(&input.attrs);
@@ -68,12 +80,26 @@ impl Derives {
 
     /// The item with what it lacks.
     pub(crate) fn apply(&self, item: &TypeItem, krate: &CratePath) -> TokenStream {
-        let counted = skipped_variants::count(item, krate);
+        let counted =
+            skipped_variants::count(item, krate).filter(|_| !matches!(self.form, Form::Json));
         let tokens = counted.as_ref().unwrap_or(&item.tokens);
         if !self.serialize && !self.deserialize {
             return tokens.clone();
         }
+        // Read anew: the item has lost the groups around what came from `macro_rules!`.
+        let Ok(mut input) = syn::parse2::<DeriveInput>(tokens.clone()) else {
+            return tokens.clone();
+        };
         match self.form {
+            Form::Json => {
+                let uses = mirror::take_derives(&mut input);
+                [Mirror::Json.expand(&input, krate), uses].into_iter().collect()
+            }
+            Form::Derived { set_crate: true }
+                if self.serialize && self.deserialize && mirror::is_needed(&input) =>
+            {
+                Mirror::Data.expand(&input, krate)
+            }
             Form::Derived { set_crate } => {
                 let derives = self.derives(set_crate, krate);
                 quote!(#derives #tokens)
@@ -129,6 +155,14 @@ impl Derives {
         });
         quote!(#serialize #deserialize)
     }
+}
+
+/// Returns true for `#[mosaik::data(json)]`, and for the mark that it leaves to the attributes below it.
+fn is_json(attr: &Attribute) -> bool {
+    let is_data = attr.path().segments.last().is_some_and(|last| last.ident == "data");
+    let options = attr.meta.require_list().into_iter().flat_map(|list| list.tokens.clone());
+    attr.path().is_ident("__mosaik_json")
+        || is_data && { options }.any(|it| it.to_string() == "json")
 }
 
 /// The item without the attributes that only serde's derives understand.
@@ -240,7 +274,9 @@ fn check_attributes(input: &DeriveInput, errors: &mut Errors) {
 
 fn cannot_carry(attribute: &Path, why: &str) -> String {
     let name = attribute.to_token_stream();
-    format!("`{name}` does not work in mosaik's binary format: {why}")
+    format!(
+        "`{name}` does not work in mosaik's binary format: {why}; put `#[mosaik::data(json)]` on this type to carry it as JSON"
+    )
 }
 
 /// Types that serde would refuse with errors far from the field.

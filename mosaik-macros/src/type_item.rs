@@ -1,10 +1,10 @@
 //! Structs and enums as attributes see them.
 
-use proc_macro2::TokenStream;
+use proc_macro2::{Span, TokenStream};
 use syn::{
-    Attribute, DeriveInput, Token, Type, Visibility,
+    Attribute, DeriveInput, Expr, Path, QSelf, Token, Type, Visibility,
     parse::{ParseStream, Parser},
-    visit_mut::{VisitMut, visit_type_mut},
+    visit_mut::{VisitMut, visit_expr_mut, visit_type_mut},
 };
 
 use crate::errors::Errors;
@@ -58,5 +58,48 @@ impl VisitMut for Ungroup {
             *ty = (*group.elem).clone();
         }
         visit_type_mut(self, ty);
+    }
+}
+
+/// Replaces `Self`, which means another type inside of the generated ones.
+pub(crate) struct NameSelf<'a>(pub(crate) &'a Type);
+
+impl NameSelf<'_> {
+    /// Makes `<Ledger>::Part` of `Self::Part`.
+    fn qualify(&self, qself: &mut Option<QSelf>, path: &mut Path) {
+        let of_self = path.segments.first().is_some_and(|first| first.ident == "Self");
+        if qself.is_some() || path.segments.len() < 2 || !of_self {
+            return;
+        }
+        let span = Span::call_site();
+        *qself = Some(QSelf {
+            lt_token: Token![<](span),
+            ty: Box::new(self.0.clone()),
+            position: 0,
+            as_token: None,
+            gt_token: Token![>](span),
+        });
+        path.leading_colon = Some(Token![::](span));
+        path.segments = path.segments.iter().skip(1).cloned().collect();
+    }
+}
+
+impl VisitMut for NameSelf<'_> {
+    fn visit_type_mut(&mut self, ty: &mut Type) {
+        if let Type::Path(path) = ty {
+            if path.qself.is_none() && path.path.is_ident("Self") {
+                *ty = self.0.clone();
+                return;
+            }
+            self.qualify(&mut path.qself, &mut path.path);
+        }
+        visit_type_mut(self, ty);
+    }
+
+    fn visit_expr_mut(&mut self, expr: &mut Expr) {
+        if let Expr::Path(path) = expr {
+            self.qualify(&mut path.qself, &mut path.path);
+        }
+        visit_expr_mut(self, expr);
     }
 }

@@ -17,6 +17,10 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
              instead of `&str`",
         );
     }
-    let derives = Derives::plan(&input.item.input, true, &input.krate, errors);
+    let derives = if input.is_json {
+        Derives::JSON
+    } else {
+        Derives::plan(&input.item.input, true, &input.krate, errors)
+    };
     Model { krate: input.krate, item: input.item, derives }
 }

@@ -9,11 +9,13 @@ use crate::{
     type_item::TypeItem,
 };
 
-const SPEC: Spec = Spec { attribute: "mosaik::data", intent: false, keys: &[Key::CRATE] };
+const SPEC: Spec =
+    Spec { attribute: "mosaik::data", intent: false, keys: &[Key::flag("json"), Key::CRATE] };
 
 pub(super) struct Input {
     pub(super) krate: CratePath,
     pub(super) item: TypeItem,
+    pub(super) is_json: bool,
 }
 
 pub(super) fn parse(
@@ -23,5 +25,9 @@ pub(super) fn parse(
 ) -> Option<Input> {
     let options = Options::read(attribute, &SPEC, errors);
     let krate = CratePath::new(options.crate_path());
-    Some(Input { krate, item: TypeItem::read(item, SPEC.attribute, errors)? })
+    Some(Input {
+        krate,
+        is_json: options.key("json").is_some(),
+        item: TypeItem::read(item, SPEC.attribute, errors)?,
+    })
 }

@@ -5,7 +5,7 @@ use quote::{ToTokens, format_ident, quote};
 use syn::{Generics, Ident};
 
 use super::model::{Model, Returns};
-use crate::lockable::lockable;
+use crate::{lockable::lockable, type_checks::TypeChecks};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let function = &model.function;
@@ -21,7 +21,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     });
     let (intent, id) =
         (model.intent.text_tokens(&model.krate), model.intent.id_tokens(&model.krate));
-    let types = Types::of(model);
+    let mut checks = TypeChecks::new(name, &model.krate);
+    let types = Types::of(model, &mut checks);
     let (serve, serve_with) = (serve(model, &types), serve_with(model, &types));
     let (callers, traits) = (callers(model, &types), traits(model, &types));
     let Types { request, response, error, .. } = &types;
@@ -32,6 +33,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let doc = format!("Serves and calls the function `{name}`.");
     quote! {
         #itself
+
+        #checks
 
         #[doc = #doc]
         #[allow(non_camel_case_types, missing_debug_implementations, missing_copy_implementations)]
@@ -69,25 +72,29 @@ struct Types {
 }
 
 impl Types {
-    fn of(model: &Model) -> Self {
+    fn of(model: &Model, checks: &mut TypeChecks) -> Self {
         let private = model.krate.private();
-        let request = match &model.arguments[..] {
+        let mut sent = |ty: &dyn ToTokens| checks.checked("sent", &ty);
+        let request = match &Vec::from_iter(model.arguments.iter().map(|ty| sent(ty)))[..] {
             [one] => quote!(#one),
             all => quote!((#(#all,)*)),
         };
-        let text = model.errors_as_text.then(|| quote!(#private::functions::ErrorText));
         let (response, error, item) = match &model.returns {
-            Returns::Value(ty) => (quote!(#ty), None, None),
+            Returns::Value(ty) => (sent(ty), None, None),
             Returns::Result(ty) => {
                 let outcome = quote!(<#ty as #private::functions::Outcome>);
-                (quote!(#outcome::Response), Some(quote!(#outcome::Error)), None)
+                (sent(&quote!(#outcome::Response)), Some(quote!(#outcome::Error)), None)
             }
             Returns::Stream { item, error, .. } => {
-                let error = error.as_ref().map(|error| quote!(#error));
-                (quote!(#private::functions::Streamed<#item>), error, Some(quote!(#item)))
+                let (item, error) = (sent(item), error.as_ref().map(|error| quote!(#error)));
+                (quote!(#private::functions::Streamed<#item>), error, Some(item))
             }
         };
-        Self { request, response, error: text.or(error).unwrap_or_else(|| quote!(())), item }
+        let error = match model.errors_as_text {
+            true => quote!(#private::functions::ErrorText),
+            false => error.map_or_else(|| quote!(()), |error| sent(&error)),
+        };
+        Self { request, response, error, item }
     }
 
     /// `Handler<…>` or `Caller<…>`.

@@ -6,6 +6,7 @@
 //! compiler, which sees both, reports one that is missing.
 
 pub(crate) mod definition;
+mod hints;
 mod methods;
 pub(crate) mod options;
 #[cfg(test)]

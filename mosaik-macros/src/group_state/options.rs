@@ -21,11 +21,11 @@ pub(crate) const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 pub(crate) const CLIENTS: &str = "clients = Customers";
 pub(crate) const ZONE: &str = "zone = \"billing\"";
 pub(crate) const CONSENSUS: &str = "consensus = ConsensusConfig::fast()";
-pub(crate) const VERSION: &str = "version = 2";
+pub(crate) const VERSION: &str = "version = 1";
 pub(crate) const READY: &str = "ready = false";
 const REBUILD: &str = "rebuild = restate";
 pub(crate) const MIGRATE: &str = "migrate = from_v1";
-const COMPATIBLE_WITH: &str = "compatible_with = 1";
+const COMPATIBLE_WITH: &str = "compatible_with = 0";
 const ON_UPGRADE: &str = "on_upgrade = fill_new_fields";
 pub(crate) const UPGRADE: &str = "upgrade = \"by-hand\"";
 const TWO_WAYS: &str = "say who must agree, in one of two ways:\n\

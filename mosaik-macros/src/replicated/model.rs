@@ -10,7 +10,7 @@ use syn::{
 use super::parse::{Input, Settings};
 use crate::{
     crate_path::CratePath, errors::Errors, group_state::definition::outbox::limits, intent::Intent,
-    variant::variant,
+    type_checks::TypeChecks, variant::variant,
 };
 
 /// The names of the generated types' own methods.
@@ -41,6 +41,7 @@ pub(super) struct Model {
     /// Derives that are added.
     pub(super) derives: Vec<Ident>,
     pub(super) fields: Vec<Field>,
+    pub(super) checks: TypeChecks,
     pub(super) writer: Ident,
     pub(super) reader: Ident,
     pub(super) tx: Ident,
@@ -69,7 +70,8 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     if !item.input.generics.params.is_empty() {
         errors.at(&item.input.generics, "a replicated struct cannot be generic yet");
     }
-    let fields = fields(&item.input.data, &name, &krate, errors);
+    let mut checks = TypeChecks::new(&name, &krate);
+    let fields = fields(&item.input.data, &name, &krate, &mut checks, errors);
     let bare = name.unraw();
     let attributes = item.input.attrs;
     let derives = ["Clone", "Default"].into_iter().filter(|name| !is_derived(&attributes, name));
@@ -88,6 +90,7 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         name,
         attributes,
         fields,
+        checks,
     }
 }
 
@@ -99,7 +102,13 @@ fn without_topic(item: TokenStream) -> TokenStream {
     quote!(#parsed)
 }
 
-fn fields(data: &Data, name: &Ident, krate: &CratePath, errors: &mut Errors) -> Vec<Field> {
+fn fields(
+    data: &Data,
+    name: &Ident,
+    krate: &CratePath,
+    checks: &mut TypeChecks,
+    errors: &mut Errors,
+) -> Vec<Field> {
     let fields = match data {
         Data::Struct(data) => &data.fields,
         Data::Enum(_) | Data::Union(_) => {
@@ -117,10 +126,15 @@ fn fields(data: &Data, name: &Ident, krate: &CratePath, errors: &mut Errors) -> 
     if named.named.is_empty() {
         errors.at(name, "a replicated struct needs a field: there is nothing to replicate");
     }
-    named.named.iter().filter_map(|field| read(field, krate, errors)).collect()
+    named.named.iter().filter_map(|field| read(field, krate, checks, errors)).collect()
 }
 
-fn read(field: &syn::Field, krate: &CratePath, errors: &mut Errors) -> Option<Field> {
+fn read(
+    field: &syn::Field,
+    krate: &CratePath,
+    checks: &mut TypeChecks,
+    errors: &mut Errors,
+) -> Option<Field> {
     let name = field.ident.clone()?;
     let text = name.unraw().to_string();
     if TAKEN.contains(&text.as_str()) {
@@ -158,21 +172,33 @@ fn read(field: &syn::Field, krate: &CratePath, errors: &mut Errors) -> Option<Fi
         vis: field.vis.clone(),
         docs,
         keep,
-        ty: collection(&field.ty, krate),
+        ty: collection(&field.ty, krate, checks),
     })
 }
 
 /// A bare name of a collection is that collection; every other type is as it was written.
-fn collection(ty: &Type, krate: &CratePath) -> TokenStream {
+fn collection(ty: &Type, krate: &CratePath, checks: &mut TypeChecks) -> TokenStream {
     if let Type::Path(path) = ty
         && path.qself.is_none()
         && let Some(segment) = only_segment(&path.path)
         && COLLECTIONS.contains(&segment.ident.to_string().as_str())
     {
-        let private = krate.private();
+        let (private, mut segment) = (krate.private(), segment.clone());
+        // The name of a constant behind them parses as a type too.
+        let elements = match &*segment.ident.to_string() {
+            "PriorityQueue" => 3,
+            "Map" => 2,
+            _ => 1,
+        };
+        if let syn::PathArguments::AngleBracketed(list) = &mut segment.arguments {
+            for element in list.args.iter_mut().take(elements) {
+                *element =
+                    syn::GenericArgument::Type(Type::Verbatim(checks.checked("element", element)));
+            }
+        }
         return quote!(#private::collections::#segment);
     }
-    quote!(#ty)
+    checks.checked("field", ty)
 }
 
 fn only_segment(path: &Path) -> Option<&syn::PathSegment> {

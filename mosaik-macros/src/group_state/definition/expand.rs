@@ -2,10 +2,13 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
-use syn::{Generics, Ident, parse_quote, spanned::Spanned};
+use syn::{Data, Field, Generics, Ident, Type, parse_quote, spanned::Spanned};
 
 use super::{super::options::Quorum, model::Model, outbox::OutboxField};
-use crate::generics::{folded, travelling};
+use crate::{
+    generics::{folded, travelling},
+    group_state::hints,
+};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let item = model.derives.apply(&model.item, &model.krate);
@@ -13,7 +16,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         let generics = bounded(model);
         let (state, join) = (state_impl(model, &generics), join(model, &generics));
         let outboxes = outbox_methods(model, &generics);
-        quote!(#state #join #outboxes)
+        let unmarked = unmarked_outboxes(model);
+        quote!(#state #join #outboxes #unmarked)
     });
     quote!(#item #rest)
 }
@@ -120,6 +124,40 @@ fn outbox_fields(model: &Model) -> Option<TokenStream> {
     });
     (!model.outboxes.is_empty())
         .then(|| quote!(const __OUTBOXES: &'static [#private::groups::OutboxField<Self>] = &[#(#fields),*];))
+}
+
+/// Warns of each `Outbox` without its attribute, and explains a call of its method. The field alone is no
+/// error, since released programs may have one.
+fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
+    let (private, input) = (model.krate.private(), &model.item.input);
+    let Data::Struct(data) = &input.data else { return None };
+    let is_unmarked = |field: &&Field| {
+        matches!(&field.ty, Type::Path(it) if it.path.segments.last().is_some_and(|it| it.ident == "Outbox"))
+            && model.outboxes.iter().all(|it| Some(&it.ident) != field.ident.as_ref())
+            && field.attrs.iter().all(|it| !it.path().is_ident("cfg"))
+    };
+    let fields = Vec::from_iter(data.fields.iter().filter(is_unmarked));
+    fields.first()?;
+    let methods = hints::missing_methods(
+        &format_ident!("Put_the_attribute_outbox_on_this_field_of_{}", input.ident),
+        &quote!(#private::groups::Group<__T>),
+        &quote!(#private::groups::StateMachine + #private::groups::Put_the_attribute_outbox_on_this_field),
+        fields.iter().filter_map(|field| field.ident.as_ref()),
+    );
+    // The inherent constant exists only for mosaik's type of that name.
+    let warnings = fields
+        .iter()
+        .map(|Field { ty, .. }| quote_spanned!(ty.span()=> <#ty>::__WITHOUT_ATTRIBUTE));
+    let warnings = warnings.filter(|_| input.generics.params.is_empty());
+    Some(quote! {
+        #methods
+
+        #(const _: () = {
+            #[allow(unused_imports)]
+            use #private::groups::OtherOutbox as _;
+            #warnings
+        };)*
+    })
 }
 
 /// Adds a method for each outbox to the handle, which the other half defines.

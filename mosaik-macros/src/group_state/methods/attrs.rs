@@ -36,14 +36,15 @@ pub(super) fn take_aliases(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> V
     aliases
 }
 
-/// Takes `#[serde(alias)]` and `#[serde(default)]` off each argument, and returns them for its field.
+/// Takes serde's attributes off each argument, and returns them for its field.
 pub(super) fn take_argument_serde(sig: &mut Signature, errors: &mut Errors) -> Vec<Vec<Attribute>> {
     let take = |input: &mut FnArg| {
         let FnArg::Typed(PatType { attrs, .. }) = input else { return Vec::new() };
-        let is_known = |meta: &Meta| ["alias", "default"].iter().any(|it| meta.path().is_ident(it));
+        let is_known =
+            |meta: &Meta| ["alias", "default", "with"].iter().any(|it| meta.path().is_ident(it));
         let (known, others): (Vec<_>, Vec<_>) = take_serde(attrs).into_iter().partition(is_known);
         for meta in others {
-            errors.at(meta, "a parameter takes only serde's `alias` and `default`");
+            errors.at(meta, "a parameter takes only serde's `alias`, `default` and `with`");
         }
         known.iter().map(|meta| parse_quote!(#[serde(#meta)])).collect()
     };

@@ -1,17 +1,16 @@
-//! Types of arguments and results: what cannot travel, and what `Self` stands for.
+//! Types of arguments and results: what cannot travel.
 
-use proc_macro2::Span;
 use quote::ToTokens;
 use syn::{
-    Expr, Lifetime, Lit, Path, QSelf, Token, Type, TypeArray, TypeBareFn, TypeImplTrait, TypeNever,
-    TypeReference, TypeTraitObject,
-    visit_mut::{VisitMut, visit_expr_mut, visit_type_array_mut, visit_type_mut},
+    Expr, Lifetime, Lit, Type, TypeArray, TypeBareFn, TypeImplTrait, TypeNever, TypeReference,
+    TypeTraitObject,
+    visit_mut::{VisitMut, visit_type_array_mut},
 };
 
 use crate::{
     errors::Errors,
     serde_attrs::{LONGEST_ARRAY, owned_form},
-    type_item::Ungroup,
+    type_item::{NameSelf, Ungroup},
 };
 
 /// Describes a serialized value in messages: "an argument of a command".
@@ -87,47 +86,4 @@ impl VisitMut for Check<'_> {
 
     /// serde's to refuse.
     fn visit_type_bare_fn_mut(&mut self, _: &mut TypeBareFn) {}
-}
-
-/// Replaces `Self`, which means another type inside of the generated ones.
-struct NameSelf<'a>(&'a Type);
-
-impl NameSelf<'_> {
-    /// Makes `<Ledger>::Part` of `Self::Part`.
-    fn qualify(&self, qself: &mut Option<QSelf>, path: &mut Path) {
-        let of_self = path.segments.first().is_some_and(|first| first.ident == "Self");
-        if qself.is_some() || path.segments.len() < 2 || !of_self {
-            return;
-        }
-        let span = Span::call_site();
-        *qself = Some(QSelf {
-            lt_token: Token![<](span),
-            ty: Box::new(self.0.clone()),
-            position: 0,
-            as_token: None,
-            gt_token: Token![>](span),
-        });
-        path.leading_colon = Some(Token![::](span));
-        path.segments = path.segments.iter().skip(1).cloned().collect();
-    }
-}
-
-impl VisitMut for NameSelf<'_> {
-    fn visit_type_mut(&mut self, ty: &mut Type) {
-        if let Type::Path(path) = ty {
-            if path.qself.is_none() && path.path.is_ident("Self") {
-                *ty = self.0.clone();
-                return;
-            }
-            self.qualify(&mut path.qself, &mut path.path);
-        }
-        visit_type_mut(self, ty);
-    }
-
-    fn visit_expr_mut(&mut self, expr: &mut Expr) {
-        if let Expr::Path(path) = expr {
-            self.qualify(&mut path.qself, &mut path.path);
-        }
-        visit_expr_mut(self, expr);
-    }
 }

@@ -18,7 +18,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let (writer, reader, tx) = (writer(model), reader(model), transaction(model));
     let (command, client) = (command::expand(model), client::expand(model));
     let (lockable, checks) = (lockable_impl(model), quorum_checks(model));
-    quote!(#state #open #writer #reader #tx #command #client #lockable #checks)
+    let types = &model.checks;
+    quote!(#types #state #open #writer #reader #tx #command #client #lockable #checks)
 }
 
 /// Refuses a strict kind in an elastic struct. One under another name is refused when it is opened.

@@ -1,13 +1,15 @@
 //! The wire types: commands, queries and their responses.
 
 use proc_macro2::TokenStream;
-use quote::quote;
-use syn::Ident;
+use quote::{format_ident, quote};
+use syn::{Data, DeriveInput, Field, Ident, Member, Variant};
 
 use super::{
+    super::attrs::cfgs,
     super::model::{Argument, Kind, Method, Model},
     Names,
 };
+use crate::mirror::{self, Mirror};
 
 pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     let state = &model.name;
@@ -63,14 +65,8 @@ fn item(
     let unused = unused(model);
     let declared = variants.iter().map(|(_, variant)| variant);
     let debug = debug(model, name, variants);
-    quote! {
+    let item = quote! {
         #[doc = #doc]
-        #[derive(
-            #private::core::clone::Clone,
-            #private::serde::Serialize,
-            #private::serde::Deserialize,
-        )]
-        #[serde(crate = #serde #serde_bounds)]
         #[allow(
             dead_code,
             deprecated,
@@ -86,9 +82,41 @@ fn item(
             #(#declared,)*
             #unused
         }
+    };
+    if let Some(input) = syn::parse2(item.clone()).ok().filter(mirror::is_needed) {
+        let item = Mirror::Message(cloned(&input)).expand(&input, &model.krate);
+        return quote!(#item #debug);
+    }
+    quote! {
+        #[derive(
+            #private::core::clone::Clone,
+            #private::serde::Serialize,
+            #private::serde::Deserialize,
+        )]
+        #[serde(crate = #serde #serde_bounds)]
+        #item
 
         #debug
     }
+}
+
+/// Returns the expression that clones `__value`.
+fn cloned(DeriveInput { ident: name, data, .. }: &DeriveInput) -> TokenStream {
+    let Data::Enum(data) = data else { return TokenStream::new() };
+    let arms = data.variants.iter().map(|Variant { attrs, ident, fields, .. }| {
+        let field = |(at, (member, field)): (usize, (Member, &Field))| {
+            let (cfgs, value) = (cfgs(&field.attrs), format_ident!("__field{at}"));
+            (
+                quote!(#(#cfgs)* #member: ref #value),
+                quote!(#(#cfgs)* #member: ::core::clone::Clone::clone(#value)),
+            )
+        };
+        let (taken, copied): (Vec<_>, Vec<_>) =
+            fields.members().zip(fields).enumerate().map(field).unzip();
+        let cfgs = cfgs(attrs);
+        quote!(#(#cfgs)* #name::#ident { #(#taken),* } => #name::#ident { #(#copied),* })
+    });
+    quote!(match *__value { #(#arms,)* })
 }
 
 /// serde would infer bounds that contradict those of the user.

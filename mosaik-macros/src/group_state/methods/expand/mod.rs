@@ -9,7 +9,7 @@ use quote::{format_ident, quote};
 use syn::{Generics, Ident, parse_quote};
 
 use super::model::{Kind, Model};
-use crate::generics::travelling;
+use crate::{generics::travelling, group_state::hints};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let block = &model.block;
@@ -18,11 +18,10 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         let enums = enums::expand(model, &names);
         let machine = machine::expand(model, &names);
         let handle = handle::expand(model, &names);
-        quote!(#enums #machine #handle)
+        let hints = hints(model);
+        hints::only_block(&model.name, &quote!(#hints #enums #machine #handle))
     });
-    // First, because of several errors about one name the first is read.
-    let only_block = model.sound.then(|| only_block(&model.name));
-    quote!(#only_block #block #rest)
+    quote!(#block #rest)
 }
 
 /// The names of the generated items.
@@ -54,20 +53,21 @@ impl Names {
     }
 }
 
-/// A name that explains the mistake when the compiler reports it as defined twice.
-fn only_block(state: &Ident) -> TokenStream {
-    let name = format_ident!("{state}_has_two_group_state_impl_blocks__put_all_its_methods_in_one");
+fn hints(model: &Model) -> TokenStream {
+    let (private, state) = (model.krate.private(), &model.block.self_ty);
+    let (impl_generics, _, bounds) = model.generics().split_for_impl();
+    let of_client = hints::missing_methods(
+        &format_ident!("Write_ClientOf_instead_of_Client_to_call_{}", model.name),
+        &quote!(#private::groups::Client<__T>),
+        &quote!(#private::groups::StateMachine + #private::groups::Write_ClientOf_instead_of_Client),
+        model.methods.iter().map(|method| &method.name),
+    );
     quote! {
-        #[doc(hidden)]
-        #[allow(
-            dead_code,
-            missing_debug_implementations,
-            non_camel_case_types,
-            unreachable_pub,
-            clippy::all,
-            clippy::pedantic,
-        )]
-        pub struct #name;
+        #[allow(deprecated)]
+        impl #impl_generics #private::groups::Keep_one_group_state_impl_block_and_call_plain_impl_blocks_from_it
+            for #state #bounds {}
+
+        #of_client
     }
 }
 

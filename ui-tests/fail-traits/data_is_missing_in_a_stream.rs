@@ -1,0 +1,9 @@
+#[derive(Clone)]
+struct Order;
+
+#[mosaik::stream("sales")]
+struct Sale {
+    order: Order,
+}
+
+fn main() {}

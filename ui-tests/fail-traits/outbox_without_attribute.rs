@@ -1,0 +1,16 @@
+#[mosaik::group_state("shop", quorum = 3)]
+#[derive(Clone, Default)]
+struct Shop {
+    sold: mosaik::groups::Outbox<u64>,
+}
+
+#[mosaik::group_state]
+impl Shop {
+    pub fn buy(&mut self) {}
+}
+
+fn subscribe(shop: &ShopHandle) {
+    let _ = shop.sold().subscribe("mailer");
+}
+
+fn main() {}
