@@ -120,5 +120,9 @@ pub mod alerts {}
 pub mod upgrading {}
 
 #[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/types.md")]
+pub mod types {}
+
+#[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/porting.md")]
 pub mod porting {}

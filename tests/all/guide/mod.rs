@@ -23,6 +23,7 @@ mod streams;
 mod testing;
 mod tickets;
 mod tracing;
+mod types;
 mod upgrading;
 mod zones;
 
