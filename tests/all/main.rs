@@ -27,5 +27,6 @@ mod storage;
 mod streams;
 mod tickets;
 mod traces;
+mod types;
 mod upgrades;
 mod zones;

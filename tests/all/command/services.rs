@@ -6,10 +6,12 @@ use mosaik::{
     GroupKey,
     collections::{CollectionConfig, Locks, Topic},
     groups::{Outbox, Quorum},
+    primitives::json::Json,
     tickets::{Expiration, SharedKey, TrustZone},
 };
 use mosaik_tests::{lone, secs, unique_name, within};
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::{RunningCommand, as_json, assert_has, fails, observing, succeeds};
 
@@ -115,4 +117,27 @@ async fn group_in_a_trust_zone_is_neither_called_nor_tapped() {
         let mut command = observing(&name, &node, words);
         fails(command.env("MOSAIK_GROUP_KEY", "shop"), "error: refused: ").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_are_those_of_serde_json_and_an_unreadable_type_is_reported() {
+    #[mosaik::group_state("command.hooks", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Hooks(Option<Value>);
+
+    #[mosaik::group_state]
+    impl Hooks {
+        pub fn add(&mut self, id: Uuid, body: Json<Value>) -> (Option<Uuid>, Json<Value>) {
+            (Some(id), body)
+        }
+    }
+
+    let (name, id) = (unique_name(), Uuid::max());
+    let node = lone(&name).build().await.unwrap();
+    let hooks = Hooks::join(&node, GroupKey::from_secret("hooks"));
+    within(secs(30), "the group", hooks.when().online()).await;
+    let mut call = observing(&name, &node, &format!(r#"call command.hooks add {id} {{"a":[1]}}"#));
+    assert_eq!(as_json(call.env("MOSAIK_GROUP_KEY", "hooks")).await, json!([id, { "a": [1] }]));
+    let report = succeeds(&mut observing(&name, &node, "doctor")).await;
+    assert_has(&report, &["has a type with unreadable values", "`Hooks.0`", "primitives::json"]);
 }

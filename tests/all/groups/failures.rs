@@ -4,7 +4,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicI64, Ordering},
     },
 };
 
@@ -150,8 +150,8 @@ async fn diverged_member_is_reported(nodes: [Network; 3]) {
     assert_ne!(peer.await, other);
 }
 
-/// The next number that is read in this process is refused, once: by one member of several.
-static REFUSES: AtomicBool = AtomicBool::new(false);
+/// Counts down the reads in this process, and refuses the one at zero: by one member of several.
+static READS_LEFT: AtomicI64 = AtomicI64::new(-1);
 
 #[derive(Clone, Debug, Serialize)]
 struct Fickle(u64);
@@ -159,7 +159,7 @@ struct Fickle(u64);
 impl<'de> Deserialize<'de> for Fickle {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let number = u64::deserialize(deserializer)?;
-        match REFUSES.swap(false, Ordering::Relaxed) {
+        match READS_LEFT.fetch_sub(1, Ordering::Relaxed) == 0 {
             true => Err(D::Error::custom("on purpose")),
             false => Ok(Self(number)),
         }
@@ -212,7 +212,8 @@ async fn command_that_one_member_alone_refuses_is_noticed_soon(nodes: [Network; 
     within(secs(5), "a command", groups[0].execute(Fickle(1))).await.unwrap();
     // The states were equal when they were compared for the first time.
     pass(secs(5)).await;
-    REFUSES.store(true, Ordering::Relaxed);
+    // The first read is the leader's, whose refusal would hold for all.
+    READS_LEFT.store(1, Ordering::Relaxed);
     let _ = within(secs(5), "a command", groups[0].execute(Fickle(1))).await;
     for events in &mut events {
         event(events, |event| matches!(event, GroupEvent::Diverged { .. }).then_some(())).await;

@@ -4,8 +4,8 @@ use futures::{FutureExt, StreamExt};
 use mosaik::{
     Network,
     collections::{CollectionConfig, Error, Locks, Map, Topic},
-    groups::{CommandError, Connect, Offset, QueryError},
-    testing::assert_no_divergence,
+    groups::{CommandError, Connect, Offset, OutboxError, QueryError},
+    testing::{Deployments, assert_no_divergence},
 };
 
 use super::{found, key, open, pass, position, within};
@@ -151,13 +151,19 @@ async fn migration_outdates_old_clients_and_keeps_the_keys(mut nodes: [Network; 
         (old::Till::client(&nodes[3], key()), migrated::Till::client(&nodes[4], key()));
     within(old.once("first").add(1)).await.unwrap();
     assert!(matches!(within(new.add_cents(1)).await, Err(CommandError::NotYet(..))));
-    assert!(matches!(within(new.total()).await, Err(QueryError::Offline(_))));
+    let why = "has not migrated from version 0";
+    assert!(
+        matches!(within(new.total()).await, Err(QueryError::Unanswerable(_, it)) if it.contains(why))
+    );
+    assert!(nodes[4].readiness().reasons().concat().contains(why));
     for node in 0..3 {
         nodes.restart(node).await;
     }
     let _members = found(&nodes, |node| migrated::Till::join(node, key())).await;
     pass(5).await;
+    within(nodes[4].readiness().wait()).await.unwrap();
     let refused = within(old.add(1)).await.unwrap_err().to_string();
+    assert!(nodes[3].readiness().reasons().concat().contains("works in version 1"));
     assert!(refused.contains("too old") && refused.contains("version 1"), "{refused}");
     // The types of the query are the same, and its unit is not.
     assert!(matches!(within(old.total()).await, Err(QueryError::Unanswerable(..))));
@@ -279,4 +285,103 @@ async fn migrated_lock_stays_taken_until_its_holder_has_lost_it(mut nodes: [Netw
     let next = within(new[0].lock("7".into())).await.unwrap();
     assert!(next.token() > guard.token() && guard.lost().now_or_never().is_some());
     assert_no_divergence(&nodes).await;
+}
+
+/// Migrates the state, keeps the earlier commands, and gives a query a parameter.
+mod in_cents {
+    use super::old::{self, Sale};
+
+    #[mosaik::group_state("tests.services.till", quorum = 3, version = 1, migrate = |old: old::Till| Till(old.total * 100))]
+    #[derive(Clone, Default)]
+    pub struct Till(u64);
+
+    #[mosaik::group_state]
+    impl Till {
+        pub fn add_cents(&mut self, cents: u64) {
+            self.0 += cents;
+        }
+
+        pub fn add(&mut self, amount: u64) -> Sale {
+            self.0 += amount * 100;
+            Sale { total: self.total(None) }
+        }
+
+        pub fn total(&self, at_most: Option<u64>) -> u64 {
+            (self.0 / 100).min(at_most.unwrap_or(u64::MAX))
+        }
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn query_is_not_answered_without_its_new_parameter(nodes: [Network; 4]) {
+    let members = found(&nodes, |node| old::Till::join(node, key())).await;
+    members[0].add(5).await.unwrap();
+    let client = in_cents::Till::client(&nodes[3], key());
+    assert_eq!(within(client.total(None)).await.unwrap(), 5);
+    let refused = within(client.total(Some(1))).await;
+    assert!(
+        matches!(&refused, Err(QueryError::Unanswerable(_, why)) if why.contains("at_most")),
+        "{refused:?}"
+    );
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 3)]
+async fn no_request_fails_if_clients_are_replaced_before_a_migration(mut nodes: [Network; 4]) {
+    let _old = found(&nodes, |node| old::Till::join(node, key())).await;
+    let client = in_cents::Till::client(&nodes[3], key());
+    within(nodes[3].readiness().wait()).await.unwrap();
+    assert!(matches!(within(client.add_cents(1)).await, Err(CommandError::NotYet(..))));
+    let load = async {
+        for total in 1.. {
+            assert_eq!(client.add(1).await.unwrap().total, total);
+            assert_eq!(client.total(None).await.unwrap(), total);
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    let mut new = Vec::new();
+    let rollout = async {
+        for node in 0..3 {
+            nodes[node].drain().await;
+            nodes.deploy(node, "cents").await;
+            new.push(in_cents::Till::join(&nodes[node], key()));
+            within(nodes[node].readiness().wait()).await.unwrap();
+        }
+    };
+    tokio::select! {
+        () = load => {}
+        () = rollout => {}
+    }
+    within(client.add_cents(1)).await.unwrap();
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn old_subscriber_passes_an_item_that_it_cannot_hold(nodes: [Network; 4]) {
+    #[mosaik::data]
+    #[derive(Clone, Debug, PartialEq)]
+    enum Earlier {
+        Ok(u8),
+    }
+
+    let writers =
+        open(&nodes, |node| Topic::<Result<u8, u8>>::new(node, "events"), Topic::when).await;
+    writers[0].extend((0..=200).map(|n| if n == 100 { Err(n) } else { Ok(n) })).await.unwrap();
+    let client = Topic::<Earlier>::client(&nodes[3], "events");
+    // The first subscriber ends at the error, and so has not passed the item.
+    for numbers in [0..=100, 100..=200] {
+        let mut events = client.subscribe("billing");
+        for number in numbers {
+            match within(events.next()).await.unwrap() {
+                Err(OutboxError::Undecodable { reason, .. }) if number == 100 => {
+                    assert!(reason.contains("Err"))
+                }
+                event => assert_eq!(event.unwrap().done().await, Ok(Earlier::Ok(number))),
+            }
+        }
+        within(events.flush()).await.unwrap();
+    }
+    writers[0].push(Ok(201)).await.unwrap();
+    assert_eq!(
+        *within(client.subscribe("billing").next()).await.unwrap().unwrap(),
+        Earlier::Ok(201)
+    );
 }

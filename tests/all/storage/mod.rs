@@ -24,6 +24,7 @@ mod restarts;
 mod rollbacks;
 mod simulated;
 mod voters;
+mod without_json;
 
 /// Simulated nodes that keep their groups on disk, each in a real directory.
 struct DiskNodes {

@@ -242,8 +242,8 @@ macro_rules! function {
 fn function_gains_only_optional_parameters() {
     let one = function!((a: u32) -> u32);
     let optional = function!((a: u32, b: Option<u32>) -> u32);
-    assert_change(&one, &optional, ANY_ORDER);
-    assert_change(&optional, &one, ANY_ORDER);
+    assert_change(&one, &optional, Rolls("deploy handlers before callers"));
+    assert_change(&optional, &one, Rolls("deploy callers before handlers"));
     assert_change(&one, &function!((a: u32, b: u32) -> u32), Refused("in the request, "));
     let failing = function!((a: u32) -> Result<u32, String>);
     assert_change(&one, &failing, Refused("in the error, "));

@@ -165,3 +165,28 @@ async fn migration_that_does_not_fit_is_refused_with_advice(nodes: [Network; 1])
     });
     assert!(refusal(keys).contains("a map cannot migrate to a set"));
 }
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn group_without_a_version_is_compatible_as_version_0(mut nodes: [mosaik::Network; 1]) {
+    macro_rules! open {
+        ($($options:tt)*) => {{
+            #[mosaik::group_state("tests.unversioned", quorum = 1, $($options)*)]
+            #[derive(Clone, Default)]
+            struct Till;
+
+            #[mosaik::group_state]
+            impl Till {}
+
+            nodes.restart(0).await;
+            let till = Till::join(&nodes[0], mosaik::GroupKey::from_secret("till"));
+            till.when().upgraded().or_ended().await.map_err(|it| it.to_string())
+        }};
+    }
+    open!().unwrap();
+    assert!(
+        open!(version = 2, compatible_with = 1)
+            .unwrap_err()
+            .contains("declare `compatible_with = 0`")
+    );
+    open!(version = 1, compatible_with = 0).unwrap();
+}
