@@ -163,3 +163,20 @@ async fn cli_lists_and_changes_a_group() {
 pub(super) fn join_total(node: &Network, key: GroupKey) -> impl Sized + use<> {
     Total::join(node, key)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn command_that_finds_another_command_first_waits_for_the_service() {
+    let name = unique_name();
+    let nodes = strangers(&name, 2).await;
+    nodes[0].discovery().add_labels(("role", "observer")).unwrap();
+    produce(&nodes[1]);
+    let service = async {
+        let has_command = || nodes[0].discovery().catalog().peers_count() > 0;
+        eventually(secs(30), "the command's record", has_command).await;
+        // A command that does not wait ends in this time.
+        tokio::time::sleep(secs(1) / 2).await;
+        discover_all(&nodes).await;
+    };
+    let mut command = observing(&name, &nodes[0], "streams --wait 60s");
+    assert_has(&tokio::join!(succeeds(&mut command), service).0, &["command.readings"]);
+}

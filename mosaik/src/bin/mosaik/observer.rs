@@ -5,7 +5,7 @@ use std::{future::ready, time::Duration};
 use anyhow::{Context, anyhow};
 use mosaik::{
     Network, PeerId, SecretKey, UniqueId,
-    discovery::{self, BootstrapHost},
+    discovery::{self, BootstrapHost, PeerEntry},
     futures::{StreamExt, future::join_all, stream::FuturesUnordered},
     groups::Storage,
     inspect::{HoldOverview, InspectError, Inspector, Overview, PeerOverview, Survey},
@@ -119,10 +119,16 @@ impl Observer {
     pub async fn wait_for_peer(&self) -> bool {
         let discovery = self.network.discovery();
         let mut catalog = discovery.catalog_watch();
-        let found = timeout(self.wait, catalog.wait_for(|it| it.peers_count() > 0)).await.is_ok();
+        // Commands that start together may find each other first, and know nothing yet.
+        let is_observer = |peer: &PeerEntry| peer.label("role") == Some("observer");
+        let _ = timeout(self.wait, catalog.wait_for(|it| !it.peers().all(is_observer))).await;
+        let mut peers: Vec<_> =
+            discovery.catalog().peers().map(|it| (is_observer(it), *it.id())).collect();
+        peers.sort();
+        let found = !peers.is_empty();
         // Several, since one may be dead or may have only just started.
-        let sync = |peer| timeout(self.timeout, discovery.sync_with(peer));
-        let syncs: FuturesUnordered<_> = self.peers().into_iter().take(3).map(sync).collect();
+        let sync = |(_, peer)| timeout(self.timeout, discovery.sync_with(peer));
+        let syncs: FuturesUnordered<_> = peers.into_iter().take(3).map(sync).collect();
         let mut synced = syncs.filter(|it| ready(matches!(it, Ok(Ok(())))));
         let is_admitted = synced.next().await.is_some();
         let _ = timeout(self.timeout / 10, synced.count()).await;
@@ -150,7 +156,7 @@ impl Observer {
         }
     }
 
-    /// Like [`Observer::meet`], with an error that gives the cause.
+    /// Like [`Observer::wait_for_peer`], with an error that gives the cause.
     pub async fn join(&self) -> anyhow::Result<()> {
         if self.wait_for_peer().await {
             return Ok(());
@@ -160,7 +166,7 @@ impl Observer {
         Err(anyhow!("the network \"{name}\" cannot be joined: {reason}"))
     }
 
-    /// Returns the most specific known reason why [`Observer::meet`] has failed.
+    /// Returns the most specific known reason why [`Observer::wait_for_peer`] has failed.
     pub async fn why_alone(&self) -> String {
         let skew = *self.network.discovery().clock_skew().borrow();
         if let Some(skew) = skew {
