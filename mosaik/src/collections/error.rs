@@ -49,7 +49,7 @@ pub enum Error<T> {
     Lost(T),
     /// The members refused or skipped the write: a value cannot be decoded, or its `Deserialize`,
     /// `Clone` or `Ord` panics. Nothing was written.
-    #[error("the members refused it; nothing was written")]
+    #[error("the members refused it; nothing was written. The leader's log says why")]
     Refused(T),
     /// The write needs a field or a variant to which the collection has not
     /// [switched](crate::guide::upgrading) yet. Nothing was written.

@@ -91,7 +91,9 @@ pub enum CommandError<M: StateMachine> {
     Once(Vec<M::Command>, OnceError),
     /// The state machine could not decode the command: it changed nothing on any member. The
     /// members run different versions of it.
-    #[error("the command at {index} was not understood")]
+    #[error(
+        "the command at {index} was not understood: the group's types cannot read it, and the leader's log says why"
+    )]
     Rejected {
         /// The index of the command (the first of a batch).
         index: Index,

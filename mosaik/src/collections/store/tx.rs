@@ -82,7 +82,7 @@ pub enum TxError {
         limit: usize,
     },
     /// The members refused the transaction as invalid. Nothing has changed.
-    #[error("the members refused it; nothing was changed")]
+    #[error("the members refused it; nothing was changed. The leader's log says why")]
     Refused,
     /// The transaction needs a field or a variant to which the struct has not
     /// [switched](crate::guide::upgrading) yet. Nothing has changed.
