@@ -41,8 +41,7 @@ pub(crate) async fn compare_states(nodes: &[&Groups]) -> Result<(), String> {
 async fn log_checkpoint(members: &[&Arc<MemberState>]) {
     loop {
         for member in members {
-            let now_us = u64::try_from(member.discovery().date().timestamp_micros()).unwrap_or(0);
-            let entry = LogPayload::control(now_us, &Control::MixedCheckpoint);
+            let entry = LogPayload::control(member.now_us(), &Control::MixedCheckpoint);
             if let Some(node) = member.node()
                 && let Ok(proposal) = node.propose(entry).await
                 && proposal.committed().await.is_ok()

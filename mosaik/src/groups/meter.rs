@@ -138,6 +138,7 @@ impl Metered for Meter {
             (&telemetry::GROUP_SESSIONS, counts.sessions.load(Ordering::Relaxed)),
             (&telemetry::GROUP_TAILING_READERS, counts.readers.count(Instant::now()) as u64),
             (&telemetry::GROUP_TIMER_RUNS, counts.timer_runs.load(Ordering::Relaxed)),
+            (&telemetry::GROUP_CLOCK_SKEW, core.clock().report(core).map_or(0, |it| it.largest())),
             (&telemetry::GROUP_VOTERS, voters),
             (&telemetry::GROUP_NON_VOTERS, learners),
             (&telemetry::GROUP_SIZE, voters + learners),

@@ -51,6 +51,7 @@ mod state;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod time;
 pub(crate) mod timers;
 pub(crate) mod typed;
 mod when;
@@ -91,6 +92,7 @@ pub use self::{
     replay::{ChangedCommand, DropReason, DroppedCalls},
     results::ResultsReport,
     storage::StorageError,
+    time::TimeReport,
     when::{CursorWatcher, Position, When},
 };
 pub(crate) use self::{

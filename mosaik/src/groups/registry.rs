@@ -117,6 +117,7 @@ impl Registry {
             transport,
             tasks: tasks.clone(),
             random: random.clone(),
+            clock: clock.clone(),
             handshake_timeout: config.handshake_timeout,
         });
         Self {

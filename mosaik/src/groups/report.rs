@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Groups, OperateError, ResultsReport, UpgradeStatus,
+    Groups, OperateError, ResultsReport, TimeReport, UpgradeStatus,
     content::{CollectionContent, FieldReport},
     group::{MemberState, Operation},
     key::GroupKey,
@@ -65,6 +65,9 @@ pub struct MemberReport {
     /// and from a node of a release that does not report it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub results: Option<ResultsReport>,
+    /// On the leader: the clocks that are wrong, if any are.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub time: Option<TimeReport>,
 }
 
 /// The state of the [services](crate::guide::services) of a group, at one member.
@@ -214,6 +217,7 @@ impl MemberState {
             services: Some(self.services(seen.leader == Some(self.local())))
                 .filter(|it| *it != ServicesReport::default()),
             results: self.failure().is_none().then(|| self.results().report()),
+            time: self.clock().report(self),
         }
     }
 

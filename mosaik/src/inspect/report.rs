@@ -12,7 +12,7 @@ use super::{
     OutboxReport, ProducerReport, ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
-    groups::{ResultsReport, UpgradeStatus},
+    groups::{ResultsReport, TimeReport, UpgradeStatus},
     id::{GroupId, PeerId},
     schema,
 };
@@ -63,6 +63,8 @@ pub(super) struct ReportExtension {
     services: BTreeMap<GroupId, ServicesReport>,
     #[serde(deserialize_with = "schema::or_default")]
     results: BTreeMap<GroupId, ResultsReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    times: BTreeMap<GroupId, TimeReport>,
 }
 
 impl ReportExtension {
@@ -70,6 +72,7 @@ impl ReportExtension {
         let upgrade = |it: &MemberReport| Some((it.declaration.id, it.upgrade.clone()?));
         let services = |it: &MemberReport| Some((it.declaration.id, it.services.clone()?));
         let results = |it: &MemberReport| Some((it.declaration.id, it.results.clone()?));
+        let time = |it: &MemberReport| Some((it.declaration.id, it.time.clone()?));
         Self {
             node: report.health.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
@@ -77,6 +80,7 @@ impl ReportExtension {
             upgrades: report.members.iter().filter_map(upgrade).collect(),
             services: report.members.iter().filter_map(services).collect(),
             results: report.members.iter().filter_map(results).collect(),
+            times: report.members.iter().filter_map(time).collect(),
         }
     }
 
@@ -86,6 +90,7 @@ impl ReportExtension {
             member.upgrade = self.upgrades.remove(&member.declaration.id);
             member.services = self.services.remove(&member.declaration.id);
             member.results = self.results.remove(&member.declaration.id);
+            member.time = self.times.remove(&member.declaration.id);
         }
         let handlers = report.handlers.iter_mut().zip(self.handler_errors);
         handlers.for_each(|(it, errors)| it.errors = Some(errors));

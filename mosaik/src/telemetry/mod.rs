@@ -242,6 +242,8 @@ metrics! {
         "Members that receive the log and do not vote, as far as this one knows";
     GROUP_SIZE: Gauge "mosaik.groups.raft.committee.size" Count Group
         "All members, as far as this one knows";
+    GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
+        "On the leader: the largest error of a member's clock or of the group's time that `status` reports";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
         "Voters that may still fail before the group loses its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason

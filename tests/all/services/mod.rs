@@ -1,6 +1,7 @@
 //! Clients, keys, timers, outboxes, topics, locks and readers.
 
 mod clients;
+mod clocks;
 mod collections;
 mod locks;
 mod once;

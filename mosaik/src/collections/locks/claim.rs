@@ -27,7 +27,7 @@ use crate::{
 
 /// The part of a lease after which its holder renews it.
 const RENEWED_AFTER: f64 = 0.25;
-/// The part after which the holder gives the lock up. The rest allows for the leaders' clocks to differ.
+/// The part after which the holder gives the lock up. The rest allows for the group's time to gain.
 const VALID_FOR: f64 = 0.8;
 
 /// An error of [`Locks`](super::Locks).

@@ -37,9 +37,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.request((key, value), command)
     }
 
-    /// Inserts an entry that expires after `ttl`, by the leader's clock. The leader removes it
-    /// shortly after the deadline; if an earlier leader's clock was ahead, removal is late by that
-    /// much. [`Map::renew`] extends the time, and writing the key again cancels the expiry.
+    /// Inserts an entry that expires after `ttl`, by the group's time. The leader removes it shortly
+    /// after the deadline. [`Map::renew`] extends the time, and writing the key again cancels the expiry.
     ///
     /// # Errors
     /// See [`Error`].

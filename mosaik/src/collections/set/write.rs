@@ -40,8 +40,8 @@ impl<T: Key> Set<T, true> {
             .map(|(version, before)| (version, before.is_none()))
     }
 
-    /// Adds a value that expires after `ttl`, by the leader's clock. The leader removes it shortly
-    /// after the deadline; if an earlier leader's clock was ahead, removal is late by that much.
+    /// Adds a value that expires after `ttl`, by the group's time. The leader removes it shortly
+    /// after the deadline.
     /// [`Set::renew`] extends the time, and inserting the value again cancels the expiry.
     ///
     /// # Errors

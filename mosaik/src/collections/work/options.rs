@@ -36,7 +36,7 @@ impl JobOptions {
         self
     }
 
-    /// Sets the delay before the job can be taken, by the leader's clock. Default: none.
+    /// Sets the delay before the job can be taken, by the group's time. Default: none.
     pub const fn with_delay(mut self, delay: Duration) -> Self {
         self.delay = delay;
         self

@@ -14,13 +14,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     handshake::Mismatch,
+    peer::SharedPeerState,
     protocol::{BondMessage, MESSAGE_LIMIT, RequestKind, encode},
     registry::BondNumber,
     requests,
     traffic::Traffic,
 };
 use crate::{
-    groups::{member::MemberId, raft::WireError},
+    groups::{member::MemberId, raft::WireError, time::ClockReading},
     id::{PeerId, UniqueId},
     transport::{CloseReason, Link},
     util::sync::Mutex,
@@ -107,6 +108,11 @@ impl BondHandle {
         &self.status
     }
 
+    /// Returns the last reading of the peer's clock; `None` for an earlier release.
+    pub(crate) fn clock(&self) -> Option<ClockReading> {
+        *self.state.shared.clock.lock()
+    }
+
     pub(crate) fn link(&self) -> &Link {
         &self.state.link
     }
@@ -146,6 +152,7 @@ pub(super) struct BondState {
     /// The same on both ends.
     pub(super) id: UniqueId,
     pub(super) link: Link,
+    pub(super) shared: Arc<SharedPeerState>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) opener: PeerId,
     /// The number by which the peer names this bond in requests and heartbeats.

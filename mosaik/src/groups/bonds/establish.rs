@@ -9,13 +9,14 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     sync::{Semaphore, mpsc},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use super::{
     bond::{BondEvent, BondHandle, BondState},
     group::BondGroup,
     handshake::{Claim, Greeting, HandshakeSide, Hello, Mismatch, Proofs, read, read_claim},
+    peer::SharedPeerState,
     protocol::{BondMessage, MESSAGE_LIMIT, PROTOCOL, VERSION},
     registry::{BondNumber, BondRegistryState},
     requests,
@@ -51,6 +52,7 @@ struct BondHandshake {
     writer: MessageWriter,
     /// The timeout for one step of the handshake.
     step: Duration,
+    started: Instant,
     /// True if this side has refused a peer that only reads, or that lacks a ticket which it
     /// requires itself.
     has_refused_outsider: bool,
@@ -63,6 +65,7 @@ struct LocalBondHello {
     log_slot: LogSlot,
     version: u64,
     traffic: Arc<Traffic>,
+    peer: Arc<SharedPeerState>,
 }
 
 /// A bond whose handshake is complete, and whose stream is not served yet.
@@ -85,6 +88,7 @@ impl LocalBondHello {
         let hello = Hello {
             sets: group.formats.as_ref().map(|formats| formats.declared.own.sets_digest()),
             formats: group.formats.as_ref().map(|formats| formats.claim()),
+            clock_ms: Some(group.shared.clock_ms()),
             session: me.session,
             observer: me.observer,
             agreement,
@@ -94,21 +98,30 @@ impl LocalBondHello {
             testimony: group.witness.as_ref().map(|witness| witness.testify(&link.peer())),
         };
         let traffic = group.traffic.clone();
-        Self { hello, number, log_slot, version: me.version, traffic }
+        Self {
+            hello,
+            number,
+            log_slot,
+            version: me.version,
+            traffic,
+            peer: group.shared.peer(link.peer()),
+        }
     }
 
     /// Builds the bond from the `Hello` of both sides.
     fn into_bond(
         self,
-        link: &Link,
+        BondHandshake { link, started, .. }: &BondHandshake,
         theirs: Hello,
         opener: PeerId,
         id: UniqueId,
     ) -> EstablishedBond {
+        self.peer.record_clock(theirs.clock_ms, *started);
         let (queue, frames) = mpsc::channel(QUEUE);
         let state = Arc::new(BondState {
             id,
             link: link.clone(),
+            shared: self.peer,
             traffic: self.traffic,
             opener,
             _number: self.number,
@@ -195,7 +208,14 @@ pub(super) async fn accept(
 impl BondHandshake {
     fn new(link: Link, send: SendStream, recv: RecvStream, step: Duration) -> Self {
         let reader = MessageReader::new(recv, MESSAGE_LIMIT);
-        Self { link, reader, writer: MessageWriter::new(send), step, has_refused_outsider: false }
+        Self {
+            link,
+            reader,
+            writer: MessageWriter::new(send),
+            step,
+            started: Instant::now(),
+            has_refused_outsider: false,
+        }
     }
 
     async fn open(&mut self, group: &Arc<BondGroup>) -> Result<EstablishedBond, CloseReason> {
@@ -237,7 +257,7 @@ impl BondHandshake {
             return Err(CloseReason::ProtocolViolation);
         }
         let id = proofs.bond_id(ours.hello.number, greeting.hello.number);
-        let established = ours.into_bond(&self.link, greeting.hello, group.local, id);
+        let established = ours.into_bond(self, greeting.hello, group.local, id);
         group.join(&established.bond, established.version).await?;
         Ok(established)
     }
@@ -265,7 +285,7 @@ impl BondHandshake {
         let theirs: Hello = read(&self.next(self.step + TICKET_CHECK_TIMEOUT).await?)?;
         self.compare(group, HandshakeSide::Accepter, &ours.hello, &theirs).await?;
         let id = proofs.bond_id(theirs.number, ours.hello.number);
-        let established = ours.into_bond(&self.link, theirs, peer, id);
+        let established = ours.into_bond(self, theirs, peer, id);
         // Queued before the bond is published, so that it is the first message.
         let sent = established.bond.state().send(&BondMessage::Welcome);
         sent.map_err(|_| CloseReason::UnexpectedClose)?;

@@ -55,6 +55,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             .sample(encoded(&HeartbeatRequest { list: 7, heartbeats }));
     let responses =
         Decoder::new("groups/heartbeat-answers", |bytes| read::<HeartbeatResponse>(bytes).is_ok())
-            .sample(encoded(&HeartbeatResponse { count: 3, refused: [1, u64::MAX].into() }));
+            .sample(encoded(&HeartbeatResponse {
+                count: 3,
+                clock_ms: Some(u64::MAX),
+                refused: [1, u64::MAX].into(),
+            }));
     vec![claims, hellos, greetings, types, messages, headers, requests, responses]
 }

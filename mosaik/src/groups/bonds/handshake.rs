@@ -218,6 +218,9 @@ pub(super) struct Hello {
     /// The `sets_digest` of its own format; `None` from an earlier release.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) sets: Option<UniqueId>,
+    /// The sender's clock, in milliseconds since 1970; `None` from an earlier release.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) clock_ms: Option<u64>,
 }
 
 /// The response to a claim.

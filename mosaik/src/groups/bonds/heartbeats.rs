@@ -15,7 +15,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{protocol::encode, raft_handler::RaftHandler, registry::BondRegistryState};
+use super::{
+    peer::SharedPeerState, protocol::encode, raft_handler::RaftHandler, registry::BondRegistryState,
+};
 use crate::{
     groups::{
         member::MemberId,
@@ -47,11 +49,15 @@ pub(super) struct HeartbeatResponse {
     pub(super) count: usize,
     /// The bonds whose members do not follow the sender in that term.
     pub(super) refused: BTreeSet<u64>,
+    /// The sender's clock, in milliseconds since 1970; `None` from an earlier release.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) clock_ms: Option<u64>,
 }
 
 /// The list of heartbeats for one peer.
 struct HeartbeatRound {
     link: Link,
+    peer: Arc<SharedPeerState>,
     heartbeats: Vec<(u64, Heartbeat)>,
     /// For each heartbeat, the leader and its follower.
     members: Vec<(Arc<dyn RaftHandler>, MemberId)>,
@@ -138,6 +144,7 @@ fn collect(
             let Some(state) = group.state_of(&member) else { return };
             let round = rounds.entry(state.peer()).or_insert_with(|| HeartbeatRound {
                 link: state.link.clone(),
+                peer: state.shared.clone(),
                 heartbeats: Vec::new(),
                 members: Vec::new(),
                 list: shared.next_number(),
@@ -168,6 +175,7 @@ impl HeartbeatRound {
         if response.count != self.heartbeats.len() {
             response = self.exchange(true).await?;
         }
+        self.peer.record_clock(response.clock_ms, sent);
         let mut refused = self.refused.lock();
         let is_news = refused.as_ref() != Some(&response.refused);
         let record_response = |accepted: Option<&LeaseStamp>| {
@@ -244,7 +252,7 @@ fn accept(
         && quiet.holds(shared)
     {
         list.stamp.advance(Instant::now());
-        return HeartbeatResponse { count: *count, refused };
+        return HeartbeatResponse { count: *count, refused, clock_ms: Some(shared.clock_ms()) };
     }
     for (bond, heartbeat) in request.heartbeats {
         match numbers.get_mut(&(peer, bond)) {
@@ -276,5 +284,5 @@ fn accept(
         // It may have taken groups from another list.
         shared.count_change();
     }
-    HeartbeatResponse { count, refused }
+    HeartbeatResponse { count, refused, clock_ms: Some(shared.clock_ms()) }
 }

@@ -17,6 +17,7 @@ mod handle;
 mod handshake;
 mod heartbeats;
 mod node;
+mod peer;
 mod protocol;
 mod public;
 mod raft_handler;

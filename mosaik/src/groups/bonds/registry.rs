@@ -17,13 +17,14 @@ use super::{
     group::{BondGroup, GroupSpec},
     handle::GroupBonds,
     heartbeats::{self, ReceivedList},
+    peer::SharedPeerState,
     raft_handler::RaftHandler,
     requests,
 };
 use crate::{
     groups::raft::Heartbeat,
     id::{GroupId, PeerId},
-    system::{random::Random, tasks::Tasks},
+    system::{clock::Clock, random::Random, tasks::Tasks},
     transport::{StreamKind, Transport},
     util::sync::Mutex,
 };
@@ -39,6 +40,7 @@ pub(crate) struct BondRegistryParts {
     /// Cancelled before the connections are closed.
     pub(crate) tasks: Tasks,
     pub(crate) random: Random,
+    pub(crate) clock: Clock,
     /// The timeout for one step of the handshake.
     pub(crate) handshake_timeout: Duration,
 }
@@ -53,6 +55,8 @@ pub(super) struct BondRegistryState {
     pub(super) tasks: Tasks,
     pub(super) random: Random,
     pub(super) handshake_timeout: Duration,
+    clock: Clock,
+    peers: Mutex<BTreeMap<PeerId, Weak<SharedPeerState>>>,
     groups: Mutex<BTreeMap<GroupId, Weak<BondGroup>>>,
     /// The bonds by their peers and numbers.
     pub(super) numbers: Mutex<BTreeMap<(PeerId, u64), NumberedBond>>,
@@ -80,12 +84,14 @@ pub(crate) struct AlreadyJoined;
 impl BondRegistry {
     /// Registers the handlers for incoming handshakes, heartbeats and requests.
     pub(crate) fn start(parts: BondRegistryParts) -> Self {
-        let BondRegistryParts { transport, tasks, random, handshake_timeout } = parts;
+        let BondRegistryParts { transport, tasks, random, clock, handshake_timeout } = parts;
         let shared = Arc::new(BondRegistryState {
             transport: transport.clone(),
             tasks,
             random,
             handshake_timeout,
+            clock,
+            peers: Mutex::default(),
             groups: Mutex::default(),
             numbers: Mutex::default(),
             next_number: AtomicU64::new(1),
@@ -129,6 +135,21 @@ impl BondRegistry {
 impl BondRegistryState {
     pub(super) fn group(&self, id: &GroupId) -> Option<Arc<BondGroup>> {
         self.groups.lock().get(id)?.upgrade()
+    }
+
+    /// Returns this node's clock, in milliseconds since 1970.
+    pub(super) fn clock_ms(&self) -> u64 {
+        u64::try_from(self.clock.now().timestamp_millis()).unwrap_or(0)
+    }
+
+    pub(super) fn peer(&self, peer: PeerId) -> Arc<SharedPeerState> {
+        let mut peers = self.peers.lock();
+        peers.get(&peer).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let state = Arc::new(SharedPeerState::new());
+            peers.retain(|_, state| state.strong_count() > 0);
+            peers.insert(peer, Arc::downgrade(&state));
+            state
+        })
     }
 
     /// Unregisters a group that the node leaves.

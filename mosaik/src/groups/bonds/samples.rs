@@ -8,6 +8,7 @@ pub(super) fn hello() -> Hello {
         testimony: Some(Default::default()),
         formats: None,
         sets: None,
+        clock_ms: None,
         session: u64::MAX,
         observer: true,
         agreement: agreement(),

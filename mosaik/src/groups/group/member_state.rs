@@ -36,6 +36,7 @@ use crate::{
         replay::ReportId,
         results::MemberResults,
         state::{ReplicaFactory, SessionId, StateOrigin},
+        time::GroupClock,
         when::When,
     },
     id::PeerId,
@@ -122,6 +123,7 @@ pub(crate) struct MemberState {
     logged: watch::Sender<LogEndTracker>,
     events: EventSender<GroupEvent>,
     counts: MemberCounters,
+    clock: GroupClock,
     /// The source of metrics about the replicated state.
     content: OnceLock<Arc<dyn Metered>>,
     /// The entries, if the group is a collection.
@@ -171,6 +173,7 @@ impl MemberState {
             logged: watch::Sender::default(),
             events: EventSender::new(EVENTS),
             counts: MemberCounters::default(),
+            clock: GroupClock::default(),
             content: OnceLock::new(),
             collection: OnceLock::new(),
             outboxes: Mutex::default(),
@@ -260,9 +263,13 @@ impl MemberState {
         self.handlers.lock().push(handler);
     }
 
-    /// Returns this node's time in microseconds since 1970.
+    pub(crate) fn clock(&self) -> &GroupClock {
+        &self.clock
+    }
+
+    /// Returns the group's time in microseconds since 1970.
     pub(crate) fn now_us(&self) -> u64 {
-        u64::try_from(self.discovery.date().timestamp_micros()).unwrap_or(0)
+        self.clock.now_us(self)
     }
 
     pub(crate) fn session(&self) -> SessionId {

@@ -169,8 +169,8 @@ impl ApplyContext {
         self.log.term()
     }
 
-    /// The leader's time when it logged the command, in whole microseconds. It never goes back,
-    /// whatever the leaders' clocks do; it may stand still.
+    /// The [group's time](crate::guide::groups#the-groups-time) when the command was logged, in whole
+    /// microseconds. It never goes back.
     pub const fn timestamp(&self) -> DateTime<Utc> {
         self.time
     }

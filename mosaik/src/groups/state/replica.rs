@@ -394,7 +394,6 @@ impl Replica {
     }
 
     /// The latest time that a leader gave, in microseconds since 1970.
-    #[cfg(test)]
     pub(crate) fn time_us(&self) -> u64 {
         self.status.time_us
     }

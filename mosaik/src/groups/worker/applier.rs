@@ -89,6 +89,7 @@ impl ReplicaApplier {
         tracker: Option<ResultsTracker>,
     ) -> Self {
         let session = core.session();
+        core.clock().reset();
         replica.report_to(session);
         replica.trace_as(*core.tasks().ids());
         Self {
@@ -139,6 +140,8 @@ impl ReplicaApplier {
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn publish_state(&mut self) {
         self.replica.publish();
+        let is_serving = self.core.leader_status().borrow().is_serving;
+        self.core.clock().on_applied(self.replica.time_us(), is_serving && self.is_revealed);
         self.core.counts().set_sessions(self.replica.session_count());
         if let Some(keys) = self.replica.key_count() {
             self.core.formats().set_has_services();

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 
 use super::{
     ReplicaFactory, WorkerTaskReport,
-    messages::{WorkerNotice, encode, now_us},
+    messages::{WorkerNotice, encode},
 };
 use crate::{
     discovery::Discovery,
@@ -19,7 +19,7 @@ use crate::{
         raft::RaftNode,
         state::{Control, LogPayload},
     },
-    system::{clock::Clock, random::Random},
+    system::random::Random,
 };
 
 /// The dependencies of a worker, which stay the same while it runs. Every function of a part that
@@ -29,7 +29,6 @@ pub(super) struct WorkerContext {
     pub(super) replica_factory: ReplicaFactory,
     pub(super) bonds: GroupBonds,
     pub(super) discovery: Discovery,
-    pub(super) clock: Clock,
     pub(super) random: Random,
     /// Carries the results of spawned tasks to the worker.
     pub(super) reports: mpsc::Sender<WorkerTaskReport>,
@@ -77,6 +76,6 @@ impl WorkerContext {
 
     /// Proposes a control entry if this node leads. The caller retries if it is not applied.
     pub(super) async fn propose(&self, node: &RaftNode, control: &Control) {
-        drop(Box::pin(node.propose(LogPayload::control(now_us(&self.clock), control))).await);
+        drop(Box::pin(node.propose(LogPayload::control(self.core.now_us(), control))).await);
     }
 }

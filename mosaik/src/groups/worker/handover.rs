@@ -11,7 +11,7 @@ use super::{
     applier::ReplicaApplier,
     context::WorkerContext,
     incarnation::ActiveIncarnation,
-    messages::{MemberRequest, decode, encode, now_us},
+    messages::{MemberRequest, decode, encode},
     peers::KnownPeers,
 };
 use crate::{
@@ -221,7 +221,7 @@ pub(super) async fn initial_snapshot(
 ) -> Option<InitialSnapshot> {
     let retained = handover.retained.as_ref()?;
     let (state, parent) = (retained.state(&cx.core).await?, retained.log.incarnation);
-    let (now_us, index) = (now_us(&cx.clock), state.applied().index());
+    let (now_us, index) = (cx.core.now_us(), state.applied().index());
     let end = Cursor(retained.log.term, index);
     let encode =
         move || state.encode_reformed(parent, now_us).map(|it| InitialSnapshot::new(me, it, end));

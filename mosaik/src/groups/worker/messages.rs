@@ -19,7 +19,6 @@ use crate::{
     },
     id::PeerId,
     schema,
-    system::clock::Clock,
     transport::decode_message,
 };
 
@@ -89,11 +88,6 @@ pub(super) enum MemberRequest {
     Replay(ReplayBatch),
     /// Like `Replay`, for a group that has switched to the format of this generation.
     ReplayIn(ReplayBatch, u8),
-}
-
-/// Returns the time for a log entry, in microseconds since 1970.
-pub(super) fn now_us(clock: &Clock) -> u64 {
-    u64::try_from(clock.now().timestamp_micros()).unwrap_or(0)
 }
 
 /// Encodes a message; this cannot fail for the worker's types.

@@ -8,15 +8,12 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use super::{context::WorkerContext, messages::now_us};
-use crate::{
-    groups::{
-        machine::FrozenMachine,
-        raft::RaftNode,
-        state::{Control, LogPayload, StartState},
-    },
-    id::GroupId,
-    system::{clock::Clock, tasks::Tasks},
+use super::context::WorkerContext;
+use crate::groups::{
+    MemberState,
+    machine::FrozenMachine,
+    raft::RaftNode,
+    state::{Control, LogPayload, StartState},
 };
 
 /// The initial state that this member logs if it opens the group.
@@ -40,13 +37,11 @@ impl LocalInitialState {
         };
         // One attempt at a time: interleaved parts would not assemble into a state.
         let Ok(permit) = self.attempt.clone().try_acquire_owned() else { return };
-        let group = *cx.config().group_id();
-        let (clock, tasks) = (cx.clock.clone(), cx.core.tasks().clone());
         let opening =
-            GroupOpener { group, version: cx.base_format().version(), node, clock, tasks };
+            GroupOpener { core: cx.core.clone(), version: cx.base_format().version(), node };
         cx.core.tasks().spawn("groups.opening", async move {
             if opening.log_initial_state(start).await.is_some() {
-                let open = LogPayload::control(now_us(&opening.clock), &Control::Open);
+                let open = LogPayload::control(opening.core.now_us(), &Control::Open);
                 drop(opening.node.propose(open).await);
             }
             drop(permit);
@@ -55,35 +50,35 @@ impl LocalInitialState {
 }
 
 struct GroupOpener {
-    group: GroupId,
+    core: Arc<MemberState>,
     version: u32,
     node: RaftNode,
-    clock: Clock,
-    tasks: Tasks,
 }
 
 impl GroupOpener {
     /// Logs the initial state and waits for its commit; returns `None` if that fails. A state that
     /// is unencodable or too large is skipped with a warning.
     async fn log_initial_state(&self, start: Arc<dyn FrozenMachine>) -> Option<()> {
-        let encoded = self.tasks.blocking("groups.start", move || StartState::of(&*start)).await?;
+        let group = self.core.config().id.fmt_short();
+        let encoded =
+            self.core.tasks().blocking("groups.start", move || StartState::of(&*start)).await?;
         let mut start = match encoded {
             Ok(start) => start,
             Err(error) => {
-                tracing::warn!(group = %self.group.fmt_short(), %error, "the initial state cannot be \
+                tracing::warn!(%group, %error, "the initial state cannot be \
                     encoded: a member with a different initial state keeps it");
                 return Some(());
             }
         };
         start.version = self.version;
         let mut last = None;
-        for part in start.items(now_us(&self.clock)) {
+        for part in start.items(self.core.now_us()) {
             let mut proposal = self.node.propose(part).await.ok()?;
             proposal.appended().await.ok()?;
             last = Some(proposal);
         }
         let Some(last) = last else {
-            tracing::warn!(group = %self.group.fmt_short(), "the initial state is larger than 4 GiB: a \
+            tracing::warn!(%group, "the initial state is larger than 4 GiB: a \
                 member with a different initial state keeps it");
             return Some(());
         };

@@ -17,18 +17,15 @@ use futures::{
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::messages::{MemberRequest, decode, encode, now_us};
-use crate::{
-    groups::{
-        FailureCause, Storage,
-        bonds::BondHandle,
-        clients::relay_responses,
-        group::MemberState,
-        index::{Index, Term},
-        raft::{RaftNode, Role, transmission_limit},
-        state::{Control, LogPayload},
-    },
-    system::clock::Clock,
+use super::messages::{MemberRequest, decode, encode};
+use crate::groups::{
+    FailureCause, Storage,
+    bonds::BondHandle,
+    clients::relay_responses,
+    group::MemberState,
+    index::{Index, Term},
+    raft::{RaftNode, Role, transmission_limit},
+    state::{Control, LogPayload},
 };
 
 /// The most uncommitted log entries with the leader's own calls; further calls wait in the queue.
@@ -68,7 +65,6 @@ impl PartialEq for LeaderRoute {
 
 pub(super) struct Proposer {
     pub(super) core: Arc<MemberState>,
-    pub(super) clock: Clock,
 }
 
 impl Proposer {
@@ -144,7 +140,7 @@ impl Proposer {
             let is_accepted = match bond {
                 None => {
                     let open = Control::OpenSession { session, peer: self.core.local() };
-                    node.propose(LogPayload::control(now_us(&self.clock), &open)).await.is_ok()
+                    node.propose(LogPayload::control(self.core.now_us(), &open)).await.is_ok()
                 }
                 Some(bond) => {
                     let request =
@@ -177,7 +173,7 @@ impl Proposer {
                 if batch.run.has_keys() {
                     self.core.formats().use_services().ok()?;
                 }
-                let payload = super::accept_run(&self.core, now_us(&self.clock), &batch.run);
+                let payload = super::accept_run(&self.core, self.core.now_us(), &batch.run);
                 let mut proposal = node.propose(payload).await.ok()?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await.ok()?.index();

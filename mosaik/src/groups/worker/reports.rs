@@ -32,8 +32,7 @@ pub(super) fn emit(core: &MemberState, history: &CallHistory) {
 
 fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {
     // An idle group never drops its reports, since its time stands still.
-    let now_us = u64::try_from(core.discovery().date().timestamp_micros()).unwrap_or(0);
-    let oldest_us = now_us.saturating_sub(REPORT_LIFE_US);
+    let oldest_us = core.now_us().saturating_sub(REPORT_LIFE_US);
     let mut reported = core.reported.lock();
     reported.retain(|id| id.time_us >= oldest_us);
     let mut sum = ReplayReport::default();

@@ -9,20 +9,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use super::{
     WorkerTaskReport,
     applier::{ReplicaApplier, SessionOwners},
-    messages::{MemberRequest, decode, encode, now_us},
+    messages::{MemberRequest, decode, encode},
     proposer::MAX_CALLS,
 };
-use crate::{
-    groups::{
-        bonds::RequestHandler,
-        config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
-        group::MemberState,
-        member::{IncarnationId, MemberId},
-        raft::RaftNode,
-        replay::ReplayBatch,
-        state::{CallKey, CallReader, Control, EncodedRun, LogPayload, trace_bytes},
-    },
-    system::clock::Clock,
+use crate::groups::{
+    bonds::RequestHandler,
+    config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
+    group::MemberState,
+    member::{IncarnationId, MemberId},
+    raft::RaftNode,
+    replay::ReplayBatch,
+    state::{CallKey, CallReader, Control, EncodedRun, LogPayload, trace_bytes},
 };
 
 /// The most uncommitted log entries with calls of other members, and the same for clients; further
@@ -49,7 +46,6 @@ impl UncommittedLimit {
 
 struct MemberService {
     core: Arc<MemberState>,
-    clock: Clock,
     sessions: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
     uncommitted: UncommittedLimit,
@@ -59,13 +55,12 @@ struct MemberService {
 
 pub(super) fn handler(
     core: Arc<MemberState>,
-    clock: Clock,
     sessions: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
 ) -> RequestHandler {
     let uncommitted = UncommittedLimit::new();
     let replaying = Arc::new(Semaphore::new(1));
-    let service = Arc::new(MemberService { core, clock, sessions, worker, uncommitted, replaying });
+    let service = Arc::new(MemberService { core, sessions, worker, uncommitted, replaying });
     Box::new(move |from, request| service.clone().respond(from, request).boxed())
 }
 
@@ -74,7 +69,7 @@ impl MemberService {
     async fn respond(self: Arc<Self>, from: MemberId, request: Bytes) -> Option<Bytes> {
         let (incarnation, request): (IncarnationId, MemberRequest) = decode(&request)?;
         let node = self.core.node().filter(|node| node.incarnation() == incarnation)?;
-        let now_us = now_us(&self.clock);
+        let now_us = self.core.now_us();
         let (session, payload) = match request {
             MemberRequest::Leave => {
                 self.worker.send(WorkerTaskReport::Leaving(from)).await.ok()?;
@@ -144,7 +139,7 @@ impl MemberService {
             return None;
         }
         let payload =
-            LogPayload::replay(now_us(&self.clock), &batch, node.last().index(), generation)?;
+            LogPayload::replay(self.core.now_us(), &batch, node.last().index(), generation)?;
         let is_included = |batch: ReplayBatch| {
             node.inspect(move |applier: &ReplicaApplier| applier.replica().includes(&batch))
         };

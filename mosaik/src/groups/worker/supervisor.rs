@@ -79,7 +79,7 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
             earlier.cancelled().await;
             announce(&core);
         }
-        let proposer = Proposer { core: core.clone(), clock: parts.clock.clone() };
+        let proposer = Proposer { core: core.clone() };
         core.tasks().spawn("groups.proposer", proposer.run());
         serve(parts).await
     };
@@ -202,19 +202,14 @@ async fn new_formation(parts: &WorkerParts, persistence: &Persistence) -> Format
 }
 
 async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, GroupWorkerInputs) {
-    let WorkerParts { core, discovery, clock, store, .. } = parts;
+    let WorkerParts { core, discovery, store, .. } = parts;
     let persistence = Persistence::new(store.clone(), core.config().group_id());
     let formation = new_formation(parts, &persistence).await;
     let status = messages::encode_status(core, formation.status());
     let (reports, received_reports) = mpsc::channel(MAX_REPORTS);
     let raft = LocalRaft::default();
     let (bonds, events) = loop {
-        let handler = service::handler(
-            core.clone(),
-            clock.clone(),
-            raft.subscribe_sessions(),
-            reports.clone(),
-        );
+        let handler = service::handler(core.clone(), raft.subscribe_sessions(), reports.clone());
         let mut spec =
             spec::bonds(core, discovery, formation.me().session(), status.clone(), handler);
         if let Some(store) = store.clone() {
@@ -233,7 +228,6 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
         replica_factory: parts.replica_factory.clone(),
         bonds,
         discovery: discovery.clone(),
-        clock: clock.clone(),
         random: parts.random.clone(),
         reports,
     };

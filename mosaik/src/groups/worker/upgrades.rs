@@ -8,8 +8,7 @@ use tokio::{
 };
 
 use super::{
-    context::WorkerContext, incarnation::ActiveIncarnation, messages::now_us, peers::KnownPeers,
-    ticks::OPENING,
+    context::WorkerContext, incarnation::ActiveIncarnation, peers::KnownPeers, ticks::OPENING,
 };
 use crate::{
     groups::{
@@ -178,7 +177,7 @@ impl Upgrades {
         if view.writers.iter().any(|(_, claim)| claim.is_none()) {
             cx.propose(active.node(), &Control::Migrate { version: own.version() }).await;
         } else {
-            drop(Box::pin(active.node().propose(LogPayload::switch(now_us(&cx.clock), own))).await);
+            drop(Box::pin(active.node().propose(LogPayload::switch(cx.core.now_us(), own))).await);
         }
         UpgradeStep::Wait(self.retry_at)
     }

@@ -4,6 +4,7 @@ mod machine;
 mod peers;
 mod results;
 mod settings;
+mod time;
 mod types;
 
 use std::{collections::BTreeSet, fmt::Display, process::ExitCode};

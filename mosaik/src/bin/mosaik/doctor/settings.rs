@@ -38,13 +38,19 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let tolerated =
         least.map(|count| format!("failures that each online group tolerates: at least {count}"));
     let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
-    all.chain(checks.risks()).collect()
+    all.chain(super::time::check(observer, survey)).chain(checks.risks()).collect()
 }
 
 /// Returns the findings about groups and readiness alone.
 pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
-    checks.groups().into_iter().chain(checks.upgrades()).chain(checks.risks()).collect()
+    checks
+        .groups()
+        .into_iter()
+        .chain(checks.upgrades())
+        .chain(super::time::check(observer, survey))
+        .chain(checks.risks())
+        .collect()
 }
 
 /// The peers that have each value of one setting.

@@ -74,6 +74,7 @@ impl Node {
     fn on(transport: Transport, tasks: Tasks, random: Random) -> Self {
         transport.set_admission(Arc::new(Open));
         let bonds = BondRegistry::start(BondRegistryParts {
+            clock: crate::system::clock::Clock::system(),
             transport: transport.clone(),
             tasks: tasks.child(),
             random,

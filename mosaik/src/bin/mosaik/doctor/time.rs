@@ -1,0 +1,34 @@
+//! Lists the wrong clocks that the leaders of groups report.
+
+use std::collections::BTreeMap;
+
+use mosaik::inspect::Survey;
+
+use super::Finding;
+use crate::observer::Observer;
+
+const CHECK: &str = "time";
+
+pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    let (mut findings, mut skewed) = (Vec::new(), BTreeMap::new());
+    for member in survey.reports().flat_map(|(_, report)| &report.members) {
+        let Some(time) = &member.time else { continue };
+        skewed.extend(time.skewed.clone());
+        if let Some(seconds) = time.ahead {
+            let name = member.declaration.name();
+            findings.push(Finding::warning(
+                CHECK,
+                format_args!("the time of {name} is {seconds} s ahead of its members' clocks"),
+                "correct the clocks if they are behind. Otherwise its timestamps stay ahead; leases \
+                and periods go on",
+            ));
+        }
+    }
+    for (peer, seconds) in skewed {
+        let side = if seconds > 0 { "ahead of" } else { "behind" };
+        let (peer, seconds) = (observer.title(&peer), seconds.unsigned_abs());
+        let text = format!("the clock of {peer} is {seconds} s {side} the other members");
+        findings.push(Finding::warning(CHECK, text, "correct it; its groups ignore it meanwhile"));
+    }
+    findings
+}

@@ -1,0 +1,126 @@
+//! The group's time, which the leader gives to each log entry.
+//!
+//! It runs by the leader's monotonic clock, from where the previous leader left it, and only a majority
+//! of the members' wall clocks corrects it. So leases, keys and retention measure elapsed time, whatever
+//! one clock shows. Replicas see nothing but the logged times.
+
+mod estimate;
+mod reading;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use self::estimate::{MAX_SLEWED, MAX_STANDSTILL, MemberClock, MemberClocks, TimeEstimate};
+pub(crate) use self::reading::ClockReading;
+use super::{MemberState, raft::Role};
+use crate::{id::PeerId, util::sync::Mutex};
+
+/// The shortest time between two log lines about a group's clocks.
+const WARNING_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The clocks of a group that are wrong, as its leader sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TimeReport {
+    /// The seconds by which a member's clock is ahead of the majority's, or behind if negative, where
+    /// that is more than 5.
+    pub skewed: BTreeMap<PeerId, i64>,
+    /// The seconds by which the group's time is ahead of the majority's clocks, if it will stay so.
+    pub ahead: Option<u64>,
+}
+
+impl TimeReport {
+    fn new(clocks: &MemberClocks, time: Duration) -> Option<Self> {
+        let agreed = clocks.nearest(time);
+        let skew = |clock: &MemberClock| {
+            let seconds = (clock.time.as_secs_f64() - agreed.as_secs_f64()).round() as i64;
+            (clock.time.abs_diff(agreed) > MAX_STANDSTILL).then_some((clock.peer, seconds))
+        };
+        let ahead = (time > agreed + MAX_SLEWED).then(|| (time - agreed).as_secs());
+        let report = Self { skewed: clocks.known.iter().filter_map(skew).collect(), ahead };
+        (report != Self::default()).then_some(report)
+    }
+
+    /// Returns the largest of the differences, in seconds.
+    pub(super) fn largest(&self) -> u64 {
+        self.skewed.values().map(|it| it.unsigned_abs()).chain(self.ahead).max().unwrap_or(0)
+    }
+
+    fn log(&self, core: &MemberState) {
+        let (group, name) = (core.config().id.fmt_short(), &core.config().title.name);
+        for (peer, seconds) in &self.skewed {
+            tracing::warn!(%group, peer = %peer.fmt_short(), seconds, "{name} ignores a member's clock, which differs from the others; correct it");
+        }
+        if let Some(seconds) = self.ahead {
+            tracing::warn!(%group, seconds, "{name} has a time that is ahead of its members' clocks");
+        }
+    }
+}
+
+/// One member's knowledge of the group's time.
+#[derive(Debug, Default)]
+pub(crate) struct GroupClock {
+    estimate: Mutex<TimeEstimate>,
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl GroupClock {
+    /// Forgets the time of the previous replica, which may be of another incarnation.
+    pub(super) fn reset(&self) {
+        *self.estimate.lock() = TimeEstimate::default();
+    }
+
+    pub(super) fn on_applied(&self, time_us: u64, is_recent: bool) {
+        self.estimate.lock().on_applied(Duration::from_micros(time_us), is_recent, Instant::now());
+    }
+
+    pub(super) fn now_us(&self, core: &MemberState) -> u64 {
+        let (time, report) = self.read(core);
+        if let Some(report) = report {
+            let mut warned_at = self.warned_at.lock();
+            if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                *warned_at = Some(Instant::now());
+                report.log(core);
+            }
+        }
+        u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+    }
+
+    /// Returns `None` if all is well, or this member does not lead.
+    pub(super) fn report(&self, core: &MemberState) -> Option<TimeReport> {
+        self.read(core).1
+    }
+
+    fn read(&self, core: &MemberState) -> (Duration, Option<TimeReport>) {
+        let bonds = core.bonds().borrow().clone();
+        let bonds = || bonds.iter().map(|it| &it.bond).filter(|it| !it.is_observer());
+        let (leads, unknown) = core.node().map_or((false, 0), |node| {
+            let view = node.current_view();
+            let others = view.members.voters.iter().filter(|it| !it.is_of(&core.local()));
+            let unbonded = others.filter(|voter| !bonds().any(|it| voter.is_of(&it.peer())));
+            (view.role == Role::Leader, unbonded.count())
+        });
+        let mut estimate = self.estimate.lock();
+        // In this order, a pause between the two cannot set the time back.
+        let (now, own) = (Instant::now(), core.discovery().date().timestamp_micros());
+        let own = Duration::from_micros(u64::try_from(own).unwrap_or(0));
+        // A member of an earlier release gives no readings, and counts as agreeing with this one.
+        let readings = bonds().map(|it| (it.peer(), it.clock())).chain([(core.local(), None)]);
+        let known = readings.map(|(peer, reading)| MemberClock {
+            peer,
+            time: reading.map_or(own, |it| it.nearest(own, now)),
+            is_steady: reading.is_none_or(|it| it.is_steady(now)),
+        });
+        let clocks = MemberClocks::new(known.collect(), unknown);
+        // Only a leader's readings are renewed, by its heartbeats.
+        if !leads {
+            return (estimate.read(&clocks, now), None);
+        }
+        let time = estimate.advance(&clocks, now);
+        (time, TimeReport::new(&clocks, time))
+    }
+}

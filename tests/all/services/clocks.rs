@@ -1,0 +1,115 @@
+//! Wrong clocks.
+
+use mosaik::{
+    Network,
+    collections::Locks,
+    groups::{ApplyContext, Outbox, TimeReport},
+    testing::Faults,
+};
+use mosaik_tests::secs;
+use tokio::time::Instant;
+
+use super::{found, key, open, pass, position, within};
+
+const YEAR: i64 = 365 * 86_400;
+
+#[mosaik::group_state("tests.clocks", quorum = 3)]
+#[derive(Clone, Default)]
+struct Till {
+    ticks: u64,
+    #[outbox(keep = "7d")]
+    paid: Outbox<u8>,
+}
+
+#[mosaik::group_state]
+impl Till {
+    pub fn pay(&mut self) {
+        self.paid.push(1);
+    }
+
+    pub fn now_ms(&mut self, ctx: &ApplyContext) -> i64 {
+        ctx.timestamp().timestamp_millis()
+    }
+
+    #[timer(every = "10s")]
+    fn tick(&mut self) {
+        self.ticks += 1;
+    }
+}
+
+async fn tills(nodes: &[Network]) -> Vec<TillHandle> {
+    found(nodes, |node| Till::join(node, key())).await
+}
+
+fn set_clock(nodes: &[Network], node: usize, seconds: i64) {
+    match seconds {
+        0.. => nodes.set_clock_ahead(node, secs(seconds.unsigned_abs())),
+        _ => nodes.set_clock_behind(node, secs(seconds.unsigned_abs())),
+    }
+}
+
+async fn report(nodes: &[Network], till: &TillHandle) -> Option<TimeReport> {
+    let other = &nodes[(position(nodes, till.leader()) + 1) % 3];
+    other.inspector().status(till.leader().unwrap()).await.unwrap().members.remove(0).time
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn wrong_clock_of_the_leader_is_ignored_and_reported(nodes: [Network; 3]) {
+    let tills = tills(&nodes).await;
+    let leader = position(&nodes, tills[0].leader());
+    let till = &tills[leader];
+    till.once("payment").pay().await.unwrap();
+    let (first, started) = (till.now_ms().await.unwrap(), Instant::now());
+    for seconds in [YEAR, 15, -15, -YEAR] {
+        set_clock(&nodes, leader, seconds);
+        pass(20).await;
+        let gained = till.now_ms().await.unwrap() - first - started.elapsed().as_millis() as i64;
+        assert!(gained.abs() < 120, "{gained} ms with a clock at {seconds} s");
+        assert_eq!(till.read(|it| it.paid.len()), 1);
+        till.once("payment").pay().await.unwrap();
+        let skewed = report(&nodes, till).await.unwrap().skewed;
+        assert_eq!(skewed, [(nodes[leader].local().id(), seconds)].into());
+    }
+    set_clock(&nodes, leader, 0);
+    assert_eq!((report(&nodes, till).await, till.read(|it| it.paid.len())), (None, 1));
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn time_that_is_ahead_runs_on_and_is_reported(mut nodes: [Network; 3]) {
+    let before = tills(&nodes).await;
+    (0..3).for_each(|node| set_clock(&nodes, node, YEAR));
+    pass(10).await;
+    let ahead = before[0].now_ms().await.unwrap();
+    (0..3).for_each(|node| set_clock(&nodes, node, 0));
+    (0..3).for_each(|node| nodes.crash(node));
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let tills = tills(&nodes).await;
+    assert!(tills[0].now_ms().await.unwrap() >= ahead);
+    let ticks = tills[0].read(|it| it.ticks);
+    pass(100).await;
+    assert_eq!(tills[0].read(|it| it.ticks), ticks + 10);
+    let report = report(&nodes, &tills[0]).await.unwrap();
+    assert!(report.skewed.is_empty() && report.ahead > Some(YEAR as u64 - 60), "{report:?}");
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn lock_stays_with_its_holder_under_leaders_whose_clocks_differ(nodes: [Network; 4]) {
+    (0..3).for_each(|node| set_clock(&nodes, node, 15 * node as i64));
+    let mut members = open(&nodes, |node| Locks::<u8>::new(node, "clocks"), Locks::when).await;
+    pass(10).await;
+    let client = Locks::<u8>::client(&nodes[3], "clocks");
+    let guard = within(client.lock(1)).await.unwrap();
+    // Each member leaves in order, and returns with a later clock.
+    for node in 0..3 {
+        members.remove(0);
+        pass(3).await;
+        set_clock(&nodes, node, 45);
+        members.push(Locks::new(&nodes[node], "clocks"));
+        pass(5).await;
+        assert!(within(members[0].try_lock(1)).await.unwrap().is_none() && guard.is_held());
+    }
+    nodes.crash(3);
+    assert!(within(members[0].lock(1)).await.unwrap().token() > guard.token());
+}
