@@ -46,6 +46,8 @@ pub(crate) enum Outage {
     Removed,
     /// This member refuses a bond for lack of capacity, or leads and does not add this node.
     NotAdmitted { by: PeerId },
+    /// This member leads a group that is not full, and has not added this node.
+    NotAdded { by: PeerId },
 }
 
 impl Outage {
@@ -95,6 +97,11 @@ impl Outage {
                 "{name}: this node was removed, and none of its {noun} can be reached to join again; \
                  if they are gone for good, restart this node"
             ),
+            Self::NotAdded { by } => format!(
+                "{name}: its leader {} has not added this node yet; check the load and the disks of \
+                 both, and the leader's log",
+                by.fmt_short()
+            ),
             Self::NotAdmitted { by } => format!(
                 "{name} is full: {} has not admitted this node, which waits until another leaves. \
                  The limit is {MAX_MEMBERS} {noun} and {MAX_OBSERVERS} nodes that only read, or \
@@ -112,7 +119,7 @@ impl From<Outage> for GroupEvent {
                 Self::QuorumLost { left, voters, needed }
             }
             Outage::NoVoters | Outage::Removed => Self::NoVoters,
-            Outage::NotAdmitted { by } => Self::NotAdmitted { by },
+            Outage::NotAdmitted { by } | Outage::NotAdded { by } => Self::NotAdmitted { by },
             Outage::TooFewFounders { founders, needed }
             | Outage::FoundersDisagree { founders, needed, .. } => {
                 Self::TooFewFounders { founders, needed }

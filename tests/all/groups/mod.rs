@@ -17,6 +17,7 @@ mod campaign;
 mod catch_up;
 mod commands;
 mod determinism;
+mod elections;
 mod events;
 mod failures;
 mod handles;

@@ -1,18 +1,23 @@
 //! The state that all bonds with one peer share.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 
 use crate::{groups::time::ClockReading, util::sync::Mutex};
 
+/// The most pre-vote requests that await one peer's response; further ones wait. Each begins an election,
+/// and too many of those at once delay the heartbeats of the leaders that they elect.
+const MAX_PRE_VOTES: usize = 16;
+
 pub(super) struct SharedPeerState {
+    pub(super) pre_votes: Arc<Semaphore>,
     pub(super) clock: Mutex<Option<ClockReading>>,
 }
 
 impl SharedPeerState {
     pub(super) fn new() -> Self {
-        Self { clock: Mutex::default() }
+        Self { pre_votes: Arc::new(Semaphore::new(MAX_PRE_VOTES)), clock: Mutex::default() }
     }
 
     /// Records the clock in a message that the peer has sent since `requested`.

@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tokio::sync::Semaphore;
 
 use super::{append, bond::BondState, group::BondGroup, protocol::RequestKind, requests};
 use crate::{
@@ -36,6 +37,10 @@ impl GroupWire {
 impl Wire for GroupWire {
     fn view_changed(&self) {
         self.0.upgrade().inspect(|group| group.shared.count_change());
+    }
+
+    fn pre_vote_permits(&self, to: MemberId) -> Option<Arc<Semaphore>> {
+        Some(self.find(&to).ok()?.shared.pre_votes.clone())
     }
 
     fn request(

@@ -54,6 +54,8 @@ pub(crate) struct Formation {
     pub(super) has_just_started: bool,
     /// The end of the pause after a start that has failed at once.
     pub(super) paused_until: Instant,
+    /// The last founding that this node gave up for lack of time, and the number of those.
+    pub(super) timed_out: Option<(IncarnationId, u32)>,
     pub(super) too_many_reported: bool,
     /// True from this node's removal until it is a member again.
     pub(super) was_removed: bool,
@@ -102,6 +104,7 @@ impl Formation {
             unblocked_since: None,
             has_just_started: false,
             paused_until: now,
+            timed_out: None,
             too_many_reported: false,
             was_removed: false,
             refused_at: None,

@@ -12,6 +12,9 @@ use super::{
 };
 use crate::{groups::member::MemberId, id::PeerId};
 
+/// The number of times that `dissolve_after` doubles while foundings time out.
+const MAX_DOUBLINGS: u32 = 3;
+
 impl Formation {
     pub(super) fn step_member(&mut self, mut state: MemberPhase) -> Phase {
         let Some(view) = self.raft.take() else { return Phase::Member(state) };
@@ -152,8 +155,11 @@ impl Formation {
     /// membership. Dissolves the incarnation if a rival comes first, or if it cannot open.
     fn open_or_dissolve(&mut self, state: &mut MemberPhase, view: &FormationView) {
         let since = state.leading_since.unwrap_or(self.now);
-        let (gathered_at, dissolve_at) =
-            (since + self.config.gather_for, since + self.config.dissolve_after);
+        // Slow disks or busy machines would make each founding time out like the one before.
+        let earlier =
+            self.timed_out.map_or(0, |(last, count)| count - u32::from(last == state.incarnation));
+        let dissolve_at = since + self.config.dissolve_after * (1 << earlier.min(MAX_DOUBLINGS));
+        let gathered_at = since + self.config.gather_for;
         let (membership, is_gathered) = (&view.membership, self.now >= gathered_at);
         let voters = membership.voters();
         let is_uniform = membership.committed && membership.configs.len() == 1;
@@ -174,6 +180,9 @@ impl Formation {
             return self.propose_once(state, FormationProposal::Open);
         }
         let has_dead = voters.iter().any(|voter| self.peers.is_dead(voter));
+        if self.now >= dissolve_at {
+            self.timed_out = Some((state.incarnation, earlier + 1));
+        }
         if has_rival || has_dead || self.now >= dissolve_at {
             self.propose_once(state, FormationProposal::Dissolve);
         } else {

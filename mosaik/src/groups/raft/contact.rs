@@ -58,6 +58,8 @@ struct ContactState {
     stamp: Option<LeaseStamp>,
     /// The leader that holds it; `None` once this member takes part in an election.
     leader: Option<MemberId>,
+    /// The latest term in which this member has accepted a heartbeat.
+    followed_term: u64,
     /// The term that `followers` belongs to.
     term: u64,
     followers: BTreeMap<MemberId, FollowerContact>,
@@ -96,6 +98,7 @@ impl Contact {
             leader_contact: Instant::now(),
             stamp: None,
             leader: None,
+            followed_term: 0,
             term: 0,
             followers: BTreeMap::new(),
         };
@@ -319,6 +322,10 @@ impl RaftNode {
             return follows;
         }
         let mut state = self.contact().lock();
+        // A new leader cannot wait for its first append, which may take longer to sync than a lease.
+        if std::mem::replace(&mut state.followed_term, heartbeat.term) < heartbeat.term {
+            (state.leader, state.stamp) = (Some(from), None);
+        }
         let is_promised = state.leader == Some(from);
         if is_promised {
             state.leader_contact = state.leader_contact.max(now);

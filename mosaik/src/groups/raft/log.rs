@@ -14,7 +14,7 @@ use std::{
 
 use openraft::EntryPayload;
 
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use super::type_config::{Entry, EntryId, Vote, term_of};
 use crate::{
@@ -58,6 +58,8 @@ struct RaftLogState {
     /// The index of the last command up to `purged`.
     purged_commands: Index,
     vote: Option<Vote>,
+    /// See [`RaftLog::has_just_voted`].
+    voted_until: Option<Instant>,
     /// The commit index that openraft has saved. It applies the log up to there when it starts.
     saved_commit: Option<EntryId>,
     bytes: usize,
@@ -105,6 +107,16 @@ impl RaftLog {
         let log = Self { inner, committed, given_up, page_bytes, watched, disk: None };
         log.publish(Cursor::zero());
         log
+    }
+
+    pub(super) fn is_on_disk(&self) -> bool {
+        self.disk.is_some()
+    }
+
+    /// Returns true after a vote, for as long again as its sync took. A slow sync outlasts the election
+    /// timeout, and the next election must not begin before this one has had its time.
+    pub(super) fn has_just_voted(&self) -> bool {
+        self.inner.lock().voted_until.is_some_and(|until| Instant::now() < until)
     }
 
     /// Fills an empty log with a stored one. `purged` is the last entry and the last command of

@@ -46,6 +46,7 @@ mod stamp;
 mod tests;
 mod type_config;
 mod view;
+mod votes;
 mod wire;
 
 pub(crate) use contact::Heartbeat;

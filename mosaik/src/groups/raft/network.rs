@@ -5,7 +5,7 @@
 //! lower than any leader's, which has no effect. An append stream ends without a response, and is
 //! reopened after a pause.
 
-use std::{collections::BTreeSet, future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc, time::Duration};
 
 use futures::{FutureExt, Stream, StreamExt, stream};
 use openraft::{
@@ -23,13 +23,13 @@ use openraft::{
 
 use tokio::{
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
     contact::{Contact, Heartbeat},
     follower::vote_alone,
-    limits::{RaftLimits, Timing},
+    limits::{RaftLimits, SYNC_LIMIT, Timing},
     log::{RaftLog, content_len},
     messages::{Address, RaftRequest, RaftResponse, SnapshotHeader, decode, encode},
     replication::{AppendStream, Replication, ReplicationContext},
@@ -37,6 +37,7 @@ use super::{
     snapshot::{RaftSnapshot, SnapshotBody},
     type_config::{AppendRequest, AppendResult, LeaderId, RpcError, Types, Vote},
     view::RaftView,
+    votes::{VoteRequests, VoteStage},
     wire::{Wire, WireError},
 };
 use crate::{
@@ -50,11 +51,6 @@ fn backoff(timing: &Timing) -> Backoff {
     Backoff::new(backoff::Backoff::new(timing.heartbeat / 2, timing.election_max))
 }
 
-/// Returns a timeout slightly shorter than openraft's own, at which it would log a warning.
-fn answered_within(option: &RPCOption) -> Duration {
-    option.hard_ttl() * 15 / 16
-}
-
 /// Sends a Raft node's requests to the other members.
 pub(super) struct RaftSender {
     pub(super) me: MemberId,
@@ -65,8 +61,7 @@ pub(super) struct RaftSender {
     pub(super) log: RaftLog,
     pub(super) contact: Arc<Contact>,
     pub(super) view: watch::Receiver<RaftView>,
-    /// The members whose responses to a pre-vote are outstanding.
-    pub(super) pre_votes: Mutex<BTreeSet<MemberId>>,
+    pub(super) votes: VoteRequests,
 }
 
 impl RaftSender {
@@ -111,10 +106,6 @@ impl RaftSender {
             );
         }
         Ok(result)
-    }
-
-    pub(super) fn awaits_pre_vote(&self, member: &MemberId) -> bool {
-        self.pre_votes.lock().contains(member)
     }
 }
 
@@ -181,18 +172,29 @@ impl Client {
         }
     }
 
-    async fn request_vote(
-        &self,
-        request: RaftRequest,
-        vote: Vote,
-        option: &RPCOption,
-    ) -> VoteResponse<Types> {
-        let answer = self.network.request(self.address.to, request, answered_within(option)).await;
+    fn refusal(&self) -> VoteResponse<Types> {
+        VoteResponse::new(self.no_vote(), None, false)
+    }
+
+    async fn request_vote(&self, request: RaftRequest, vote: Vote) -> Option<VoteResponse<Types>> {
+        let limit = SYNC_LIMIT.max(self.network.timing.election_min);
+        let answer = self.network.request(self.address.to, request, limit).await;
         let answer = answer.and_then(|answer| self.exchange(vote).vote(answer));
-        answer.unwrap_or_else(|error| {
-            self.failed("a request for a vote", &error);
-            VoteResponse::new(self.no_vote(), None, false)
-        })
+        answer.inspect_err(|error| self.failed("a request for a vote", error)).ok()
+    }
+
+    async fn request_pre_vote(&self, request: VoteRequest<Types>) -> Option<VoteResponse<Types>> {
+        let (RaftSender { votes, wire, log, .. }, to) = (&*self.network, self.address.to);
+        let (_queued, before) = (votes.begin(to, VoteStage::Queued)?, log.vote());
+        let _permit = match wire.pre_vote_permits(to) {
+            Some(permits) => Some(timeout(SYNC_LIMIT, permits.acquire_owned()).await.ok()?),
+            None => None,
+        };
+        if log.vote() != before || log.has_just_voted() || votes.awaits(to, VoteStage::Vote) {
+            return None;
+        }
+        let _sent = votes.begin(to, VoteStage::PreVote);
+        self.request_vote(RaftRequest::PreVote((&request).into()), request.vote).await
     }
 
     /// Returns the idle append stream of the last session, or opens a new one.
@@ -206,12 +208,13 @@ impl Client {
     }
 
     fn session(&self, vote: Vote) -> ReplicationContext {
+        let sync = if self.network.log.is_on_disk() { SYNC_LIMIT } else { Duration::ZERO };
         ReplicationContext {
             exchange: self.exchange(vote),
             log: self.network.log.clone(),
             contact: self.network.contact.clone(),
             most_in_flight: self.network.limits.appends_in_flight.max(1),
-            limit: self.network.timing.append_limit(),
+            limit: self.network.timing.append_limit() + sync,
         }
     }
 
@@ -301,7 +304,7 @@ impl NetStreamAppend<Types> for Client {
         Box::pin(async move {
             if self.heartbeats {
                 let client = &*self;
-                let limit = answered_within(&option);
+                let limit = option.hard_ttl();
                 // Openraft waits for the response stream to end, which it does with the requests.
                 let answers = input.then(move |request| client.heartbeat(request, limit).map(Ok));
                 let answers: BoxStream<'s, _> = Box::pin(answers);
@@ -353,21 +356,19 @@ impl NetVote<Types> for Client {
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        Ok(self.request_vote(RaftRequest::Vote((&rpc).into()), rpc.vote, &option).await)
+        let _sent = self.network.votes.begin(self.address.to, VoteStage::Vote);
+        let response = self.request_vote(RaftRequest::Vote((&rpc).into()), rpc.vote).await;
+        Ok(response.unwrap_or_else(|| self.refusal()))
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        self.network.pre_votes.lock().insert(self.address.to);
-        let response =
-            self.request_vote(RaftRequest::PreVote((&rpc).into()), rpc.vote, &option).await;
-        self.network.pre_votes.lock().remove(&self.address.to);
-        Ok(response)
+        Ok(self.request_pre_vote(rpc).await.unwrap_or_else(|| self.refusal()))
     }
 }
 
@@ -379,11 +380,7 @@ impl NetTransferLeader<Types> for Client {
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
         match self
             .network
-            .request(
-                self.address.to,
-                RaftRequest::Transfer((&req).into()),
-                answered_within(&option),
-            )
+            .request(self.address.to, RaftRequest::Transfer((&req).into()), option.hard_ttl())
             .await
         {
             Ok(RaftResponse::Transfer(answer)) => return Ok(answer.into()),

@@ -136,7 +136,7 @@ impl RaftNode {
             log: log.clone(),
             contact: contact.clone(),
             view: view.clone(),
-            pre_votes: Default::default(),
+            votes: Default::default(),
         });
         let config =
             config(&timing, &limits).validate().map_err(|error| StateError(error.to_string()))?;

@@ -7,7 +7,7 @@ use openraft::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-use super::{channel::BoxedChannel, shutdown::LogSilencer};
+use super::{channel::BoxedChannel, limits::SYNC_LIMIT, shutdown::LogSilencer};
 
 /// The time that openraft sleeps to batch its notifications of stored entries.
 const MOMENT: Duration = Duration::from_micros(1);
@@ -109,7 +109,10 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        // Openraft would drop a vote that takes longer than an election timeout, and has no setting for
+        // that. Its tasks time only requests, to each of which `network.rs` gives its own timeout.
+        let extra = TASK.try_with(|_| 2 * SYNC_LIMIT).unwrap_or_default();
+        TokioRuntime::timeout(duration + extra, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -18,6 +18,7 @@ use super::{
     node::RaftNode,
     snapshot::{RaftSnapshot, SnapshotBody},
     type_config::{AppendRequest, EntryId, Types, Vote},
+    votes::VoteStage,
     wire::{MessageSink, MessageSource, WireError},
 };
 use crate::groups::member::MemberId;
@@ -96,14 +97,19 @@ impl RaftNode {
         let is_outranked = !is_binding
             && self.me() < candidate
             && request.last_log_id <= last
-            && self.network().awaits_pre_vote(&candidate);
+            && self.network().votes.awaits(candidate, VoteStage::PreVote);
         let is_admitted = request.leadership_transfer
             || !is_outranked
                 && self.contact().admits_vote(&self.current_view(), candidate, is_binding);
         Ok(match self.log().vote() {
             Some(vote) if !is_admitted => VoteResponse::new(vote, last, false),
             _ if is_binding => self.call_infallible(self.raft().vote(request)).await?,
-            _ => self.call_infallible(self.raft().pre_vote(request)).await?,
+            _ => {
+                let mut response = self.call_infallible(self.raft().pre_vote(request)).await?;
+                // Afterwards, since the request may have waited for that sync.
+                response.vote_granted &= !self.log().has_just_voted();
+                response
+            }
         })
     }
 

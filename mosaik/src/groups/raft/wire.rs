@@ -1,9 +1,10 @@
 //! The transport interface of a Raft node.
 
-use std::{pin::Pin, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Sink, Stream, future::BoxFuture};
+use tokio::sync::Semaphore;
 
 use crate::{groups::member::MemberId, util::rope::Rope};
 
@@ -19,6 +20,11 @@ pub(crate) type MessageSource = Pin<Box<dyn Stream<Item = Result<Bytes, WireErro
 pub(crate) trait Wire: Send + Sync + 'static {
     /// Reports a change of the node's view, which the shared heartbeat must take up.
     fn view_changed(&self) {}
+
+    /// Returns the permits for pre-vote requests to a member's node, which all groups share.
+    fn pre_vote_permits(&self, _to: MemberId) -> Option<Arc<Semaphore>> {
+        None
+    }
 
     /// Sends a small request, such as a vote, on its own stream, and returns the response. The
     /// receiver passes it to [`RaftNode::answer`](super::RaftNode::answer).

@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::{context::WorkerContext, peers::KnownPeers, spec};
 use crate::groups::{
+    config::MAX_MEMBERS,
     formation::{FormationStatus, FoundingQuorum, Stage},
     majority::majority,
     outage::{Outage, OutageWatch},
@@ -86,7 +87,10 @@ pub(super) fn outside_incarnation(
 ) -> Option<Outage> {
     let statuses = || peers.statuses().values().map(Box::as_ref);
     if let Some((leader, _)) = peers.statuses().iter().find(|(_, status)| status.leading) {
-        return view.awaits_leader.then_some(Outage::NotAdmitted { by: *leader });
+        return view.awaits_leader.then_some(match peers.candidates().len() {
+            ..MAX_MEMBERS => Outage::NotAdded { by: *leader },
+            _ => Outage::NotAdmitted { by: *leader },
+        });
     }
     if let Some(by) = peers.full_peer(now) {
         return Some(Outage::NotAdmitted { by });

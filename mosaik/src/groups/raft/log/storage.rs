@@ -10,6 +10,7 @@ use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
+use tokio::time::Instant;
 
 use super::RaftLog;
 use crate::groups::{
@@ -84,7 +85,9 @@ impl RaftLogStorage<Types> for RaftLog {
         let before = self.inner.lock().vote.replace(*vote);
         if before.is_none_or(|before| before.leader_id != vote.leader_id) {
             let (term, candidate) = (vote.leader_id.term, vote.leader_id.voted_for);
+            let started = Instant::now();
             self.write(StoredChange::Vote { term, candidate }).await?;
+            self.inner.lock().voted_until = Some(Instant::now() + started.elapsed());
         }
         Ok(())
     }
