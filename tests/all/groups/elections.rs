@@ -66,3 +66,19 @@ async fn many_groups_replace_their_leader_over_a_slow_link(nodes: [Network; 3]) 
     };
     eventually(secs(30), "new leaders", || groups.iter().all(has_leader)).await;
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn rollout_raises_the_election_timeout(mut nodes: [Network; 3]) {
+    let mut members = found(&nodes, 0).await;
+    for node in 0..3 {
+        nodes.restart(node).await;
+        members[node] = join(&nodes[node], 0, ConsensusConfig::wan());
+        sleep(secs(30)).await;
+    }
+    let dead = leader(&members);
+    nodes.crash(dead);
+    members.remove(dead);
+    sleep(secs(2)).await;
+    assert!(!members.iter().any(Group::is_leader));
+    eventually(secs(5), "a new leader", || members.iter().any(Group::is_leader)).await;
+}

@@ -14,7 +14,8 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 ///
 /// Members may have different values. `heartbeat_interval`, `election_timeout` and
 /// `election_timeout_jitter` come from the founder: a joining member adopts them from the leader
-/// and ignores its own. All other values apply to each member separately.
+/// unless its own lease is longer: it then keeps its election timeouts. So a rollout raises those.
+/// All other values apply to each member separately.
 ///
 /// A silent leader is replaced after its lease plus a random delay. The lease, during which no
 /// other member can be elected, is `election_timeout + election_timeout_jitter`. The delay lies

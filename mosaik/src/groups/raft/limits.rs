@@ -46,6 +46,17 @@ impl Timing {
         if is_shortened { delay.min(TOLERATED_SILENCE + jitter) } else { delay }
     }
 
+    /// Returns this timing with the election timeouts of `own`, if those are longer. The heartbeat interval
+    /// stays, so the member can still lead those that have not raised theirs.
+    pub(crate) fn raised_to(self, own: Self) -> Self {
+        let election_min = self.election_min.max(own.election_min);
+        if own.election_max > self.election_max {
+            Self { heartbeat: self.heartbeat, election_min, ..own }
+        } else {
+            self
+        }
+    }
+
     /// Returns true if the values are in range and in ascending order. They may come from a peer.
     pub(crate) fn is_sane(&self) -> bool {
         SHORTEST <= self.heartbeat

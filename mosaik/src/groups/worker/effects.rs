@@ -231,6 +231,7 @@ impl Worker {
     ) -> Result<RaftNode, StorageError> {
         self.sessions.begin(&self.cx, incarnation);
         let (me, commands) = (self.formation.me(), self.peers.commands_of(incarnation));
+        let timing = timing.raised_to(spec::timing(self.cx.config()));
         let start = NodeStart { me, incarnation, timing, stored, log_start, commands };
         let node = self.raft.start(&self.cx, start).await?;
         self.changes.set_fresh(spec::fresh(&timing));
