@@ -258,3 +258,21 @@ async fn client_on_the_node_of_each_member_reaches_the_leader(nodes: [Network; 3
         assert_eq!(within(client.lines()).await.unwrap().len(), count);
     }
 }
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn follower_passes_on_the_calls_of_a_client_without_a_link_to_the_leader(
+    nodes: [Network; 4],
+) {
+    let members = journals(&nodes).await;
+    let client = Journal::client(&nodes[3], key());
+    within(client.write(0)).await.unwrap();
+    // The leader applies the next call, whose response is lost.
+    nodes.cut(position(&nodes, members[0].leader()), 3);
+    assert_eq!(within(resume(client.write(1).await)).await, 2);
+    for line in 2..12 {
+        pass(line % 4 * 2).await;
+        assert_eq!(client.write(line).await.unwrap() as u64, line + 1);
+    }
+    assert_eq!(client.lines().await.unwrap(), Vec::from_iter(0..12));
+    assert_eq!(&client.caller().await.unwrap(), nodes[3].local().id().as_bytes());
+}

@@ -89,11 +89,17 @@ pub(crate) enum ReadError {
 }
 
 /// A member that is online, as it was at its greeting.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct MemberContact {
     pub(super) peer: PeerId,
     pub(crate) status: ServingStatus,
     pub(super) format: Arc<ClientFormat>,
+}
+
+impl MemberContact {
+    pub(super) fn leads(&self) -> bool {
+        self.status.leader == self.peer
+    }
 }
 
 /// The members of a group, as one client knows them.
@@ -200,7 +206,7 @@ impl ClientConnection {
     pub(super) async fn search(
         &self,
         mut skipped: Vec<PeerId>,
-        fits: impl Fn(&MemberContact) -> bool,
+        mut fits: impl FnMut(&MemberContact) -> bool,
     ) -> Result<MemberContact, ClientError> {
         let consensus = self.core.config().consensus();
         let (mut greetings, mut error) = (FuturesUnordered::new(), None);

@@ -74,6 +74,12 @@ pub(crate) enum ClientRequest {
     Read { format: FormatId, command: Bytes },
     /// From an unconfirmed member to the leader.
     Recall(RecallRequest),
+    /// To a follower: checks that it reaches the leader of this term. An earlier release refuses it.
+    Probe { term: Term },
+    /// To a follower: passes an encoded `Open` or `Run` on to the leader.
+    Forward(Bytes),
+    /// From that follower to the leader.
+    Forwarded { client: PeerId, request: Bytes },
 }
 
 /// Requests the kept outcomes of the sender's calls `first..=last`, which are applied by `index`.
@@ -100,4 +106,6 @@ pub(crate) enum ClientResponse {
     /// The response of a read; `None` if the collection refuses it.
     Read(Option<Bytes>),
     Recalled(Vec<ApplyOutcome>),
+    /// The follower has reached the leader.
+    Reached,
 }

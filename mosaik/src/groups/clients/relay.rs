@@ -1,4 +1,5 @@
-//! An unconfirmed member's calls to its leader. They travel as a client's do, and so convert types.
+//! A follower's calls to its leader: its own while it is unconfirmed, and those of clients that cannot reach
+//! the leader. They travel as a client's do, and so convert types.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,6 +13,8 @@ use super::{
 use crate::{
     groups::{
         MemberState,
+        index::Term,
+        raft::transmission_limit,
         state::{ApplyOutcome, SessionId},
         worker::ReplicaApplier,
     },
@@ -68,6 +71,29 @@ pub(crate) async fn call_leader<Req: Sent, Res: Sent>(
     }
     sleep(RETRY_PAUSE).await;
     Err(RelayError::Unavailable)
+}
+
+/// Serves [`ClientRequest::Probe`].
+pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientResponse> {
+    let (node, mut seen) =
+        (core.node().filter(|_| !core.is_observer())?, core.leader_status().subscribe());
+    tokio::select! {
+        biased;
+        _ = seen.wait_for(|seen| seen.term != term) => None,
+        index = node.read_index() => index.map(|_| ClientResponse::Reached),
+    }
+}
+
+/// Serves [`ClientRequest::Forward`].
+pub(super) async fn forward(
+    core: &MemberState,
+    client: PeerId,
+    request: Bytes,
+) -> Option<ClientResponse> {
+    let limit = core.limit().saturating_add(transmission_limit(request.len()));
+    let request = schema::encode(&ClientRequest::Forwarded { client, request }).ok()?;
+    let response: Bytes = call_leader(core, CALLS, request, limit).await.ok()?;
+    decode_message(&response).ok()
 }
 
 /// Completes this node's calls whose responses the apply task has withheld. It runs until it is cancelled.

@@ -25,12 +25,15 @@ use crate::{
         worker::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls},
     },
     lifecycle::ReadinessGuard,
+    schema,
     util::backoff::Backoff,
 };
 
 /// After this time without a request, the client greets the leader before it sends a call. So a call
 /// never goes to a group that has been founded anew meanwhile, which would leave its outcome in doubt.
 const IDLE: Duration = Duration::from_secs(2);
+/// The time for which a follower passes calls on. Then the client tries the leader again.
+const DETOUR: Duration = Duration::from_secs(10);
 /// The number of formats in which the client can still read a response.
 const KEPT_FORMATS: usize = 3;
 
@@ -52,6 +55,7 @@ pub(crate) fn start(
         connection: connection.clone(),
         leader: None,
         contacted_at: None,
+        searched_at: Instant::now(),
         session: None,
         formats: Vec::new(),
         in_doubt_below: 0,
@@ -66,7 +70,9 @@ pub(crate) fn start(
 
 struct ClientSender {
     connection: Arc<ClientConnection>,
+    /// The leader, or a follower that passes requests on to it.
     leader: Option<Arc<MemberContact>>,
+    searched_at: Instant,
     /// The time of the leader's last response; `None` if it must be greeted again.
     contacted_at: Option<Instant>,
     /// The incarnation in which the session is open, and its number.
@@ -149,29 +155,48 @@ impl ClientSender {
 
     async fn find_leader(&mut self) -> Result<Arc<MemberContact>, ClientError> {
         let is_fresh = self.contacted_at.is_some_and(|at| at.elapsed() < IDLE);
-        let leads = |contact: &MemberContact| contact.status.leader == contact.peer;
-        let found = match self.leader.take() {
+        let may_detour = self.searched_at.elapsed() < DETOUR;
+        let found = match self.leader.take().filter(|it| it.leads() || may_detour) {
             Some(leader) if is_fresh && !leader.format.may_refuse() => leader,
-            Some(leader) => Arc::new(tokio::select! {
-                greeted = self.connection.greet(leader.peer) => match greeted {
-                    Ok(contact) if leads(&contact) => contact,
-                    _ => self.connection.search(Vec::new(), leads).await?,
-                },
-                found = self.search_later(leads) => found?,
-            }),
-            None => Arc::new(self.connection.search(Vec::new(), leads).await?),
+            Some(known) => {
+                let is_unchanged =
+                    |it: &MemberContact| it.leads() || it.status.leader == known.status.leader;
+                let greeted = tokio::select! {
+                    greeted = self.connection.greet(known.peer) => greeted,
+                    found = self.search_later() => found,
+                };
+                Arc::new(match greeted.ok().filter(is_unchanged) {
+                    Some(contact) => contact,
+                    None => self.search().await?,
+                })
+            }
+            None => Arc::new(self.search().await?),
         };
         self.contacted_at = self.contacted_at.filter(|_| is_fresh).or(Some(Instant::now()));
         Ok(self.leader.insert(found).clone())
     }
 
+    /// Finds the leader, or else a follower that reaches it.
+    async fn search(&mut self) -> Result<MemberContact, ClientError> {
+        self.searched_at = Instant::now();
+        let mut follower = None;
+        let leads = |contact: &MemberContact| follower.insert(contact.clone()).leads();
+        let found = self.connection.search(Vec::new(), leads).await;
+        let Some(follower) = follower.filter(|_| matches!(found, Err(ClientError::Offline))) else {
+            return found;
+        };
+        // Without this, calls would be in doubt although the leader is dead.
+        let probe = ClientRequest::Probe { term: follower.status.term };
+        match self.connection.request(follower.peer, &probe, self.connection.core.limit()).await {
+            Ok(ClientResponse::Reached) => Ok(follower),
+            _ => found,
+        }
+    }
+
     /// Searches once the known leader has had the time to respond.
-    async fn search_later(
-        &self,
-        fits: impl Fn(&MemberContact) -> bool,
-    ) -> Result<MemberContact, ClientError> {
+    async fn search_later(&self) -> Result<MemberContact, ClientError> {
         sleep(self.connection.core.config().consensus().heartbeat_interval).await;
-        self.connection.search(Vec::new(), fits).await
+        self.connection.search(Vec::new(), MemberContact::leads).await
     }
 
     /// Sends a request to the leader, and gives up as soon as another member leads.
@@ -182,11 +207,17 @@ impl ClientSender {
         bytes: usize,
     ) -> Result<ClientResponse, ClientError> {
         let connection = &self.connection;
+        let request = match leader.leads() {
+            true => request,
+            false => {
+                &ClientRequest::Forward(schema::encode(request).map_err(ClientError::Encoding)?)
+            }
+        };
         let limit = connection.core.limit().saturating_add(transmission_limit(bytes));
         let succeeds = |it: &MemberContact| {
             let is_later = it.status.term > leader.status.term
                 || it.status.incarnation != leader.status.incarnation;
-            it.status.leader == it.peer && is_later
+            it.leads() && is_later
         };
         let successor = async {
             let pause = connection.core.config().consensus().heartbeat_interval;
@@ -241,9 +272,7 @@ impl ClientSender {
                 Err(ClientError::Offline)
             }
             ClientResponse::Interrupted => Err(ClientError::Offline),
-            ClientResponse::Opened | ClientResponse::Read(_) | ClientResponse::Recalled(_) => {
-                Err(malformed())
-            }
+            _ => Err(malformed()),
         }
     }
 

@@ -13,7 +13,7 @@ use super::{
         CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
         MEMBER_QUERIES, MemberGreeting, QUERIES, ServingStatus, function_id, session_id,
     },
-    relay::recall,
+    relay::{forward, probe, recall},
 };
 use crate::{
     discovery::PeerInfo,
@@ -234,7 +234,16 @@ async fn respond(
     client: PeerId,
     request: ClientRequest,
 ) -> Option<ClientResponse> {
+    let (client, request) = match request {
+        ClientRequest::Forwarded { client: origin, request } => {
+            (origin, forwarded(core, client, &request)?)
+        }
+        request => (client, request),
+    };
     let (incarnation, nonce, run) = match request {
+        ClientRequest::Probe { term } => return Box::pin(probe(core, term)).await,
+        ClientRequest::Forward(request) => return Box::pin(forward(core, client, request)).await,
+        ClientRequest::Forwarded { .. } => return None,
         ClientRequest::Read { format, command } => {
             return Box::pin(read(core, evaluations, format, command)).await;
         }
@@ -259,6 +268,14 @@ async fn respond(
     let run = EncodedRun::parse(run).filter(fits).filter(is_own)?;
     let logged = log(core, &node, uncommitted, session, accept_run(core, core.now_us(), &run));
     Some(logged.await.unwrap_or(ClientResponse::Interrupted))
+}
+
+/// Decodes a client's request that `from` passes on. Only a member may name another caller.
+fn forwarded(core: &MemberState, from: PeerId, request: &[u8]) -> Option<ClientRequest> {
+    let is_member =
+        core.bonds().borrow().iter().any(|it| it.bond.peer() == from && !it.bond.is_observer());
+    let request = decode_message(request).ok().filter(|_| is_member)?;
+    matches!(request, ClientRequest::Open { .. } | ClientRequest::Run { .. }).then_some(request)
 }
 
 fn leading_node(core: &MemberState, incarnation: IncarnationId) -> Option<Arc<RaftNode>> {
