@@ -116,7 +116,7 @@ impl LocalBondHello {
         opener: PeerId,
         id: UniqueId,
     ) -> EstablishedBond {
-        self.peer.record_clock(theirs.clock_ms, *started);
+        self.peer.record_response(theirs.clock_ms, *started);
         let (queue, frames) = mpsc::channel(QUEUE);
         let state = Arc::new(BondState {
             id,

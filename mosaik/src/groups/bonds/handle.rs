@@ -101,6 +101,11 @@ impl GroupBonds {
         &self.group
     }
 
+    /// Returns the number of groups that this node is in.
+    pub(crate) fn group_count(&self) -> usize {
+        self.group.shared.group_count()
+    }
+
     /// Returns the transport for the group's Raft node.
     pub(crate) fn wire(&self) -> GroupWire {
         GroupWire::new(&self.group)

@@ -175,7 +175,7 @@ impl HeartbeatRound {
         if response.count != self.heartbeats.len() {
             response = self.exchange(true).await?;
         }
-        self.peer.record_clock(response.clock_ms, sent);
+        self.peer.record_response(response.clock_ms, sent);
         let mut refused = self.refused.lock();
         let is_news = refused.as_ref() != Some(&response.refused);
         let record_response = |accepted: Option<&LeaseStamp>| {

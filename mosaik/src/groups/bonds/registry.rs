@@ -145,11 +145,15 @@ impl BondRegistryState {
     pub(super) fn peer(&self, peer: PeerId) -> Arc<SharedPeerState> {
         let mut peers = self.peers.lock();
         peers.get(&peer).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let state = Arc::new(SharedPeerState::new());
+            let state = Arc::new(SharedPeerState::default());
             peers.retain(|_, state| state.strong_count() > 0);
             peers.insert(peer, Arc::downgrade(&state));
             state
         })
+    }
+
+    pub(super) fn group_count(&self) -> usize {
+        self.groups.lock().len()
     }
 
     /// Unregisters a group that the node leaves.

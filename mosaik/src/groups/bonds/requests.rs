@@ -14,7 +14,7 @@ use super::{
 use crate::{
     groups::{
         config::MAX_COMMAND_BYTES,
-        raft::{SNAPSHOT_LIMIT, WireError, transmission_limit},
+        raft::{SNAPSHOT_LIMIT, SYNC_LIMIT, WireError, transmission_limit},
     },
     system::tasks::timeout,
     transport::{
@@ -149,7 +149,7 @@ async fn respond(
     let _lasting = exchange.accept_lasting()?;
     match kind {
         RequestKind::Raft => {
-            timeout(STALL, pin!(group.served()?.serve_request(bond.member(), request)))
+            timeout(SYNC_LIMIT, pin!(group.served()?.serve_request(bond.member(), request)))
                 .await
                 .ok()?
                 .ok()

@@ -7,13 +7,12 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tokio::sync::Semaphore;
 
 use super::{append, bond::BondState, group::BondGroup, protocol::RequestKind, requests};
 use crate::{
     groups::{
         member::MemberId,
-        raft::{MessageSink, MessageSource, Wire, WireError},
+        raft::{ElectionPacer, MessageSink, MessageSource, Wire, WireError},
     },
     util::rope::Rope,
 };
@@ -39,8 +38,8 @@ impl Wire for GroupWire {
         self.0.upgrade().inspect(|group| group.shared.count_change());
     }
 
-    fn pre_vote_permits(&self, to: MemberId) -> Option<Arc<Semaphore>> {
-        Some(self.find(&to).ok()?.shared.pre_votes.clone())
+    fn pacer(&self, to: MemberId) -> Option<Arc<ElectionPacer>> {
+        Some(self.find(&to).ok()?.shared.pacer.clone())
     }
 
     fn request(

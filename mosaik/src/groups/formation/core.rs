@@ -76,6 +76,10 @@ pub(crate) struct Formation {
     pub(super) now: Instant,
     wake: Option<Instant>,
     last_status: Option<(FormationStatus, Instant)>,
+    /// See [`Self::set_status_spread`].
+    status_spread: Duration,
+    /// The time at which a delayed status is sent.
+    status_due: Option<Instant>,
     out: Vec<Effect>,
 }
 
@@ -118,6 +122,8 @@ impl Formation {
             now,
             wake: None,
             last_status: None,
+            status_spread: Duration::ZERO,
+            status_due: None,
             out: Vec::new(),
         };
         formation.step_phases();
@@ -141,6 +147,12 @@ impl Formation {
     /// would replace its stored log, which is safe only if a quorum has the state.
     pub(crate) fn await_readmission(&mut self) {
         self.rejoins = self.incarnation();
+    }
+
+    /// Sets the time over which the statuses of an election are spread. Those of many groups at once would
+    /// delay the heartbeats, which changes the statuses again.
+    pub(crate) fn set_status_spread(&mut self, spread: Duration) {
+        self.status_spread = spread;
     }
 
     /// Handles an input and returns the effects to carry out.
@@ -366,7 +378,7 @@ impl Formation {
         if matches!(self.phase, Some(Phase::Parting(_))) {
             return;
         }
-        let status = self.status();
+        let (status, due) = (self.status(), self.status_due.take());
         if let Some((last_status, at)) = &self.last_status {
             let only_index =
                 *last_status == FormationStatus { index: last_status.index, ..status.clone() };
@@ -377,6 +389,19 @@ impl Formation {
             if only_index && self.now < again_at {
                 self.wake_at(again_at);
                 return;
+            }
+            // A peer outside of the incarnation needs the leader, to join it.
+            if !only_index
+                && !self.status_spread.is_zero()
+                && status.differs_only_in_leadership(last_status)
+                && self.peers.bonded().all(|(_, it)| it.open && it.inside() == status.incarnation)
+            {
+                let due =
+                    due.unwrap_or_else(|| self.now + self.status_spread.mul_f64(self.rng.random()));
+                if self.now < due {
+                    self.status_due = Some(due);
+                    return self.wake_at(due);
+                }
             }
         }
         self.last_status = Some((status.clone(), self.now));

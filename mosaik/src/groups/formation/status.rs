@@ -90,6 +90,14 @@ pub(crate) enum FoundingQuorum {
 }
 
 impl FormationStatus {
+    /// Returns true if both are of an open incarnation, and differ only in the leader and the contact to it.
+    pub(super) fn differs_only_in_leadership(&self, earlier: &Self) -> bool {
+        let Self { leader, leading, index, quorum, .. } = *earlier;
+        self.open
+            && matches!(self.quorum, QuorumStatus::Intact | QuorumStatus::Lost(_))
+            && *earlier == Self { leader, leading, index, quorum, ..self.clone() }
+    }
+
     /// Returns the incarnation if the node is one of its founders or members.
     pub(super) fn inside(&self) -> Option<IncarnationId> {
         match self.stage {

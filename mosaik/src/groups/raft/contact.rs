@@ -74,6 +74,8 @@ pub(super) struct FollowerContact {
     pub(super) snapshot: Option<u64>,
     /// The bytes of entries and snapshots that have reached the member.
     pub(super) received: u64,
+    /// An append has timed out since the member last stored one.
+    pub(super) has_timed_out: bool,
     pub(super) responded: Option<Instant>,
     promised: Option<Instant>,
     /// The shared heartbeat that advances `responded` and `promised`.
@@ -214,6 +216,7 @@ impl Contact {
     pub(super) fn stored(&self, term: u64, member: MemberId, index: u64, sent: Option<Instant>) {
         self.update(term, member, |follower| {
             follower.matched = follower.matched.max(Some(index));
+            follower.has_timed_out = false;
             follower.responded = follower.responded.max(sent);
             follower.promised = follower.promised.max(sent);
         });

@@ -78,7 +78,8 @@ impl Timing {
 }
 
 /// The time that a member has for a response that it must sync first. After it, the request is repeated.
-pub(super) const SYNC_LIMIT: Duration = Duration::from_secs(10);
+/// A write that begins a segment has several syncs.
+pub(crate) const SYNC_LIMIT: Duration = Duration::from_secs(20);
 
 /// The slowest supported link, in bytes per second. An append is sent again if it takes longer than
 /// its transmission at this rate plus [`Timing::append_limit`] (two leases, at least 2 s).

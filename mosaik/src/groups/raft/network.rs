@@ -186,15 +186,15 @@ impl Client {
     async fn request_pre_vote(&self, request: VoteRequest<Types>) -> Option<VoteResponse<Types>> {
         let (RaftSender { votes, wire, log, .. }, to) = (&*self.network, self.address.to);
         let (_queued, before) = (votes.begin(to, VoteStage::Queued)?, log.vote());
-        let _permit = match wire.pre_vote_permits(to) {
-            Some(permits) => Some(timeout(SYNC_LIMIT, permits.acquire_owned()).await.ok()?),
-            None => None,
-        };
+        let pacer = wire.pacer(to).unwrap_or_default();
+        let _permit = timeout(SYNC_LIMIT, pacer.acquire()).await.ok()?;
         if log.vote() != before || log.has_just_voted() || votes.awaits(to, VoteStage::Vote) {
             return None;
         }
-        let _sent = votes.begin(to, VoteStage::PreVote);
-        self.request_vote(RaftRequest::PreVote((&request).into()), request.vote).await
+        let (_sent, started) = (votes.begin(to, VoteStage::PreVote), Instant::now());
+        let response =
+            self.request_vote(RaftRequest::PreVote((&request).into()), request.vote).await;
+        response.inspect(|_| pacer.record_pre_vote(started.elapsed()))
     }
 
     /// Returns the idle append stream of the last session, or opens a new one.
@@ -208,13 +208,19 @@ impl Client {
     }
 
     fn session(&self, vote: Vote) -> ReplicationContext {
-        let sync = if self.network.log.is_on_disk() { SYNC_LIMIT } else { Duration::ZERO };
+        // The member or its link may be slow, and each repetition adds to their load.
+        let follower = self.network.contact.follower(vote.leader_id.term, &self.address.to);
+        let extra = if follower.has_timed_out || self.network.log.is_on_disk() {
+            SYNC_LIMIT
+        } else {
+            Duration::ZERO
+        };
         ReplicationContext {
             exchange: self.exchange(vote),
             log: self.network.log.clone(),
             contact: self.network.contact.clone(),
             most_in_flight: self.network.limits.appends_in_flight.max(1),
-            limit: self.network.timing.append_limit() + sync,
+            limit: self.network.timing.append_limit() + extra,
         }
     }
 

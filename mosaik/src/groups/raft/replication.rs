@@ -264,7 +264,13 @@ where
             Poll::Pending => {}
         }
         match this.poll_late(cx) {
-            Poll::Ready(()) => this.fail(WireError::Timeout),
+            Poll::Ready(()) => {
+                let ReplicationContext { contact, exchange, .. } = &this.session;
+                contact.update(exchange.vote.leader_id.term, exchange.member, |it| {
+                    it.has_timed_out = true
+                });
+                this.fail(WireError::Timeout)
+            }
             Poll::Pending => Poll::Pending,
         }
     }

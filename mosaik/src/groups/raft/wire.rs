@@ -4,8 +4,8 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Sink, Stream, future::BoxFuture};
-use tokio::sync::Semaphore;
 
+use super::ElectionPacer;
 use crate::{groups::member::MemberId, util::rope::Rope};
 
 /// The sending half of a long-lived stream of whole, ordered messages. A flush must send all
@@ -21,8 +21,8 @@ pub(crate) trait Wire: Send + Sync + 'static {
     /// Reports a change of the node's view, which the shared heartbeat must take up.
     fn view_changed(&self) {}
 
-    /// Returns the permits for pre-vote requests to a member's node, which all groups share.
-    fn pre_vote_permits(&self, _to: MemberId) -> Option<Arc<Semaphore>> {
+    /// Returns the window of pre-vote requests to a member's node, which all groups share.
+    fn pacer(&self, _to: MemberId) -> Option<Arc<ElectionPacer>> {
         None
     }
 

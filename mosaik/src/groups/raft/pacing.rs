@@ -1,0 +1,61 @@
+//! Limits the elections that the groups of a node begin at once.
+//!
+//! Each begins with a pre-vote request, and then takes a dozen messages. Too many at once delay the
+//! heartbeats of the leaders that they elect, which are then replaced in turn. So the requests to a peer
+//! have a window, which shrinks while responses queue up.
+
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use crate::util::sync::Mutex;
+
+/// The most requests that await one peer's response; further ones wait.
+const PERMITS: u32 = 32;
+/// A request takes one more permit for each such time by which responses are late, up to half of all.
+const DELAY_PER_PERMIT: Duration = Duration::from_millis(10);
+
+/// The window of pre-vote requests to one peer.
+#[derive(Debug)]
+pub(crate) struct ElectionPacer {
+    permits: Semaphore,
+    /// Held by the next request, so that its cost is the current one.
+    next: tokio::sync::Mutex<()>,
+    cost: Mutex<u32>,
+    shortest_round_trip: Mutex<Duration>,
+}
+
+impl Default for ElectionPacer {
+    fn default() -> Self {
+        Self {
+            permits: Semaphore::new(PERMITS as usize),
+            next: Default::default(),
+            cost: Mutex::new(PERMITS / 2),
+            shortest_round_trip: Mutex::new(Duration::MAX),
+        }
+    }
+}
+
+impl ElectionPacer {
+    pub(super) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
+        let _next = self.next.lock().await;
+        let cost = *self.cost.lock();
+        self.permits.acquire_many(cost).await.ok()
+    }
+
+    /// Grows the window by a step, unless the response was late.
+    pub(super) fn record_pre_vote(&self, time: Duration) {
+        let mut cost = self.cost.lock();
+        *cost = (*cost - 1).max(1);
+        drop(cost);
+        self.record_round_trip(time);
+    }
+
+    /// Shrinks the window if any response of the peer was late.
+    pub(crate) fn record_round_trip(&self, time: Duration) {
+        let (mut shortest, mut cost) = (self.shortest_round_trip.lock(), self.cost.lock());
+        *shortest = time.min(*shortest);
+        let steps = (time - *shortest).div_duration_f32(DELAY_PER_PERMIT) as u32;
+        *cost = steps.clamp(*cost, PERMITS / 2);
+    }
+}
