@@ -39,6 +39,7 @@ mod meter;
 mod namesakes;
 mod outage;
 pub(crate) mod outbox;
+mod pacing;
 mod raft;
 mod readers;
 mod redundancy;

@@ -22,7 +22,7 @@ use super::{
     requests,
 };
 use crate::{
-    groups::raft::Heartbeat,
+    groups::{pacing::PACED_GROUPS, raft::Heartbeat},
     id::{GroupId, PeerId},
     system::{clock::Clock, random::Random, tasks::Tasks},
     transport::{StreamKind, Transport},
@@ -154,6 +154,10 @@ impl BondRegistryState {
 
     pub(super) fn group_count(&self) -> usize {
         self.groups.lock().len()
+    }
+
+    pub(super) fn is_paced(&self) -> bool {
+        self.group_count() >= PACED_GROUPS
     }
 
     /// Unregisters a group that the node leaves.

@@ -12,7 +12,8 @@ use super::{append, bond::BondState, group::BondGroup, protocol::RequestKind, re
 use crate::{
     groups::{
         member::MemberId,
-        raft::{ElectionPacer, MessageSink, MessageSource, Wire, WireError},
+        pacing::Pacer,
+        raft::{MessageSink, MessageSource, Wire, WireError},
     },
     util::rope::Rope,
 };
@@ -38,8 +39,9 @@ impl Wire for GroupWire {
         self.0.upgrade().inspect(|group| group.shared.count_change());
     }
 
-    fn pacer(&self, to: MemberId) -> Option<Arc<ElectionPacer>> {
-        Some(self.find(&to).ok()?.shared.pacer.clone())
+    fn pacer(&self, to: MemberId) -> Option<Arc<Pacer>> {
+        self.0.upgrade().filter(|group| group.shared.is_paced())?;
+        Some(self.find(&to).ok()?.shared.pre_votes.clone())
     }
 
     fn request(

@@ -76,8 +76,8 @@ pub(crate) struct Formation {
     pub(super) now: Instant,
     wake: Option<Instant>,
     last_status: Option<(FormationStatus, Instant)>,
-    /// See [`Self::set_status_spread`].
-    status_spread: Duration,
+    /// See [`Self::set_spread`].
+    pub(super) spread: Duration,
     /// The time at which a delayed status is sent.
     status_due: Option<Instant>,
     out: Vec<Effect>,
@@ -122,7 +122,7 @@ impl Formation {
             now,
             wake: None,
             last_status: None,
-            status_spread: Duration::ZERO,
+            spread: Duration::ZERO,
             status_due: None,
             out: Vec::new(),
         };
@@ -150,9 +150,9 @@ impl Formation {
     }
 
     /// Sets the time over which the statuses of an election are spread. Those of many groups at once would
-    /// delay the heartbeats, which changes the statuses again.
-    pub(crate) fn set_status_spread(&mut self, spread: Duration) {
-        self.status_spread = spread;
+    /// delay the heartbeats, which changes the statuses again. It is zero on a node with few groups.
+    pub(crate) fn set_spread(&mut self, spread: Duration) {
+        self.spread = spread;
     }
 
     /// Handles an input and returns the effects to carry out.
@@ -392,12 +392,11 @@ impl Formation {
             }
             // A peer outside of the incarnation needs the leader, to join it.
             if !only_index
-                && !self.status_spread.is_zero()
+                && !self.spread.is_zero()
                 && status.differs_only_in_leadership(last_status)
                 && self.peers.bonded().all(|(_, it)| it.open && it.inside() == status.incarnation)
             {
-                let due =
-                    due.unwrap_or_else(|| self.now + self.status_spread.mul_f64(self.rng.random()));
+                let due = due.unwrap_or_else(|| self.now + self.spread.mul_f64(self.rng.random()));
                 if self.now < due {
                     self.status_due = Some(due);
                     return self.wake_at(due);

@@ -65,7 +65,10 @@ impl Formation {
         if self.ready_since.is_some() {
             return;
         }
-        let until = self.started + self.config.bootstrap_delay;
+        // The handshakes of many groups wait for each other.
+        let queued =
+            if self.peers.has_candidates(&self.peer) { 3 * self.spread } else { Duration::ZERO };
+        let until = self.started + self.config.bootstrap_delay + queued;
         if self.now >= until || self.peers.all_responded(&self.peer) {
             self.ready_since = Some(self.now);
         } else {

@@ -146,6 +146,10 @@ impl Peers {
         self.founders().filter(move |peer| self.bonded[*peer].founding_quorum == quorum)
     }
 
+    pub(super) fn has_candidates(&self, me: &PeerId) -> bool {
+        self.candidates.iter().any(|peer| peer != me)
+    }
+
     /// Returns true if there are other candidates and all of them are bonded.
     pub(super) fn all_responded(&self, me: &PeerId) -> bool {
         let mut others = self.candidates.iter().filter(|peer| *peer != me).peekable();

@@ -30,7 +30,6 @@ mod membership;
 mod messages;
 mod network;
 mod node;
-mod pacing;
 mod propose;
 mod reads;
 mod reform;
@@ -61,7 +60,6 @@ pub(crate) use limits::{RaftLimits, SNAPSHOT_LIMIT, SYNC_LIMIT, Timing, transmis
 #[cfg(test)]
 pub(crate) use membership::InitializeOutcome;
 pub(crate) use node::{NodeParts, RaftNode};
-pub(crate) use pacing::ElectionPacer;
 pub(crate) use reform::InitialSnapshot;
 pub(crate) use replicated::{ReplicatedState, SnapshotSource, StateError};
 pub(crate) use snapshot::SnapshotPurpose;

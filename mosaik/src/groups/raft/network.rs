@@ -194,7 +194,7 @@ impl Client {
         let (_sent, started) = (votes.begin(to, VoteStage::PreVote), Instant::now());
         let response =
             self.request_vote(RaftRequest::PreVote((&request).into()), request.vote).await;
-        response.inspect(|_| pacer.record_pre_vote(started.elapsed()))
+        response.inspect(|_| pacer.record_response(started.elapsed()))
     }
 
     /// Returns the idle append stream of the last session, or opens a new one.

@@ -5,8 +5,10 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{Sink, Stream, future::BoxFuture};
 
-use super::ElectionPacer;
-use crate::{groups::member::MemberId, util::rope::Rope};
+use crate::{
+    groups::{member::MemberId, pacing::Pacer},
+    util::rope::Rope,
+};
 
 /// The sending half of a long-lived stream of whole, ordered messages. A flush must send all
 /// buffered messages, but need not wait for their arrival.
@@ -22,7 +24,7 @@ pub(crate) trait Wire: Send + Sync + 'static {
     fn view_changed(&self) {}
 
     /// Returns the window of pre-vote requests to a member's node, which all groups share.
-    fn pacer(&self, _to: MemberId) -> Option<Arc<ElectionPacer>> {
+    fn pacer(&self, _to: MemberId) -> Option<Arc<Pacer>> {
         None
     }
 

@@ -21,6 +21,7 @@ use crate::groups::{
     event::GroupEvent,
     formation::{DiscardReason, Effect, FormationEvent, Input, LogRetention, Stage},
     member::{IncarnationId, MemberId},
+    pacing,
     raft::{RaftNode, Timing},
     storage::{StorageError, StoredLog},
 };
@@ -29,6 +30,7 @@ impl Worker {
     /// Passes an input to the formation, and executes its effects. The current Raft view goes
     /// first, because it decides which of two rival incarnations survives.
     pub(super) async fn drive(&mut self, input: Input) {
+        self.formation.set_spread(pacing::spread(self.cx.bonds.group_count()));
         let history = contest_summary(&self.cx, self.raft.active(), &self.peers).await;
         self.formation.set_history(history);
         let mut veto =

@@ -416,7 +416,6 @@ impl Worker {
             self.ticks.within(REST);
         }
         let view = active.formation_view();
-        self.formation.set_status_spread(spec::status_spread(self.cx.bonds.group_count()));
         self.report_changes();
         self.resolve_evictions();
         self.drive(Input::Raft(view)).await;

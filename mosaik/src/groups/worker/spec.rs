@@ -55,11 +55,6 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation
 }
 
-/// Returns the time in which a status for each group takes a quarter of the slowest link, up to 10 s.
-pub(super) fn status_spread(groups: usize) -> Duration {
-    Duration::from_secs((groups as u64 / 32).min(10))
-}
-
 pub(super) fn autopilot(config: &GroupConfig) -> autopilot::Settings {
     let consensus = config.consensus();
     let mut settings = autopilot::Settings::new(strict(config), config.max_voters());

@@ -1,8 +1,8 @@
-//! Limits the elections that the groups of a node begin at once.
+//! Limits the elections, foundings and joins that the groups of a node begin at once.
 //!
-//! Each begins with a pre-vote request, and then takes a dozen messages. Too many at once delay the
-//! heartbeats of the leaders that they elect, which are then replaced in turn. So the requests to a peer
-//! have a window, which shrinks while responses queue up.
+//! Each begins with one request, a pre-vote or a handshake, and then takes dozens of messages. Too many at
+//! once make each other time out, and delay the heartbeats of all groups. So those requests to a peer have
+//! a window, which shrinks while responses queue up.
 
 use std::time::Duration;
 
@@ -10,14 +10,22 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::util::sync::Mutex;
 
+/// The number of groups from which a node paces them.
+pub(super) const PACED_GROUPS: usize = 32;
 /// The most requests that await one peer's response; further ones wait.
 const PERMITS: u32 = 32;
-/// A request takes one more permit for each such time by which responses are late, up to half of all.
+/// A request takes one more permit for each such time by which responses are late, up to half of all. On a
+/// long link that time is a quarter of the round trip.
 const DELAY_PER_PERMIT: Duration = Duration::from_millis(10);
 
-/// The window of pre-vote requests to one peer.
+/// Returns the time in which a status for each group takes a quarter of the slowest link, up to 10 s.
+pub(super) fn spread(groups: usize) -> Duration {
+    Duration::from_secs((groups / PACED_GROUPS).min(10) as u64)
+}
+
+/// The window for one kind of request to one peer.
 #[derive(Debug)]
-pub(crate) struct ElectionPacer {
+pub(crate) struct Pacer {
     permits: Semaphore,
     /// Held by the next request, so that its cost is the current one.
     next: tokio::sync::Mutex<()>,
@@ -25,7 +33,7 @@ pub(crate) struct ElectionPacer {
     shortest_round_trip: Mutex<Duration>,
 }
 
-impl Default for ElectionPacer {
+impl Default for Pacer {
     fn default() -> Self {
         Self {
             permits: Semaphore::new(PERMITS as usize),
@@ -36,7 +44,7 @@ impl Default for ElectionPacer {
     }
 }
 
-impl ElectionPacer {
+impl Pacer {
     pub(super) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
         let _next = self.next.lock().await;
         let cost = *self.cost.lock();
@@ -44,7 +52,7 @@ impl ElectionPacer {
     }
 
     /// Grows the window by a step, unless the response was late.
-    pub(super) fn record_pre_vote(&self, time: Duration) {
+    pub(super) fn record_response(&self, time: Duration) {
         let mut cost = self.cost.lock();
         *cost = (*cost - 1).max(1);
         drop(cost);
@@ -55,7 +63,7 @@ impl ElectionPacer {
     pub(crate) fn record_round_trip(&self, time: Duration) {
         let (mut shortest, mut cost) = (self.shortest_round_trip.lock(), self.cost.lock());
         *shortest = time.min(*shortest);
-        let steps = (time - *shortest).div_duration_f32(DELAY_PER_PERMIT) as u32;
+        let steps = (time - *shortest).div_duration_f32(DELAY_PER_PERMIT.max(*shortest / 4)) as u32;
         *cost = steps.clamp(*cost, PERMITS / 2);
     }
 }
