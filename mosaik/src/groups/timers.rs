@@ -14,6 +14,7 @@ use super::{
     log_end::LogEndTracker,
     machine::{PublishedState, guarded},
     state::{LogPayload, SessionId, TimerPeriod},
+    time::SLEW,
 };
 use crate::{
     id::Digest,
@@ -56,7 +57,7 @@ pub(crate) fn run_on_leader<S: Schedule>(
                         Some(Duration::ZERO) => tokio::task::consume_budget().await,
                         pause => tokio::select! {
                             () = schedule.changed() => {}
-                            () = sleep(pause.unwrap_or_default().min(LONGEST_SLEEP)), if pause.is_some() => {}
+                            () = sleep(shortened(pause.unwrap_or_default())), if pause.is_some() => {}
                         },
                     }
                 }
@@ -67,6 +68,11 @@ pub(crate) fn run_on_leader<S: Schedule>(
             }
         }
     });
+}
+
+/// Returns a sleep that ends in time, also while the group's time gains.
+fn shortened(pause: Duration) -> Duration {
+    (pause - pause / SLEW).min(LONGEST_SLEEP)
 }
 
 /// Logs a command without a caller, and waits until it is applied here. Returns the time of its entry, or

@@ -2,7 +2,7 @@
 
 use mosaik::{
     Network,
-    collections::Locks,
+    collections::{Locks, Map},
     groups::{ApplyContext, Outbox, TimeReport},
     testing::Faults,
 };
@@ -112,4 +112,16 @@ async fn lock_stays_with_its_holder_under_leaders_whose_clocks_differ(nodes: [Ne
     }
     nodes.crash(3);
     assert!(within(members[0].lock(1)).await.unwrap().token() > guard.token());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn member_that_goes_on_alone_ignores_its_wrong_clock(nodes: [Network; 3]) {
+    let maps = open(&nodes, |node| Map::<u8, u8>::new(node, "clocks"), Map::when).await;
+    pass(10).await;
+    maps[0].insert_for(1, 1, secs(3600)).await.unwrap();
+    set_clock(&nodes, 0, YEAR);
+    (1..3).for_each(|node| nodes.crash(node));
+    pass(60).await;
+    maps[0].insert(2, 2).await.unwrap();
+    assert_eq!(maps[0].len(), 2);
 }

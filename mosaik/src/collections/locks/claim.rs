@@ -331,7 +331,7 @@ pub struct LockGuard<K: Key> {
 
 impl<K: Key> LockGuard<K> {
     /// Returns the fencing token, which is greater than that of every earlier holder. Across a restore,
-    /// a recovery or a new founding, that holds as long as the clocks do not go back.
+    /// a recovery or a new founding, that holds as long as the group's time does not go back.
     #[must_use]
     pub const fn token(&self) -> u64 {
         self.token

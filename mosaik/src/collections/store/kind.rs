@@ -173,7 +173,7 @@ pub struct CommandContext<'a, E> {
 #[derive(Clone, Copy, Debug)]
 pub struct CommandOrigin {
     pub(crate) index: u64,
-    /// The leader's time, in microseconds since 1970.
+    /// The group's time, in microseconds since 1970.
     pub(crate) time_us: u64,
     pub(crate) caller: PeerId,
 }

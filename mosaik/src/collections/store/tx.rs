@@ -340,7 +340,7 @@ impl Store {
         let root = self.published.root();
         let at = CommandOrigin {
             index: root.version().0 + 1,
-            time_us: u64::try_from(self.core.discovery().date().timestamp_micros()).unwrap_or(0),
+            time_us: self.core.now_us(),
             caller: self.core.local(),
         };
         let tx = TxCore::new(root, at, self.life, self.core.config().zone);

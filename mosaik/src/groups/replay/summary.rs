@@ -19,7 +19,7 @@ pub(crate) struct SessionMark {
     pub(super) recorded_from: u64,
     /// The caller may have got the responses from this call on from another half.
     pub(crate) unconfirmed_from: u64,
-    /// The leader's time at the last call.
+    /// The group's time at the last call.
     pub(super) used_us: u64,
 }
 

@@ -34,7 +34,7 @@ const HEAD_BYTES: usize = 1 + 4 + 8;
 /// The payload of one log entry, encoded once by the leader.
 ///
 /// Encoded as: the kind (1 byte), the number of commands (4 bytes, little-endian; 0 for all kinds
-/// without commands), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
+/// without commands), the group's time in microseconds since 1970 (8 bytes, little-endian), and the
 /// body. The body is a sequence of callers' runs, a [`Control`], a part of a whole state, a
 /// [`ReplayBatch`], the [`Format`] to switch to, or a timer's command.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -184,7 +184,7 @@ impl LogPayload {
         }
     }
 
-    /// The leader's time when it proposed the item, in microseconds since 1970.
+    /// The group's time when it proposed the item, in microseconds since 1970.
     pub(crate) fn time_us(&self) -> u64 {
         match self.0.get(5..).and_then(<[u8]>::first_chunk) {
             Some(time) => u64::from_le_bytes(*time),

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::{groups::majority::majority, id::PeerId};
 
 /// The time gains or loses at most one part in this many while it approaches the clocks.
-const SLEW: u32 = 50;
+pub(crate) const SLEW: u32 = 50;
 /// The largest difference that is made up gradually. Beyond it the time jumps forward, or stays ahead.
 pub(super) const MAX_SLEWED: Duration = Duration::from_secs(60);
 /// The longest that the time stands still for clocks that are behind it.
@@ -81,7 +81,7 @@ impl TimeEstimate {
 
     pub(super) fn read(&self, clocks: &MemberClocks, now: Instant) -> Duration {
         let Some((base, at)) = self.anchor else {
-            // Of two clocks that disagree the earlier one counts: a late time loses nothing.
+            // Of two clocks that disagree the earlier one counts: only that can be corrected later.
             let earliest = clocks.known.first().map_or(Duration::ZERO, |clock| clock.time);
             return clocks.nearest(earliest).max(self.logged);
         };

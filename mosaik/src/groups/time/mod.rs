@@ -9,13 +9,17 @@ mod reading;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use self::estimate::{MAX_SLEWED, MAX_STANDSTILL, MemberClock, MemberClocks, TimeEstimate};
-pub(crate) use self::reading::ClockReading;
+pub(crate) use self::{estimate::SLEW, reading::ClockReading};
 use super::{MemberState, raft::Role};
 use crate::{id::PeerId, util::sync::Mutex};
 
@@ -53,7 +57,7 @@ impl TimeReport {
     fn log(&self, core: &MemberState) {
         let (group, name) = (core.config().id.fmt_short(), &core.config().title.name);
         for (peer, seconds) in &self.skewed {
-            tracing::warn!(%group, peer = %peer.fmt_short(), seconds, "{name} ignores a member's clock, which differs from the others; correct it");
+            tracing::warn!(%group, peer = %peer.fmt_short(), seconds, "{name} ignores a member's clock, which differs from its time; correct the wrong one");
         }
         if let Some(seconds) = self.ahead {
             tracing::warn!(%group, seconds, "{name} has a time that is ahead of its members' clocks");
@@ -65,13 +69,17 @@ impl TimeReport {
 #[derive(Debug, Default)]
 pub(crate) struct GroupClock {
     estimate: Mutex<TimeEstimate>,
+    is_reformed: AtomicBool,
     warned_at: Mutex<Option<Instant>>,
 }
 
 impl GroupClock {
-    /// Forgets the time of the previous replica, which may be of another incarnation.
-    pub(super) fn reset(&self) {
-        *self.estimate.lock() = TimeEstimate::default();
+    /// Begins a new replica. Only that of a reformed group continues the previous one's time.
+    pub(super) fn begin(&self, is_reformed: bool) {
+        self.is_reformed.store(is_reformed, Relaxed);
+        if !is_reformed {
+            *self.estimate.lock() = TimeEstimate::default();
+        }
     }
 
     pub(super) fn on_applied(&self, time_us: u64, is_recent: bool) {
@@ -104,6 +112,9 @@ impl GroupClock {
             let unbonded = others.filter(|voter| !bonds().any(|it| voter.is_of(&it.peer())));
             (view.role == Role::Leader, unbonded.count())
         });
+        // A member that has gone on alone may have had the one wrong clock.
+        let unknown =
+            unknown + usize::from(self.is_reformed.load(Relaxed) && bonds().next().is_none());
         let mut estimate = self.estimate.lock();
         // In this order, a pause between the two cannot set the time back.
         let (now, own) = (Instant::now(), core.discovery().date().timestamp_micros());

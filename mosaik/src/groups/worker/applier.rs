@@ -89,7 +89,6 @@ impl ReplicaApplier {
         tracker: Option<ResultsTracker>,
     ) -> Self {
         let session = core.session();
-        core.clock().reset();
         replica.report_to(session);
         replica.trace_as(*core.tasks().ids());
         Self {

@@ -93,6 +93,7 @@ impl LocalRaft {
         start: NodeStart,
     ) -> Result<RaftNode, StorageError> {
         let NodeStart { me, incarnation, timing, stored, mut log_start, commands } = start;
+        cx.core.clock().begin(matches!(log_start, LogStart::Reformed(_)));
         let (flags_sender, flags) = watch::channel(IncarnationFlags::default());
         self.replica_flags = Some(flags.clone());
         let (checkpoint_sender, checkpoints) = mpsc::channel(2);

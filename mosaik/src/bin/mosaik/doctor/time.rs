@@ -28,7 +28,7 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         let side = if seconds > 0 { "ahead of" } else { "behind" };
         let (peer, seconds) = (observer.title(&peer), seconds.unsigned_abs());
         let text = format!("the clock of {peer} is {seconds} s {side} the other members");
-        findings.push(Finding::warning(CHECK, text, "correct it; its groups ignore it meanwhile"));
+        findings.push(Finding::warning(CHECK, text, "correct the clock that is wrong"));
     }
     findings
 }
