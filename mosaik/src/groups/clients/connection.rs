@@ -227,7 +227,10 @@ impl ClientConnection {
             match timeout(patience.unwrap_or(last), greetings.next()).await {
                 Ok(Some(Ok(contact))) if fits(&contact) => return Ok(contact),
                 Ok(Some(Ok(contact))) => {
-                    (named, error) = (Some(contact.status.leader), Some(ClientError::Offline));
+                    named = Some(contact.status.leader);
+                    error = error
+                        .filter(|it| *it == ClientError::Refused)
+                        .or(Some(ClientError::Offline));
                 }
                 Ok(Some(Err(ClientError::Unreachable(_)))) if error.is_some() => {}
                 Ok(Some(Err(failure))) => error = Some(failure),

@@ -77,6 +77,9 @@ pub(crate) async fn call_leader<Req: Sent, Res: Sent>(
 pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientResponse> {
     let (node, mut seen) =
         (core.node().filter(|_| !core.is_observer())?, core.leader_status().subscribe());
+    // A leader that shows no clock is of a release that takes no forwarded requests.
+    let leader = node.current_view().leader?;
+    core.bond_with(&leader)?.clock()?;
     tokio::select! {
         biased;
         _ = seen.wait_for(|seen| seen.term != term) => None,
