@@ -32,10 +32,6 @@ async fn run(members: usize, count: usize, watched: Duration) -> String {
             let builder = builder.with_consensus_config(ConsensusConfig::default());
             groups.push(builder.with_quorum(Quorum::Strict(members)).join());
         }
-        // A thousand foundings at once overload two cores, and their elections time out.
-        if number % 100 == 99 {
-            online(&groups).await;
-        }
     }
     online(&groups).await;
     // Until the founding and what follows it is over.

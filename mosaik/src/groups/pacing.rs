@@ -4,9 +4,12 @@
 //! once make each other time out, and delay the heartbeats of all groups. So those requests to a peer have
 //! a window, which shrinks while responses queue up.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, timeout},
+};
 
 use crate::util::sync::Mutex;
 
@@ -17,6 +20,8 @@ const PERMITS: u32 = 32;
 /// A request takes one more permit for each such time by which responses are late, up to half of all. On a
 /// long link that time is a quarter of the round trip.
 const DELAY_PER_PERMIT: Duration = Duration::from_millis(10);
+/// The time after which a request no longer holds others back. It may wait for tickets, or for a disk.
+const SLOW: Duration = Duration::from_secs(2);
 
 /// Returns the time in which a status for each group takes a quarter of the slowest link, up to 10 s.
 pub(super) fn spread(groups: usize) -> Duration {
@@ -45,18 +50,31 @@ impl Default for Pacer {
 }
 
 impl Pacer {
-    pub(super) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
-        let _next = self.next.lock().await;
+    /// Runs a request once the window allows. A timely response grows that by a step. Cancel safe.
+    pub(super) async fn run<T, E>(
+        &self,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let next = self.next.lock().await;
         let cost = *self.cost.lock();
-        self.permits.acquire_many(cost).await.ok()
+        let permits = self.permits.acquire_many(cost).await;
+        drop(next);
+        let (mut request, started) = (pin!(request), Instant::now());
+        let Ok(response) = timeout(SLOW, &mut request).await else {
+            self.record_round_trip(SLOW);
+            drop(permits);
+            return request.await;
+        };
+        if response.is_ok() {
+            self.grow();
+            self.record_round_trip(started.elapsed());
+        }
+        response
     }
 
-    /// Grows the window by a step, unless the response was late.
-    pub(super) fn record_response(&self, time: Duration) {
+    fn grow(&self) {
         let mut cost = self.cost.lock();
         *cost = (*cost - 1).max(1);
-        drop(cost);
-        self.record_round_trip(time);
     }
 
     /// Shrinks the window if any response of the peer was late.

@@ -1,7 +1,6 @@
 //! Dials a peer to establish a bond, and dials again whenever the bond ends.
 
 use std::{
-    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -12,7 +11,7 @@ use std::{
 use iroh::EndpointAddr;
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -30,8 +29,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a refusal that is likely to repeat.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// The time after which a handshake no longer holds others back. It may be waiting for tickets.
-const SLOW_HANDSHAKE: Duration = Duration::from_secs(2);
 /// A bond that has lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
@@ -115,19 +112,16 @@ impl BondDialer {
             DialError::Refused(reason) => reason,
             _ => CloseReason::TimedOut,
         })?;
-        let mut opened = pin!(establish::open(group, link));
-        if group.shared.is_paced() {
-            let peer = group.shared.peer(self.peer);
-            let (_permit, started) = (peer.handshakes.acquire().await, Instant::now());
-            if group.bond(&self.peer).is_some() {
-                return Err(CloseReason::AlreadyBonded);
-            }
-            if let Ok(opened) = timeout(SLOW_HANDSHAKE, &mut opened).await {
-                return opened.inspect(|_| peer.handshakes.record_response(started.elapsed()));
-            }
-            peer.handshakes.record_round_trip(SLOW_HANDSHAKE);
+        if !group.shared.is_paced() {
+            return establish::open(group, link).await;
         }
-        opened.await
+        let open = async {
+            match group.bond(&self.peer) {
+                Some(_) => Err(CloseReason::AlreadyBonded),
+                None => Box::pin(establish::open(group, link)).await,
+            }
+        };
+        group.shared.peer(self.peer).handshakes.run(open).await
     }
 
     async fn wait(&mut self, group: &BondGroup, reason: CloseReason) {

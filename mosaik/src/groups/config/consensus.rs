@@ -51,7 +51,8 @@ pub struct ConsensusConfig {
     /// The maximum random delay added to `election_timeout`. Default 300 ms.
     pub election_timeout_jitter: Duration,
     /// The time that a node looks for other members before it founds the group. It founds earlier
-    /// once every node that announces the group has responded. Default 1 s.
+    /// once every node that announces the group has responded. A node with hundreds of groups waits up
+    /// to 30 s longer for those. Default 1 s.
     pub bootstrap_delay: Duration,
     /// The time that a command may wait for a leader and for its response. It then fails with
     /// `CommandError::Offline`, `Timeout` or `Lagging`. Default 2 s.

@@ -137,6 +137,10 @@ impl Contact {
         }
     }
 
+    pub(super) fn has_leader_since(&self, time: Instant) -> bool {
+        self.lock().leader_contact > time
+    }
+
     /// Ends this member's promise if its leader has been silent for `silence`. Otherwise returns
     /// the time at which that timeout expires.
     pub(super) fn end_promise_after(&self, silence: Duration) -> Result<(), Instant> {

@@ -184,17 +184,27 @@ impl Client {
     }
 
     async fn request_pre_vote(&self, request: VoteRequest<Types>) -> Option<VoteResponse<Types>> {
-        let (RaftSender { votes, wire, log, .. }, to) = (&*self.network, self.address.to);
-        let (_queued, before) = (votes.begin(to, VoteStage::Queued)?, log.vote());
-        let pacer = wire.pacer(to).unwrap_or_default();
-        let _permit = timeout(SYNC_LIMIT, pacer.acquire()).await.ok()?;
-        if log.vote() != before || log.has_just_voted() || votes.awaits(to, VoteStage::Vote) {
-            return None;
+        let (RaftSender { votes, wire, log, contact, .. }, to) = (&*self.network, self.address.to);
+        let (before, started) = (log.vote(), Instant::now());
+        if votes.granted_at(to, request.vote).is_some_and(|at| !contact.has_leader_since(at)) {
+            return Some(VoteResponse::new(self.no_vote(), None, true));
         }
-        let (_sent, started) = (votes.begin(to, VoteStage::PreVote), Instant::now());
+        let _queued = votes.begin(to, VoteStage::Queued)?;
+        let is_needed = || log.vote() == before && !contact.has_leader_since(started);
+        let send = async {
+            if !is_needed() || log.has_just_voted() || votes.awaits(to, VoteStage::Vote) {
+                return Err(());
+            }
+            let _sent = votes.begin(to, VoteStage::PreVote);
+            self.request_vote(RaftRequest::PreVote((&request).into()), request.vote).await.ok_or(())
+        };
+        let Some(pacer) = wire.pacer(to) else { return send.await.ok().filter(|_| is_needed()) };
         let response =
-            self.request_vote(RaftRequest::PreVote((&request).into()), request.vote).await;
-        response.inspect(|_| pacer.record_response(started.elapsed()))
+            timeout(2 * SYNC_LIMIT, pacer.run(send)).await.ok()?.ok().filter(|_| is_needed())?;
+        if response.vote_granted {
+            votes.record_grant(to, request.vote);
+        }
+        Some(response)
     }
 
     /// Returns the idle append stream of the last session, or opens a new one.
