@@ -3,6 +3,9 @@
 //!
 //! Twins cannot supersede each other forever. Each may treat the other as its previous run only
 //! once, shortly after starting. After that, the one with the older start stops.
+//!
+//! A run whose clock was set back has itself left later-dated records behind. It may supersede those once
+//! for each such jump.
 
 use std::time::Duration;
 
@@ -17,6 +20,9 @@ const YOUNG: Duration = Duration::from_secs(60);
 pub(super) struct Incarnation {
     born: Instant,
     renewed: bool,
+    /// The latest start that this run had before a jump, and the renewals that its jumps still allow.
+    abandoned_start: u64,
+    spare_renewals: u32,
 }
 
 /// The response to a record with this node's id that is newer than its own.
@@ -32,7 +38,13 @@ pub(super) enum RunConflictAction {
 
 impl Incarnation {
     pub(super) fn new(now: Instant) -> Self {
-        Self { born: now, renewed: false }
+        Self { born: now, renewed: false, abandoned_start: 0, spare_renewals: 0 }
+    }
+
+    /// Records that the run with this start is about to be dated back.
+    pub(super) fn on_set_back(&mut self, start: u64) {
+        self.abandoned_start = self.abandoned_start.max(start);
+        self.spare_renewals = self.spare_renewals.saturating_add(1);
     }
 
     /// Resolves a conflict between this run, started at `ours`, and one started at `theirs`.
@@ -42,6 +54,10 @@ impl Incarnation {
         }
         let is_young = now.saturating_duration_since(self.born) < YOUNG;
         match theirs.checked_add(1) {
+            Some(start) if theirs <= self.abandoned_start && self.spare_renewals > 0 => {
+                self.spare_renewals -= 1;
+                RunConflictAction::Renew(start)
+            }
             Some(start) if is_young && !self.renewed => {
                 self.renewed = true;
                 RunConflictAction::Renew(start)

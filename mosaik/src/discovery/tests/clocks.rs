@@ -122,3 +122,18 @@ async fn stored_start_in_the_future_is_discarded() {
     sleep(6 * MINUTE).await;
     assert!(right.knows(&again) && again.knows(&right));
 }
+
+#[tokio::test(start_paused = true)]
+async fn node_whose_clock_was_behind_does_not_take_its_own_record_for_a_twin() {
+    let world = World::new(452);
+    let (jumping, jump) = world.with_a_clock_that_jumps();
+    let right = world.node(1, Config::builder());
+    let wrong = jumping.node(2, Config::builder().with_bootstrap(right.id()));
+    sleep(2 * MINUTE).await;
+    jump(-3600);
+    sleep(20 * SECOND).await;
+    jump(0);
+    sleep(6 * MINUTE).await;
+    assert!(!wrong.discovery.superseded().is_cancelled());
+    assert!(right.knows(&wrong) && wrong.knows(&right));
+}

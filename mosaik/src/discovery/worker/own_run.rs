@@ -72,13 +72,14 @@ impl OwnRun {
 
     /// Checks the clocks in a new connection's hello. If they agree but this run is dated in the
     /// future, the previous run's clock was wrong, and the record is signed again.
-    pub(super) fn compare_clocks(&self, link: &Link) {
+    pub(super) fn compare_clocks(&mut self, link: &Link) {
         if !self.shared.compare_clocks(ClockSkew::between(link)) && is_ahead(&self.shared) {
             self.sign_again();
         }
     }
 
-    fn sign_again(&self) {
+    fn sign_again(&mut self) {
+        self.incarnation.on_set_back(self.transport.start());
         match set_back(&self.shared) {
             Ok(start) if start != self.transport.start() => self.transport.renew(start),
             Ok(_) => {}
