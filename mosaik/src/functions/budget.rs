@@ -1,6 +1,9 @@
-//! Limits the memory that the requests of calls in progress take.
+//! Limits the memory that the requests of calls in progress take, and the responses that wait for their callers.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -65,5 +68,90 @@ impl Drop for RequestReservation<'_> {
                 totals.remove(&key);
             }
         }
+    }
+}
+
+/// The unread responses of one peer, and of all, from which the calls of a peer that has some are refused
+/// with `HandlerBusy`. At twice as much, the responses of calls that have begun are dropped.
+const PEER_RESPONSE_BYTES: usize = 128 << 20;
+const NODE_RESPONSE_BYTES: usize = 512 << 20;
+/// A peer may always have this much, so that those which do not read cannot stop the others.
+const GRANTED_BYTES: usize = 2 << 20;
+/// Shorter responses are not counted. The number of open calls bounds them.
+const COUNTED_BYTES: usize = 1024;
+
+#[derive(Default)]
+pub(super) struct ResponseBudget {
+    total: AtomicUsize,
+    by_peer: Mutex<BTreeMap<PeerId, usize>>,
+}
+
+impl ResponseBudget {
+    /// Returns true if a further call of this peer may begin.
+    pub(super) fn admits(&self, caller: &PeerId) -> bool {
+        let total = self.total.load(Relaxed);
+        total <= PEER_RESPONSE_BYTES
+            || self.by_peer.lock().get(caller).is_none_or(|unread| fits(*unread, total, 1))
+    }
+
+    /// Counts a response, or an item of a stream, until the connection has taken it.
+    pub(super) fn reserve<'a>(
+        &'a self,
+        caller: &'a PeerId,
+        bytes: usize,
+    ) -> Option<ResponseReservation<'a>> {
+        if bytes >= COUNTED_BYTES {
+            let mut by_peer = self.by_peer.lock();
+            let unread = by_peer.get(caller).unwrap_or(&0) + bytes;
+            if !fits(unread, self.total.load(Relaxed) + bytes, 2) {
+                return None;
+            }
+            by_peer.insert(*caller, unread);
+            self.total.fetch_add(bytes, Relaxed);
+        }
+        Some(ResponseReservation { budget: self, caller, bytes })
+    }
+}
+
+fn fits(of_peer: usize, total: usize, factor: usize) -> bool {
+    of_peer <= GRANTED_BYTES
+        || of_peer <= PEER_RESPONSE_BYTES * factor && total <= NODE_RESPONSE_BYTES * factor
+}
+
+pub(super) struct ResponseReservation<'a> {
+    budget: &'a ResponseBudget,
+    caller: &'a PeerId,
+    bytes: usize,
+}
+
+impl Drop for ResponseReservation<'_> {
+    fn drop(&mut self) {
+        if self.bytes >= COUNTED_BYTES
+            && let Entry::Occupied(mut unread) = self.budget.by_peer.lock().entry(*self.caller)
+        {
+            self.budget.total.fetch_sub(self.bytes, Relaxed);
+            *unread.get_mut() -= self.bytes;
+            if *unread.get() == 0 {
+                unread.remove();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unread_responses_are_bounded_for_each_peer_and_for_the_node() {
+        const MIB: usize = 1 << 20;
+        let budget = ResponseBudget::default();
+        let peers = [1, 2, 3, 4, 5].map(|it| iroh::SecretKey::from_bytes(&[it; 32]).public());
+        let fill = |peer| Vec::from_iter((0..2000).map_while(|_| budget.reserve(peer, MIB)));
+        let held = peers.each_ref().map(fill);
+        assert_eq!(held.each_ref().map(Vec::len), [256, 256, 256, 256, 2]);
+        assert_eq!(peers.map(|it| budget.admits(&it)), [false, false, false, false, true]);
+        drop(held);
+        assert!(budget.admits(&peers[0]) && budget.by_peer.lock().is_empty());
     }
 }

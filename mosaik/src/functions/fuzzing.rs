@@ -2,6 +2,7 @@
 
 use super::{
     caller::resolution::CallConversions,
+    credit::StreamPosition,
     protocol::{CallHeader, CallResponseKind, HandlerTypes},
     report::FunctionProfile,
 };
@@ -43,7 +44,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let message =
         |kind: CallResponseKind| kind.with(&"a response".to_owned()).expect("text can be encoded");
     let other = || FunctionProfile::of::<u16, Option<u32>, ()>(None, None).handler_types(1);
+    let grants =
+        Decoder::new("functions/grant", |bytes| decode_message::<StreamPosition>(bytes).is_ok());
     vec![
+        grants.sample(encoded(&StreamPosition::default())),
         calls.sample(encoded(&head)).sample(encoded(&CallHeader { unusable: Some(9), ..head })),
         responses
             .sample(message(CallResponseKind::Done))

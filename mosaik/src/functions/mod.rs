@@ -30,6 +30,7 @@ pub mod caller;
 mod config;
 mod context;
 mod contract;
+mod credit;
 mod def;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -103,6 +104,7 @@ struct FunctionsState {
     registry: Arc<FunctionRegistry>,
     callers: WeakList<CallerState>,
     mismatches: MismatchLog,
+    streams: credit::OpenStreams,
     resolutions: ResolutionCache,
     zones: Zones,
 }
@@ -146,6 +148,7 @@ impl Functions {
             registry,
             callers: WeakList::default(),
             mismatches: MismatchLog::default(),
+            streams: credit::OpenStreams::default(),
             resolutions: ResolutionCache::default(),
             zones,
         }))

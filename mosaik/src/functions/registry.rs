@@ -17,7 +17,7 @@ use tokio::{sync::Semaphore, time::Instant};
 use super::{
     CallContext,
     access::end_of_ticket_access,
-    budget::{RequestBudget, RequestReservation, SHORT_BYTES},
+    budget::{RequestBudget, RequestReservation, ResponseBudget, SHORT_BYTES},
     meter::RejectedCallsMeter,
     protocol::{ARRIVAL, CallHeader, CallResponseKind, HEAD_BYTES, MAX_BYTES, prefix},
     served::{CallStatsGuard, FunctionOutput, ServedFunction},
@@ -51,6 +51,7 @@ pub(super) struct FunctionRegistry {
     services: Mutex<BTreeMap<u64, Arc<ServedFunction>>>,
     unlisted: Mutex<BTreeMap<u64, Weak<LazyFunction>>>,
     budget: RequestBudget,
+    responses: ResponseBudget,
     pub(super) rejected: Arc<RejectedCallsMeter>,
     ids: SpanIds,
     pub(super) shutdown: Shutdown,
@@ -83,6 +84,7 @@ impl FunctionRegistry {
             services: Mutex::default(),
             unlisted: Mutex::default(),
             budget: RequestBudget::new(),
+            responses: ResponseBudget::default(),
             rejected,
             ids,
             shutdown,
@@ -167,7 +169,9 @@ impl FunctionRegistry {
         }
         // The permit is held until all is sent, the memory until the function returns.
         let permit = service.permits.as_ref().map(Semaphore::try_acquire).transpose();
-        let (Ok(_permit), Some(reservation)) = (permit, self.budget.reserve(caller, length)) else {
+        let reservation =
+            self.budget.reserve(caller, length).filter(|_| self.responses.admits(caller));
+        let (Ok(_permit), Some(reservation)) = (permit, reservation) else {
             return refuse(exchange, CloseReason::HandlerBusy);
         };
         if length > SHORT_BYTES {
@@ -218,6 +222,10 @@ impl FunctionRegistry {
         drop(reservation);
         match served {
             Ok(FunctionOutput::Response(response)) => {
+                let Some(_unread) = self.responses.reserve(caller, response.len()) else {
+                    exchange.refuse(service.log_unread(caller));
+                    return Ok(());
+                };
                 working.is_served = true;
                 if response.first() == Some(&(CallResponseKind::Failed as u8)) {
                     service.stats.errors.fetch_add(1, Ordering::Relaxed);
@@ -228,7 +236,8 @@ impl FunctionRegistry {
             }
             Ok(FunctionOutput::Stream(items)) => {
                 let access = access.unwrap_or_else(|| pending().boxed());
-                let outcome = Box::pin(service.stream(exchange, items, access)).await;
+                let outcome =
+                    Box::pin(service.stream(exchange, items, &self.responses, access)).await;
                 working.is_served = outcome.is_ok();
                 outcome
             }

@@ -17,13 +17,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     CallContext,
+    budget::ResponseBudget,
     contract::Validators,
+    credit::StreamCredit,
     protocol::{ARRIVAL, CallResponseKind, MAX_BYTES, Response, digest, prefix},
     report::FunctionProfile,
 };
 use crate::{
     eligibility::Require,
-    id::FunctionId,
+    id::{FunctionId, PeerId},
     schema::{
         self, EncodeError, Fingerprint, Sent,
         sealed::{self, ZoneLabel},
@@ -214,14 +216,21 @@ impl ServedFunction {
         &self,
         mut exchange: Exchange,
         items: BoxStream<'static, Result<Bytes, CloseReason>>,
+        budget: &ResponseBudget,
         end_of_access: impl Future<Output = ()>,
     ) -> Result<(), RequestError> {
         exchange.push(Bytes::from_static(&[CallResponseKind::Streamed as u8])).await?;
-        let taken = timeout(ARRIVAL, pin!(exchange.send_stream())).await;
-        let mut sender = taken.map_err(|_| RequestError::TimedOut)??;
+        let begin = async {
+            Ok::<_, RequestError>((
+                StreamCredit::begin(&mut exchange).await?,
+                exchange.send_stream().await?,
+            ))
+        };
+        let (credit, mut sender) =
+            timeout(ARRIVAL, pin!(begin)).await.map_err(|_| RequestError::TimedOut)??;
         let ended = tokio::select! {
             biased;
-            sent = self.send_all(&mut exchange, &mut sender, items) => sent?,
+            sent = self.send_all(&mut exchange, &mut sender, credit, budget, items) => sent?,
             () = self.closing.cancelled() => Err(CloseReason::Cancelled),
             () = end_of_access => Err(CloseReason::NotAllowed),
         };
@@ -244,20 +253,38 @@ impl ServedFunction {
         &self,
         exchange: &mut Exchange,
         sender: &mut MessageSender,
+        mut credit: StreamCredit,
+        budget: &ResponseBudget,
         items: BoxStream<'static, Result<Bytes, CloseReason>>,
     ) -> Result<Result<(), CloseReason>, RequestError> {
         let mut items = AssertUnwindSafe(items).catch_unwind();
+        let caller = exchange.link().peer();
         loop {
+            credit.wait(0, exchange, sender).await?;
             // Batch the items that are ready.
             let next = match items.next().now_or_never() {
                 Some(next) => next,
                 None => {
                     sender.flush().await?;
-                    exchange.until_cancelled(items.next()).await?
+                    tokio::select! {
+                        biased;
+                        next = items.next() => next,
+                        granted = credit.receive(exchange) => {
+                            granted?;
+                            continue;
+                        }
+                    }
                 }
             };
             match next {
-                Some(Ok(Ok(item))) if item.len() <= MAX_BYTES => sender.push(item).await?,
+                Some(Ok(Ok(item))) if item.len() <= MAX_BYTES => {
+                    let Some(_unread) = budget.reserve(&caller, item.len()) else {
+                        return Ok(Err(self.log_unread(&caller)));
+                    };
+                    credit.wait(item.len(), exchange, sender).await?;
+                    credit.on_item(&item);
+                    sender.push(item).await?;
+                }
                 Some(Ok(Ok(_))) => return Ok(Err(self.log_too_long())),
                 Some(Ok(Err(reason))) => return Ok(Err(reason)),
                 Some(Err(panic)) => {
@@ -276,6 +303,11 @@ impl ServedFunction {
     fn log_panic(&self, panic: &(dyn Any + Send)) {
         let panic = panic_text(panic);
         tracing::error!(function = %self.name, panic, "a function panicked");
+    }
+
+    pub(super) fn log_unread(&self, caller: &PeerId) -> CloseReason {
+        tracing::warn!(function = %self.name, peer = %caller.fmt_short(), "a response is dropped, since too many wait for their callers; make fewer calls at once");
+        CloseReason::HandlerFailure
     }
 
     fn log_too_long(&self) -> CloseReason {

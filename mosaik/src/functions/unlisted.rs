@@ -23,6 +23,9 @@ use crate::{
     schema::{Fingerprint, Schema, Sent, evolution::Fidelity, sealed::ZoneLabel},
 };
 
+/// A larger pool consists mostly of readers that have started together, and are about to withdraw.
+const MAX_PROBED: usize = 24;
+
 /// A function that is set up at its first call, since that traces its types.
 pub(super) type LazyFunction =
     LazyLock<Arc<ServedFunction>, Box<dyn FnOnce() -> Arc<ServedFunction> + Send>>;
@@ -99,6 +102,7 @@ impl Functions {
             tasks: self.0.tasks.clone(),
             deltas,
             roster: Roster::new(name.clone()),
+            max_probed: MAX_PROBED,
             candidates: sender,
         };
         self.0.tasks.spawn("functions.caller", tracker.run());

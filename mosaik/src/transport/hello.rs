@@ -30,8 +30,9 @@ use crate::id::{NetworkId, PeerId};
 /// take the next number.
 pub(crate) const VERSION: u32 = 4;
 /// The bits of each [`Capability`].
-pub(super) const CAPABILITIES: u64 =
-    Capability::LastingRequests as u64 | Capability::CallTypes as u64;
+pub(super) const CAPABILITIES: u64 = Capability::LastingRequests as u64
+    | Capability::CallTypes as u64
+    | Capability::StreamCredit as u64;
 /// Maximum size of an unauthenticated peer's opening, normally about 100 bytes. A larger one closes
 /// the connection with `ProtocolViolation`.
 const OPENING_LIMIT: usize = 4 * 1024;
@@ -69,6 +70,8 @@ pub(crate) enum Capability {
     LastingRequests = 1,
     /// The node sends and reads a handler's types and layouts as the response to a call with other types.
     CallTypes = 2,
+    /// The caller of a function grants credit for its stream of responses.
+    StreamCredit = 4,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

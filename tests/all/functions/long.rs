@@ -23,3 +23,22 @@ async fn long_requests_and_responses_arrive_whole([a, b]: [Network; 2]) {
     let too_long = caller.call(vec![0; 64 << 20].into()).await;
     assert!(matches!(too_long, Err(CallError::TooLarge { .. })));
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn peer_that_does_not_read_its_responses_is_refused_alone([a, b, c]: [Network; 3]) {
+    let handler = a.functions().handler::<(), Bytes, ()>().with_function_id("tests.unread");
+    let handler = handler.serve(async |(), _| Ok(vec![0; 16 << 20].into())).unwrap();
+    let [stalled, other] = [&b, &c].map(|it| {
+        it.functions().caller::<(), Bytes, ()>().with_function_id("tests.unread").build()
+    });
+    stalled.call(()).await.unwrap();
+    let mut calls = Vec::from_iter((0..30).map(|_| Box::pin(stalled.call(()))));
+    for call in &mut calls {
+        assert!(futures::poll!(call).is_pending());
+    }
+    tokio::time::sleep(secs(1)).await;
+    assert_eq!(handler.stats().inflight(), 8);
+    other.call(()).await.unwrap();
+    calls.truncate(10);
+    futures::future::try_join_all(calls).await.unwrap();
+}

@@ -9,7 +9,7 @@ use std::{
 };
 
 use mosaik::{
-    Network,
+    Bytes, Network,
     functions::{CallError, Caller, Responses, Streamed},
     futures::{Stream, StreamExt, stream},
     tickets::{Expiration, SharedKey},
@@ -123,4 +123,41 @@ async fn response_stream_ends_when_the_ticket_is_lost([a, b]: [Network; 2]) {
     assert!(rest.len() < 25, "{}", rest.len());
     let last = rest.last();
     assert!(matches!(last, Some(Err(CallError::Rejected(_)))), "{last:?}");
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn streams_beyond_the_first_are_sent_only_as_they_are_read([a, b]: [Network; 2]) {
+    let yielded = Arc::new(AtomicU64::new(0));
+    let count = yielded.clone();
+    let handler = a
+        .functions()
+        .handler::<(usize, usize), Streamed<Bytes>, ()>()
+        .with_function_id("tests.blocks");
+    let handler = handler.serve_stream(move |(items, size), _| {
+        let count = count.clone();
+        let block = move || {
+            count.fetch_add(size as u64, Ordering::Relaxed);
+            Bytes::from(vec![1; size])
+        };
+        async move { Ok(stream::repeat_with(block).take(items)) }
+    });
+    let handler = handler.unwrap();
+    let caller: Caller<(usize, usize), Streamed<Bytes>> =
+        b.functions().caller().with_function_id("tests.blocks").build();
+    let mut first = Vec::new();
+    for _ in 0..128 {
+        first.push(caller.stream((0, 0)).await.unwrap());
+    }
+
+    let mut endless = caller.stream((usize::MAX, 10_000)).await.unwrap();
+    sleep(secs(60)).await;
+    assert_eq!(yielded.load(Ordering::Relaxed), 0);
+    endless.next().await.unwrap().unwrap();
+    sleep(secs(60)).await;
+    assert!(yielded.load(Ordering::Relaxed) < 200_000);
+    drop(endless);
+    eventually(secs(5), "the end", || handler.stats().inflight() == 0).await;
+    for (items, size) in [(0, 0), (3, 0), (500, 1000), (3, 2_000_000)] {
+        assert_eq!(all(caller.stream((items, size)).await.unwrap()).await.len(), items);
+    }
 }

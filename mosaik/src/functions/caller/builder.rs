@@ -158,6 +158,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let when = When::new(eligibility::When::new(roster.clone(), self.online_when));
         let (candidates, known) = watch::channel(Vec::new());
         let tracker = HandlerTracker {
+            max_probed: usize::MAX,
             conditions: HandlerRequirements {
                 name: name.clone(),
                 require,

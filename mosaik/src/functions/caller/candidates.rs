@@ -143,6 +143,8 @@ pub(in crate::functions) struct HandlerTracker {
     pub(in crate::functions) tasks: Tasks,
     pub(in crate::functions) deltas: PeerDeltas,
     pub(in crate::functions) roster: Roster,
+    /// While there are more candidates, none is probed.
+    pub(in crate::functions) max_probed: usize,
     pub(in crate::functions) candidates: watch::Sender<Vec<HandlerCandidate>>,
 }
 
@@ -189,10 +191,14 @@ impl HandlerTracker {
 
     /// Probes the round trips of new candidates. The results arrive as peer updates.
     fn measure(&self, entries: &[PeerEntry]) {
+        if entries.len() > self.max_probed {
+            return;
+        }
         let known = self.candidates.borrow();
         let is_new = |entry: &&PeerEntry| {
             self.discovery.reported_rtt(entry.id()).is_none()
-                && known.iter().all(|known| known.entry.id() != entry.id())
+                && (known.len() > self.max_probed
+                    || known.iter().all(|known| known.entry.id() != entry.id()))
         };
         let new = entries.iter().filter(is_new).map(|entry| entry.address().clone());
         let (new, discovery) = (new.collect::<Vec<_>>(), self.discovery.clone());

@@ -35,7 +35,7 @@ impl Functions {
         let (call, response) = caller.core.call(request, None, timeout).await?;
         let value = match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
-                let beginning = Responses::<(), ()>::of(call);
+                let beginning = Responses::<(), ()>::of(call, &self.0.streams);
                 let responses = tokio::time::timeout(timeout, beginning).await;
                 let messages = responses.unwrap_or(Err(Failure::Timeout))?.into_messages();
                 return Ok(messages.map(|it| it.map_err(|it| Failure::from(it).into())).boxed());

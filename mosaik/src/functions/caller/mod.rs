@@ -82,7 +82,9 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
                 let left = timeout.saturating_sub(begun.elapsed());
-                let beginning = tokio::time::timeout(left, Responses::of(call)).await;
+                let beginning =
+                    tokio::time::timeout(left, Responses::of(call, &self.core.functions.0.streams))
+                        .await;
                 Ok(beginning.unwrap_or(Err(Failure::Timeout))?)
             }
             other => {

@@ -7,12 +7,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, stream, stream::BoxStream};
+use futures::{FutureExt, Stream, StreamExt, stream, stream::BoxStream};
 
 use super::{resolution::ResponseDecoder, search::OpenCall};
 use crate::{
     functions::{
         CallError,
+        credit::{CreditGranter, OpenStreams},
         error::Failure,
         protocol::{CallResponseKind, MAX_BYTES},
     },
@@ -36,18 +37,31 @@ pub struct Responses<T, E = ()> {
 
 impl<T, E> Responses<T, E> {
     /// Receives the items of this call from the bulk lane.
-    pub(super) async fn of(mut call: OpenCall) -> Result<Self, Failure> {
+    pub(super) async fn of(mut call: OpenCall, streams: &OpenStreams) -> Result<Self, Failure> {
         let decoder = call.decoder.clone();
+        let credit = CreditGranter::begin(streams, &mut call.exchange).await?;
         let reader = call.exchange.receive_stream(MAX_BYTES).await?;
-        let messages = stream::unfold(Some((call, reader)), async |state| {
-            let (mut call, mut reader) = state?;
+        let messages = stream::unfold(Some((call, reader, credit)), async |state| {
+            let (mut call, mut reader, mut credit) = state?;
+            let receive = async {
+                if credit.is_limited() {
+                    if let Some(next) = reader.next_bytes().now_or_never() {
+                        return next;
+                    }
+                    Box::pin(credit.grant(&mut call.exchange)).await;
+                }
+                reader.next_bytes().await
+            };
             let next = tokio::select! {
                 biased;
                 error = call.access.ended() => Err(error),
-                next = reader.next_bytes() => next,
+                next = receive => next,
             };
             match next {
-                Ok(Some(message)) => Some((Ok(message), Some((call, reader)))),
+                Ok(Some(message)) => {
+                    credit.on_item(&message);
+                    Some((Ok(message), Some((call, reader, credit))))
+                }
                 Ok(None) => {
                     call.exchange.conclude();
                     None
