@@ -24,6 +24,8 @@ async fn main() {
     load::all_reads(&mut figures).await;
     #[cfg(feature = "macros")]
     cluster::services::all(&mut figures).await;
+    #[cfg(feature = "macros")]
+    cluster::large::all(&mut figures).await;
     life::all_online(&mut figures).await;
     life::all_failovers(&mut figures).await;
     life::false_elections(&mut figures).await;

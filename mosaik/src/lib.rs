@@ -85,6 +85,7 @@ pub use bytes::{Bytes, BytesMut};
 #[cfg(feature = "main")]
 pub use clap;
 pub use futures;
+pub use imbl;
 pub use iroh;
 pub use iroh::{SecretKey, Signature};
 

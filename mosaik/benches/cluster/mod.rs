@@ -2,6 +2,8 @@
 
 pub mod heartbeats;
 pub mod idle;
+#[cfg(feature = "macros")]
+pub mod large;
 pub mod life;
 pub mod load;
 #[cfg(feature = "macros")]

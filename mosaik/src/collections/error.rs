@@ -51,6 +51,10 @@ pub enum Error<T> {
     /// `Clone` or `Ord` panics. Nothing was written.
     #[error("the members refused it; nothing was written. The leader's log says why")]
     Refused(T),
+    /// The write would take the collection beyond its [`state_limit`](crate::groups::ConsensusConfig::state_limit).
+    /// Nothing was written. Removals still work.
+    #[error("the collection is full; nothing was written. Remove entries, or raise `state_limit`")]
+    Full(T),
     /// The write needs a field or a variant to which the collection has not
     /// [switched](crate::guide::upgrading) yet. Nothing was written.
     #[error("{1}")]
@@ -91,6 +95,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::Lagging(version) => write!(f, "Lagging({version})"),
             Self::Mismatch(_) => f.write_str("Mismatch"),
             Self::Lost(_) => f.write_str("Lost"),
+            Self::Full(_) => f.write_str("Full"),
             Self::Refused(_) => f.write_str("Refused"),
             Self::NotYet(_, not_yet) => write!(f, "NotYet({not_yet})"),
             Self::Outdated(_, reason) => write!(f, "Outdated({reason:?})"),
@@ -115,6 +120,7 @@ impl<T> Error<T> {
             Self::Lagging(version) => Error::Lagging(version),
             Self::Mismatch(value) => Error::Mismatch(map(value)),
             Self::Lost(value) => Error::Lost(map(value)),
+            Self::Full(value) => Error::Full(map(value)),
             Self::Refused(value) => Error::Refused(map(value)),
             Self::NotYet(value, not_yet) => Error::NotYet(map(value), not_yet),
             Self::Outdated(value, reason) => Error::Outdated(map(value), reason),

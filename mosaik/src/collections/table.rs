@@ -87,19 +87,26 @@ pub(super) struct EntryTable<K, V> {
     entries: HashTrie<TableEntry<K, V>>,
     expiries: ExpiryIndex,
     hidden: HiddenEntries,
+    /// The size of the encoded keys and values.
+    bytes: usize,
 }
 
 impl<K, V> Clone for EntryTable<K, V> {
     fn clone(&self) -> Self {
-        let Self { entries, expiries, hidden } = self;
-        Self { entries: entries.clone(), expiries: expiries.clone(), hidden: hidden.clone() }
+        let Self { entries, expiries, hidden, bytes } = self;
+        Self {
+            entries: entries.clone(),
+            expiries: expiries.clone(),
+            hidden: hidden.clone(),
+            bytes: *bytes,
+        }
     }
 }
 
 impl<K, V> Default for EntryTable<K, V> {
     fn default() -> Self {
         let (entries, expiries, hidden) = Default::default();
-        Self { entries, expiries, hidden }
+        Self { entries, expiries, hidden, bytes: 0 }
     }
 }
 
@@ -122,6 +129,11 @@ impl<K, V> EntryTable<K, V> {
 
     pub(super) fn stored_len(&self) -> usize {
         self.entries.len()
+    }
+
+    /// Counts two lengths and the kind of expiry for each entry.
+    pub(super) fn stored_size(&self) -> usize {
+        self.bytes + 3 * self.stored_len()
     }
 
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &TableEntry<K, V>> + '_ {
@@ -202,7 +214,9 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         if let Some(expiry) = expiry {
             self.expiries.add(expiry, entry.key_bytes());
         }
+        self.bytes += entry.encoded.len();
         let before = self.entries.insert(entry)?;
+        self.bytes -= before.encoded.len();
         if let Some(old) = before.expiry().filter(|old| Some(*old) != expiry) {
             self.expiries.remove(old, before.key_bytes());
         }
@@ -219,6 +233,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     /// Removes and returns the entry of `key`, even a hidden one.
     fn unset(&mut self, key: &[u8]) -> Option<Arc<TableEntry<K, V>>> {
         let entry = self.entries.remove(key)?;
+        self.bytes -= entry.encoded.len();
         if let Some(expiry) = entry.expiry() {
             self.expiries.remove(expiry, key);
         }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::util::config::config_error;
 
+pub(crate) use self::consensus::MAX_TRANSFER_BYTES;
 pub use self::{
     consensus::{ConsensusConfig, ConsensusConfigBuilder, ConsensusConfigBuilderError},
     group::GroupConfig,

@@ -104,6 +104,9 @@ pub struct RowCommand {
 /// Returns the changes since its last call up to a version, or `None` if some of them are no longer known.
 pub(crate) type ChangeCursor = Box<dyn FnMut(Index) -> Option<Vec<EncodedChange>> + Send>;
 
+/// Returns false for a command that would take a collection beyond its limit, after those that have passed.
+pub(crate) type GrowthCheck = Box<dyn FnMut(&[u8]) -> bool>;
+
 /// A member's copy of a collection.
 pub(crate) trait CollectionContent: Send + Sync {
     fn fields(&self, group: GroupId, declarations: &mut Declarations) -> Vec<FieldReport>;
@@ -119,6 +122,13 @@ pub(crate) trait CollectionContent: Send + Sync {
     /// Runs a command of one field on a copy of the state. Returns the version and the response, or `None`
     /// if it is refused. It may visit every entry.
     fn evaluate(&self, member: &super::MemberState, command: &[u8]) -> Option<(Index, Bytes)>;
+
+    /// Returns about the encoded size of the state, in constant time.
+    fn bytes(&self) -> u64;
+
+    fn growth_check(&self, member: &super::MemberState, time_us: u64) -> GrowthCheck;
+
+    fn has_deadlines(&self) -> bool;
 
     /// Returns a cursor over the changes after a version.
     fn changes_after(&self, version: Index) -> ChangeCursor;

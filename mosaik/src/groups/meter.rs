@@ -16,6 +16,7 @@ use super::{
     group::{LeaderStatus, MemberState},
     outbox::OutboxContent,
     readers::ServedReaders,
+    size::{StateReport, StateSize},
 };
 use crate::{
     id::PeerId,
@@ -35,6 +36,8 @@ pub(crate) struct MemberCounters {
     sessions: AtomicU64,
     pub(super) readers: ServedReaders,
     timer_runs: AtomicU64,
+    timer_panics: AtomicU64,
+    pub(super) size: StateSize,
     /// The next deadline of each timer, as of the last time that this member led.
     pub(crate) deadlines: Mutex<BTreeMap<&'static str, Option<u64>>>,
     /// The membership changes that this member made as the leader, by reason.
@@ -71,6 +74,14 @@ impl MemberCounters {
 
     pub(crate) fn count_timer_run(&self) {
         self.timer_runs.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_timer_panic(&self) {
+        self.timer_panics.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn timer_panics(&self) -> u64 {
+        self.timer_panics.load(Ordering::Relaxed)
     }
 
     /// Counts a snapshot that this member begins to install.
@@ -119,6 +130,7 @@ impl Metered for Meter {
         // A borrow in the list would last for the whole loop, and a nested one can deadlock.
         let bonds = core.bonds().borrow().len() as u64;
         let results = core.results().report();
+        let state = StateReport::of(core);
         let recomputed =
             results.recomputed.map_or(0, |(first, last)| last.saturating_sub(first) + 1);
         for (metric, value) in [
@@ -139,6 +151,8 @@ impl Metered for Meter {
             (&telemetry::GROUP_TAILING_READERS, counts.readers.count(Instant::now()) as u64),
             (&telemetry::GROUP_TIMER_RUNS, counts.timer_runs.load(Ordering::Relaxed)),
             (&telemetry::GROUP_CLOCK_SKEW, core.clock().report(core).map_or(0, |it| it.largest())),
+            (&telemetry::GROUP_STATE_BYTES, state.bytes),
+            (&telemetry::GROUP_STATE_LIMIT, state.limit),
             (&telemetry::GROUP_VOTERS, voters),
             (&telemetry::GROUP_NON_VOTERS, learners),
             (&telemetry::GROUP_SIZE, voters + learners),

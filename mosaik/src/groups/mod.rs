@@ -47,12 +47,13 @@ mod registry;
 mod replay;
 pub(crate) mod report;
 pub(crate) mod results;
+mod size;
 mod slow_members;
 mod state;
 mod storage;
 #[cfg(test)]
 mod tests;
-mod time;
+pub(crate) mod time;
 pub(crate) mod timers;
 pub(crate) mod typed;
 mod when;
@@ -92,12 +93,14 @@ pub use self::{
     },
     replay::{ChangedCommand, DropReason, DroppedCalls},
     results::ResultsReport,
+    size::StateReport,
     storage::StorageError,
     time::TimeReport,
     when::{CursorWatcher, Position, When},
 };
 pub(crate) use self::{
     calls::{CallOutcome, EncodedCall, Kind},
+    config::MAX_TRANSFER_BYTES,
     config::{DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, MAX_COMMAND_BYTES},
     content::{
         ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, RowFilter,
@@ -113,6 +116,7 @@ pub(crate) use self::{
     raft::SNAPSHOT_LIMIT,
     registry::{MachineFactory, NewMemberParts},
     report::{GroupChange, GroupProfile},
+    state::STATE_IS_FULL,
     state::{CallsReader, MachineResponse},
     storage::{DirectoryLock, DiskStore, MachineFormat},
 };

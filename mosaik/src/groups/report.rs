@@ -6,7 +6,7 @@ use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Groups, OperateError, ResultsReport, TimeReport, UpgradeStatus,
+    Groups, OperateError, ResultsReport, StateReport, TimeReport, UpgradeStatus,
     content::{CollectionContent, FieldReport},
     group::{MemberState, Operation},
     key::GroupKey,
@@ -68,6 +68,9 @@ pub struct MemberReport {
     /// On the leader: the clocks that are wrong, if any are.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub time: Option<TimeReport>,
+    /// The size of its state; `None` from a node of a release that does not report it.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub state: Option<StateReport>,
 }
 
 /// The state of the [services](crate::guide::services) of a group, at one member.
@@ -218,11 +221,15 @@ impl MemberState {
                 .filter(|it| *it != ServicesReport::default()),
             results: self.failure().is_none().then(|| self.results().report()),
             time: self.clock().report(self),
+            state: Some(StateReport::of(self)),
         }
     }
 
     fn services(&self, leads: bool) -> ServicesReport {
-        let date = |due_us: u64| DateTime::from_timestamp_micros(i64::try_from(due_us).ok()?);
+        let ahead_us = self.clock().ahead_us();
+        let date = |due_us: u64| {
+            DateTime::from_timestamp_micros(i64::try_from(due_us.saturating_sub(ahead_us)).ok()?)
+        };
         let deadlines = self.counts().deadlines.lock().clone().into_iter().filter(|_| leads);
         ServicesReport {
             client_requests: self.counts().client_requests(),

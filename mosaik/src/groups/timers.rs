@@ -10,6 +10,7 @@ use tokio::{
 
 use super::{
     MemberState, StateMachine,
+    calls::PanicThrottle,
     group::LeaderStatus,
     log_end::LogEndTracker,
     machine::{PublishedState, guarded},
@@ -130,6 +131,7 @@ pub(super) struct TimerSchedule<M: StateMachine> {
     restored: Option<Digest>,
     /// The timers that must pause: the end of the pause, and the pauses for a deadline that stays due.
     paused: BTreeMap<&'static str, (Instant, Backoff)>,
+    panics: BTreeMap<&'static str, PanicThrottle>,
 }
 
 impl<M: StateMachine> TimerSchedule<M> {
@@ -143,20 +145,24 @@ impl<M: StateMachine> TimerSchedule<M> {
             periods: BTreeMap::new(),
             restored: None,
             paused: BTreeMap::new(),
+            panics: BTreeMap::new(),
         }
     }
 
-    /// Returns a timer's next deadline, in microseconds since 1970. The error is the message of a panic.
+    /// Returns a timer's next deadline, as a time in the log. The error is the message of a panic.
     fn deadline(&self, timer: &Timer<M>, now_us: u64) -> Result<Option<u64>, String> {
+        let ahead_us = self.core.clock().ahead_us();
         Ok(match timer.due {
             TimerDue::At(at) => guarded(|| self.state.read(|state, _| at(state)))?.map(|at| {
                 // Rounded up, since the command compares it with a time in whole microseconds.
                 let is_between = at.timestamp_subsec_nanos() % 1000 != 0;
-                u64::try_from(at.timestamp_micros()).unwrap_or(0) + u64::from(is_between)
+                let date_us =
+                    u64::try_from(at.timestamp_micros()).unwrap_or(0) + u64::from(is_between);
+                date_us.saturating_add(ahead_us)
             }),
             TimerDue::Every(period) => {
                 let period = u64::try_from(period.as_micros()).unwrap_or(u64::MAX).max(1);
-                let start = now_us - now_us % period;
+                let start = now_us - now_us.saturating_sub(ahead_us) % period;
                 let has_run = self.periods.get(timer.name).is_some_and(|last| *last >= start);
                 Some(if has_run { start.saturating_add(period) } else { start })
             }
@@ -170,6 +176,12 @@ impl<M: StateMachine> TimerSchedule<M> {
         if let Some((until, _)) = self.paused.get(name).filter(|(until, _)| *until > Instant::now())
         {
             return Some(*until - Instant::now());
+        }
+        let started = Instant::now();
+        if let Some(pause) =
+            self.panics.get(name).map(|it| it.remaining(started)).filter(|it| !it.is_zero())
+        {
+            return Some(pause);
         }
         let deadline = self.deadline(timer, now_us);
         self.core.counts().deadlines.lock().insert(name, deadline.clone().ok().flatten());
@@ -190,11 +202,15 @@ impl<M: StateMachine> TimerSchedule<M> {
         // A command without arguments cannot fail to be encoded.
         let command =
             sealed::within(self.core.config().zone, || schema::encode(&timer.command)).ok()?;
+        let panics = self.core.counts().timer_panics();
         let logged_us = match log_timer(&self.core, &command, period).await {
             Ok(logged_us) => logged_us,
             Err(pause) => return Some(pause),
         };
         self.core.counts().count_timer_run();
+        if self.core.counts().timer_panics() > panics {
+            self.panics.entry(name).or_default().on_panic(started.elapsed(), Instant::now());
+        }
         if period.is_some() {
             self.periods.insert(name, due_us);
         } else if let Ok(Some(next_us)) = self.deadline(timer, now_us)

@@ -113,6 +113,8 @@ pub(super) enum GroupOperation {
     Upgrade,
     /// Ends with `Done` when the closed group has opened.
     AcceptResults,
+    /// Ends with `Done`.
+    ResetTime,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

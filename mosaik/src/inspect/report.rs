@@ -12,7 +12,7 @@ use super::{
     OutboxReport, ProducerReport, ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
-    groups::{ResultsReport, TimeReport, UpgradeStatus},
+    groups::{ResultsReport, StateReport, TimeReport, UpgradeStatus},
     id::{GroupId, PeerId},
     schema,
 };
@@ -65,6 +65,8 @@ pub(super) struct ReportExtension {
     results: BTreeMap<GroupId, ResultsReport>,
     #[serde(deserialize_with = "schema::or_default")]
     times: BTreeMap<GroupId, TimeReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    states: BTreeMap<GroupId, StateReport>,
 }
 
 impl ReportExtension {
@@ -81,6 +83,11 @@ impl ReportExtension {
             services: report.members.iter().filter_map(services).collect(),
             results: report.members.iter().filter_map(results).collect(),
             times: report.members.iter().filter_map(time).collect(),
+            states: report
+                .members
+                .iter()
+                .filter_map(|it| Some((it.declaration.id, it.state?)))
+                .collect(),
         }
     }
 
@@ -90,6 +97,7 @@ impl ReportExtension {
             member.upgrade = self.upgrades.remove(&member.declaration.id);
             member.services = self.services.remove(&member.declaration.id);
             member.results = self.results.remove(&member.declaration.id);
+            member.state = self.states.remove(&member.declaration.id);
             member.time = self.times.remove(&member.declaration.id);
         }
         let handlers = report.handlers.iter_mut().zip(self.handler_errors);

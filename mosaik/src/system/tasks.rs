@@ -146,6 +146,14 @@ impl Tasks {
         output.downcast().ok().map(|output| *output)
     }
 
+    /// Drops a large value on a thread that may block.
+    pub(crate) fn drop_elsewhere(&self, value: impl Send + 'static) {
+        let tasks = self.clone();
+        self.spawn_uncancelled("drop", async move {
+            tasks.blocking("drop", move || drop(value)).await;
+        });
+    }
+
     async fn blocking_boxed(
         &self,
         name: &'static str,

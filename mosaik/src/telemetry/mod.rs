@@ -242,6 +242,10 @@ metrics! {
         "Members that receive the log and do not vote, as far as this one knows";
     GROUP_SIZE: Gauge "mosaik.groups.raft.committee.size" Count Group
         "All members, as far as this one knows";
+    GROUP_STATE_BYTES: Gauge "mosaik.groups.state.bytes" Bytes Group
+        "The encoded size of the state; for a state machine, as of its last snapshot or checkpoint";
+    GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
+        "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
         "On the leader: the largest error of a member's clock or of the group's time that `status` reports";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group

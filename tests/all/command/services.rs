@@ -5,7 +5,7 @@ use futures::StreamExt;
 use mosaik::{
     GroupKey,
     collections::{CollectionConfig, Locks, Topic},
-    groups::{Outbox, Quorum},
+    groups::{ConsensusConfig, Outbox, Quorum},
     primitives::json::Json,
     tickets::{Expiration, SharedKey, TrustZone},
 };
@@ -140,4 +140,25 @@ async fn values_are_those_of_serde_json_and_an_unreadable_type_is_reported() {
     assert_eq!(as_json(call.env("MOSAIK_GROUP_KEY", "hooks")).await, json!([id, { "a": [1] }]));
     let report = succeeds(&mut observing(&name, &node, "doctor")).await;
     assert_has(&report, &["has a type with unreadable values", "`Hooks.0`", "primitives::json"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn size_is_listed_and_a_right_time_is_not_reset() {
+    let name = unique_name();
+    let node = lone(&name).build().await.unwrap();
+    let run = |words: &str| observing(&name, &node, words);
+    let consensus = ConsensusConfig::builder().with_state_limit(2048).build().unwrap();
+    let config =
+        CollectionConfig::default().with_quorum(Quorum::Strict(1)).with_consensus_config(consensus);
+    let topic = Topic::<String>::new_with_config(&node, "notes", config);
+    within(secs(30), "the topic", topic.when().online()).await;
+    topic.push("a".repeat(1820)).await.unwrap();
+
+    assert_has(&succeeds(&mut run("groups")).await, &["size", "1.8 KiB"]);
+    assert_has(
+        &super::outcome(&mut run("status")).await.1,
+        &["takes 1.8 KiB of 2.0 KiB", "`state_limit`"],
+    );
+    fails(run("put notes").arg("a".repeat(300)), "has reached its `state_limit`").await;
+    fails(&mut run("groups reset-time notes --yes"), "is not ahead").await;
 }

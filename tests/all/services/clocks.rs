@@ -1,10 +1,11 @@
 //! Wrong clocks.
 
+use chrono::{DateTime, Utc};
 use mosaik::{
-    Network,
+    GroupKey, Network,
     collections::{Locks, Map},
     groups::{ApplyContext, Outbox, TimeReport},
-    testing::Faults,
+    testing::{Faults, assert_no_divergence},
 };
 use mosaik_tests::secs;
 use tokio::time::Instant;
@@ -17,6 +18,7 @@ const YEAR: i64 = 365 * 86_400;
 #[derive(Clone, Default)]
 struct Till {
     ticks: u64,
+    alarm: Option<DateTime<Utc>>,
     #[outbox(keep = "7d")]
     paid: Outbox<u8>,
 }
@@ -29,6 +31,15 @@ impl Till {
 
     pub fn now_ms(&mut self, ctx: &ApplyContext) -> i64 {
         ctx.timestamp().timestamp_millis()
+    }
+
+    pub fn ring_in(&mut self, seconds: u64, ctx: &ApplyContext) {
+        self.alarm = Some(ctx.timestamp() + secs(seconds));
+    }
+
+    #[timer(at = self.alarm)]
+    fn ring(&mut self) {
+        self.alarm = None;
     }
 
     #[timer(every = "10s")]
@@ -49,28 +60,37 @@ fn set_clock(nodes: &[Network], node: usize, seconds: i64) {
 }
 
 async fn report(nodes: &[Network], till: &TillHandle) -> Option<TimeReport> {
-    let other = &nodes[(position(nodes, till.leader()) + 1) % 3];
-    other.inspector().status(till.leader().unwrap()).await.unwrap().members.remove(0).time
+    nodes[position(nodes, till.leader())]
+        .inspector()
+        .status(till.leader().unwrap())
+        .await
+        .unwrap()
+        .members
+        .remove(0)
+        .time
 }
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn wrong_clock_of_the_leader_is_ignored_and_reported(nodes: [Network; 3]) {
     let tills = tills(&nodes).await;
-    let leader = position(&nodes, tills[0].leader());
-    let till = &tills[leader];
+    let till = &tills[0];
     till.once("payment").pay().await.unwrap();
     let (first, started) = (till.now_ms().await.unwrap(), Instant::now());
     for seconds in [YEAR, 15, -15, -YEAR] {
+        let leader = position(&nodes, till.leader());
+        let till = &tills[leader];
         set_clock(&nodes, leader, seconds);
         pass(20).await;
+        assert_eq!(till.is_leader(), seconds.abs() < 50);
         let gained = till.now_ms().await.unwrap() - first - started.elapsed().as_millis() as i64;
         assert!(gained.abs() < 120, "{gained} ms with a clock at {seconds} s");
         assert_eq!(till.read(|it| it.paid.len()), 1);
         till.once("payment").pay().await.unwrap();
         let skewed = report(&nodes, till).await.unwrap().skewed;
         assert_eq!(skewed, [(nodes[leader].local().id(), seconds)].into());
+        set_clock(&nodes, leader, 0);
+        pass(30).await;
     }
-    set_clock(&nodes, leader, 0);
     assert_eq!((report(&nodes, till).await, till.read(|it| it.paid.len())), (None, 1));
 }
 
@@ -124,4 +144,70 @@ async fn member_that_goes_on_alone_ignores_its_wrong_clock(nodes: [Network; 3]) 
     pass(60).await;
     maps[0].insert(2, 2).await.unwrap();
     assert_eq!(maps[0].len(), 2);
+}
+
+/// Moves the time of all groups a year ahead, and corrects the clocks.
+async fn go_ahead(nodes: &[Network], write: impl AsyncFnOnce()) {
+    (0..3).for_each(|node| set_clock(nodes, node, YEAR));
+    pass(10).await;
+    write().await;
+    (0..3).for_each(|node| set_clock(nodes, node, 0));
+    pass(2).await;
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn reset_time_lasts_across_a_restart_and_a_restore(mut nodes: [Network; 3]) {
+    let before = tills(&nodes).await;
+    let first = before[0].now_ms().await.unwrap();
+    let started = Instant::now();
+    assert_eq!(before[0].reset_time().await, Ok(secs(0)));
+    go_ahead(&nodes, async || before[0].once("payment").pay().await.unwrap()).await;
+    let follower = &before[(position(&nodes, before[0].leader()) + 1) % 3];
+    assert!(follower.reset_time().await.unwrap().abs_diff(secs(YEAR as u64)) < secs(1));
+    let mut backup = Vec::new();
+    follower.backup(&mut backup).await.unwrap();
+
+    nodes[0].leave().await;
+    (0..3).for_each(|node| nodes.crash(node));
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let stored = tills(&nodes).await;
+    let restored = found(&nodes, |node| Till::join(node, GroupKey::from_secret("restored"))).await;
+    restored[1].restore(&backup[..]).await.unwrap();
+    for till in [&stored[0], &restored[0]] {
+        let gained = till.now_ms().await.unwrap() - first - started.elapsed().as_millis() as i64;
+        assert!(gained.abs() < 500, "{gained} ms");
+        let ticks = till.read(|it| it.ticks);
+        pass(100).await;
+        assert!(till.read(|it| it.ticks).abs_diff(ticks + 10) <= 1);
+        till.once("payment").pay().await.unwrap();
+        assert_eq!(till.read(|it| it.paid.len()), 1);
+        till.ring_in(30).await.unwrap();
+        pass(29).await;
+        assert!(till.read(|it| it.alarm.is_some()));
+        pass(2).await;
+        assert!(till.read(|it| it.alarm.is_none()));
+    }
+    assert_eq!(report(&nodes, &stored[0]).await, None);
+    assert_no_divergence(&nodes).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn lease_in_a_backup_whose_time_is_ahead_ends(nodes: [Network; 3]) {
+    let locks = open(&nodes, |node| Locks::<u8>::new(node, "ahead"), Locks::when).await;
+    go_ahead(&nodes, async || drop(locks[0].lock(0).await)).await;
+    let guard = locks[0].lock(1).await.unwrap();
+    let mut backup = Vec::new();
+    locks[0].backup(&mut backup).await.unwrap();
+    let restored = open(&nodes, |node| Locks::<u8>::new(node, "restored"), Locks::when).await;
+    restored[1].restore(&backup[..]).await.unwrap();
+    assert!(within(restored[1].lock(1)).await.unwrap().token() > guard.token());
+}
+
+#[test]
+fn services_survive_wrong_clocks_slow_disks_and_cuts() {
+    mosaik_tests::campaign::clocks::run_seeds(1, 3, |seed, outcome| {
+        assert!(outcome.findings.is_empty() && outcome.payments > 0, "seed {seed}: {outcome:?}");
+    });
 }

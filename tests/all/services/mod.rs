@@ -3,6 +3,7 @@
 mod clients;
 mod clocks;
 mod collections;
+mod large;
 mod locks;
 mod once;
 mod outbox;

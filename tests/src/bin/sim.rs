@@ -11,6 +11,7 @@
 //! `drops-new-fields`).
 //! `sim rollouts`: a build with other results is rolled out, with `--kills` among crashes
 //! (`skips-stop-snapshot`, `answers-unconfirmed`, `skips-comparison`, `overrules-majority`).
+//! `sim clocks`: timers, locks, topics and keys under wrong clocks, slow disks and cuts.
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 //! `sim crowds`: what 1,000 clients and 1,000 readers cost the writers of a map.
 
@@ -25,7 +26,9 @@ use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 use mosaik_tests::{
     campaign::{
-        Fault, Outcome, Plan, command,
+        Fault, Outcome, Plan,
+        clocks::{self, ClockOutcome, ClockPlan},
+        command,
         groups::{self, CampaignKind},
         rollouts::{RolloutCampaign, RolloutOutcome},
         run_seeds,
@@ -51,6 +54,7 @@ fn main() -> Result<ExitCode> {
     let kind = arguments.peek().and_then(|name| CampaignKind::from_str(name, false).ok());
     let of_groups = arguments.next_if(|_| kind.is_some()).is_some();
     let of_rollouts = arguments.next_if(|it| !of_groups && it == "rollouts").is_some();
+    let of_clocks = arguments.next_if(|it| !of_groups && !of_rollouts && it == "clocks").is_some();
     let kind = kind.unwrap_or_default();
     let (mut runs, mut seed, mut verbose, mut twice) = (100, 1, false, false);
     let mut deliberate = None;
@@ -67,9 +71,12 @@ fn main() -> Result<ExitCode> {
             "--kills" if of_rollouts => has_kills = true,
             "--fault" if of_groups || of_rollouts => deliberate = Some(value()?.parse()?),
             "--verbose" => verbose = true,
-            "--twice" if !of_rollouts => twice = true,
+            "--twice" if !of_rollouts && !of_clocks => twice = true,
             _ => bail!("unknown argument `{argument}`; see the top of tests/src/bin/sim.rs"),
         }
+    }
+    if of_clocks {
+        return Ok(campaign_of_clocks(runs, seed, verbose));
     }
     if of_rollouts {
         return Ok(campaign_of_rollouts(
@@ -283,4 +290,27 @@ fn campaign_of_rollouts(
     } else {
         ExitCode::FAILURE
     }
+}
+
+fn campaign_of_clocks(runs: u64, first: u64, verbose: bool) -> ExitCode {
+    trace();
+    let begun = Instant::now();
+    let mut total = ClockOutcome::default();
+    let mut failed = 0;
+    clocks::run_seeds(first, runs, |seed, outcome| {
+        if verbose || runs == 1 || !outcome.findings.is_empty() {
+            println!("seed {seed}: {outcome:?}\n    {:?}", ClockPlan::new(seed));
+        }
+        failed += usize::from(!outcome.findings.is_empty());
+        total.payments += outcome.payments;
+        total.holders += outcome.holders;
+        total.healed = total.healed.max(outcome.healed);
+    });
+    let ClockOutcome { payments, holders, healed, .. } = total;
+    println!(
+        "{runs} seeds from {first}: {failed} failed; {payments} payments, {holders} holders of the lock, \
+         at most {healed:?} to heal; {:?}",
+        begun.elapsed()
+    );
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -3,6 +3,7 @@
 //! `cargo run --release -p mosaik-tests --bin sim -- --runs 1000` runs them by the thousand; CI
 //! runs a few of the same as a test.
 
+pub mod clocks;
 mod fault;
 pub mod groups;
 mod oracle;

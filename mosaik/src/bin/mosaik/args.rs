@@ -222,6 +222,8 @@ pub enum GroupCommand {
     Upgrade(GroupArgs),
     /// Open a closed group with this build's results in place of the acknowledged ones; asks first
     Accept(GroupArgs),
+    /// Set a time that is ahead back to the members' clocks; asks first
+    ResetTime(GroupArgs),
 }
 
 #[derive(Debug, clap::Args)]

@@ -292,6 +292,7 @@ impl<K: Key> CollectionKind for LockKind<K> {
 
     const METHODS: &[&str] = &["lock", "try_lock", "revoke"];
     const IS_STRICT: bool = true;
+    const IS_LIMITED: bool = false;
 
     fn name() -> Cow<'static, str> {
         "locks".into()
@@ -352,6 +353,11 @@ impl<K: Key> CollectionKind for LockKind<K> {
 
     fn size(state: &Self::State) -> usize {
         state.encoded().len()
+    }
+
+    fn stored_size(state: &Self::State) -> usize {
+        // A short key, and one claim.
+        state.locks.len() * 80
     }
 
     fn encode(state: &Self::State, out: &mut dyn StateWriter) {

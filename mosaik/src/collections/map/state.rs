@@ -117,6 +117,10 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
         state.0.size()
     }
 
+    fn stored_size(state: &Self::State) -> usize {
+        state.0.stored_size()
+    }
+
     fn encode(state: &MapState<K, V>, out: &mut dyn StateWriter) {
         state.0.encode(out);
     }

@@ -105,6 +105,10 @@ impl<T: Key> CollectionKind for SetKind<T> {
         state.0.size()
     }
 
+    fn stored_size(state: &Self::State) -> usize {
+        state.0.stored_size()
+    }
+
     fn encode(state: &SetState<T>, out: &mut dyn StateWriter) {
         state.0.encode(out);
     }

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::watch;
 
 use super::{
+    growth::{GrowthTrial, stored_size},
     kind::CommandOrigin,
     root::{PublishedStore, Root},
     rows::RowInput,
@@ -17,7 +18,7 @@ use crate::{
     groups::MemberState,
     groups::{
         ChangeCursor, CollectionContent, EncodedField, FieldReport, Index, RowFilter,
-        content::{RowCommand, RowWrite},
+        content::{GrowthCheck, RowCommand, RowWrite},
     },
     id::GroupId,
     schema::sealed,
@@ -103,6 +104,24 @@ impl CollectionContent for StoreRows {
         put_number(&mut out, u64::from(write.field));
         out.extend_from_slice(&command.encoded);
         Ok(RowCommand { encoded: out.freeze(), ..command })
+    }
+
+    fn bytes(&self) -> u64 {
+        stored_size(&self.published.load().fields)
+    }
+
+    fn growth_check(&self, member: &MemberState, time_us: u64) -> GrowthCheck {
+        let root = self.published.root();
+        let mut trial = GrowthTrial {
+            fields: root.fields.clone(),
+            at: CommandOrigin { index: root.version().0, time_us, caller: member.local() },
+            limit: member.config().consensus().state_limit,
+        };
+        Box::new(move |command| trial.admit(command))
+    }
+
+    fn has_deadlines(&self) -> bool {
+        self.published.load().next_deadline().is_some()
     }
 
     fn changes_after(&self, version: Index) -> ChangeCursor {

@@ -166,10 +166,11 @@ impl FieldTranslator {
                     }
                 }
                 EncodingPart::Repeated(parts) => {
+                    let limit = SNAPSHOT_LIMIT.max((out.len() + input.0.len()) as u64 * 2);
                     while !input.is_empty() {
                         self.convert_prefix(parts, input, fidelity, out)?;
                         // Each value may grow by the defaults of a peer's format.
-                        if out.len() as u64 > SNAPSHOT_LIMIT {
+                        if out.len() as u64 > limit {
                             return Err(DecodeError::TooLong.into());
                         }
                     }

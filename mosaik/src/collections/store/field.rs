@@ -34,6 +34,8 @@ pub(super) trait FieldState: Send + Sync {
     /// Returns the number of entries.
     fn entry_count(&self) -> usize;
     fn stored_count(&self) -> usize;
+    fn stored_size(&self) -> usize;
+    fn is_limited(&self) -> bool;
     fn encode(&self, out: &mut dyn StateWriter);
     /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
     fn restate(&self, owner: Option<PeerId>, out: &mut dyn StateWriter);
@@ -54,6 +56,14 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
 
     fn size(&self) -> usize {
         K::size(&self.0)
+    }
+
+    fn stored_size(&self) -> usize {
+        K::stored_size(&self.0)
+    }
+
+    fn is_limited(&self) -> bool {
+        K::IS_LIMITED
     }
 
     fn entry_count(&self) -> usize {

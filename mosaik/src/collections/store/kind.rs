@@ -44,6 +44,9 @@ pub trait CollectionKind: Sized + 'static {
     /// True if its writes cannot be replayed, so that it needs a strict quorum.
     const IS_STRICT: bool = false;
 
+    /// False if its writes are accepted beyond the limit of the state, since removals may need them.
+    const IS_LIMITED: bool = true;
+
     /// Returns the name of the kind, which is part of the group id.
     fn name() -> Cow<'static, str>;
 
@@ -113,6 +116,12 @@ pub trait CollectionKind: Sized + 'static {
 
     /// Returns the number of bytes that [`Self::encode`] appends.
     fn size(state: &Self::State) -> usize;
+
+    /// Returns about [`Self::size`], in constant time. Leases and deadlines do not count, so that they can
+    /// change at the limit of the state.
+    fn stored_size(state: &Self::State) -> usize {
+        Self::size(state)
+    }
 
     /// Appends a state. Equal states yield equal bytes.
     fn encode(state: &Self::State, out: &mut dyn StateWriter);

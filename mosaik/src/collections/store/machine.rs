@@ -214,10 +214,7 @@ impl StoreMachine {
     fn drop_elsewhere(&self, before: Arc<Root>) {
         let now = self.published.load();
         if before.fields.iter().zip(&now.fields).any(|(old, new)| is_much_more(&**old, &**new)) {
-            let tasks = self.tasks.clone();
-            self.tasks.spawn_uncancelled("collections.drop", async move {
-                tasks.blocking("collections.drop", move || drop(before)).await;
-            });
+            self.tasks.drop_elsewhere(before);
         }
     }
 }

@@ -26,6 +26,7 @@ mod field_formats;
 pub(crate) mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
+mod growth;
 mod jobs;
 mod kind;
 mod machine;

@@ -84,6 +84,12 @@ pub enum TxError {
     /// The members refused the transaction as invalid. Nothing has changed.
     #[error("the members refused it; nothing was changed. The leader's log says why")]
     Refused,
+    /// The transaction would take the struct beyond its
+    /// [`state_limit`](crate::groups::ConsensusConfig::state_limit). Nothing has changed.
+    #[error(
+        "the replicated struct is full; nothing was changed. Remove entries, or raise `state_limit`"
+    )]
+    Full,
     /// The transaction needs a field or a variant to which the struct has not
     /// [switched](crate::guide::upgrading) yet. Nothing has changed.
     #[error("{0}")]
@@ -110,6 +116,7 @@ impl From<WriteError<()>> for TxError {
             WriteError::Lost(()) => Self::Lost,
             WriteError::Conflict(_) => Self::Conflict,
             WriteError::NotYet((), not_yet) => Self::NotYet(not_yet),
+            WriteError::Full(()) => Self::Full,
             WriteError::NetworkDown => Self::NetworkDown,
             _ => Self::Refused,
         }

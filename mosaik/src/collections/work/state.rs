@@ -36,6 +36,8 @@ pub struct WorkState<T> {
     pub(super) next: u64,
     taken: usize,
     dead: usize,
+    /// The size of the encoded values.
+    bytes: usize,
 }
 
 #[doc(hidden)]
@@ -135,6 +137,11 @@ impl<T: Value> CollectionKind for WorkKind<T> {
             head.len() + entry.value.framed_len()
         };
         number_len(state.next) + state.jobs.iter().map(of).sum::<usize>()
+    }
+
+    fn stored_size(state: &WorkState<T>) -> usize {
+        // The head of a waiting job.
+        state.bytes + 8 * state.len()
     }
 
     fn encode(state: &WorkState<T>, out: &mut dyn StateWriter) {
@@ -255,6 +262,7 @@ impl<T> WorkState<T> {
         let key = id.to_be_bytes();
         let position = |entry: &JobEntry<T>| (Reverse(entry.priority), id);
         if let Some(entry) = &entry {
+            self.bytes += entry.value.framed_len();
             match &entry.phase {
                 JobPhase::Waiting => drop(self.waiting.insert(position(entry))),
                 JobPhase::Taken(_) => self.taken += 1,
@@ -268,6 +276,7 @@ impl<T> WorkState<T> {
             None => self.jobs.remove(&id),
         };
         if let Some(before) = before {
+            self.bytes -= before.value.framed_len();
             match &before.phase {
                 JobPhase::Waiting if now == Some(JobPhase::Waiting) => {}
                 JobPhase::Waiting => drop(self.waiting.remove(&position(&before))),
@@ -377,6 +386,7 @@ impl<T> Default for WorkState<T> {
             next: 0,
             taken: 0,
             dead: 0,
+            bytes: 0,
         }
     }
 }

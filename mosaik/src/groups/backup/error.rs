@@ -39,7 +39,7 @@ pub enum BackupError {
     /// The backup is of another state machine, or of a version from which there is no migration.
     #[error("the backup does not fit this state machine: {0}")]
     Mismatch(#[from] StorageError),
-    /// The state could not be encoded or migrated, or takes more than 4 GiB.
+    /// The state could not be encoded or migrated, or is far beyond this member's `state_limit`.
     #[error("{0}")]
     State(String),
     /// The group has applied a command or a backup already.

@@ -8,9 +8,9 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::BackupError;
 use crate::{
     groups::{
-        format::{Format, MAX_FORMAT_BYTES},
+        config::MAX_TRANSFER_BYTES,
+        format::Format,
         index::{Index, Term},
-        raft::SNAPSHOT_LIMIT,
         state::LogPayload,
         storage::MachineFormat,
     },
@@ -21,10 +21,7 @@ const MAGIC: &[u8; 8] = b"mosaikBK";
 /// The latest format version.
 const VERSION: u32 = 3;
 const HEADER_BYTES: usize = 64;
-/// The size of the largest backup, in bytes.
-pub(crate) const MAX_BACKUP_BYTES: u64 = HEADER_BYTES as u64 + MAX_LENGTH + 32;
-/// The most bytes between the header and the checksum: a kind, a format with its length, and a state.
-const MAX_LENGTH: u64 = 1 + 4 + MAX_FORMAT_BYTES as u64 + SNAPSHOT_LIMIT;
+
 /// The bytes that are hashed between two yields to the runtime.
 const HASHED_AT_ONCE: usize = 1 << 20;
 
@@ -42,7 +39,7 @@ pub(super) enum BackupContent {
     /// As in version 1: the machine's own encoding of its state, after the command of this index.
     State(Index),
     /// As in version 2: a snapshot and the entries after it. It comes from a program without the
-    /// machine's code, or from a group with keys of calls or periodic timers, which the snapshot holds.
+    /// machine's code, or from a group with keys of calls, timers or deadlines, which need the snapshot.
     Log,
 }
 
@@ -95,7 +92,10 @@ impl BackupFile {
         Some((Some(snapshot).filter(|it| !it.is_empty()), entries))
     }
 
-    pub(super) async fn read(mut reader: impl AsyncRead + Unpin) -> Result<Self, BackupError> {
+    pub(super) async fn read(
+        mut reader: impl AsyncRead + Unpin,
+        limit: u64,
+    ) -> Result<Self, BackupError> {
         let header: [u8; HEADER_BYTES] = read_array(&mut reader).await?;
         let mut fields = header
             .strip_prefix(MAGIC)
@@ -106,9 +106,10 @@ impl BackupFile {
         }
         fields.copy_to_slice(&mut schema);
         let (index, length) = (Index(fields.get_u64_le()), fields.get_u64_le());
-        if length > MAX_LENGTH {
-            return Err(BackupError::Damaged("it claims more than 4 GiB"));
+        if length > MAX_TRANSFER_BYTES {
+            return Err(BackupError::Damaged("it claims more than 2 TiB"));
         }
+        check_size(length, limit)?;
         let mut state = Vec::new();
         (&mut reader).take(length).read_to_end(&mut state).await?;
         if read_array(&mut reader).await? != checksum(&header, &state).await {
@@ -124,6 +125,13 @@ impl BackupFile {
         let content = if kind == 1 { BackupContent::State(index) } else { BackupContent::Log };
         Ok(Self { machine, format, content, body })
     }
+}
+
+pub(super) fn check_size(bytes: u64, limit: u64) -> Result<(), BackupError> {
+    let advice = || {
+        format!("the backup has {bytes} bytes, and this member takes {limit}; raise `state_limit`")
+    };
+    (bytes <= limit).then_some(()).ok_or_else(|| BackupError::State(advice()))
 }
 
 fn take_format(body: &mut Bytes) -> Option<(u8, Arc<Format>)> {
@@ -182,12 +190,15 @@ mod tests {
             body: "the state".into(),
         };
         let bytes = file.encode().await.concat();
-        assert_eq!(BackupFile::read(&bytes[..]).await.unwrap(), file);
+        assert_eq!(BackupFile::read(&bytes[..], MAX_TRANSFER_BYTES).await.unwrap(), file);
         for at in 0..bytes.len() {
-            assert!(matches!(BackupFile::read(&bytes[..at]).await, Err(BackupError::Damaged(_))));
+            assert!(matches!(
+                BackupFile::read(&bytes[..at], MAX_TRANSFER_BYTES).await,
+                Err(BackupError::Damaged(_))
+            ));
             let mut changed = bytes.clone();
             changed[at] ^= 2;
-            match BackupFile::read(&changed[..]).await {
+            match BackupFile::read(&changed[..], MAX_TRANSFER_BYTES).await {
                 Err(BackupError::FormatVersion { supported: VERSION, .. }) => {
                     assert!((8..12).contains(&at))
                 }

@@ -14,14 +14,15 @@ use tokio::{
 };
 
 pub use self::error::BackupError;
-pub(crate) use self::file::MAX_BACKUP_BYTES;
-use self::file::{BackupContent, BackupFile};
+
+use self::file::{BackupContent, BackupFile, check_size};
 use super::{
-    Consistency, Group, Index, MemberState, StateMachine,
-    format::{Format, FormatBinding},
-    raft::{RaftNode, SNAPSHOT_LIMIT, transmission_limit},
+    Consistency, Group, Index, MemberState, OperateError, StateMachine,
+    format::{Format, LogFormats},
+    raft::{RaftNode, transmission_limit},
     replay::apply_log,
-    state::{self, Replica, ServiceState, StartState},
+    state::{self, LogTime, Replica, ServiceState, StartState},
+    time::continue_from,
     worker::{catch_up, log_backup_part, verify_state},
 };
 
@@ -121,11 +122,14 @@ impl MemberState {
                 return Err(unreadable(error));
             }
         }
-        let (content, body) = match has_services {
+        // Deadlines and offsets need the time that the snapshot holds.
+        let has_times =
+            self.config().has_outbox || self.collection().is_some_and(|it| it.has_deadlines());
+        let (content, body) = match has_services || has_times {
             true => (BackupContent::Log, BackupFile::encode_log(Some(&snapshot), &[])),
             false => (BackupContent::State(index), state),
         };
-        let (machine, body) = (format.machine, limited(body)?);
+        let machine = format.machine;
         Ok((index, BackupFile { machine, format: Some(format), content, body }.encode().await))
     }
 
@@ -140,24 +144,25 @@ impl MemberState {
         state::logged_format(snapshot).or_else(|| unlogged.find(|it| it.version() == version))
     }
 
-    /// Returns the index of a backup's last command, and its state and that of its services in the format `to`. It runs the
-    /// user's code, and may block.
+    /// Returns a backup's state in the agreed format, and its time. It runs the user's code, and may block.
     fn convert(
         &self,
         BackupFile { content, body, .. }: BackupFile,
         mut format: Arc<Format>,
-        to: &FormatBinding,
-    ) -> Result<(Index, Bytes, ServiceState), BackupError> {
+        LogFormats { binding: to, generation, .. }: &LogFormats,
+    ) -> Result<(StartState, LogTime), BackupError> {
         let replica = || {
             Ok::<_, BackupError>(self.replica_factory.get().ok_or(BackupError::GroupTerminated)?())
         };
-        let (index, state, mut services) = match content {
-            BackupContent::State(index) => (index, body, ServiceState::default()),
+        let (index, state, mut services, time) = match content {
+            BackupContent::State(index) => {
+                (index, body, ServiceState::default(), LogTime::default())
+            }
             BackupContent::Log => {
                 let applied = state_after(replica()?.with_base(format), body)?;
                 let state = applied.machine().encode().map_err(|error| log_error(&error))?;
                 format = applied.format().clone();
-                (applied.applied().index(), state, applied.services())
+                (applied.applied().index(), state, applied.services(), applied.log_time())
             }
         };
         let declared = &self.config().formats;
@@ -172,9 +177,13 @@ impl MemberState {
             let from = declared.bind(&format).expect("the format has been checked or applied");
             declared.convert_state(state, &from, to)
         };
-        let state = limited(state.map_err(BackupError::State)?)?;
+        let state = state.map_err(BackupError::State)?;
+        check_size(state.len() as u64, self.config().consensus().transfer_limit())?;
         declared.check_state(to, &state).map_err(unreadable)?;
-        Ok((index, state, services))
+        Ok((
+            StartState::of_backup((index, state, services), to.agreed.version(), *generation),
+            time,
+        ))
     }
 
     /// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
@@ -183,18 +192,16 @@ impl MemberState {
         reader: impl AsyncRead + Unpin,
         progress: impl Fn(usize, usize),
     ) -> Result<(), BackupError> {
-        let file = BackupFile::read(reader).await?;
+        let file = BackupFile::read(reader, self.config().consensus().transfer_limit()).await?;
         let format = self.config().check_format(file.machine, file.format.clone(), || None)?;
         let node = self.tasks().until_cancelled(self.node_with(Consistency::Strong)).await;
         let node = node.ok_or(BackupError::GroupTerminated)??;
         let (log, member) = (self.formats().log().ok_or(BackupError::Offline)?, self.clone());
-        let prepared = self.tasks().blocking("groups.restore", move || {
-            let backup = member.convert(file, format, &log.binding)?;
-            let version = log.binding.agreed.version();
-            Ok::<_, BackupError>(StartState::of_backup(backup, version, log.generation))
-        });
-        let backup = prepared.await.ok_or(BackupError::GroupTerminated)??;
-        let restored = self.tasks().until_cancelled(self.replicate(&node, &backup, progress)).await;
+        let prepared =
+            self.tasks().blocking("groups.restore", move || member.convert(file, format, &log));
+        let (backup, time) = prepared.await.ok_or(BackupError::GroupTerminated)??;
+        let restored =
+            self.tasks().until_cancelled(self.replicate(&node, &backup, time, progress)).await;
         restored.ok_or(BackupError::GroupTerminated)?
     }
 
@@ -202,6 +209,7 @@ impl MemberState {
         self: &Arc<Self>,
         node: &RaftNode,
         backup: &StartState,
+        time: LogTime,
         progress: impl Fn(usize, usize),
     ) -> Result<(), BackupError> {
         if !self.origin().is_new() {
@@ -210,6 +218,12 @@ impl MemberState {
         if backup.has_services() {
             self.formats().use_services().map_err(|it| BackupError::State(it.to_string()))?;
         }
+        continue_from(self, time).await.map_err(|error| match error {
+            OperateError::Unsuitable(..) => {
+                BackupError::State(format!("the backup's time is ahead, and {error}"))
+            }
+            _ => BackupError::Offline,
+        })?;
         let applied = async {
             let (mut last, mut sent) = (Index::zero(), 0);
             for part in backup.parts() {
@@ -270,9 +284,4 @@ fn unreadable(error: String) -> BackupError {
 
 fn log_error(error: &dyn Display) -> BackupError {
     BackupError::State(format!("its log cannot be applied: {error}"))
-}
-
-fn limited(state: Bytes) -> Result<Bytes, BackupError> {
-    let too_large = || BackupError::State("the state takes more than 4 GiB".into());
-    Some(state).filter(|state| state.len() as u64 <= SNAPSHOT_LIMIT).ok_or_else(too_large)
 }

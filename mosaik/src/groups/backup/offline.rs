@@ -8,7 +8,6 @@ use serde::Serialize;
 use super::{
     BackupError,
     file::{BackupContent, BackupFile},
-    limited,
 };
 use crate::{
     groups::{
@@ -119,8 +118,7 @@ impl StoredGroup {
         let snapshot = snapshot.map_err(|_| BackupError::Damaged("the snapshot is lost"))?;
         let member = &self.member.member;
         member.last_index().ok_or(BackupError::Damaged("the beginning of its log is lost"))?;
-        let body =
-            limited(BackupFile::encode_log(snapshot.as_deref(), &raft::stored_items(member)))?;
+        let body = BackupFile::encode_log(snapshot.as_deref(), &raft::stored_items(member));
         let format = crate::groups::storage::read_format(&self.folder, member.id, member.machine);
         Ok(BackupFile { machine: member.machine, format, content: BackupContent::Log, body }
             .encode()

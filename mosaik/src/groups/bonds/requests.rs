@@ -14,7 +14,7 @@ use super::{
 use crate::{
     groups::{
         config::MAX_COMMAND_BYTES,
-        raft::{SNAPSHOT_LIMIT, SYNC_LIMIT, WireError, transmission_limit},
+        raft::{SYNC_LIMIT, WireError, transmission_limit},
     },
     system::tasks::timeout,
     transport::{
@@ -172,7 +172,7 @@ async fn receive_snapshot(
     exchange: &mut Exchange,
 ) -> Option<Bytes> {
     let (state, served) = (bond.state(), group.served()?);
-    if length > SNAPSHOT_LIMIT || !served.admits(bond.member(), &head, length) {
+    if !served.admits(bond.member(), &head, length) {
         return None;
     }
     let replaced = state.ended.child_token();

@@ -156,3 +156,10 @@ pub(crate) enum CallOutcome {
     /// applied.
     Lost,
 }
+
+impl CallOutcome {
+    /// Returns true if the call was refused for the limit of a collection's state.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Panicked { message, .. } if &**message == crate::groups::STATE_IS_FULL)
+    }
+}

@@ -15,7 +15,9 @@ mod queue;
 mod table;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
+pub(crate) use self::throttle::PanicThrottle;
 pub(crate) use self::{
     call::{CallOutcome, EncodedCall, Kind},
     outcomes::ClientOutcomes,

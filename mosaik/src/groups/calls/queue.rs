@@ -9,13 +9,15 @@ use std::{
 };
 
 use tokio::{
+    runtime::Handle,
     sync::{Notify, oneshot},
-    time::{Instant, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::{
     call::{Batch, CallOutcome, EncodedCall, Kind},
     table::{CallNotifications, CallTable, ResumeError},
+    throttle::PanicThrottle,
 };
 use crate::{
     groups::{index::Index, state::SessionId},
@@ -47,9 +49,18 @@ impl SubmittedCall {
     ///
     /// After a timeout, the caller must pass the id to [`Queue::resume`] or [`Queue::forget`].
     pub(crate) async fn outcome(mut self) -> Option<(u64, CallOutcome)> {
+        let started = Instant::now();
         let outcome = (&mut self.outcome).await;
         self.is_resolved = true;
-        Some((self.id, outcome.ok()?))
+        let outcome = outcome.ok()?;
+        if matches!(outcome, CallOutcome::Panicked { .. }) && !outcome.is_full() {
+            let pause = self.queue.panics.lock().on_panic(started.elapsed(), Instant::now());
+            // Callers may run outside of tokio, where a timer panics.
+            if !pause.is_zero() && Handle::try_current().is_ok() {
+                Box::pin(sleep(pause)).await;
+            }
+        }
+        Some((self.id, outcome))
     }
 }
 
@@ -80,6 +91,7 @@ pub(crate) struct Queue {
     closed: AtomicBool,
     /// True if the last batch had several calls.
     is_busy: AtomicBool,
+    panics: Mutex<PanicThrottle>,
 }
 
 impl Queue {
@@ -93,6 +105,7 @@ impl Queue {
             waiting: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
             is_busy: AtomicBool::new(false),
+            panics: Mutex::default(),
         }
     }
 

@@ -10,6 +10,9 @@ use crate::util::config::config_error;
 /// refuses longer ones.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
+/// The size of the largest snapshot or backup at any `state_limit`.
+pub(crate) const MAX_TRANSFER_BYTES: u64 = 2 << 40;
+
 /// The intervals and timeouts of a group's consensus.
 ///
 /// Members may have different values. `heartbeat_interval`, `election_timeout` and
@@ -80,6 +83,15 @@ pub struct ConsensusConfig {
     /// the same value. At most 1 GiB; default 64 MiB.
     #[serde(default = "default_replay_limit")]
     pub replay_limit: usize,
+    /// The [size of the state](crate::guide::groups#large-states), in encoded bytes, beyond which a collection
+    /// that this member leads refuses to grow. `status` warns from 80 %, also for a state machine. At most
+    /// 1 TiB; default 4 GiB.
+    #[serde(default = "default_state_limit")]
+    pub state_limit: u64,
+}
+
+const fn default_state_limit() -> u64 {
+    4 << 30
 }
 
 const fn default_reform_after() -> Duration {
@@ -111,6 +123,7 @@ impl Default for ConsensusConfig {
             replace_after: default_replace_after(),
             reform_after: default_reform_after(),
             replay_limit: default_replay_limit(),
+            state_limit: default_state_limit(),
         }
     }
 }
@@ -191,6 +204,12 @@ impl ConsensusConfig {
         self.election_timeout.saturating_add(self.election_timeout_jitter)
     }
 
+    /// Returns the size of the largest snapshot or backup that this member takes. A state at its limit
+    /// fits with its keys, its journal, and the writes that were under way.
+    pub(crate) fn transfer_limit(&self) -> u64 {
+        self.state_limit.max(default_state_limit()).saturating_mul(2)
+    }
+
     /// Validates the values. Also called on joining, since the fields can be set without the
     /// builder.
     pub(crate) fn check(&self) -> Result<(), ConsensusConfigBuilderError> {
@@ -212,6 +231,9 @@ impl ConsensusConfig {
         }
         if self.replay_limit > 1 << 30 {
             return refuse("replay_limit must be at most 1 GiB");
+        }
+        if !(1..=MAX_TRANSFER_BYTES / 2).contains(&self.state_limit) {
+            return refuse("state_limit must be more than zero, and at most 1 TiB");
         }
         let spans = [
             self.bootstrap_delay,
@@ -319,6 +341,12 @@ impl ConsensusConfigBuilder {
         self
     }
 
+    /// See [`ConsensusConfig::state_limit`].
+    pub fn with_state_limit(mut self, bytes: u64) -> Self {
+        self.0.state_limit = bytes;
+        self
+    }
+
     /// Validates and returns the configuration.
     ///
     /// # Errors
@@ -327,7 +355,7 @@ impl ConsensusConfigBuilder {
     /// - `election_timeout_jitter` is at least 1 ms, and at most an hour together with
     ///   `election_timeout`;
     /// - `forward_timeout` and `query_timeout` are more than zero;
-    /// - `replay_limit` is at most 1 GiB;
+    /// - `replay_limit` is at most 1 GiB, and `state_limit` between 1 byte and 1 TiB;
     /// - none of the others is longer than a year.
     ///
     /// A configuration that was not made by a builder is checked when a group is joined with it.

@@ -10,6 +10,7 @@ use crate::{
         index::{Index, Term},
         machine::StateMachine,
         results::ResultsReport,
+        time,
     },
     id::PeerId,
 };
@@ -123,6 +124,18 @@ impl<M: StateMachine> Group<M> {
     /// [`OperateError::GroupTerminated`] if the group has ended on this node.
     pub async fn accept_results(&self) -> Result<(), OperateError> {
         self.core().operate(Operation::AcceptResults).await
+    }
+
+    /// Sets [the group's time](crate::guide::groups#the-groups-time) back to its members' clocks, after those
+    /// were ahead. Returns the difference, or zero if that is at most a minute: the group makes that up by
+    /// itself. Leases and keys keep their remaining time. Call it on any member, once the clocks are right.
+    ///
+    /// # Errors
+    /// [`OperateError::Unsuitable`] names a member of an earlier release. [`OperateError::Timeout`] if no
+    /// leader has confirmed it within `forward_timeout`; repeating it is safe.
+    /// [`OperateError::GroupTerminated`] if the group has ended on this node.
+    pub async fn reset_time(&self) -> Result<Duration, OperateError> {
+        time::reset(self.core(), 0).await
     }
 
     /// Returns this member's build, and how its state compares with the group's.

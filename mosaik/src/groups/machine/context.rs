@@ -37,6 +37,8 @@ pub struct ApplyContext {
     /// The position of the last command that came with this one.
     pub(super) log: Cursor,
     pub(super) time: DateTime<Utc>,
+    /// The microseconds by which the time in the log is ahead of `time`.
+    ahead_us: u64,
     pub(super) caller: PeerId,
     group: GroupId,
     network: NetworkId,
@@ -71,6 +73,7 @@ impl ApplyContext {
             before: Cursor::zero(),
             log: Cursor::zero(),
             time: DateTime::UNIX_EPOCH,
+            ahead_us: 0,
             caller: unknown_caller(),
             group,
             network,
@@ -89,7 +92,16 @@ impl ApplyContext {
         self.index = before.index().next();
         self.log = Cursor(term, before.index() + commands);
         self.time = date(time_us);
+        self.ahead_us = 0;
         self.draws = DrawCounter::default();
+    }
+
+    /// Sets the date of this log entry back from its time.
+    pub(crate) fn set_ahead(&mut self, ahead_us: u64) {
+        if ahead_us > 0 {
+            self.time = date(self.time_us().saturating_sub(ahead_us));
+            self.ahead_us = ahead_us;
+        }
     }
 
     /// Sets the agreed version, and whether the agreed format is the machine's own.
@@ -111,9 +123,9 @@ impl ApplyContext {
         self.is_timer
     }
 
-    /// Returns [`Self::timestamp`] in microseconds since 1970.
+    /// Returns the time in the log, in microseconds. Unlike [`Self::timestamp`], it is never set back.
     pub(crate) fn time_us(&self) -> u64 {
-        u64::try_from(self.time.timestamp_micros()).unwrap_or(0)
+        u64::try_from(self.time.timestamp_micros()).unwrap_or(0).saturating_add(self.ahead_us)
     }
 
     pub(crate) fn set_first_execution(&mut self, first: Option<FirstExecution>) {
@@ -170,7 +182,7 @@ impl ApplyContext {
     }
 
     /// The [group's time](crate::guide::groups#the-groups-time) when the command was logged, in whole
-    /// microseconds. It never goes back.
+    /// microseconds. It goes back only by [`Group::reset_time`](crate::Group::reset_time).
     pub const fn timestamp(&self) -> DateTime<Utc> {
         self.time
     }

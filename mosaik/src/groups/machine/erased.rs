@@ -1,6 +1,6 @@
 //! The interface between a replica and a state machine of any type.
 
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 
 use bytes::Bytes;
 
@@ -27,6 +27,22 @@ pub(crate) struct MachinePanic {
     pub(crate) index: Index,
     /// The panic message.
     pub(crate) message: String,
+}
+
+/// A machine's state as a value. Dropping it may be slow.
+pub(crate) type SavedState = Arc<dyn Any + Send + Sync>;
+
+/// A machine that can return to an earlier state without decoding it.
+pub(crate) trait RewindableMachine {
+    /// Returns true if the next command would clone the state, since it is frozen.
+    fn is_shared(&self) -> bool;
+
+    /// Returns the state after the command at `index`, and goes on with a clone. Readers are not blocked
+    /// meanwhile, unless they may have seen a later state.
+    fn save(&mut self, index: Index) -> SavedState;
+
+    /// Goes on with a state that this machine has saved, and returns the one that it replaces.
+    fn rewind(&mut self, state: SavedState, index: Index) -> SavedState;
 }
 
 /// A type-erased state machine.
@@ -64,6 +80,11 @@ pub(crate) trait ErasedMachine: Send + Sync {
         _is_same: bool,
     ) -> Result<(), DecodeError> {
         self.restore(bytes, index)
+    }
+
+    /// Returns `None` for a machine that undoes a panic of the user's code by itself.
+    fn rewindable(&mut self) -> Option<&mut dyn RewindableMachine> {
+        None
     }
 
     /// Resets the machine to its initial state.

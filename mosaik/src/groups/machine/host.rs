@@ -9,8 +9,8 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
 use super::{
-    ApplyContext, ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink, StateMachine,
-    digest_state,
+    ApplyContext, ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink,
+    RewindableMachine, SavedState, StateMachine, digest_state,
     recorder::{CallResults, MemberRecorder, RecordedValue},
     round_trip, split_responses,
 };
@@ -109,8 +109,8 @@ pub(crate) struct MachineHost<M> {
     handles: Option<PublishedState<M>>,
     /// Responses are encoded here.
     scratch: BytesMut,
-    /// True from a panic until the next `publish`.
-    is_torn: bool,
+    /// From a panic until readers are admitted again: the last command that they may have seen.
+    torn_after: Option<Index>,
     /// The zone of all members.
     zone: Option<&'static ZoneLabel>,
     /// Set if a test compares each command.
@@ -130,7 +130,7 @@ impl<M: StateMachine> MachineHost<M> {
             published,
             handles: None,
             scratch: BytesMut::new(),
-            is_torn: false,
+            torn_after: None,
             zone: None,
             recorder: None,
         }
@@ -159,7 +159,7 @@ impl<M: StateMachine> MachineHost<M> {
         self.published.clone()
     }
 
-    /// Clones the state if a snapshot still shares it, without blocking readers.
+    /// Clones the state if a snapshot or a savepoint shares it, without blocking readers.
     fn unshare(&self) {
         let shared = self.published.view().state.clone();
         // Two references are expected: `shared` and the published one.
@@ -195,9 +195,9 @@ impl<M: StateMachine> MachineHost<M> {
             true
         };
         let more = owned.and_then(|()| guarded(apply));
-        view.index = ctx.index().prev();
+        let seen = std::mem::replace(&mut view.index, ctx.index().prev());
         if more.is_err() {
-            self.is_torn = true;
+            self.torn_after.get_or_insert(seen);
             view.rebuilt.get_or_insert_default();
         }
         more
@@ -354,6 +354,10 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         Ok(())
     }
 
+    fn rewindable(&mut self) -> Option<&mut dyn RewindableMachine> {
+        Some(self)
+    }
+
     fn reset(&mut self) {
         self.replace(self.start.clone(), Index::zero());
     }
@@ -406,9 +410,31 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
     }
 }
 
+impl<M: StateMachine> RewindableMachine for MachineHost<M> {
+    fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.published.view().state) > 1
+    }
+
+    fn save(&mut self, index: Index) -> SavedState {
+        if self.torn_after.is_some_and(|seen| seen <= index) {
+            self.publish(index);
+        }
+        let saved = self.published.view().state.clone();
+        // After a panic the next command clones again, and reports it.
+        let _ = guarded(|| self.unshare());
+        saved
+    }
+
+    fn rewind(&mut self, state: SavedState, index: Index) -> SavedState {
+        let torn = self.published.view().state.clone();
+        self.replace(state.downcast().expect("a savepoint ends with its machine"), index);
+        torn
+    }
+}
+
 impl<M> MachineHost<M> {
     fn admit_readers(&mut self) {
-        if std::mem::take(&mut self.is_torn)
+        if self.torn_after.take().is_some()
             && let Some(rebuilt) = self.published.change().rebuilt.take()
         {
             rebuilt.get_or_init(|| ());
@@ -419,7 +445,7 @@ impl<M> MachineHost<M> {
 /// If a rebuild did not finish, resets to the initial state and wakes the waiting readers.
 impl<M> Drop for MachineHost<M> {
     fn drop(&mut self) {
-        if self.is_torn {
+        if self.torn_after.is_some() {
             let mut view = self.published.change();
             (view.state, view.index) = (self.start.clone(), Index::zero());
         }

@@ -23,7 +23,9 @@ use serde::{Serialize, de::DeserializeOwned};
 pub use context::ApplyContext;
 pub(crate) use context::{FirstExecution, unknown_caller};
 pub use encoding::{decode_state, digest_state, encode_state};
-pub(crate) use erased::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink};
+pub(crate) use erased::{
+    ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, RewindableMachine, SavedState,
+};
 pub(crate) use host::{MachineHost, PublishedState, guarded};
 pub use migration::Migration;
 pub(crate) use migration::{EarlierVersion, machine_formats, migrate};
@@ -91,9 +93,8 @@ use crate::{
 /// assert_eq!(counter.query(()), 2);
 /// ```
 ///
-/// A snapshot relies on `Clone`: while one is being written, the next command is applied to a copy.
-/// Cloning is cheap with persistent collections such as `imbl`'s, and a deep copy with those of the
-/// standard library.
+/// Snapshots and the recovery from a panic rely on `Clone`, so a clone must share nothing that commands
+/// change. It is cheap with the collections of [`imbl`], and a deep copy with those of the standard library.
 pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     /// A command that changes the state.
     type Command: Command;
@@ -135,7 +136,7 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
 
     /// Applies a committed command, and returns the response for its caller.
     ///
-    /// If it panics, the member rebuilds its state from the last snapshot and the log, skipping the
+    /// If it panics, the member rebuilds its state from a recent clone and the log, skipping the
     /// command and the rest of its batch. The caller gets
     /// [`CommandError::Panicked`](super::CommandError::Panicked), and the group continues.
     fn apply(&mut self, command: Self::Command, ctx: &ApplyContext) -> Self::Response;
@@ -171,8 +172,8 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     fn snapshot(&self) -> Result<Bytes, EncodeError>;
 
     /// Decodes a state from a [`snapshot`](StateMachine::snapshot): another member's, which is
-    /// checked for corruption and may come from another version, or this member's own after a
-    /// command has panicked. For serde types: [`decode_state`].
+    /// checked for corruption and may come from another version, or this member's own from its
+    /// disk. For serde types: [`decode_state`].
     ///
     /// The result is encoded again to verify that it matches the snapshot. If it does not, or if
     /// this method fails or panics, the member discards its state and rejoins as a new member,

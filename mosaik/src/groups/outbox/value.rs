@@ -36,7 +36,8 @@ impl Offset {
         self.sequence
     }
 
-    /// Returns the group's time at the item's command.
+    /// Returns the group's time at the item's command. Since offsets only grow, it stays ahead after
+    /// [`Group::reset_time`](crate::Group::reset_time).
     #[must_use]
     pub fn timestamp(self) -> DateTime<Utc> {
         let time = i64::try_from(self.time_us).ok().and_then(DateTime::from_timestamp_micros);

@@ -90,8 +90,7 @@ pub(crate) fn transmission_limit(bytes: usize) -> Duration {
     Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / SLOWEST_LINK
 }
 
-/// The largest snapshot, in bytes. A larger one is logged as an error when it is made, and cannot
-/// be transferred: the receiver refuses it. A member receives one snapshot at a time from a peer.
+/// The default of [`RaftLimits::sent_snapshot`]. A member receives one snapshot at a time from a peer.
 pub(crate) const SNAPSHOT_LIMIT: u64 = 4 * 1024 * 1024 * 1024;
 
 /// The limits on log retention, replication and snapshots.
@@ -119,7 +118,7 @@ pub(crate) struct RaftLimits {
     pub(crate) page_bytes: usize,
     /// The most unacknowledged appends to one member; the next one waits.
     pub(crate) appends_in_flight: usize,
-    /// A snapshot of more bytes is logged as too large to be sent. See [`SNAPSHOT_LIMIT`].
+    /// A snapshot of more bytes is refused when it arrives, and logged as an error when it is made.
     pub(crate) sent_snapshot: u64,
     /// A snapshot transfer fails after this long without progress.
     pub(crate) snapshot_progress: Duration,

@@ -145,8 +145,12 @@ impl Machine {
         }
     }
 
-    /// Rebuilds the state from the last snapshot and the log after it.
+    /// Rebuilds the state from its savepoint, or from the last snapshot and the log after it.
     async fn rebuild(&mut self, panicked: MachinePanic, last: EntryId) -> io::Result<()> {
+        let first = panicked.clone();
+        if self.replace_blocking("raft-rewind", move |state| state.rewind(&first)).await? {
+            return Ok(());
+        }
         // The log first: it is purged only after a newer snapshot is in place.
         let entries = self.log.read(0, last.index + 1, usize::MAX);
         let snapshot = self.current.get();
@@ -233,22 +237,23 @@ impl Machine {
     }
 
     /// Runs `replace` on the state, on a blocking thread.
-    async fn replace_blocking(
+    async fn replace_blocking<T: Send + 'static>(
         &mut self,
         name: &'static str,
-        replace: impl FnOnce(&mut dyn ReplicatedState) -> Result<(), StateError> + Send + 'static,
-    ) -> io::Result<()> {
+        replace: impl FnOnce(&mut dyn ReplicatedState) -> Result<T, StateError> + Send + 'static,
+    ) -> io::Result<T> {
         let mut replicated = self.replicated.take().ok_or_else(state_is_gone)?;
         let work = move || {
             let replaced = catch_unwind(AssertUnwindSafe(|| replace(&mut *replicated)))
                 .unwrap_or_else(|_| Err(StateError("the replicated state panicked".into())));
             // After an error the state is dropped here: its readers may block the runtime until then.
-            replaced.map(|()| replicated)
+            replaced.map(|output| (replicated, output))
         };
         match self.tasks.blocking(name, work).await {
             Some(replaced) => {
-                self.replicated = Some(replaced.map_err(|error| self.fail(&error.0))?);
-                Ok(())
+                let (replicated, output) = replaced.map_err(|error| self.fail(&error.0))?;
+                self.replicated = Some(replicated);
+                Ok(output)
             }
             None => Err(self.fail("the state was not read")),
         }
@@ -281,6 +286,14 @@ impl RaftStateMachine<Types> for Machine {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(logged) => {
                     commands += u64::from(logged.item.commands());
+                    if self.replicated()?.prepare(&logged.item) {
+                        self.answer(&mut responders)?;
+                        let save = |state: &mut dyn ReplicatedState| {
+                            state.save();
+                            Ok(())
+                        };
+                        self.replace_blocking("raft-save", save).await?;
+                    }
                     if let Err(error) = self.apply_item(entry.log_id, &logged.item).await {
                         self.answer(&mut responders)?;
                         return Err(error);

@@ -212,7 +212,7 @@ impl MaintenanceTask {
                 length,
                 limit,
                 "a group's state is too large to be sent: nobody new can be taken in, and no \
-                 member that falls behind can catch up"
+                 member that falls behind can catch up; raise `state_limit` on the members that are to receive it"
             );
         }
         let last = snapshot.meta.last_log_id?;

@@ -14,6 +14,19 @@ use crate::{
 
 /// The state that the log is applied to, in the order of the log, by one task.
 pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
+    /// Precedes [`Self::apply`]. Returns true if [`Self::save`] must run in between.
+    fn prepare(&mut self, _item: &LogPayload) -> bool {
+        false
+    }
+
+    /// Makes a savepoint. Runs on a blocking thread.
+    fn save(&mut self) {}
+
+    /// Like [`Self::rebuild`], from a savepoint. Returns false if there is none.
+    fn rewind(&mut self, _panicked: &MachinePanic) -> Result<bool, StateError> {
+        Ok(false)
+    }
+
     /// Applies an item.
     fn apply(&mut self, term: Term, item: &LogPayload) -> Step;
 

@@ -151,7 +151,10 @@ impl RaftNode {
         self.check(&head.address)?;
         let last = head.meta()?.last_log_id;
         head.vote.check(&from, self.view().borrow().term)?;
-        if head.len != length || head.vote.leader() != from {
+        if head.len != length
+            || length > self.network().limits.sent_snapshot
+            || head.vote.leader() != from
+        {
             return Err(RaftServeError::Malformed);
         }
         let view = self.view();

@@ -16,7 +16,7 @@ use crate::{
         group::LeaderStatus,
         index::Term,
         member::IncarnationId,
-        raft::{LogPage, ReplicatedState, SNAPSHOT_LIMIT, StateError},
+        raft::{LogPage, ReplicatedState, StateError},
         state::{ReplicaFactory, RestoreError, Step},
         worker::{ReplicaApplier, agreement},
     },
@@ -221,7 +221,9 @@ impl LogTail {
         base: Arc<Format>,
         bytes: Vec<u8>,
     ) -> Result<TailPhase, TailError> {
-        if start.len > SNAPSHOT_LIMIT || bytes.len() as u64 > start.len {
+        if start.len > self.core.config().consensus().transfer_limit()
+            || bytes.len() as u64 > start.len
+        {
             return Err(malformed().into());
         }
         if (bytes.len() as u64) < start.len {

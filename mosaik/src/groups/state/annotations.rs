@@ -127,6 +127,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::groups::state::CommandVerdict::{Accepted, Rejected};
     use crate::groups::{
         calls::EncodedCall,
         config::MAX_COMMAND_BYTES,
@@ -164,7 +165,9 @@ mod tests {
             for is_checked in [false, true] {
                 let mut out = BytesMut::new();
                 run.write_checked(
-                    is_checked.then_some(|it: &[u8]| it.last() != Some(&2)),
+                    is_checked.then_some(
+                        |it: &[u8]| if it.last() == Some(&2) { Rejected } else { Accepted },
+                    ),
                     &mut out,
                 );
                 let logged = EncodedRun::parse(out.freeze()).unwrap();

@@ -30,4 +30,6 @@ pub(crate) enum Control {
     MixedCheckpoint,
     /// Opens a session for a node that calls the group without being a member.
     OpenClientSession { session: SessionId, peer: PeerId },
+    /// Gives the entry's time this date, in microseconds since 1970, unless it has an earlier one.
+    SetDate { date_us: u64 },
 }

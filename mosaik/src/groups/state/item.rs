@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     control::Control,
-    run::{CallsReader, EncodedRun, Runs, encode_call},
+    run::{CallsReader, CommandVerdict, EncodedRun, Runs, encode_call},
     services::TimerPeriod,
     start::{MAX_INDICES, StartPart, join_generation, split_generation},
 };
@@ -60,12 +60,12 @@ impl LogPayload {
     pub(crate) fn of_checked_run(
         time_us: u64,
         run: &EncodedRun,
-        accepts: Option<impl FnMut(&[u8]) -> bool>,
+        check: Option<impl FnMut(&[u8]) -> CommandVerdict>,
     ) -> Self {
         let mut out =
             BytesMut::with_capacity(HEAD_BYTES + run.bytes().len() + run.commands() as usize + 1);
         head(&mut out, COMMANDS, run.commands(), time_us);
-        run.write_checked(accepts, &mut out);
+        run.write_checked(check, &mut out);
         Self(out.freeze())
     }
 
@@ -154,6 +154,10 @@ impl LogPayload {
     /// Returns true if the entry runs the user's code.
     pub(crate) fn changes_machine(&self) -> bool {
         !matches!(self.0.first(), Some(&(CONTROL | START | RESULTS)))
+    }
+
+    pub(crate) fn is_timer(&self) -> bool {
+        self.0.first() == Some(&TIMER)
     }
 
     pub(crate) fn is_replay(&self) -> bool {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::{CallsReader, MachineResponse, encode_commands};
+use super::{CallsReader, MachineResponse, encode_call, encode_commands, run::refused_as_full};
 use crate::{
     groups::format::{Format, Translation},
     schema::evolution::Fidelity,
@@ -195,7 +195,11 @@ fn is_same_call(one: &[u8], other: &[u8], format: &Format) -> bool {
         let commands = CallsReader::one(call)?.next()?;
         commands.map(|command| layout.sorted(command).ok()).collect::<Option<Vec<_>>>()
     };
-    one == other || sorted(one).is_some_and(|one| Some(one) == sorted(other))
+    // A leader refuses a write to a full collection without looking whether it is a repetition.
+    let as_refused = || Some(encode_call(&refused_as_full(CallsReader::one(one)?.next()?.next()?)));
+    one == other
+        || as_refused().is_some_and(|one| one == other)
+        || sorted(one).is_some_and(|one| Some(one) == sorted(other))
 }
 
 #[cfg(test)]

@@ -28,14 +28,16 @@ pub(crate) use control::Control;
 pub(crate) use item::DecodedPayload;
 pub(crate) use item::LogPayload;
 pub(crate) use keys::CallKey;
-pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
+pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, STATE_IS_FULL, Step};
 pub(crate) use replica::{Replica, ReplicaFactory};
 pub(crate) use run::{
-    CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes, encode_call,
-    encode_commands,
+    CallReader, CallsReader, CommandVerdict, EncodedRun, Run, RunBuilder, Runs, call_bytes,
+    encode_call, encode_commands,
 };
 pub(crate) use services::{ServiceState, TimerPeriod};
 pub(crate) use session::MAX_RESPONSES;
 pub(crate) use session_id::SessionId;
-pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, logged_format, machine_state};
+pub(crate) use snapshot::{
+    FrozenReplica, LogTime, RestoreError, StateOrigin, logged_format, machine_state,
+};
 pub(crate) use start::StartState;

@@ -8,6 +8,11 @@ use crate::groups::{
     machine::{MachinePanic, Reply},
 };
 
+/// The message of a write beyond the limit of the state. It is stored and sent as that of a panic, which
+/// clients of earlier releases take for a refusal.
+pub(crate) const STATE_IS_FULL: &str =
+    "the collection has reached its `state_limit`; nothing was written";
+
 /// The state machine's response to a call. It is kept while the caller may retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MachineResponse {
@@ -26,6 +31,12 @@ pub(crate) enum MachineResponse {
 }
 
 impl MachineResponse {
+    /// Returns true if members that run other code may have applied the call.
+    pub(super) fn is_refused_by_code(&self) -> bool {
+        matches!(self, Self::Undecodable)
+            || matches!(self, Self::Panicked(it) if &**it != STATE_IS_FULL)
+    }
+
     /// Returns the size of the encoded reply.
     pub(crate) fn len(&self) -> usize {
         match self {

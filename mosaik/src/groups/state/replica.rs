@@ -4,12 +4,13 @@ mod calls;
 mod rebuild;
 mod replace;
 mod replay;
+mod savepoint;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use self::replace::StateReplacement;
+use self::{replace::StateReplacement, savepoint::Savepoint};
 use super::{
-    Control, FrozenReplica, LogPayload, RestoreError, Runs, SessionId, StateOrigin,
+    Control, FrozenReplica, LogPayload, LogTime, RestoreError, Runs, SessionId, StateOrigin,
     item::DecodedPayload,
     outcome::{ApplyOutcome, ApplyOutcomeKind, Step},
     session::{ClientSessionState, OpenSessionOutcome},
@@ -43,8 +44,9 @@ pub(crate) struct Replica {
     machine: VersionedMachine,
     status: ReplicaStatus,
     ctx: ApplyContext,
-    /// The panic messages of the commands to skip, back to the last snapshot.
+    /// The panic messages of the commands to skip, back to the last snapshot or savepoint.
     panics: BTreeMap<Index, Box<str>>,
+    savepoint: Option<Box<Savepoint>>,
     listening: Option<SessionId>,
     checkpoint: Option<FrozenReplica>,
     /// The index of the last call that was undecodable or panicked.
@@ -84,6 +86,7 @@ impl Replica {
             status: ReplicaStatus::default(),
             ctx: ApplyContext::new(group, network),
             panics: BTreeMap::new(),
+            savepoint: None,
             listening: None,
             checkpoint: None,
             refused: Index::zero(),
@@ -176,6 +179,9 @@ impl Replica {
         if self.is_refused() {
             return Step::Begin;
         }
+        if let Some(savepoint) = &mut self.savepoint {
+            savepoint.push(term, item);
+        }
         let (commands, binding) = (item.commands(), self.machine.binding());
         self.ctx.set_format(binding.agreed.version(), binding.up.is_none());
         let before = self.status.applied;
@@ -186,6 +192,7 @@ impl Replica {
             commands,
             self.status.time_us,
         );
+        self.ctx.set_ahead(self.status.ahead_us);
         let step = match item.content() {
             Some(DecodedPayload::Commands(runs)) => {
                 self.begin_commands(runs);
@@ -300,6 +307,10 @@ impl Replica {
             // Of `Open` and `Dissolve`, the first in the log wins.
             Control::Dissolve => self.status.dissolved |= !self.status.open,
             Control::Yield { winner } => self.status.yielded_to = Some(winner),
+            Control::SetDate { date_us } => {
+                let ahead_us = self.status.time_us.saturating_sub(date_us);
+                self.status.ahead_us = self.status.ahead_us.max(ahead_us);
+            }
             Control::Resume => self.status.yielded_to = None,
             // The others' digests are of types that this member does not have.
             Control::Checkpoint if self.machine.binding().up.is_some() => {}
@@ -353,6 +364,7 @@ impl Replica {
         self.status = status;
         self.assembly = StartStateAssembler::default();
         self.checkpoint = None;
+        self.savepoint = None;
         self.has_new_report = true;
         self.refused = Index::zero();
     }
@@ -393,9 +405,8 @@ impl Replica {
         self.status.applied.index()
     }
 
-    /// The latest time that a leader gave, in microseconds since 1970.
-    pub(crate) fn time_us(&self) -> u64 {
-        self.status.time_us
+    pub(crate) fn log_time(&self) -> LogTime {
+        self.status.log_time()
     }
 
     pub(crate) fn is_open(&self) -> bool {

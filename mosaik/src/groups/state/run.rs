@@ -18,6 +18,23 @@ const HAS_KEYS: u32 = 1 << 23;
 /// The seven bits from this one up, in a run's number of calls, hold the generation of its format.
 const GENERATION_SHIFT: u32 = 24;
 
+/// The start of [`refused_as_full`]. It is no valid varint.
+const REFUSED_AS_FULL: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffmosaik: full";
+
+/// Returns what the log holds in place of a write beyond the limit of the state.
+pub(super) fn refused_as_full(command: &[u8]) -> Vec<u8> {
+    [REFUSED_AS_FULL, &blake3::hash(command).as_bytes()[..16]].concat()
+}
+
+/// A leader's decision on a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CommandVerdict {
+    Accepted,
+    /// It is logged empty, so that every program rejects it.
+    Rejected,
+    Full,
+}
+
 /// Encodes calls of one session that have consecutive sequence numbers.
 ///
 /// Encoded as: the session, the sequence number of the first call, the lowest number that has not
@@ -137,11 +154,11 @@ impl EncodedRun {
         Runs::new(&self.bytes).head().is_some_and(|(_, [_, keyed])| keyed > 0)
     }
 
-    /// Appends the run as a leader logs it. With `accepts`, it is marked as accepted, and each command
-    /// that fails that check is emptied, so that every program rejects it.
+    /// Appends the run as a leader logs it. With `check`, it is marked as accepted, and each command that
+    /// fails the check is replaced.
     pub(super) fn write_checked(
         &self,
-        mut accepts: Option<impl FnMut(&[u8]) -> bool>,
+        mut check: Option<impl FnMut(&[u8]) -> CommandVerdict>,
         out: &mut BytesMut,
     ) {
         let Some(run) = self.view().filter(|_| self.commands > 0) else { return };
@@ -150,13 +167,20 @@ impl EncodedRun {
         for call in run.calls {
             varint::put(out, call.left.into());
             for command in call {
-                let command =
-                    if accepts.as_mut().is_none_or(|it| it(command)) { command } else { &[] };
+                let marker;
+                let command = match check.as_mut().map(|it| it(command)) {
+                    None | Some(CommandVerdict::Accepted) => command,
+                    Some(CommandVerdict::Rejected) => &[],
+                    Some(CommandVerdict::Full) => {
+                        marker = refused_as_full(command);
+                        &marker
+                    }
+                };
                 varint::put(out, command.len() as u64);
                 out.put_slice(command);
             }
         }
-        run.traces.write_marked(run.calls.left, accepts.is_some(), out);
+        run.traces.write_marked(run.calls.left, check.is_some(), out);
         run.keys.write(out);
     }
 
@@ -305,6 +329,11 @@ impl<'a> CallsReader<'a> {
     /// Returns the number of commands in the remaining calls.
     pub(crate) fn count_commands(&self) -> u32 {
         self.fold(0, |sum: u32, call| sum.saturating_add(call.left))
+    }
+
+    /// Returns true if one of the remaining commands got [`CommandVerdict::Full`].
+    pub(super) fn is_refused_as_full(self) -> bool {
+        self.flatten().any(|command| command.starts_with(REFUSED_AS_FULL))
     }
 
     /// Splits off the next call, as an iterator of its own.

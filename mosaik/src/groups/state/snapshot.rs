@@ -38,6 +38,8 @@ const VERSION: u8 = 4;
 const WITH_FORMATS: u8 = 5;
 /// The version with the formats, which are empty before a switch, and then the state of the services.
 const WITH_SERVICES: u8 = 6;
+/// The version after the date was set back: `ahead_us` (8 bytes, little-endian), and an earlier version.
+const WITH_DATE: u8 = 7;
 /// The version in disk format 1, which has no call history.
 const WITHOUT_HISTORY: u8 = 3;
 
@@ -109,6 +111,13 @@ impl StateOrigin {
     }
 }
 
+/// The latest time in a log, which never goes back. Its date is `time_us - ahead_us`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LogTime {
+    pub(crate) time_us: u64,
+    pub(crate) ahead_us: u64,
+}
+
 /// The state of a replica apart from its machine.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReplicaStatus {
@@ -116,6 +125,8 @@ pub(super) struct ReplicaStatus {
     pub(super) applied: Cursor,
     /// The latest time that a leader gave, in microseconds since 1970.
     pub(super) time_us: u64,
+    /// The microseconds by which the times in the log are ahead of their dates.
+    pub(super) ahead_us: u64,
     pub(super) open: bool,
     pub(super) dissolved: bool,
     pub(super) yielded_to: Option<IncarnationId>,
@@ -157,6 +168,10 @@ struct SessionRecord {
 type KeptResponse = fn(&CachedResponse) -> CachedResponse;
 
 impl ReplicaStatus {
+    pub(super) fn log_time(&self) -> LogTime {
+        LogTime { time_us: self.time_us, ahead_us: self.ahead_us }
+    }
+
     fn session_records(&self, of_clients: bool, kept: KeptResponse) -> Vec<SessionRecord> {
         let record = |(id, session): (&SessionId, &ClientSessionState)| SessionRecord {
             id: *id,
@@ -211,6 +226,7 @@ impl ReplicaStatus {
         Some(Self {
             applied: head.applied,
             time_us: head.time_us,
+            ahead_us: 0,
             open: head.open,
             dissolved: head.dissolved,
             yielded_to: head.yielded_to,
@@ -271,8 +287,17 @@ impl FrozenReplica {
         self.status.time_us
     }
 
+    pub(crate) fn log_time(&self) -> LogTime {
+        self.status.log_time()
+    }
+
     /// Encodes the state as a snapshot.
     pub(crate) fn encode(self) -> Result<Rope, EncodeError> {
+        Ok(self.encode_measured()?.0)
+    }
+
+    /// Like [`Self::encode`], with the size of the machine's part.
+    pub(crate) fn encode_measured(self) -> Result<(Rope, usize), EncodeError> {
         self.encode_with(&self.status)
     }
 
@@ -285,10 +310,10 @@ impl FrozenReplica {
         let mut status =
             ReplicaStatus { open: true, dissolved: false, yielded_to: None, ..self.status.clone() };
         status.history.reform(parent, now_us);
-        self.encode_with(&status)
+        Ok(self.encode_with(&status)?.0)
     }
 
-    fn encode_with(&self, status: &ReplicaStatus) -> Result<Rope, EncodeError> {
+    fn encode_with(&self, status: &ReplicaStatus) -> Result<(Rope, usize), EncodeError> {
         let mut snapshot = RopeBuilder::default();
         let out = snapshot.buffer();
         let has_switched = status.switches.generation > 0;
@@ -301,6 +326,10 @@ impl FrozenReplica {
             None if has_switched => (WITH_FORMATS, vec![formats]),
             None => (VERSION, Vec::new()),
         };
+        if status.ahead_us > 0 {
+            out.put_u8(WITH_DATE);
+            out.put_u64_le(status.ahead_us);
+        }
         out.put_u8(version);
         for section in sections.into_iter().chain([status.encode_header(CachedResponse::clone)?]) {
             out.put_u64_le(section.len() as u64);
@@ -311,7 +340,11 @@ impl FrozenReplica {
         status.history.encode(out)?;
         let length = (out.len() - start) as u64;
         out[start - 8..start].copy_from_slice(&length.to_le_bytes());
-        self.machine.encode_into(&mut snapshot).map(|()| snapshot.finish())
+        let head_bytes = out.len();
+        self.machine.encode_into(&mut snapshot)?;
+        let snapshot = snapshot.finish();
+        let machine_bytes = snapshot.len() - head_bytes;
+        Ok((snapshot, machine_bytes))
     }
 
     /// Drops the sessions, as an injected fault.
@@ -333,6 +366,9 @@ impl FrozenReplica {
             head =
                 head.derive(Digest::hash(&schema::encode(&(clients, keys.expiries(), periods))?));
         }
+        if self.status.ahead_us > 0 {
+            head = head.derive(Digest::hash(&self.status.ahead_us.to_le_bytes()));
+        }
         Ok(head.derive(self.machine.digest()?))
     }
 
@@ -352,17 +388,28 @@ impl FrozenReplica {
 }
 
 /// Returns the index of a snapshot's last command, the machine's version and bytes, and whether the
-/// snapshot holds keys of calls or periods of timers.
+/// snapshot holds keys of calls, periods of timers or a date that was set back.
 pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes, bool), RestoreError> {
     split(snapshot).map(|(status, machine)| {
         let has_services = status.services.is_some_and(|services| !services.is_empty());
-        (status.applied.index(), status.version, snapshot.slice_ref(machine), has_services)
+        (
+            status.applied.index(),
+            status.version,
+            snapshot.slice_ref(machine),
+            has_services || status.ahead_us > 0,
+        )
     })
 }
 
 /// Returns the format of a snapshot that follows a switch.
 pub(crate) fn logged_format(snapshot: &[u8]) -> Option<Arc<Format>> {
-    split_switches(snapshot).ok()?.1.agreed().cloned()
+    split_switches(split_ahead(snapshot).1).ok()?.1.agreed().cloned()
+}
+
+/// Splits off [`ReplicaStatus::ahead_us`].
+fn split_ahead(bytes: &[u8]) -> (u64, &[u8]) {
+    let split = bytes.strip_prefix(&[WITH_DATE]).and_then(<[u8]>::split_first_chunk);
+    split.map_or((0, bytes), |(ahead_us, rest)| (u64::from_le_bytes(*ahead_us), rest))
 }
 
 /// Returns a snapshot's layout, its switches, and the bytes after them.
@@ -383,12 +430,14 @@ fn split_switches(bytes: &[u8]) -> Result<(u8, FormatSwitches, &[u8]), RestoreEr
 
 /// Splits a snapshot into the decoded status and the machine's bytes.
 pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
+    let (ahead_us, bytes) = split_ahead(bytes);
     let (version, switches, rest) = split_switches(bytes)?;
     let services = if version == WITH_SERVICES { section(rest) } else { Some((&[][..], rest)) };
     let (services, rest) = services.ok_or(RestoreError::Malformed)?;
     let (head, rest) = section(rest).ok_or(RestoreError::Malformed)?;
     let mut status = ReplicaStatus::decode(head, services).ok_or(RestoreError::Malformed)?;
     status.switches = switches;
+    status.ahead_us = ahead_us;
     if version == WITHOUT_HISTORY {
         status.history = CallHistory::unknown(status.applied.index(), status.time_us);
         for (id, session) in status.sessions.open.iter().filter(|(_, it)| it.next() > 1) {

@@ -4,16 +4,16 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{LogPayload, ServiceState};
 use crate::{
-    groups::{index::Index, machine::FrozenMachine},
+    groups::{config::MAX_TRANSFER_BYTES, index::Index, machine::FrozenMachine},
     id::Digest,
     schema::{self, EncodeError},
 };
 
 /// The most bytes of the start state in one log entry; the rest go in further entries.
 const PART_BYTES: usize = 1024 * 1024;
-/// The most parts of a start state: 4 GiB, as for a snapshot. A larger state is not replicated; a
+/// The most parts of a start state, as for a snapshot. A larger state is not replicated; a
 /// member with a different start state then keeps its own, which is logged.
-const MAX_PARTS: u32 = 4096;
+const MAX_PARTS: u32 = (MAX_TRANSFER_BYTES / PART_BYTES as u64) as u32;
 /// The size of a part's header: the digest, the part's number, the number of parts, the machine's
 /// version, the number of indices that the entry consumes (7 bytes), and the generation.
 const HEAD_BYTES: usize = 32 + 4 + 4 + 4 + 8;

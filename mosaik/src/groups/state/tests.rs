@@ -202,7 +202,7 @@ fn the_time_never_goes_back() {
     let mut replica = opened();
     for (given, expected) in [(50, 50), (40, 50), (60, 60)] {
         apply(&mut replica, &LogPayload::of_runs(given, &[]));
-        assert_eq!(replica.time_us(), expected);
+        assert_eq!(replica.log_time().time_us, expected);
     }
 }
 
@@ -237,7 +237,7 @@ fn calls_that_panic_are_skipped_whole_and_each_call_completes_once() {
     ];
     let (out, skipped) = feed(&mut replica, None, &log);
     assert_eq!(skipped, [3, 5, 6]);
-    assert_eq!((lines(&replica), replica.time_us()), (vec![(1, 1), (2, 2), (7, 4)], 9));
+    assert_eq!((lines(&replica), replica.log_time().time_us), (vec![(1, 1), (2, 2), (7, 4)], 9));
     assert!(out.iter().map(|outcome| outcome.sequence).eq(0..=6));
     let panicked = MachineResponse::Panicked("as it was told to".into());
     assert_eq!(

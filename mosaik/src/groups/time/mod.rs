@@ -3,15 +3,19 @@
 //! It runs by the leader's monotonic clock, from where the previous leader left it, and only a majority
 //! of the members' wall clocks corrects it. So leases, keys and retention measure elapsed time, whatever
 //! one clock shows. Replicas see nothing but the logged times.
+//!
+//! Those never go back. An operator's reset changes only the dates that users see for them, and the
+//! clocks then count as that much later.
 
 mod estimate;
 mod reading;
+mod reset;
 #[cfg(test)]
 mod tests;
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -19,8 +23,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use self::estimate::{MAX_SLEWED, MAX_STANDSTILL, MemberClock, MemberClocks, TimeEstimate};
-pub(crate) use self::{estimate::SLEW, reading::ClockReading};
-use super::{MemberState, raft::Role};
+pub(crate) use self::{
+    estimate::SLEW,
+    reading::ClockReading,
+    reset::{ResetResponse, continue_from, earlier_release, reset, reset_as_leader},
+};
+use super::{MemberState, raft::Role, state::LogTime};
 use crate::{id::PeerId, util::sync::Mutex};
 
 /// The shortest time between two log lines about a group's clocks.
@@ -60,7 +68,7 @@ impl TimeReport {
             tracing::warn!(%group, peer = %peer.fmt_short(), seconds, "{name} ignores a member's clock, which differs from its time; correct the wrong one");
         }
         if let Some(seconds) = self.ahead {
-            tracing::warn!(%group, seconds, "{name} has a time that is ahead of its members' clocks");
+            tracing::warn!(%group, seconds, "{name} has a time that is ahead of its members' clocks; if those are right, run `mosaik groups reset-time`");
         }
     }
 }
@@ -69,6 +77,8 @@ impl TimeReport {
 #[derive(Debug, Default)]
 pub(crate) struct GroupClock {
     estimate: Mutex<TimeEstimate>,
+    /// See [`LogTime`].
+    ahead_us: AtomicU64,
     is_reformed: AtomicBool,
     warned_at: Mutex<Option<Instant>>,
 }
@@ -79,31 +89,40 @@ impl GroupClock {
         self.is_reformed.store(is_reformed, Relaxed);
         if !is_reformed {
             *self.estimate.lock() = TimeEstimate::default();
+            self.ahead_us.store(0, Relaxed);
         }
     }
 
-    pub(super) fn on_applied(&self, time_us: u64, is_recent: bool) {
-        self.estimate.lock().on_applied(Duration::from_micros(time_us), is_recent, Instant::now());
+    pub(super) fn on_applied(&self, LogTime { time_us, ahead_us }: LogTime, is_recent: bool) {
+        let mut estimate = self.estimate.lock();
+        estimate.on_applied(Duration::from_micros(time_us), is_recent, Instant::now());
+        self.ahead_us.store(ahead_us, Relaxed);
+    }
+
+    pub(super) fn ahead_us(&self) -> u64 {
+        self.ahead_us.load(Relaxed)
     }
 
     pub(super) fn now_us(&self, core: &MemberState) -> u64 {
-        let (time, report) = self.read(core);
-        if let Some(report) = report {
+        let (time, clocks) = self.read(core);
+        if let Some(report) = clocks.and_then(|clocks| TimeReport::new(&clocks, time)) {
             let mut warned_at = self.warned_at.lock();
             if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 *warned_at = Some(Instant::now());
                 report.log(core);
             }
         }
-        u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+        micros(time)
     }
 
     /// Returns `None` if all is well, or this member does not lead.
     pub(super) fn report(&self, core: &MemberState) -> Option<TimeReport> {
-        self.read(core).1
+        let (time, clocks) = self.read(core);
+        TimeReport::new(&clocks?, time)
     }
 
-    fn read(&self, core: &MemberState) -> (Duration, Option<TimeReport>) {
+    /// Returns the time and, on the leader, the members' clocks.
+    fn read(&self, core: &MemberState) -> (Duration, Option<MemberClocks>) {
         let bonds = core.bonds().borrow().clone();
         let bonds = || bonds.iter().map(|it| &it.bond).filter(|it| !it.is_observer());
         let (leads, unknown) = core.node().map_or((false, 0), |node| {
@@ -123,7 +142,8 @@ impl GroupClock {
         let readings = bonds().map(|it| (it.peer(), it.clock())).chain([(core.local(), None)]);
         let known = readings.map(|(peer, reading)| MemberClock {
             peer,
-            time: reading.map_or(own, |it| it.nearest(own, now)),
+            time: reading.map_or(own, |it| it.nearest(own, now))
+                + Duration::from_micros(self.ahead_us()),
             is_steady: reading.is_none_or(|it| it.is_steady(now)),
         });
         let clocks = MemberClocks::new(known.collect(), unknown);
@@ -131,7 +151,10 @@ impl GroupClock {
         if !leads {
             return (estimate.read(&clocks, now), None);
         }
-        let time = estimate.advance(&clocks, now);
-        (time, TimeReport::new(&clocks, time))
+        (estimate.advance(&clocks, now), Some(clocks))
     }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }

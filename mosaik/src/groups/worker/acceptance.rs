@@ -6,26 +6,52 @@
 use crate::{
     groups::{
         MemberState,
-        state::{EncodedRun, LogPayload},
+        content::GrowthCheck,
+        state::{CommandVerdict, EncodedRun, LogPayload},
+        time::earlier_release,
     },
-    schema::sealed,
+    schema::{evolution::Fidelity, sealed},
     util::fmt::shown,
 };
+
+/// The most bytes that one byte of a command adds to a collection, as an empty job or item does.
+const MAX_GROWTH: u64 = 16;
 
 pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> LogPayload {
     let (config, mut refusal) = (core.config(), None);
     let log = core.formats().log().filter(|log| Some(log.generation) == run.generation());
     let first = &mut refusal;
-    let accepts = log.map(|log| {
+    let mut growth = growth_check(core, time_us, run);
+    let check = log.map(|log| {
         move |command: &[u8]| {
-            let error = config.formats.check_command(&log.binding, command).err();
-            error.map(|error| _ = first.get_or_insert(error)).is_none()
+            if let Err(error) = config.formats.check_command(&log.binding, command) {
+                first.get_or_insert(error);
+                return CommandVerdict::Rejected;
+            }
+            let Some(fits) = &mut growth else { return CommandVerdict::Accepted };
+            let own =
+                log.binding.up.as_ref().and_then(|up| up.commands([command], Fidelity::Lossy).ok());
+            match fits(own.as_ref().map_or(command, |own| &own[0])) {
+                true => CommandVerdict::Accepted,
+                false if earlier_release(core).is_some() => CommandVerdict::Rejected,
+                false => CommandVerdict::Full,
+            }
         }
     });
-    let payload = sealed::within(config.zone, || LogPayload::of_checked_run(time_us, run, accepts));
+    let payload = sealed::within(config.zone, || LogPayload::of_checked_run(time_us, run, check));
     if let Some(error) = refusal.filter(|_| core.health().should_log_rejection()) {
         let (group, name) = (config.id.fmt_short(), &config.title.name);
         tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read");
     }
     payload
+}
+
+/// Returns `None` unless the run may take a collection beyond its limit.
+fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<GrowthCheck> {
+    let content = core.collection()?;
+    let bytes = content.bytes();
+    core.counts().size.set_bytes(core.config(), bytes);
+    let is_near =
+        bytes + run.bytes().len() as u64 * MAX_GROWTH > core.config().consensus().state_limit;
+    is_near.then(|| content.growth_check(core, time_us))
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use crate::{
     groups::{
@@ -19,7 +19,10 @@ use crate::{
             self, ApplyOutcome, ApplyOutcomeKind, LogPayload, Replica, RestoreError, SessionId,
             Step,
         },
-        worker::results::{ResultsTracker, report_excess},
+        worker::{
+            results::{ResultsTracker, report_excess},
+            savepoints::SavepointSchedule,
+        },
     },
     id::{Digest, PeerId},
     system::random::Random,
@@ -67,6 +70,7 @@ pub(crate) struct ReplicaApplier {
     tracker: Option<ResultsTracker>,
     /// True if the last responses to this node's calls were left to the leader.
     has_withheld: bool,
+    savepoints: SavepointSchedule,
 }
 
 /// The channels on which the applier reports to the worker.
@@ -103,6 +107,7 @@ impl ReplicaApplier {
             binding: None,
             tracker,
             has_withheld: false,
+            savepoints: SavepointSchedule::default(),
         }
     }
 
@@ -140,7 +145,7 @@ impl ReplicaApplier {
     fn publish_state(&mut self) {
         self.replica.publish();
         let is_serving = self.core.leader_status().borrow().is_serving;
-        self.core.clock().on_applied(self.replica.time_us(), is_serving && self.is_revealed);
+        self.core.clock().on_applied(self.replica.log_time(), is_serving && self.is_revealed);
         self.core.counts().set_sessions(self.replica.session_count());
         if let Some(keys) = self.replica.key_count() {
             self.core.formats().set_has_services();
@@ -169,6 +174,19 @@ impl ReplicaApplier {
             lineage: self.replica.history().lineage(),
         };
         self.channels.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
+    }
+
+    /// Publishes a state in which the commands that follow `after` were applied again.
+    fn on_rebuilt(&mut self, after: Index, skipped: Vec<MachinePanic>) {
+        if let Some(tracker) = &self.tracker {
+            tracker.on_rebuilt(after, self.replica.index());
+        }
+        self.publish_state();
+        let group = self.core.config().group_id().fmt_short();
+        for MachinePanic { index, message } in skipped {
+            tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
+            self.core.emit(GroupEvent::Skipped { index });
+        }
     }
 
     /// Passes a new agreed format to the node's calls and its worker.
@@ -331,11 +349,52 @@ impl ReplicaApplier {
 }
 
 impl ReplicatedState for ReplicaApplier {
+    fn prepare(&mut self, payload: &LogPayload) -> bool {
+        if !self.replica.needs_savepoint(payload, self.savepoints.is_stale()) {
+            return false;
+        }
+        let is_quick = self.replica.has_savepoint() && self.savepoints.is_quick();
+        if is_quick {
+            self.save();
+        }
+        !is_quick
+    }
+
+    fn save(&mut self) {
+        let started = Instant::now();
+        let previous = self.replica.save();
+        let time = started.elapsed();
+        self.savepoints.on_saved(time);
+        self.core.counts().size.set_clone_time(self.core.config(), self.savepoints.clone_time());
+        if let Some(tracker) = &mut self.tracker {
+            tracker.on_cloned(time);
+        }
+        if !self.savepoints.is_quick() {
+            self.core.tasks().drop_elsewhere(previous);
+        }
+    }
+
+    fn rewind(&mut self, panicked: &MachinePanic) -> Result<bool, StateError> {
+        if !self.replica.has_savepoint() {
+            return Ok(false);
+        }
+        let discard = |torn| self.core.tasks().drop_elsewhere(torn);
+        let rewound = self.replica.rewind(panicked.clone(), &mut self.out, discard);
+        let (after, skipped) = rewound.map_err(|error| StateError(error.to_string()))?;
+        self.on_rebuilt(after, skipped);
+        Ok(true)
+    }
+
     fn apply(&mut self, term: Term, payload: &LogPayload) -> Step {
+        let started = Instant::now();
         let step = match &mut self.tracker {
             Some(tracker) => tracker.apply(&mut self.replica, term, payload, &mut self.out),
             None => self.replica.apply(term, payload, &mut self.out),
         };
+        self.savepoints.on_applied(started.elapsed());
+        if matches!(step, Step::Rebuild(_)) && payload.is_timer() {
+            self.core.counts().count_timer_panic();
+        }
         drop(self.replica.take_checkpoint());
         if payload.is_control() || payload.is_replay() {
             self.publish_sessions();
@@ -390,15 +449,8 @@ impl ReplicatedState for ReplicaApplier {
     ) -> Result<(), StateError> {
         let rebuilt = self.replica.rebuild(panicked, snapshot, entries, &mut self.out);
         let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
-        if let Some(tracker) = &self.tracker {
-            tracker.on_rebuilt(entries, self.replica.index());
-        }
-        self.publish_state();
-        let group = self.core.config().group_id().fmt_short();
-        for MachinePanic { index, message } in skipped {
-            tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
-            self.core.emit(GroupEvent::Skipped { index });
-        }
+        let count: u64 = entries.iter().map(|(_, payload)| payload.indices()).sum();
+        self.on_rebuilt(Index(self.replica.index().0.saturating_sub(count)), skipped);
         Ok(())
     }
 
@@ -452,7 +504,10 @@ struct ReplicaSnapshotEncoder(state::FrozenReplica, Arc<MemberState>);
 
 impl SnapshotSource for ReplicaSnapshotEncoder {
     fn encode(self: Box<Self>) -> Result<Rope, StateError> {
-        self.0.encode().map_err(|error| StateError(error.to_string()))
+        let (snapshot, bytes) =
+            self.0.encode_measured().map_err(|error| StateError(error.to_string()))?;
+        self.1.counts().size.set_bytes(self.1.config(), bytes as u64);
+        Ok(snapshot)
     }
 
     fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {

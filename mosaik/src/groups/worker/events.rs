@@ -1,5 +1,7 @@
 //! Handles bond events, notices of peers, catalog changes, and the reports of the member's tasks.
 
+use std::collections::BTreeSet;
+
 use tokio::{sync::watch, time::Instant};
 
 use super::{
@@ -22,6 +24,10 @@ use crate::{
     lifecycle::STARTUP_LIMIT,
     transport::CloseReason,
 };
+
+/// Among more candidates a reader dials none, and waits for the writers to dial. They are mostly readers that
+/// have started together, and would all dial each other before they withdraw.
+const MAX_DIALED_BY_READER: usize = 24;
 
 impl Worker {
     pub(super) async fn on_bond_event(&mut self, event: BondEvent) {
@@ -187,7 +193,15 @@ impl Worker {
                 PeerDelta::Removed(peer) => self.peers.remove_candidate(&peer),
             }
         }
-        self.cx.bonds.set_peers(self.peers.candidates());
+        let core = &self.cx.core;
+        let may_tail =
+            core.config().is_reader() && core.is_observer() && !core.reader().requires_raft();
+        match self.peers.candidates() {
+            crowd if may_tail && crowd.len() > MAX_DIALED_BY_READER => {
+                self.cx.bonds.set_peers(&BTreeSet::new())
+            }
+            candidates => self.cx.bonds.set_peers(candidates),
+        }
         if self.cx.core.bonds().borrow().iter().any(|bonded| bonded.entry.is_none()) {
             // The missing record of a bonded peer may have arrived.
             self.cx.publish_bonds();

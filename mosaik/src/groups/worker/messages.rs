@@ -88,6 +88,8 @@ pub(super) enum MemberRequest {
     Replay(ReplayBatch),
     /// Like `Replay`, for a group that has switched to the format of this generation.
     ReplayIn(ReplayBatch, u8),
+    /// Sets the date back. The response is a `ResetResponse`.
+    ResetTime { floor_us: u64 },
 }
 
 /// Encodes a message; this cannot fail for the worker's types.

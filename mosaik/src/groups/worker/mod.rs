@@ -46,6 +46,7 @@ mod results;
 mod rollback;
 #[cfg(test)]
 mod samples;
+mod savepoints;
 mod service;
 mod sessions;
 mod spec;
@@ -66,7 +67,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::{
     acceptance::accept_run,
     applier::ReplicaApplier,
-    proposer::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls, log_backup_part},
+    proposer::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls, log_backup_part, request_time_reset},
     reads::{ReadBarrier, catch_up},
     results::verify_state,
     service::{UncommittedLimit, fits},
@@ -102,6 +103,8 @@ use super::{
     grid::TickGrid,
     group::OperationRequest,
     member::MemberId,
+    outage::Outage,
+    pacing::PACED_GROUPS,
     state::ReplicaFactory,
     storage::StorageError,
 };
@@ -111,6 +114,8 @@ use crate::discovery::PeerDeltas;
 const MAX_REPORTS: usize = 8;
 /// The pause before retrying to register the group's bonds, or to read the leader's index.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// The time for which a node with many groups does not report founders that it knows and has not reached.
+const QUEUED_FOR: Duration = Duration::from_secs(60);
 
 struct Worker {
     cx: WorkerContext,
@@ -129,6 +134,7 @@ struct Worker {
     upgrades: Upgrades,
     departure: Option<MemberDeparture>,
     ticks: TickSchedule,
+    wrong_clock_since: Option<Instant>,
     /// Ends the loop after the current input.
     exit: Option<WorkerExit>,
 }
@@ -196,6 +202,7 @@ impl Worker {
             upgrades: Upgrades::default(),
             departure: None,
             ticks: TickSchedule::new(grid),
+            wrong_clock_since: None,
             exit: None,
         }
     }
@@ -308,6 +315,7 @@ impl Worker {
             {
                 self.ticks.within(due - now);
             }
+            self.check_own_clock();
             self.check_tickets();
             self.check_own_tickets().await;
             self.readmit_without_leader();
@@ -454,7 +462,13 @@ impl Worker {
             ));
         }
         let founds = self.raft.active().is_none() && !self.cx.core.is_observer();
-        let outage = self.availability().outage(&self.formation);
+        // The handshakes of a node with many groups wait for their turn.
+        let is_queued = |outage: &Outage| {
+            matches!(outage, Outage::TooFewFounders { needed, .. } if self.peers.candidates().len() + 1 >= *needed)
+                && self.cx.bonds.group_count() >= PACED_GROUPS
+                && self.cx.core.health().age() < QUEUED_FOR
+        };
+        let outage = self.availability().outage(&self.formation).filter(|it| !is_queued(it));
         let warning = self.outages.report(&self.cx, outage, founds);
         let too_many = self.formation.has_too_many_founders().then(|| {
             format!("{}: too many nodes would found it; set `expected_founders`", self.cx.name())

@@ -78,7 +78,7 @@ impl GroupOpener {
             last = Some(proposal);
         }
         let Some(last) = last else {
-            tracing::warn!(%group, "the initial state is larger than 4 GiB: a \
+            tracing::warn!(%group, "the initial state is larger than 2 TiB: a \
                 member with a different initial state keeps it");
             return Some(());
         };

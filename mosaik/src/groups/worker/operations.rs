@@ -1,7 +1,7 @@
 //! Executes the operations requested through a group's handle (leave, enlist, step down, transfer,
 //! evict, recover), and the member's departure.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::{
     sync::oneshot,
@@ -31,6 +31,9 @@ use crate::{
     },
     schema::declaration::{Declarations, SchemaChoice},
 };
+
+/// The time for which a leader's clock is wrong before it steps down. The others may be set alike meanwhile.
+const WRONG_CLOCK_DELAY: Duration = Duration::from_secs(2);
 
 impl Worker {
     pub(super) async fn operate(&mut self, (operation, done): OperationRequest) {
@@ -154,6 +157,32 @@ impl Worker {
             self.cx.bonds.nudge(peer);
         }
         self.drive(Input::Tick).await;
+    }
+
+    /// Steps down if this leader's clock is so wrong that discovery hides it from its clients.
+    pub(super) fn check_own_clock(&mut self) {
+        let core = &self.cx.core;
+        let leading = self.raft.active().filter(|it| it.leads());
+        let mut skewed = leading.and_then(|_| core.clock().report(core)).unwrap_or_default().skewed;
+        skewed.retain(|_, seconds| {
+            seconds.unsigned_abs() > core.discovery().max_time_drift().as_secs()
+        });
+        let Some(active) = leading.filter(|_| skewed.contains_key(&core.local())) else {
+            self.wrong_clock_since = None;
+            return;
+        };
+        if self.wrong_clock_since.get_or_insert_with(Instant::now).elapsed() >= WRONG_CLOCK_DELAY {
+            self.wrong_clock_since = None;
+            let is_right = |voter: &MemberId| !skewed.keys().any(|peer| voter.is_of(peer));
+            // After a failure, a later check tries again.
+            self.transfer_leadership(
+                active.node().clone(),
+                is_right,
+                Error::Timeout,
+                oneshot::channel().0,
+            );
+        }
+        self.ticks.within(WRONG_CLOCK_DELAY);
     }
 
     /// Transfers leadership to a voter for which `is_eligible` returns true, and sends the result to

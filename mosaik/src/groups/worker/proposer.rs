@@ -26,6 +26,7 @@ use crate::groups::{
     index::{Index, Term},
     raft::{RaftNode, Role, transmission_limit},
     state::{Control, LogPayload},
+    time::{ResetResponse, reset_as_leader},
 };
 
 /// The most uncommitted log entries with the leader's own calls; further calls wait in the queue.
@@ -264,4 +265,17 @@ pub(crate) async fn log_backup_part(
     let request = encode(&(node.incarnation(), MemberRequest::Restore(part)));
     let limit = core.limit().saturating_add(transmission_limit(request.len()));
     decode(&core.bond_with(&leader)?.request(request, limit).await.ok()?)
+}
+
+pub(crate) async fn request_time_reset(
+    core: &MemberState,
+    node: &RaftNode,
+    floor_us: u64,
+) -> Option<ResetResponse> {
+    let leader = node.current_view().leader?;
+    if leader == node.me() {
+        return reset_as_leader(core, node, floor_us).await;
+    }
+    let request = encode(&(node.incarnation(), MemberRequest::ResetTime { floor_us }));
+    decode(&core.bond_with(&leader)?.request(request, core.limit()).await.ok()?)
 }

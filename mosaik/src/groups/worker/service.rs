@@ -20,6 +20,7 @@ use crate::groups::{
     raft::RaftNode,
     replay::ReplayBatch,
     state::{CallKey, CallReader, Control, EncodedRun, LogPayload, trace_bytes},
+    time::reset_as_leader,
 };
 
 /// The most uncommitted log entries with calls of other members, and the same for clients; further
@@ -99,6 +100,11 @@ impl MemberService {
             }
             MemberRequest::ReplayIn(batch, generation) => {
                 return Some(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?));
+            }
+            MemberRequest::ResetTime { floor_us } => {
+                return Some(encode(
+                    &Box::pin(reset_as_leader(&self.core, &node, floor_us)).await?,
+                ));
             }
             MemberRequest::Restore(part) => (None, LogPayload::backup(&part)?),
         };

@@ -92,6 +92,7 @@ pub(super) fn limits(config: &GroupConfig) -> RaftLimits {
     RaftLimits {
         snapshot_every: config.snapshot_every(),
         spaces_snapshots: config.has_outbox,
+        sent_snapshot: config.consensus().transfer_limit(),
         ..RaftLimits::default()
     }
 }

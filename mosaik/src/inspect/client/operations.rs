@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream
 
 use super::{LaterResponses, Result, bounded, receive, send};
 use crate::{
-    groups::{Consistency, GroupKey, Index, backup::MAX_BACKUP_BYTES},
+    groups::{Consistency, GroupKey, Index, MAX_TRANSFER_BYTES},
     id::{GroupId, PeerId},
     inspect::{
         InspectError, Inspector,
@@ -76,6 +76,14 @@ impl Inspector {
         self.operate(leader, request).await
     }
 
+    /// Has a member [set the time of its group back](crate::Group::reset_time) to the clocks.
+    ///
+    /// # Errors
+    /// As [`Inspector::recover`].
+    pub async fn reset_time(&self, member: PeerId, group: GroupId, key: &GroupKey) -> Result<()> {
+        self.operate(member, self.operation(member, group, key, GroupOperation::ResetTime)).await
+    }
+
     /// Writes a member's [backup](crate::Group::backup), and returns the index of its last command.
     /// With [`Consistency::Weak`] it is a [local one](crate::Group::backup_local). The writer is
     /// flushed, and gets nothing if the request is refused.
@@ -94,7 +102,7 @@ impl Inspector {
         let operation = GroupOperation::Backup { is_local: consistency == Consistency::Weak };
         let request = self.operation(member, group, key, operation);
         let (_, mut responses) = self.request(member.into(), request).await?;
-        let InspectResponse::Backup { index, bytes: total @ ..=MAX_BACKUP_BYTES } =
+        let InspectResponse::Backup { index, bytes: total @ ..=MAX_TRANSFER_BYTES } =
             result(&mut responses, |_| {}).await?
         else {
             return Err(InspectError::malformed());

@@ -52,6 +52,8 @@ pub struct GroupOverview {
     pub upgrade: Option<UpgradeOverview>,
     /// Its services; `None` if none is in use.
     pub services: Option<ServicesReport>,
+    /// The size of its state; `None` if no member reports it.
+    pub state: Option<crate::groups::StateReport>,
     /// The build and the results of each member that [reports them](MemberReport::results).
     pub results: BTreeMap<PeerId, ResultsReport>,
 }
@@ -336,6 +338,7 @@ impl<'a> GroupReports<'a> {
             tolerated_failures: best.filter(|_| is_online).map(|it| tolerated(it, &members)),
             upgrade: self.upgrade(&members),
             services: best.and_then(|it| it.services.clone()),
+            state: best.and_then(|it| it.state),
             results: self.announcers.keys().filter_map(results).collect(),
             members,
             reasons,

@@ -14,7 +14,7 @@ use super::Feed;
 use crate::{
     groups::{
         BackupError, CallAbort, CallOutcome, Consistency, EncodedCall, Kind, MAX_COMMAND_BYTES,
-        MemberState, OperateError, Operation, content::RowWrite,
+        MemberState, OperateError, Operation, STATE_IS_FULL, content::RowWrite, time,
     },
     id::PeerId,
     inspect::{
@@ -36,9 +36,9 @@ pub(super) fn start(
     operation: GroupOperation,
     upload: Option<DuplexStream>,
 ) -> Result<Feed, InspectRefusal> {
-    let has_values = !matches!(
+    let has_values = matches!(
         operation,
-        GroupOperation::Recover | GroupOperation::Upgrade | GroupOperation::AcceptResults
+        GroupOperation::Backup { .. } | GroupOperation::Restore | GroupOperation::Write
     );
     if member.config().zone.is_some() && has_values {
         return Err(InspectRefusal::InTrustZone);
@@ -54,6 +54,7 @@ pub(super) fn start(
         (GroupOperation::AcceptResults, _) => {
             ("that the new results are accepted", operate(member, Operation::AcceptResults).boxed())
         }
+        (GroupOperation::ResetTime, _) => ("a reset of the time", reset_time(member).boxed()),
         (GroupOperation::Backup { is_local }, _) => ("a backup", backup(member, is_local).boxed()),
         // The restore checks this too, but only after the upload.
         (GroupOperation::Restore, _) if !member.origin().is_new() => {
@@ -98,6 +99,11 @@ fn failed(error: impl Display) -> InspectRefusal {
 
 async fn operate(member: Arc<MemberState>, operation: Operation) -> Result<Feed, InspectRefusal> {
     member.operate(operation).await.map_err(failed)?;
+    Ok(once(InspectResponse::Done))
+}
+
+async fn reset_time(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {
+    time::reset(&member, 0).await.map_err(failed)?;
     Ok(once(InspectResponse::Done))
 }
 
@@ -148,6 +154,7 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
         },
         CallOutcome::NotYet(needs) => return Err(failed(member.formats().not_yet(needs))),
         CallOutcome::Offline => "the collection is offline; nothing was written",
+        outcome if outcome.is_full() => STATE_IS_FULL,
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
             "the members refused it; nothing was written. The leader's log says why"
         }

@@ -1,4 +1,4 @@
-//! `groups`, and its commands `step-down`, `evict`, `recover` and `accept`.
+//! `groups`, and its commands `step-down`, `evict`, `recover`, `accept` and `reset-time`.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::{
     args::GroupCommand,
     keys::GroupKeys,
     observer::Observer,
-    output::{Output, Styled, Tone, list},
+    output::{Output, Styled, Tone, list, size},
     select,
 };
 
@@ -30,7 +30,7 @@ pub const MEMBER_HEADING: [&str; 5] = ["member", "role", "lag", "build", "status
 pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
     let groups = observer.overview_with_notes(&observer.survey().await, out).groups;
     let heading = [
-        &["group", "kind", "id", "state", "term", "index", "version", "tolerates"][..],
+        &["group", "kind", "id", "state", "term", "index", "size", "version", "tolerates"][..],
         &MEMBER_HEADING,
     ];
     let rows = groups.iter().flat_map(|group| rows(observer, group));
@@ -47,6 +47,9 @@ fn rows(observer: &Observer, group: &GroupOverview) -> Vec<Vec<Styled>> {
         status(group),
         group.term.into(),
         group.committed.into(),
+        group.state.map_or("-".into(), |it| {
+            if it.is_near_limit() { Tone::Warning } else { Tone::Plain }.of(size(it.bytes))
+        }),
         agreed.map_or("-".into(), |it| format!("{} ({})", it.number, it.types).into()),
         tolerance(group),
     ];
@@ -125,9 +128,13 @@ fn part_in_upgrade(upgrade: &UpgradeOverview, member: PeerId) -> String {
 }
 
 pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> anyhow::Result<()> {
-    use GroupCommand::{Accept, Evict, Recover, StepDown, Upgrade};
-    let (StepDown(args) | Evict { group: args, .. } | Recover(args) | Upgrade(args) | Accept(args)) =
-        &change;
+    use GroupCommand::{Accept, Evict, Recover, ResetTime, StepDown, Upgrade};
+    let (StepDown(args)
+    | Evict { group: args, .. }
+    | Recover(args)
+    | Upgrade(args)
+    | Accept(args)
+    | ResetTime(args)) = &change;
     let (keys, survey) = (GroupKeys::read(&args.keys, out)?, observer.survey().await);
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::group(&overview, &args.group)?;
@@ -168,6 +175,22 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             (json!({ "group": group.id, "member": member }), text)
         }
         Upgrade(_) => upgrade::run(observer, &survey, group, &keys, out).await?,
+        ResetTime(_) => {
+            let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
+            let report = select::report(&survey, &leader, group);
+            let report =
+                report.with_context(|| format!("the leader of {name} has not reported"))?;
+            let seconds = report.time.as_ref().and_then(|it| it.ahead).with_context(|| {
+                format!("the time of {name} is not ahead of its clocks; correct those first")
+            })?;
+            out.confirm(format_args!("the timestamps of {name} go back by {seconds} s. Make sure that the clocks are right")).await?;
+            let reset =
+                async |key| inspector.reset_time(leader, group.id, &GroupKey::new(key)).await;
+            let done = keys.try_each(group, reset).await;
+            done.with_context(|| format!("the time of {name} is not reset"))?;
+            let text = format!("the time of {name} has gone back by {seconds} s");
+            (json!({ "group": group.id, "seconds": seconds }), text)
+        }
         Accept(_) => {
             let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
             let title = observer.title(&leader);

@@ -4,6 +4,7 @@ mod machine;
 mod peers;
 mod results;
 mod settings;
+mod size;
 mod time;
 mod types;
 

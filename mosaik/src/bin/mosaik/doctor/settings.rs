@@ -38,7 +38,10 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let tolerated =
         least.map(|count| format!("failures that each online group tolerates: at least {count}"));
     let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
-    all.chain(super::time::check(observer, survey)).chain(checks.risks()).collect()
+    all.chain(super::time::check(observer, survey))
+        .chain(super::size::check(&checks.overview.groups))
+        .chain(checks.risks())
+        .collect()
 }
 
 /// Returns the findings about groups and readiness alone.
@@ -49,6 +52,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .into_iter()
         .chain(checks.upgrades())
         .chain(super::time::check(observer, survey))
+        .chain(super::size::check(&checks.overview.groups))
         .chain(checks.risks())
         .collect()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mosaik::inspect::Survey;
+use mosaik::{inspect::Survey, primitives::ShortFmtExt};
 
 use super::Finding;
 use crate::observer::Observer;
@@ -19,8 +19,7 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             findings.push(Finding::warning(
                 CHECK,
                 format_args!("the time of {name} is {seconds} s ahead of its members' clocks"),
-                "correct the clocks if they are behind. Otherwise its timestamps stay ahead; leases \
-                and periods go on",
+                format!("correct the clocks if they are behind; otherwise run `mosaik groups reset-time {}`", member.declaration.id.short()),
             ));
         }
     }

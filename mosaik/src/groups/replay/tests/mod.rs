@@ -121,7 +121,7 @@ impl Half {
     }
 
     fn now_us(&self) -> u64 {
-        self.replica.time_us() + 1
+        self.replica.log_time().time_us + 1
     }
 
     /// Returns the state as a member would rebuild it from its log.

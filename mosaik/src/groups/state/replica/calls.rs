@@ -10,8 +10,8 @@ use crate::{
         replay::RecordedCall,
         state::{
             AnnotationReader, ApplyOutcome, ApplyOutcomeKind, CallKey, CallsReader,
-            MachineResponse, Run, Runs, SessionId, TimerPeriod, annotations::trace_context,
-            snapshot::ReplicaStatus,
+            MachineResponse, Run, Runs, STATE_IS_FULL, SessionId, TimerPeriod,
+            annotations::trace_context, snapshot::ReplicaStatus,
         },
     },
     schema::sealed,
@@ -135,7 +135,7 @@ impl Replica {
                 };
                 history.record(&call, *replay_limit);
             }
-            if matches!(response, MachineResponse::Undecodable | MachineResponse::Panicked(_)) {
+            if response.is_refused_by_code() {
                 *refused = index;
             }
             if is_reported {
@@ -144,7 +144,11 @@ impl Replica {
             }
             session.keep(index, response);
         };
-        if span_ids.is_none() && keys.is_empty() && panics.range(ctx.index()..).next().is_none() {
+        if span_ids.is_none()
+            && keys.is_empty()
+            && panics.range(ctx.index()..).next().is_none()
+            && !calls.is_refused_as_full()
+        {
             return machine.apply(calls, ctx, &mut keep);
         }
         while let Some(call) = calls.split_first() {
@@ -158,7 +162,10 @@ impl Replica {
                     let (key, table) = keyed.as_ref()?;
                     table.check(key, encoded, &machine.binding().agreed, *time_us)
                 });
-            if let Some(response) = settled {
+            let full = || {
+                call.is_refused_as_full().then(|| MachineResponse::Panicked(STATE_IS_FULL.into()))
+            };
+            if let Some(response) = settled.or_else(full) {
                 keep(ctx.index(), response, &[]);
                 ctx.skip(commands);
                 continue;

@@ -1,9 +1,9 @@
 //! Rebuilds a replica after a command has panicked.
 
-use super::Replica;
+use super::{Replica, Savepoint};
 use crate::groups::{
-    index::Term,
-    machine::MachinePanic,
+    index::{Index, Term},
+    machine::{MachinePanic, SavedState},
     state::{ApplyOutcome, Control, LogPayload, RestoreError, Step, item::DecodedPayload},
 };
 
@@ -11,6 +11,63 @@ use crate::groups::{
 const MAX_PANIC_CHARS: usize = 1024;
 
 impl Replica {
+    pub(crate) fn has_savepoint(&self) -> bool {
+        self.savepoint.is_some()
+    }
+
+    /// Returns true if [`Self::save`] must precede this entry. `is_stale` requests that of one with commands.
+    pub(crate) fn needs_savepoint(&mut self, next: &LogPayload, is_stale: bool) -> bool {
+        let Some(machine) = self.machine.rewindable() else { return false };
+        let Some(savepoint) = &self.savepoint else { return next.commands() > 0 };
+        savepoint.is_full() || next.commands() > 0 && (is_stale || machine.is_shared())
+    }
+
+    /// Clones the state for a new savepoint, and returns that of the previous one.
+    pub(crate) fn save(&mut self) -> Option<SavedState> {
+        let index = self.index();
+        let state = self.machine.rewindable()?.save(index);
+        self.panics = self.panics.split_off(&index);
+        let savepoint = Savepoint::new(self.status.clone(), state, self.refused);
+        self.savepoint.replace(Box::new(savepoint)).map(|previous| previous.state)
+    }
+
+    /// Like [`Self::rebuild`], from the savepoint, whose index it also returns. Passes the last half-changed
+    /// state to `discard`.
+    pub(crate) fn rewind(
+        &mut self,
+        mut panicked: MachinePanic,
+        out: &mut Vec<ApplyOutcome>,
+        discard: impl FnOnce(SavedState),
+    ) -> Result<(Index, Vec<MachinePanic>), RestoreError> {
+        let mut skipped = Vec::new();
+        let mut saved_at = self.index();
+        loop {
+            self.skip(&panicked)?;
+            let savepoint = self.savepoint.take().zip(self.machine.rewindable());
+            let (mut savepoint, machine) =
+                savepoint.ok_or(RestoreError::PanicsAgain(panicked.index))?;
+            let (term, last) = savepoint.entries.pop().ok_or(RestoreError::Malformed)?;
+            let torn = machine.rewind(savepoint.state, savepoint.status.applied.index());
+            self.status = savepoint.status;
+            self.refused = savepoint.refused;
+            saved_at = saved_at.min(self.index());
+            // A backup may have begun to arrive before the savepoint.
+            let assembly = std::mem::take(&mut self.assembly);
+            self.reapply(&savepoint.entries)?;
+            self.assembly = assembly;
+            // Only a later command can panic. Without one, the caller need not wait for the clone.
+            if panicked.index < self.index() + last.indices() {
+                self.save();
+            }
+            skipped.push(panicked);
+            let Step::Rebuild(next) = self.apply(term, &last, out) else {
+                discard(torn);
+                return Ok((saved_at, skipped));
+            };
+            panicked = next;
+        }
+    }
+
     /// Recovers from a panic in the last of `items`: restores the snapshot, or the start value, and
     /// applies the items again without the commands that panic. Adds the outcomes of the last item
     /// to `out`, and returns its panics.
@@ -26,15 +83,14 @@ impl Replica {
         let ((term, last), earlier) = items.split_last().ok_or(RestoreError::Malformed)?;
         let mut skipped = Vec::new();
         loop {
-            let message = panicked.message.chars().take(MAX_PANIC_CHARS).collect();
-            if self.panics.insert(panicked.index, message).is_some() {
-                return Err(RestoreError::PanicsAgain(panicked.index));
-            }
+            self.skip(&panicked)?;
             skipped.push(panicked);
-            // The earlier items have had their spans.
-            let span_ids = self.span_ids.take();
-            self.reapply(snapshot, earlier)?;
-            self.span_ids = span_ids;
+            match snapshot {
+                Some(snapshot) => self.restore(snapshot, &mut Vec::new())?,
+                None => self.reset(),
+            }
+            self.panics = self.panics.split_off(&self.index());
+            self.reapply(earlier)?;
             match self.apply(*term, last, out) {
                 Step::Rebuild(next) => panicked = next,
                 Step::Done | Step::Begin | Step::Replace => return Ok(skipped),
@@ -42,18 +98,18 @@ impl Replica {
         }
     }
 
-    /// Restores the state after `items`, all of which were applied and answered before.
-    fn reapply(
-        &mut self,
-        snapshot: Option<&[u8]>,
-        items: &[(Term, LogPayload)],
-    ) -> Result<(), RestoreError> {
-        let mut repeated = Vec::new();
-        match snapshot {
-            Some(snapshot) => self.restore(snapshot, &mut repeated)?,
-            None => self.reset(),
+    fn skip(&mut self, panicked: &MachinePanic) -> Result<(), RestoreError> {
+        let message = panicked.message.chars().take(MAX_PANIC_CHARS).collect();
+        match self.panics.insert(panicked.index, message) {
+            Some(_) => Err(RestoreError::PanicsAgain(panicked.index)),
+            None => Ok(()),
         }
-        self.panics = self.panics.split_off(&self.index());
+    }
+
+    /// Applies entries that have had their responses and their spans.
+    fn reapply(&mut self, items: &[(Term, LogPayload)]) -> Result<(), RestoreError> {
+        let mut repeated = Vec::new();
+        let span_ids = self.span_ids.take();
         for (term, item) in items {
             // A checkpoint would publish an old state.
             if item.is_control()
@@ -72,6 +128,7 @@ impl Replica {
                 Step::Rebuild(panicked) => return Err(RestoreError::PanicsAgain(panicked.index)),
             }
         }
+        self.span_ids = span_ids;
         Ok(())
     }
 }

@@ -107,6 +107,7 @@ impl Replica {
     /// It runs the user's code, on a state that may be large.
     pub(crate) fn begin(&mut self) -> Result<bool, RestoreError> {
         let index = self.index();
+        self.savepoint = None;
         match self.replacement.take() {
             Some(StateReplacement::Start(start)) => return self.adopt_start(&start),
             Some(StateReplacement::Switch(to)) => {

@@ -76,6 +76,11 @@ pub(in crate::groups::worker) fn spawn_hashing(
             let hash = move || {
                 let started = Instant::now();
                 let digest = digest_of(&frozen.replica);
+                if member.collection().is_none()
+                    && let Ok(state) = frozen.replica.machine().encode()
+                {
+                    member.counts().size.set_bytes(member.config(), state.len() as u64);
+                }
                 let hash_time = started.elapsed();
                 match (&digest, stored) {
                     (Err(EncodeError::Unreadable(excess)), _) => {

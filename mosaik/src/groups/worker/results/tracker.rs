@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::sync::mpsc;
 
 use super::hashing::{FrozenCheckpoint, QueuedCheckpoint};
 use crate::{
@@ -32,7 +32,7 @@ pub(crate) struct ResultsTracker {
     resumes: bool,
     /// The last checkpoint whose digest the stored log names. The replay skips those before it.
     awaited: Option<(CheckpointId, ReplicaDigest)>,
-    /// Takes the time of the first commands after a checkpoint, for which the state is cloned.
+    /// Takes the time of the clone for the first commands after a checkpoint.
     clone_time: Option<Arc<OnceLock<Duration>>>,
 }
 
@@ -66,12 +66,8 @@ impl ResultsTracker {
     ) -> Step {
         if let indices @ 1.. = payload.indices() {
             self.core.results().on_commands(replica.index() + indices);
-            let timed = self.clone_time.take().map(|time| (time, Instant::now()));
-            let step = replica.apply(term, payload, out);
-            if let Some((time, started)) = timed {
-                time.get_or_init(|| started.elapsed());
-            }
-            return step;
+            self.clone_time = None;
+            return replica.apply(term, payload, out);
         }
         let step = replica.apply(term, payload, out);
         if let Some(frozen) = replica.take_checkpoint() {
@@ -114,10 +110,14 @@ impl ResultsTracker {
         }
     }
 
-    /// Records that a rebuild has applied these entries again, the last of which ends at `last`.
-    pub(crate) fn on_rebuilt(&self, entries: &[(Term, LogPayload)], last: Index) {
-        let count: u64 = entries.iter().map(|(_, payload)| payload.indices()).sum();
-        let after = Index(last.0.saturating_sub(count));
+    pub(crate) fn on_cloned(&mut self, time: Duration) {
+        if let Some(clone_time) = self.clone_time.take() {
+            clone_time.get_or_init(|| time);
+        }
+    }
+
+    /// Records that a rebuild has applied these commands again.
+    pub(crate) fn on_rebuilt(&self, after: Index, last: Index) {
         self.core.results().update(|it| it.confirmation.on_repeated(after, last));
     }
 

@@ -1,0 +1,30 @@
+//! Lists the states that are near their limit, or slow to clone.
+
+use mosaik::inspect::GroupOverview;
+
+use super::Finding;
+use crate::{output::size, select};
+
+const CHECK: &str = "size";
+
+pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for group in groups {
+        let Some(state) = group.state else { continue };
+        let name = select::name(&group.id, &group.name);
+        if state.is_near_limit() {
+            let text =
+                format!("the state of {name} takes {} of {}", size(state.bytes), size(state.limit));
+            findings.push(Finding::warning(CHECK, text, "remove data, or raise `state_limit`"));
+        }
+        if let Some(ms) = state.slow_clone_ms {
+            let text = format!("each clone of the state of {name} delays its commands by {ms} ms");
+            findings.push(Finding::warning(
+                CHECK,
+                text,
+                "keep large collections in those of `mosaik::imbl`",
+            ));
+        }
+    }
+    findings
+}

@@ -1,0 +1,219 @@
+//! Large states: panics, slow clones, and the limit.
+
+use std::{
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use futures::{FutureExt, future::join_all};
+use mosaik::{
+    Bytes, Network,
+    collections::{CollectionConfig, Error, Map, Topic, WorkQueue},
+    groups::{CommandError, ConsensusConfig, Quorum, StateReport},
+    testing::assert_no_divergence,
+};
+use mosaik_tests::{eventually, secs};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+
+use super::{found, journals, key, open, pass, position, within};
+
+async fn report(node: &Network) -> StateReport {
+    node.inspector().status(node.local().id()).await.unwrap().members[0].state.unwrap()
+}
+
+#[mosaik::group_state("tests.large.orders", quorum = 3, snapshot_every = 10)]
+#[derive(Clone, Default)]
+struct Orders {
+    placed: mosaik::imbl::Vector<u64>,
+    #[serde(skip)]
+    placed_since_decoding: usize,
+}
+
+#[mosaik::group_state]
+impl Orders {
+    pub fn place(&mut self, order: u64) {
+        self.placed.push_back(order);
+        self.placed_since_decoding += 1;
+        assert_ne!(order, 0, "on purpose");
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn panics_are_undone_without_decoding(nodes: [Network; 3]) {
+    let members = found(&nodes, |node| Orders::join(node, key())).await;
+    for order in 1..=25 {
+        members[0].place(order).await.unwrap();
+    }
+    let outcomes = join_all([26, 0, 27, 0, 0, 28].map(|order| members[0].place(order))).await;
+    let panicked =
+        Vec::from_iter(outcomes.iter().map(|it| matches!(it, Err(CommandError::Panicked { .. }))));
+    assert_eq!(panicked, [false, true, false, true, true, false]);
+    pass(20).await;
+    for member in &members {
+        assert!(member.read(|it| it.placed.iter().copied().eq(1..=28)));
+        assert_eq!(member.read(|it| it.placed_since_decoding), 28);
+    }
+    assert_eq!(report(&nodes[0]).await.bytes, 1 + 28);
+    assert_no_divergence(&nodes).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn caller_that_keeps_panicking_is_slowed_down_alone(nodes: [Network; 3]) {
+    let members = journals(&nodes).await;
+    let member = &members[position(&nodes, members[0].leader())];
+    let count = async |line| {
+        let end = Instant::now() + secs(2);
+        let mut calls = 0;
+        while Instant::now() < end {
+            let outcome = member.write(line).await;
+            assert_eq!(matches!(outcome, Err(CommandError::Panicked { .. })), line == u64::MAX);
+            calls += 1;
+        }
+        calls
+    };
+    let (panics, writes) = tokio::join!(count(u64::MAX), count(1));
+    assert!(panics <= 24 && writes > 5 * panics, "{panics} panics, {writes} writes");
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn timer_that_keeps_panicking_is_slowed_down_alone(nodes: [Network; 1]) {
+    #[mosaik::group_state("tests.large.timers", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Ticks(u64);
+
+    #[mosaik::group_state]
+    impl Ticks {
+        #[timer(every = "10ms")]
+        fn fail(&mut self) {
+            panic!("on purpose");
+        }
+
+        #[timer(every = "10ms")]
+        fn tick(&mut self) {
+            self.0 += 1;
+        }
+    }
+
+    let member = Ticks::join(&nodes[0], key());
+    within(member.when().online()).await;
+    pass(2).await;
+    let ticks = member.read(|it| it.0);
+    let panics = member.committed().0 - ticks;
+    assert!(ticks >= 195 && (4..=25).contains(&panics), "{ticks} ticks, {panics} panics");
+}
+
+static GATE: Mutex<()> = Mutex::new(());
+static GATED_CLONES: AtomicUsize = AtomicUsize::new(0);
+
+/// While it is true, its clone waits for [`GATE`], and then takes 100 ms.
+#[derive(Default, Serialize, Deserialize)]
+struct SlowClone(bool);
+
+impl Clone for SlowClone {
+    fn clone(&self) -> Self {
+        if self.0 {
+            GATED_CLONES.fetch_add(1, Relaxed);
+            drop(GATE.lock());
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        Self(self.0)
+    }
+}
+
+#[mosaik::group_state("tests.large.slow", quorum = 1)]
+#[derive(Clone, Default)]
+struct Archive(SlowClone);
+
+#[mosaik::group_state]
+impl Archive {
+    pub fn grow(&mut self) {
+        self.0.0 = true;
+    }
+
+    pub fn fail(&mut self) {
+        panic!("on purpose");
+    }
+}
+
+// On one thread, which a clone must not block.
+#[tokio::test]
+#[expect(clippy::await_holding_lock, reason = "it blocks the clone, not this task")]
+async fn slow_clone_delays_neither_the_report_of_a_panic_nor_reads_and_is_reported() {
+    let [node] = mosaik_tests::nodes::<1>().await;
+    let archive = Archive::join(&node, key());
+    within(archive.when().online()).await;
+    archive.grow().await.unwrap();
+    assert!(matches!(archive.fail().await, Err(CommandError::Panicked { .. })));
+
+    let gate = GATE.lock().unwrap();
+    let clones = GATED_CLONES.load(Relaxed);
+    let next = archive.committed() + 1_u64;
+    assert!(archive.fail().now_or_never().is_none());
+    eventually(secs(30), "a clone", || GATED_CLONES.load(Relaxed) > clones).await;
+    // An `apply` that takes this long counts as hung.
+    assert!(timeout(secs(6), archive.when().offline()).await.is_err());
+    assert!(archive.read(|it| it.0.0));
+    drop(gate);
+    eventually(secs(30), "the command", || archive.committed() >= next).await;
+    archive.grow().await.unwrap();
+    assert!(report(&node).await.slow_clone_ms >= Some(100));
+}
+
+fn limited() -> CollectionConfig {
+    let consensus = ConsensusConfig::builder().with_state_limit(10_500).build().unwrap();
+    CollectionConfig::default().with_quorum(Quorum::Strict(3)).with_consensus_config(consensus)
+}
+
+fn value(bytes: usize) -> Bytes {
+    vec![1; bytes].into()
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn full_map_refuses_growth_and_allows_all_else(mut nodes: [Network; 4]) {
+    let writer = |node: &Network| Map::<u8, Bytes>::new_with_config(node, "full", limited());
+    let maps = open(&nodes, writer, Map::when).await;
+    let client = Map::<u8, Bytes>::client(&nodes[3], "full");
+    for key in 0..10 {
+        assert_eq!(report(&nodes[0]).await.is_near_limit(), key > 8);
+        maps[0].insert(key, value(1000)).await.unwrap();
+    }
+    for map in &maps {
+        assert!(matches!(map.insert(10, value(1000)).await, Err(Error::Full(_))));
+    }
+    assert!(matches!(client.insert(0, value(2000)).await, Err(Error::Full(_))));
+    client.insert(0, value(1000)).await.unwrap();
+    maps[1].backup(&mut Vec::new()).await.unwrap();
+    maps[1].remove(&1).await.unwrap();
+    let version = maps[1].insert(11, value(1000)).await.unwrap();
+
+    nodes.restart(0).await;
+    let restarted = writer(&nodes[0]);
+    within(restarted.when().reaches(version)).await;
+    assert_eq!((restarted.len(), restarted.get(&10)), (10, None));
+    assert_no_divergence(&nodes).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn full_topic_repeats_the_response_to_a_key_and_full_queue_hands_out_jobs(
+    nodes: [Network; 3],
+) {
+    let topics =
+        open(&nodes, |node| Topic::new_with_config(node, "full", limited()), Topic::when).await;
+    let first = topics[0].once("first").push(value(10_000)).await.unwrap();
+    assert_eq!(topics[1].once("first").push(value(10_000)).await, Ok(first));
+    assert!(matches!(topics[1].once("first").push(value(9000)).await, Err(Error::Once(..))));
+    assert!(matches!(topics[1].once("second").push(value(9000)).await, Err(Error::Full(_))));
+    topics[1].once("second").push(value(1)).await.unwrap();
+
+    let queues =
+        open(&nodes, |node| WorkQueue::new_with_config(node, "full", limited()), WorkQueue::when)
+            .await;
+    queues[0].push(value(10_485)).await.unwrap();
+    assert!(matches!(queues[0].push(value(1)).await, Err(Error::Full(_))));
+    within(queues[1].take()).await.unwrap().done().await.unwrap();
+    queues[0].push(value(10_485)).await.unwrap();
+}
