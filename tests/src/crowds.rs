@@ -25,7 +25,8 @@ const SETTLE: Duration = Duration::from_secs(60);
 /// Compares `count` readers of one map with 10, each on a node of its own.
 ///
 /// # Errors
-/// If a write takes over a second to reach all readers, or the leader sends over twice as much.
+/// If a write takes over a second to reach all readers, the leader sends over twice as much, or half of
+/// all pairs among 500 or more readers connect.
 pub fn readers(count: usize) -> Result<()> {
     trace();
     let [few, many] = [10, count].map(|count| simulate(1, move |it| follow_writes(it, count)));
@@ -70,6 +71,7 @@ async fn follow_writes(simulation: Simulation, count: usize) -> Result<(Duration
         leader / 1024,
         sent.iter().max().unwrap_or(&0) / 1024,
     );
+    ensure!(count < 500 || dials <= (count * count / 4) as u64, "the readers have dialed each other");
     Ok((longest, leader))
 }
 

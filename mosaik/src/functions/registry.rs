@@ -52,6 +52,8 @@ pub(super) struct FunctionRegistry {
     unlisted: Mutex<BTreeMap<u64, Weak<LazyFunction>>>,
     budget: RequestBudget,
     responses: ResponseBudget,
+    /// Apart from `responses`, so that paused streams hold no call back.
+    items: ResponseBudget,
     pub(super) rejected: Arc<RejectedCallsMeter>,
     ids: SpanIds,
     pub(super) shutdown: Shutdown,
@@ -85,6 +87,7 @@ impl FunctionRegistry {
             unlisted: Mutex::default(),
             budget: RequestBudget::new(),
             responses: ResponseBudget::default(),
+            items: ResponseBudget::default(),
             rejected,
             ids,
             shutdown,
@@ -223,7 +226,13 @@ impl FunctionRegistry {
         match served {
             Ok(FunctionOutput::Response(response)) => {
                 let Some(_unread) = self.responses.reserve(caller, response.len()) else {
-                    exchange.refuse(service.log_unread(caller));
+                    // The requests of clients and readers can be repeated.
+                    let is_unlisted = self.unlisted(prefix(&service.id)).is_some();
+                    exchange.refuse(if is_unlisted {
+                        CloseReason::HandlerBusy
+                    } else {
+                        service.log_unread(caller)
+                    });
                     return Ok(());
                 };
                 working.is_served = true;
@@ -236,8 +245,7 @@ impl FunctionRegistry {
             }
             Ok(FunctionOutput::Stream(items)) => {
                 let access = access.unwrap_or_else(|| pending().boxed());
-                let outcome =
-                    Box::pin(service.stream(exchange, items, &self.responses, access)).await;
+                let outcome = Box::pin(service.stream(exchange, items, &self.items, access)).await;
                 working.is_served = outcome.is_ok();
                 outcome
             }

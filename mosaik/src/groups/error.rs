@@ -30,7 +30,8 @@ pub enum CommandError<M: StateMachine> {
     },
     /// The state machine panicked at the command. Each member restored its state and skipped the
     /// command, along with the rest of its batch. The same command will panic again on the same
-    /// state. If a node keeps causing panics, this error comes up to 10 s late.
+    /// state. If a node keeps causing panics, this error comes up to 10 s late, and
+    /// [further calls of that method](crate::guide::groups#panics) may get it without being run.
     #[error("the command at {index} panicked and changed nothing: {message}")]
     Panicked {
         /// The index of the command (the first of a batch).

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::{
     bonds::Traffic,
+    calls::PanicBreaker,
     event::MembershipReason,
     group::{LeaderStatus, MemberState},
     outbox::OutboxContent,
@@ -38,6 +39,7 @@ pub(crate) struct MemberCounters {
     timer_runs: AtomicU64,
     timer_panics: AtomicU64,
     pub(super) size: StateSize,
+    pub(super) panics: PanicBreaker,
     /// The next deadline of each timer, as of the last time that this member led.
     pub(crate) deadlines: Mutex<BTreeMap<&'static str, Option<u64>>>,
     /// The membership changes that this member made as the leader, by reason.

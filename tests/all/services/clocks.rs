@@ -203,6 +203,19 @@ async fn lease_in_a_backup_whose_time_is_ahead_ends(nodes: [Network; 3]) {
     let restored = open(&nodes, |node| Locks::<u8>::new(node, "restored"), Locks::when).await;
     restored[1].restore(&backup[..]).await.unwrap();
     assert!(within(restored[1].lock(1)).await.unwrap().token() > guard.token());
+    let mut ahead = 0;
+    for node in &nodes {
+        ahead += node
+            .inspector()
+            .status(node.local().id())
+            .await
+            .unwrap()
+            .members
+            .iter()
+            .filter_map(|it| it.time.as_ref()?.ahead)
+            .count();
+    }
+    assert_eq!(ahead, 2, "only an operator decides that the clocks are right");
 }
 
 #[test]

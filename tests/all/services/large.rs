@@ -163,6 +163,50 @@ async fn slow_clone_delays_neither_the_report_of_a_panic_nor_reads_and_is_report
     assert!(report(&node).await.slow_clone_ms >= Some(100));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn method_whose_panics_overload_the_group_is_refused() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Ballast(u8);
+
+    impl Clone for Ballast {
+        fn clone(&self) -> Self {
+            std::thread::sleep(Duration::from_millis(100));
+            Self(self.0)
+        }
+    }
+
+    #[mosaik::group_state("tests.large.overload", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Heavy(Ballast);
+
+    #[mosaik::group_state]
+    impl Heavy {
+        pub fn set(&mut self, value: u8) -> u8 {
+            assert_ne!(value, 0, "on purpose");
+            std::mem::replace(&mut self.0.0, value)
+        }
+
+        pub fn get(&mut self) -> u8 {
+            self.0.0
+        }
+    }
+
+    let [node] = mosaik_tests::nodes::<1>().await;
+    let heavy = Heavy::join(&node, key());
+    within(heavy.when().online()).await;
+    heavy.once("first").set(1).await.unwrap();
+    for burst in [1_u64, 25] {
+        let last = heavy.committed() + burst;
+        (0..burst).for_each(|_| drop(heavy.set(0).now_or_never()));
+        eventually(secs(60), "the panics", || heavy.committed() >= last).await;
+    }
+    let keyed = heavy.once("first");
+    let (refused, repeated, other) = tokio::join!(heavy.set(2), keyed.set(1), heavy.get());
+    assert!(refused.unwrap_err().to_string().contains("it was not run"));
+    assert_eq!((repeated.unwrap(), other.unwrap()), (0, 1));
+    within(async { while heavy.set(3).await.is_err() {} }).await;
+}
+
 fn limited() -> CollectionConfig {
     let consensus = ConsensusConfig::builder().with_state_limit(10_500).build().unwrap();
     CollectionConfig::default().with_quorum(Quorum::Strict(3)).with_consensus_config(consensus)

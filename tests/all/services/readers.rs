@@ -247,18 +247,3 @@ async fn tailing_reader_follows_a_restore(nodes: [Network; 17]) {
     within(reader.when().reaches(writer.insert(2, 2).await.unwrap())).await;
     assert_eq!(reader.get(&1), Some(1));
 }
-
-#[test]
-fn readers_that_start_together_do_not_dial_each_other() {
-    mosaik::testing::simulate(1, async |simulation| {
-        let nodes = simulation.nodes(50).await;
-        let dials = || nodes.iter().map(|node| simulation.traffic(node).dials).sum::<u64>();
-        let before = dials();
-        let _writer = Map::<u8, u8>::new(&nodes[0], "crowd");
-        let readers =
-            Vec::from_iter(nodes[1..].iter().map(|it| Map::<u8, u8>::reader(it, "crowd")));
-        pass(3).await;
-        within(join_all(readers.iter().map(|it| it.when().online()))).await;
-        assert!(dials() - before < 0, "{before} {}", dials() - before);
-    });
-}

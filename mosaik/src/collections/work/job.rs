@@ -17,6 +17,7 @@ use crate::{
         value::Value,
         wire::put_number,
     },
+    groups::time::at_least,
     lifecycle::WorkGuard,
 };
 
@@ -168,7 +169,8 @@ impl<T: Value> Job<T> {
     pub async fn prolong(&self, lease: Duration) -> Result<bool, Error<()>> {
         // Zero would mean a job without a lease.
         let lease = lease.max(Duration::from_micros(1));
-        let prolonged = self.port.request((), self.command(op::PROLONG, Some(lease))).await;
+        let prolonged =
+            self.port.request((), self.command(op::PROLONG, Some(at_least(lease)))).await;
         prolonged.map(|(_, is_prolonged)| is_prolonged)
     }
 }

@@ -26,6 +26,7 @@ use crate::{
         writing::Writing,
     },
     groups::Reply,
+    groups::time::at_least,
     id::PeerId,
     lifecycle::WorkGuard,
     schema::sealed::{self, ZoneLabel},
@@ -148,7 +149,7 @@ impl<T: Value> WorkQueue<T, true> {
             out.extend_from_slice(&[op::TAKE]);
             put_number(out, store.life());
             put_number(out, assignment);
-            put_number(out, micros(lease));
+            put_number(out, micros(at_least(lease)));
             Ok(())
         });
         let response = submit(store.core(), command);

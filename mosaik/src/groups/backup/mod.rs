@@ -220,7 +220,7 @@ impl MemberState {
         }
         continue_from(self, time).await.map_err(|error| match error {
             OperateError::Unsuitable(..) => {
-                BackupError::State(format!("the backup's time is ahead, and {error}"))
+                BackupError::State(format!("the backup's time was reset, and {error}"))
             }
             _ => BackupError::Offline,
         })?;

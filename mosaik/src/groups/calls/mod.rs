@@ -6,6 +6,7 @@
 //! state machine applies each sequence number once, so a call has exactly one outcome however often
 //! it was sent.
 
+mod breaker;
 mod call;
 mod format;
 mod once;
@@ -17,7 +18,7 @@ mod table;
 mod tests;
 mod throttle;
 
-pub(crate) use self::throttle::PanicThrottle;
+pub(crate) use self::{breaker::PanicBreaker, throttle::PanicThrottle};
 pub(crate) use self::{
     call::{CallOutcome, EncodedCall, Kind},
     outcomes::ClientOutcomes,

@@ -131,11 +131,12 @@ impl<M: StateMachine> Group<M> {
     /// itself. Leases and keys keep their remaining time. Call it on any member, once the clocks are right.
     ///
     /// # Errors
-    /// [`OperateError::Unsuitable`] names a member of an earlier release. [`OperateError::Timeout`] if no
+    /// [`OperateError::Unsuitable`] names a member of an earlier release, or a voter that is not
+    /// connected. [`OperateError::Timeout`] if no
     /// leader has confirmed it within `forward_timeout`; repeating it is safe.
     /// [`OperateError::GroupTerminated`] if the group has ended on this node.
     pub async fn reset_time(&self) -> Result<Duration, OperateError> {
-        time::reset(self.core(), 0).await
+        time::reset(self.core(), None).await
     }
 
     /// Returns this member's build, and how its state compares with the group's.

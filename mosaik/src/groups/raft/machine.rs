@@ -41,6 +41,9 @@ const COMMANDS_AT_ONCE: u64 = 4096;
 const BYTES_AT_ONCE: usize = 1024 * 1024;
 const TIME_AT_ONCE: Duration = Duration::from_millis(10);
 
+/// A snapshot is due when panics have taken this long since the last.
+const MAX_REWIND_TIME: Duration = Duration::from_secs(5);
+
 pub(super) struct Machine {
     /// `None` while a blocking thread replaces the state, and after a failed rebuild.
     replicated: Option<Box<dyn ReplicatedState>>,
@@ -76,6 +79,9 @@ struct SinceSnapshot {
     entries: u64,
     bytes: usize,
     is_replaced: bool,
+    /// The time spent on panics and on the clones after them, which a restart would spend again.
+    rewind_time: Duration,
+    is_rewound: bool,
 }
 
 impl SinceSnapshot {
@@ -91,7 +97,9 @@ impl SinceSnapshot {
     fn is_due(&self, limits: &RaftLimits, last_len: impl FnOnce() -> usize) -> bool {
         let is_long = self.commands.max(self.entries) >= limits.snapshot_every
             || self.bytes >= limits.snapshot_bytes;
-        self.is_replaced || is_long && !(limits.spaces_snapshots && self.bytes < last_len() / 2)
+        self.is_replaced
+            || self.rewind_time >= MAX_REWIND_TIME
+            || is_long && !(limits.spaces_snapshots && self.bytes < last_len() / 2)
     }
 }
 
@@ -148,7 +156,10 @@ impl Machine {
     /// Rebuilds the state from its savepoint, or from the last snapshot and the log after it.
     async fn rebuild(&mut self, panicked: MachinePanic, last: EntryId) -> io::Result<()> {
         let first = panicked.clone();
+        let started = Instant::now();
         if self.replace_blocking("raft-rewind", move |state| state.rewind(&first)).await? {
+            self.since.rewind_time += started.elapsed();
+            self.since.is_rewound = true;
             return Ok(());
         }
         // The log first: it is purged only after a newer snapshot is in place.
@@ -292,7 +303,11 @@ impl RaftStateMachine<Types> for Machine {
                             state.save();
                             Ok(())
                         };
+                        let started = Instant::now();
                         self.replace_blocking("raft-save", save).await?;
+                        if std::mem::take(&mut self.since.is_rewound) {
+                            self.since.rewind_time += started.elapsed();
+                        }
                     }
                     if let Err(error) = self.apply_item(entry.log_id, &logged.item).await {
                         self.answer(&mut responders)?;

@@ -221,9 +221,13 @@ impl LogTail {
         base: Arc<Format>,
         bytes: Vec<u8>,
     ) -> Result<TailPhase, TailError> {
-        if start.len > self.core.config().consensus().transfer_limit()
-            || bytes.len() as u64 > start.len
-        {
+        if start.len > self.core.config().consensus().transfer_limit() {
+            return Err(ClientError::Unanswerable(
+                "the snapshot needs a higher `state_limit` here".into(),
+            )
+            .into());
+        }
+        if bytes.len() as u64 > start.len {
             return Err(malformed().into());
         }
         if (bytes.len() as u64) < start.len {

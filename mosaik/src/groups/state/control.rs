@@ -30,6 +30,6 @@ pub(crate) enum Control {
     MixedCheckpoint,
     /// Opens a session for a node that calls the group without being a member.
     OpenClientSession { session: SessionId, peer: PeerId },
-    /// Gives the entry's time this date, in microseconds since 1970, unless it has an earlier one.
-    SetDate { date_us: u64 },
+    /// Raises the microseconds by which the times in the log are ahead of their dates.
+    SetAhead { ahead_us: u64 },
 }

@@ -200,8 +200,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         restored
     });
     let mut replica = replica();
-    let set_date = LogPayload::control(13, &Control::SetDate { date_us: 4 });
-    for item in items().into_iter().chain(service_items()).chain([set_date]) {
+    let reset = LogPayload::control(13, &Control::SetAhead { ahead_us: 4 });
+    for item in items().into_iter().chain(service_items()).chain([reset]) {
         let _ = replica.apply(Term(1), &item, &mut Vec::new());
         snapshots.samples.extend(replica.freeze().encode().map(|it| it.to_bytes().to_vec()));
     }

@@ -6,8 +6,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    CommandVerdict, SessionId,
     control::Control,
-    run::{CallsReader, CommandVerdict, EncodedRun, Runs, encode_call},
+    run::{CallsReader, EncodedRun, Runs, encode_call},
     services::TimerPeriod,
     start::{MAX_INDICES, StartPart, join_generation, split_generation},
 };
@@ -154,6 +155,13 @@ impl LogPayload {
     /// Returns true if the entry runs the user's code.
     pub(crate) fn changes_machine(&self) -> bool {
         !matches!(self.0.first(), Some(&(CONTROL | START | RESULTS)))
+    }
+
+    /// Returns the command at this position, with its caller's session.
+    pub(crate) fn command(&self, position: usize) -> Option<(SessionId, &[u8])> {
+        let DecodedPayload::Commands(runs) = self.content()? else { return None };
+        runs.flat_map(|run| run.calls.flatten().map(move |command| (run.session, command)))
+            .nth(position)
     }
 
     pub(crate) fn is_timer(&self) -> bool {

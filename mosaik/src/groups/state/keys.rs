@@ -6,7 +6,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::{CallsReader, MachineResponse, encode_call, encode_commands, run::refused_as_full};
+use super::{CallsReader, CommandRefusal, MachineResponse, encode_call, encode_commands};
 use crate::{
     groups::format::{Format, Translation},
     schema::evolution::Fidelity,
@@ -96,6 +96,15 @@ impl KeyTable {
         match self.records.get(&key.digest).filter(|record| now_us < record.expires_us) {
             Some(first) if first.call.is_empty() || is_same_call(&first.call, call, format) => {
                 Some(first.response.clone())
+            }
+            // A marker does not show whether only the order of a hash map differs.
+            Some(_)
+                if matches!(
+                    CallsReader::one(call).and_then(CallsReader::refusal),
+                    Some(CommandRefusal::KeepsPanicking)
+                ) =>
+            {
+                None
             }
             Some(_) => Some(MachineResponse::KeyReused),
             None if self.len() >= MAX_KEYS || self.bytes + call.len() > MAX_KEY_BYTES => {
@@ -195,8 +204,11 @@ fn is_same_call(one: &[u8], other: &[u8], format: &Format) -> bool {
         let commands = CallsReader::one(call)?.next()?;
         commands.map(|command| layout.sorted(command).ok()).collect::<Option<Vec<_>>>()
     };
-    // A leader refuses a write to a full collection without looking whether it is a repetition.
-    let as_refused = || Some(encode_call(&refused_as_full(CallsReader::one(one)?.next()?.next()?)));
+    // A leader refuses a command without looking whether it is a repetition.
+    let as_refused = || {
+        let refusal = CallsReader::one(other)?.refusal()?;
+        Some(encode_call(&refusal.marker(CallsReader::one(one)?.next()?.next()?)))
+    };
     one == other
         || as_refused().is_some_and(|one| one == other)
         || sorted(one).is_some_and(|one| Some(one) == sorted(other))

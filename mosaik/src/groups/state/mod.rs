@@ -15,6 +15,7 @@ mod session_id;
 mod snapshot;
 mod start;
 mod switches;
+mod verdict;
 mod versions;
 
 #[cfg(test)]
@@ -28,11 +29,11 @@ pub(crate) use control::Control;
 pub(crate) use item::DecodedPayload;
 pub(crate) use item::LogPayload;
 pub(crate) use keys::CallKey;
-pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, STATE_IS_FULL, Step};
+pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
 pub(crate) use replica::{Replica, ReplicaFactory};
 pub(crate) use run::{
-    CallReader, CallsReader, CommandVerdict, EncodedRun, Run, RunBuilder, Runs, call_bytes,
-    encode_call, encode_commands,
+    CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes, encode_call,
+    encode_commands,
 };
 pub(crate) use services::{ServiceState, TimerPeriod};
 pub(crate) use session::MAX_RESPONSES;
@@ -41,3 +42,4 @@ pub(crate) use snapshot::{
     FrozenReplica, LogTime, RestoreError, StateOrigin, logged_format, machine_state,
 };
 pub(crate) use start::StartState;
+pub(crate) use verdict::{CommandRefusal, CommandVerdict, STATE_IS_FULL};

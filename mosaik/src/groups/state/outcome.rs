@@ -2,16 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::session_id::SessionId;
+use super::{STATE_IS_FULL, session_id::SessionId};
 use crate::groups::{
     index::Index,
     machine::{MachinePanic, Reply},
 };
-
-/// The message of a write beyond the limit of the state. It is stored and sent as that of a panic, which
-/// clients of earlier releases take for a refusal.
-pub(crate) const STATE_IS_FULL: &str =
-    "the collection has reached its `state_limit`; nothing was written";
 
 /// The state machine's response to a call. It is kept while the caller may retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

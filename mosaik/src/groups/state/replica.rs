@@ -307,8 +307,7 @@ impl Replica {
             // Of `Open` and `Dissolve`, the first in the log wins.
             Control::Dissolve => self.status.dissolved |= !self.status.open,
             Control::Yield { winner } => self.status.yielded_to = Some(winner),
-            Control::SetDate { date_us } => {
-                let ahead_us = self.status.time_us.saturating_sub(date_us);
+            Control::SetAhead { ahead_us } => {
                 self.status.ahead_us = self.status.ahead_us.max(ahead_us);
             }
             Control::Resume => self.status.yielded_to = None,

@@ -6,6 +6,7 @@ use super::{
     annotations::{AnnotationBuilder, AnnotationReader},
     keys::CallKey,
     session_id::SessionId,
+    verdict::{CommandRefusal, CommandVerdict},
 };
 use crate::{groups::config::MAX_COMMANDS, schema::varint};
 
@@ -17,23 +18,6 @@ const HAS_TRACES: u32 = 1 << 31;
 const HAS_KEYS: u32 = 1 << 23;
 /// The seven bits from this one up, in a run's number of calls, hold the generation of its format.
 const GENERATION_SHIFT: u32 = 24;
-
-/// The start of [`refused_as_full`]. It is no valid varint.
-const REFUSED_AS_FULL: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffmosaik: full";
-
-/// Returns what the log holds in place of a write beyond the limit of the state.
-pub(super) fn refused_as_full(command: &[u8]) -> Vec<u8> {
-    [REFUSED_AS_FULL, &blake3::hash(command).as_bytes()[..16]].concat()
-}
-
-/// A leader's decision on a command.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum CommandVerdict {
-    Accepted,
-    /// It is logged empty, so that every program rejects it.
-    Rejected,
-    Full,
-}
 
 /// Encodes calls of one session that have consecutive sequence numbers.
 ///
@@ -171,8 +155,8 @@ impl EncodedRun {
                 let command = match check.as_mut().map(|it| it(command)) {
                     None | Some(CommandVerdict::Accepted) => command,
                     Some(CommandVerdict::Rejected) => &[],
-                    Some(CommandVerdict::Full) => {
-                        marker = refused_as_full(command);
+                    Some(CommandVerdict::Refused(refusal)) => {
+                        marker = refusal.marker(command);
                         &marker
                     }
                 };
@@ -331,9 +315,9 @@ impl<'a> CallsReader<'a> {
         self.fold(0, |sum: u32, call| sum.saturating_add(call.left))
     }
 
-    /// Returns true if one of the remaining commands got [`CommandVerdict::Full`].
-    pub(super) fn is_refused_as_full(self) -> bool {
-        self.flatten().any(|command| command.starts_with(REFUSED_AS_FULL))
+    /// Returns the leader's first refusal among the remaining commands.
+    pub(super) fn refusal(self) -> Option<CommandRefusal> {
+        self.flatten().find_map(CommandRefusal::of)
     }
 
     /// Splits off the next call, as an iterator of its own.

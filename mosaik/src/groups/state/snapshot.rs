@@ -112,7 +112,7 @@ impl StateOrigin {
 }
 
 /// The latest time in a log, which never goes back. Its date is `time_us - ahead_us`.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogTime {
     pub(crate) time_us: u64,
     pub(crate) ahead_us: u64,

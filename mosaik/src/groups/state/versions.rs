@@ -7,7 +7,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 
-use super::{CallsReader, MachineResponse, RestoreError, encode_commands};
+use super::{CallsReader, CommandRefusal, MachineResponse, RestoreError, encode_commands};
 use crate::{
     groups::{
         format::{DeclaredFormats, Format, FormatBinding, FormatRefusal, Translation},
@@ -158,7 +158,9 @@ impl VersionedMachine {
     /// Refuses to go on if this program's types do not accept all of these calls, as the leader's have.
     #[cold]
     pub(super) fn check_accepted(&mut self, calls: CallsReader<'_>, first: Index) {
-        let mut accepted = (first.0..).zip(calls.flatten()).filter(|(_, it)| !it.is_empty());
+        let mut accepted = (first.0..)
+            .zip(calls.flatten())
+            .filter(|(_, it)| !it.is_empty() && CommandRefusal::of(it).is_none());
         let refusal = accepted.find_map(|(index, command)| {
             let error = self.declared.check_command(&self.binding, command).err()?;
             Some(RestoreError::Unreadable(format!("in command {index}, {error}")))

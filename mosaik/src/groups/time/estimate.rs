@@ -70,6 +70,11 @@ impl TimeEstimate {
         };
     }
 
+    /// Returns the time without any correction since the last entry.
+    pub(super) fn running(&self, now: Instant) -> Option<Duration> {
+        self.anchor.map(|(base, at)| base + (now - at))
+    }
+
     /// Returns the time for a log entry, and goes on from there.
     pub(super) fn advance(&mut self, clocks: &MemberClocks, now: Instant) -> Duration {
         let time = self.read(clocks, now);

@@ -151,10 +151,22 @@ impl GroupClock {
         if !leads {
             return (estimate.read(&clocks, now), None);
         }
-        (estimate.advance(&clocks, now), Some(clocks))
+        let running = estimate.running(now);
+        let time = estimate.advance(&clocks, now);
+        if let Some(jump) = running.map(|it| time.saturating_sub(it)).filter(|it| *it > MAX_SLEWED)
+        {
+            let config = core.config();
+            tracing::warn!(group = %config.id.fmt_short(), seconds = jump.as_secs(), "{} follows a jump of most of its clocks, and all that was due by then expires", config.title.name);
+        }
+        (time, Some(clocks))
     }
 }
 
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Returns a span of the group's time that lasts at least for `span`, also while that time gains.
+pub(crate) fn at_least(span: Duration) -> Duration {
+    span.saturating_add(span / SLEW)
 }

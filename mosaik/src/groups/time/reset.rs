@@ -23,17 +23,22 @@ pub(crate) enum ResetResponse {
     Done(u64),
     /// This member would skip the entry.
     EarlierRelease(PeerId),
+    /// This member may be of an earlier release.
+    Disconnected(PeerId),
 }
 
-/// Has the leader raise the time in the log to `floor_us`, and give it the date of the clocks. Returns the
-/// amount by which the date of that time has gone back.
-pub(crate) async fn reset(core: &MemberState, floor_us: u64) -> Result<Duration, OperateError> {
+/// Has the leader set the date back to the clocks, and returns the difference. With a `backup`, it continues
+/// the time of that instead.
+pub(crate) async fn reset(
+    core: &MemberState,
+    backup: Option<LogTime>,
+) -> Result<Duration, OperateError> {
     let request = async {
         if let Some(peer) = earlier_release(core) {
             return Some(ResetResponse::EarlierRelease(peer));
         }
         core.leader_status().subscribe().wait_for(|it| it.online).await.ok()?;
-        request_time_reset(core, &*core.node()?, floor_us).await
+        request_time_reset(core, &*core.node()?, backup).await
     };
     match core.tasks().until_cancelled(timeout(core.limit(), request)).await {
         Some(Ok(Some(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
@@ -41,18 +46,24 @@ pub(crate) async fn reset(core: &MemberState, floor_us: u64) -> Result<Duration,
             peer,
             "it runs an earlier release of mosaik; upgrade it first",
         )),
+        Some(Ok(Some(ResetResponse::Disconnected(peer)))) => {
+            Err(OperateError::Unsuitable(peer, "it is not connected; start or replace it first"))
+        }
         Some(_) => Err(OperateError::Timeout),
         None => Err(OperateError::GroupTerminated),
     }
 }
 
 /// Before a restore: continues the time of a backup if that is ahead, so that its leases and keys end.
+/// Its date stays, since it may be the clocks that are behind.
 pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result<(), OperateError> {
     let now_us = core.now_us();
     let date_us = now_us.saturating_sub(core.clock().ahead_us());
-    let floor_us = backup.time_us.max(date_us.saturating_add(backup.ahead_us));
-    if floor_us.saturating_sub(now_us) > micros(MAX_SLEWED) {
-        reset(core, floor_us).await?;
+    let time_us = backup.time_us.max(date_us.saturating_add(backup.ahead_us));
+    let is_ahead = time_us.saturating_sub(now_us) > micros(MAX_SLEWED);
+    // The time of an earlier release would stand still.
+    if is_ahead && (backup.ahead_us > 0 || earlier_release(core).is_none()) {
+        reset(core, Some(LogTime { time_us, ..backup })).await?;
     }
     Ok(())
 }
@@ -61,27 +72,38 @@ pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result
 pub(crate) async fn reset_as_leader(
     core: &MemberState,
     node: &RaftNode,
-    floor_us: u64,
+    backup: Option<LogTime>,
 ) -> Option<ResetResponse> {
-    if let Some(peer) = earlier_release(core) {
-        return Some(ResetResponse::EarlierRelease(peer));
-    }
-    // Read first: after a concurrent reset the date is then too late, and has no effect.
+    // Read first, so that a concurrent reset cannot count twice.
     let ahead_us = core.clock().ahead_us();
     let (time, clocks) = core.clock().read(core);
-    let agreed_us = micros(clocks?.nearest(time));
-    let time_us = micros(time).max(floor_us);
-    let by_us = time_us.saturating_sub(agreed_us);
-    if by_us <= micros(MAX_SLEWED) {
-        return Some(ResetResponse::Done(0));
+    let by_us = micros(time.saturating_sub(clocks?.nearest(time)));
+    let next = match backup {
+        Some(backup) => backup,
+        None if by_us <= micros(MAX_SLEWED) => return Some(ResetResponse::Done(0)),
+        None => LogTime { time_us: micros(time), ahead_us: ahead_us.saturating_add(by_us) },
+    };
+    if next.ahead_us > 0
+        && let Some(refusal) = refusal(core, node)
+    {
+        return Some(refusal);
     }
-    let control = Control::SetDate { date_us: agreed_us.saturating_sub(ahead_us) };
-    node.propose(LogPayload::control(time_us, &control)).await.ok()?.committed().await.ok()?;
+    let control = Control::SetAhead { ahead_us: next.ahead_us };
+    node.propose(LogPayload::control(next.time_us, &control)).await.ok()?.committed().await.ok()?;
     // The entry takes no index, but moves the deadlines of timers.
     core.applied_watch().send_modify(|_| ());
-    let config = core.config();
-    tracing::info!(group = %config.id.fmt_short(), seconds = by_us / 1_000_000, "{} has set its time back", config.title.name);
+    if backup.is_none() {
+        let config = core.config();
+        tracing::info!(group = %config.id.fmt_short(), seconds = by_us / 1_000_000, "{} has set its time back", config.title.name);
+    }
     Some(ResetResponse::Done(by_us))
+}
+
+fn refusal(core: &MemberState, node: &RaftNode) -> Option<ResetResponse> {
+    let voters = node.current_view().members.voters.clone();
+    let missing = voters.iter().find(|it| **it != node.me() && core.bond_with(it).is_none());
+    let missing = missing.and_then(|it| it.peer()).map(ResetResponse::Disconnected);
+    missing.or_else(|| earlier_release(core).map(ResetResponse::EarlierRelease))
 }
 
 /// Returns a member whose release sends no clock. It knows neither resets nor the limit of a state.

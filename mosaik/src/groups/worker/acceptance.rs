@@ -3,11 +3,13 @@
 //! Members may have stricter or laxer types than their leader. With its verdict in the log, none of them
 //! applies a rejected command, and none skips an accepted one.
 
+use tokio::time::Instant;
+
 use crate::{
     groups::{
         MemberState,
         content::GrowthCheck,
-        state::{CommandVerdict, EncodedRun, LogPayload},
+        state::{CommandRefusal, CommandVerdict, EncodedRun, LogPayload},
         time::earlier_release,
     },
     schema::{evolution::Fidelity, sealed},
@@ -22,19 +24,23 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
     let log = core.formats().log().filter(|log| Some(log.generation) == run.generation());
     let first = &mut refusal;
     let mut growth = growth_check(core, time_us, run);
+    let panicking = panicking_methods(core, run);
     let check = log.map(|log| {
         move |command: &[u8]| {
             if let Err(error) = config.formats.check_command(&log.binding, command) {
                 first.get_or_insert(error);
                 return CommandVerdict::Rejected;
             }
+            if command.first().is_some_and(|method| panicking.contains(method)) {
+                return CommandVerdict::Refused(CommandRefusal::KeepsPanicking);
+            }
             let Some(fits) = &mut growth else { return CommandVerdict::Accepted };
             let own =
                 log.binding.up.as_ref().and_then(|up| up.commands([command], Fidelity::Lossy).ok());
             match fits(own.as_ref().map_or(command, |own| &own[0])) {
                 true => CommandVerdict::Accepted,
-                false if earlier_release(core).is_some() => CommandVerdict::Rejected,
-                false => CommandVerdict::Full,
+
+                false => CommandVerdict::Refused(CommandRefusal::Full),
             }
         }
     });
@@ -46,12 +52,21 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
     payload
 }
 
-/// Returns `None` unless the run may take a collection beyond its limit.
+/// Returns `None` unless the run may take a collection beyond its limit, and all members know that refusal.
 fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<GrowthCheck> {
     let content = core.collection()?;
     let bytes = content.bytes();
     core.counts().size.set_bytes(core.config(), bytes);
     let is_near =
         bytes + run.bytes().len() as u64 * MAX_GROWTH > core.config().consensus().state_limit;
-    is_near.then(|| content.growth_check(core, time_us))
+    (is_near && earlier_release(core).is_none()).then(|| content.growth_check(core, time_us))
+}
+
+/// Returns the first bytes of the commands that are refused to the caller of this run.
+fn panicking_methods(core: &MemberState, run: &EncodedRun) -> Vec<u8> {
+    let applies_to = |session| {
+        run.view().is_some_and(|run| run.session == session) && earlier_release(core).is_none()
+    };
+    let refused = core.counts().panics.refused(Instant::now()).into_iter();
+    refused.filter(|(session, _)| applies_to(*session)).map(|(_, method)| method).collect()
 }

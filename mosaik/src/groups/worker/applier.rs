@@ -378,8 +378,16 @@ impl ReplicatedState for ReplicaApplier {
         if !self.replica.has_savepoint() {
             return Ok(false);
         }
+        let on_panic = |session, command: &[u8]| {
+            let source = (session, command.first().copied().unwrap_or_default());
+            self.core.counts().panics.on_panic(
+                source,
+                self.savepoints.clone_time(),
+                Instant::now(),
+            );
+        };
         let discard = |torn| self.core.tasks().drop_elsewhere(torn);
-        let rewound = self.replica.rewind(panicked.clone(), &mut self.out, discard);
+        let rewound = self.replica.rewind(panicked.clone(), &mut self.out, on_panic, discard);
         let (after, skipped) = rewound.map_err(|error| StateError(error.to_string()))?;
         self.on_rebuilt(after, skipped);
         Ok(true)

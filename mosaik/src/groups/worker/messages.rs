@@ -14,7 +14,7 @@ use crate::{
         member::{IncarnationId, MemberId},
         replay::ReplayBatch,
         results::{CheckpointId, ReplicaDigest, ResultsClaim, ResultsState},
-        state::SessionId,
+        state::{LogTime, SessionId},
         storage::DiskMark,
     },
     id::PeerId,
@@ -88,8 +88,8 @@ pub(super) enum MemberRequest {
     Replay(ReplayBatch),
     /// Like `Replay`, for a group that has switched to the format of this generation.
     ReplayIn(ReplayBatch, u8),
-    /// Sets the date back. The response is a `ResetResponse`.
-    ResetTime { floor_us: u64 },
+    /// Sets the date back, or continues the time of a backup. The response is a `ResetResponse`.
+    ResetTime { backup: Option<LogTime> },
 }
 
 /// Encodes a message; this cannot fail for the worker's types.

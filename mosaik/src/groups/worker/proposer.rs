@@ -25,7 +25,7 @@ use crate::groups::{
     group::MemberState,
     index::{Index, Term},
     raft::{RaftNode, Role, transmission_limit},
-    state::{Control, LogPayload},
+    state::{Control, LogPayload, LogTime},
     time::{ResetResponse, reset_as_leader},
 };
 
@@ -270,12 +270,12 @@ pub(crate) async fn log_backup_part(
 pub(crate) async fn request_time_reset(
     core: &MemberState,
     node: &RaftNode,
-    floor_us: u64,
+    backup: Option<LogTime>,
 ) -> Option<ResetResponse> {
     let leader = node.current_view().leader?;
     if leader == node.me() {
-        return reset_as_leader(core, node, floor_us).await;
+        return reset_as_leader(core, node, backup).await;
     }
-    let request = encode(&(node.incarnation(), MemberRequest::ResetTime { floor_us }));
+    let request = encode(&(node.incarnation(), MemberRequest::ResetTime { backup }));
     decode(&core.bond_with(&leader)?.request(request, core.limit()).await.ok()?)
 }

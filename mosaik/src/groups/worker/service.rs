@@ -101,10 +101,8 @@ impl MemberService {
             MemberRequest::ReplayIn(batch, generation) => {
                 return Some(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?));
             }
-            MemberRequest::ResetTime { floor_us } => {
-                return Some(encode(
-                    &Box::pin(reset_as_leader(&self.core, &node, floor_us)).await?,
-                ));
+            MemberRequest::ResetTime { backup } => {
+                return Some(encode(&Box::pin(reset_as_leader(&self.core, &node, backup)).await?));
             }
             MemberRequest::Restore(part) => (None, LogPayload::backup(&part)?),
         };

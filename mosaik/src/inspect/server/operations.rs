@@ -103,7 +103,7 @@ async fn operate(member: Arc<MemberState>, operation: Operation) -> Result<Feed,
 }
 
 async fn reset_time(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {
-    time::reset(&member, 0).await.map_err(failed)?;
+    time::reset(&member, None).await.map_err(failed)?;
     Ok(once(InspectResponse::Done))
 }
 

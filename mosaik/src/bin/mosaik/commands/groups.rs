@@ -181,14 +181,15 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             let report =
                 report.with_context(|| format!("the leader of {name} has not reported"))?;
             let seconds = report.time.as_ref().and_then(|it| it.ahead).with_context(|| {
-                format!("the time of {name} is not ahead of its clocks; correct those first")
+                format!("the time of {name} is not ahead of its clocks; if those are wrong, correct them first")
             })?;
             out.confirm(format_args!("the timestamps of {name} go back by {seconds} s. Make sure that the clocks are right")).await?;
             let reset =
                 async |key| inspector.reset_time(leader, group.id, &GroupKey::new(key)).await;
             let done = keys.try_each(group, reset).await;
             done.with_context(|| format!("the time of {name} is not reset"))?;
-            let text = format!("the time of {name} has gone back by {seconds} s");
+            let text =
+                format!("the time of {name} has gone back by {seconds} s; make a new backup");
             (json!({ "group": group.id, "seconds": seconds }), text)
         }
         Accept(_) => {

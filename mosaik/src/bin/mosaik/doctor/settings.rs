@@ -46,10 +46,18 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
 
 /// Returns the findings about groups and readiness alone.
 pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    // A member that has started with a very wrong clock is unknown to its leader.
+    let skew = observer
+        .network
+        .discovery()
+        .clock_skew()
+        .borrow()
+        .map(|skew| Finding::warning("clock", skew, "correct the clock that is wrong"));
     let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
     checks
         .groups()
         .into_iter()
+        .chain(skew)
         .chain(checks.upgrades())
         .chain(super::time::check(observer, survey))
         .chain(super::size::check(&checks.overview.groups))

@@ -15,7 +15,13 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
         if state.is_near_limit() {
             let text =
                 format!("the state of {name} takes {} of {}", size(state.bytes), size(state.limit));
-            findings.push(Finding::warning(CHECK, text, "remove data, or raise `state_limit`"));
+            let advice = match group.is_collection {
+                true => {
+                    "it refuses writes beyond that; remove entries, lower a topic's `keep`, or raise `state_limit`"
+                }
+                false => "remove data, or raise `state_limit`",
+            };
+            findings.push(Finding::warning(CHECK, text, advice));
         }
         if let Some(ms) = state.slow_clone_ms {
             let text = format!("each clone of the state of {name} delays its commands by {ms} ms");

@@ -10,8 +10,8 @@ use crate::{
         replay::RecordedCall,
         state::{
             AnnotationReader, ApplyOutcome, ApplyOutcomeKind, CallKey, CallsReader,
-            MachineResponse, Run, Runs, STATE_IS_FULL, SessionId, TimerPeriod,
-            annotations::trace_context, snapshot::ReplicaStatus,
+            MachineResponse, Run, Runs, SessionId, TimerPeriod, annotations::trace_context,
+            snapshot::ReplicaStatus,
         },
     },
     schema::sealed,
@@ -147,7 +147,7 @@ impl Replica {
         if span_ids.is_none()
             && keys.is_empty()
             && panics.range(ctx.index()..).next().is_none()
-            && !calls.is_refused_as_full()
+            && calls.refusal().is_none()
         {
             return machine.apply(calls, ctx, &mut keep);
         }
@@ -162,10 +162,7 @@ impl Replica {
                     let (key, table) = keyed.as_ref()?;
                     table.check(key, encoded, &machine.binding().agreed, *time_us)
                 });
-            let full = || {
-                call.is_refused_as_full().then(|| MachineResponse::Panicked(STATE_IS_FULL.into()))
-            };
-            if let Some(response) = settled.or_else(full) {
+            if let Some(response) = settled.or_else(|| Some(call.refusal()?.response())) {
                 keep(ctx.index(), response, &[]);
                 ctx.skip(commands);
                 continue;

@@ -4,7 +4,9 @@ use super::{Replica, Savepoint};
 use crate::groups::{
     index::{Index, Term},
     machine::{MachinePanic, SavedState},
-    state::{ApplyOutcome, Control, LogPayload, RestoreError, Step, item::DecodedPayload},
+    state::{
+        ApplyOutcome, Control, LogPayload, RestoreError, SessionId, Step, item::DecodedPayload,
+    },
 };
 
 /// A panic message is cut to this many characters.
@@ -31,12 +33,13 @@ impl Replica {
         self.savepoint.replace(Box::new(savepoint)).map(|previous| previous.state)
     }
 
-    /// Like [`Self::rebuild`], from the savepoint, whose index it also returns. Passes the last half-changed
-    /// state to `discard`.
+    /// Like [`Self::rebuild`], from the savepoint, whose index it also returns. Passes each caller's command
+    /// that panics to `on_panic`, and the last half-changed state to `discard`.
     pub(crate) fn rewind(
         &mut self,
         mut panicked: MachinePanic,
         out: &mut Vec<ApplyOutcome>,
+        mut on_panic: impl FnMut(SessionId, &[u8]),
         discard: impl FnOnce(SavedState),
     ) -> Result<(Index, Vec<MachinePanic>), RestoreError> {
         let mut skipped = Vec::new();
@@ -55,6 +58,10 @@ impl Replica {
             let assembly = std::mem::take(&mut self.assembly);
             self.reapply(&savepoint.entries)?;
             self.assembly = assembly;
+            let position = panicked.index.0.saturating_sub(self.index().next().0);
+            if let Some((session, command)) = last.command(position as usize) {
+                on_panic(session, command);
+            }
             // Only a later command can panic. Without one, the caller need not wait for the clone.
             if panicked.index < self.index() + last.indices() {
                 self.save();
