@@ -71,7 +71,10 @@ async fn follow_writes(simulation: Simulation, count: usize) -> Result<(Duration
         leader / 1024,
         sent.iter().max().unwrap_or(&0) / 1024,
     );
-    ensure!(count < 500 || dials <= (count * count / 4) as u64, "the readers have dialed each other");
+    ensure!(
+        count < 500 || dials <= (count * count / 4) as u64,
+        "the readers have dialed each other"
+    );
     Ok((longest, leader))
 }
 

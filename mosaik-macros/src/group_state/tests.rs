@@ -205,6 +205,7 @@ fn the_methods_of_a_group_are_known() {
         "execute_once",
         "failure",
         "once",
+        "reset_time",
         "results_report",
         "storage_error",
         "upgrade",

@@ -25,6 +25,14 @@ macro_rules! operations {
                 self.port.store().core().operate(crate::groups::Operation::Recover).await
             }
 
+            /// Sets the group's time back to its members' clocks, after those were ahead.
+            ///
+            /// # Errors
+            /// See [`Group::reset_time`](crate::groups::Group::reset_time).
+            pub async fn reset_time(&self) -> Result<std::time::Duration, crate::groups::OperateError> {
+                crate::groups::time::reset(self.port.store().core(), None).await
+            }
+
             /// Lets a collection that [upgrades by hand](crate::groups::Upgrade::ByHand) switch to this
             /// program's types.
             ///

@@ -68,7 +68,8 @@ pub struct MemberReport {
     /// On the leader: the clocks that are wrong, if any are.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub time: Option<TimeReport>,
-    /// The size of its state; `None` from a node of a release that does not report it.
+    /// The size of its state; `None` if the group has failed on it, and from a node of a release that
+    /// does not report it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub state: Option<StateReport>,
 }
@@ -221,7 +222,7 @@ impl MemberState {
                 .filter(|it| *it != ServicesReport::default()),
             results: self.failure().is_none().then(|| self.results().report()),
             time: self.clock().report(self),
-            state: Some(StateReport::of(self)),
+            state: self.failure().is_none().then(|| StateReport::of(self)),
         }
     }
 

@@ -154,7 +154,7 @@ async fn size_is_listed_and_a_right_time_is_not_reset() {
     within(secs(30), "the topic", topic.when().online()).await;
     topic.push("a".repeat(1820)).await.unwrap();
 
-    assert_has(&succeeds(&mut run("groups")).await, &["size", "1.8 KiB"]);
+    assert_has(&succeeds(&mut run("groups")).await, &["SIZE", "1.8 KiB"]);
     assert_has(
         &super::outcome(&mut run("status")).await.1,
         &["takes 1.8 KiB of 2.0 KiB", "`state_limit`"],

@@ -216,6 +216,7 @@ async fn lease_in_a_backup_whose_time_is_ahead_ends(nodes: [Network; 3]) {
             .count();
     }
     assert_eq!(ahead, 2, "only an operator decides that the clocks are right");
+    assert!(restored[1].reset_time().await.unwrap() > secs(YEAR as u64 - 60));
 }
 
 #[test]

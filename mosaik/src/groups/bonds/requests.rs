@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     groups::{
+        MAX_TRANSFER_BYTES,
         config::MAX_COMMAND_BYTES,
         raft::{SYNC_LIMIT, WireError, transmission_limit},
     },
@@ -172,7 +173,7 @@ async fn receive_snapshot(
     exchange: &mut Exchange,
 ) -> Option<Bytes> {
     let (state, served) = (bond.state(), group.served()?);
-    if !served.admits(bond.member(), &head, length) {
+    if length > MAX_TRANSFER_BYTES || !served.admits(bond.member(), &head, length) {
         return None;
     }
     let replaced = state.ended.child_token();

@@ -101,12 +101,12 @@ impl ServiceHandles {
 
     pub(super) async fn pay_next(&self, history: &Mutex<ClockHistory>) {
         let id = {
-            let mut history = history.lock().unwrap();
+            let mut history = history.lock().expect("no task panics");
             history.next_id += 1;
             history.next_id
         };
         let acknowledged = self.pay(id).await;
-        history.lock().unwrap().payments.insert(id, acknowledged);
+        history.lock().expect("no task panics").payments.insert(id, acknowledged);
     }
 
     /// Takes the lock, unless the attempt fails, and holds it for up to more than a lease.
@@ -117,7 +117,7 @@ impl ServiceHandles {
         };
         let Some(guard) = guard.ok().filter(LockGuard::is_held).map(Arc::new) else { return };
         let turns = {
-            let mut history = history.lock().unwrap();
+            let mut history = history.lock().expect("no task panics");
             if history.holder.upgrade().is_some_and(|it| it.is_held()) {
                 history.findings.push("two guards hold the lock".into());
             }

@@ -49,7 +49,7 @@ pub(super) async fn run(simulation: Simulation, plan: ClockPlan) -> ClockOutcome
         history: Arc::default(),
     };
     let healed = run.play().await;
-    let mut history = std::mem::take(&mut *run.history.lock().unwrap());
+    let mut history = std::mem::take(&mut *run.history.lock().expect("no task panics"));
     history.findings.extend(healed.as_ref().err().map(|error| format!("{error:#}")));
     ClockOutcome {
         findings: history.findings,
@@ -153,8 +153,12 @@ impl ClockRun {
     }
 
     async fn await_progress(&self) {
-        let counts =
-            || (self.member().0.read(|it| it.ticks), self.history.lock().unwrap().tokens.len());
+        let counts = || {
+            (
+                self.member().0.read(|it| it.ticks),
+                self.history.lock().expect("no task panics").tokens.len(),
+            )
+        };
         let (ticks, holders) = counts();
         while counts().0 < ticks + 2 || counts().1 == holders {
             sleep(secs(1)).await;
@@ -162,7 +166,7 @@ impl ClockRun {
     }
 
     async fn check(&self, started: Instant) -> Result<()> {
-        let acknowledged = self.history.lock().unwrap().payments.clone();
+        let acknowledged = self.history.lock().expect("no task panics").payments.clone();
         let member = &self.handles[self.plan.members - 1];
         let repeated = join_all(acknowledged.keys().map(|id| member.pay(*id))).await;
         ensure!(repeated.iter().eq(acknowledged.values()), "a key has got another response");
@@ -189,7 +193,7 @@ impl ClockRun {
             "the timer has run too often"
         );
         ensure!(
-            self.history.lock().unwrap().tokens.is_sorted_by(|a, b| a < b),
+            self.history.lock().expect("no task panics").tokens.is_sorted_by(|a, b| a < b),
             "a token has not grown"
         );
         Ok(())
