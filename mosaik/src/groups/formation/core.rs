@@ -150,7 +150,8 @@ impl Formation {
     }
 
     /// Sets the time over which the statuses of an election are spread. Those of many groups at once would
-    /// delay the heartbeats, which changes the statuses again. It is zero on a node with few groups.
+    /// delay the heartbeats, which changes the statuses again. Foundings also get that much more time.
+    /// It is zero on a node with few groups.
     pub(crate) fn set_spread(&mut self, spread: Duration) {
         self.spread = spread;
     }

@@ -90,7 +90,8 @@ impl Formation {
         }
         let since = *self.unblocked_since.get_or_insert(self.now);
         let rank = self.peers.founders_with(quorum).filter(|peer| **peer < self.peer).count();
-        let stagger = self.config.stagger * u32::try_from(rank).unwrap_or(u32::MAX);
+        // A rival of a founder that is only busy would add to its load.
+        let stagger = (self.config.stagger + self.spread) * u32::try_from(rank).unwrap_or(u32::MAX);
         Some(ready_since.max(idle_since).max(since) + stagger)
     }
 

@@ -52,7 +52,7 @@ impl Formation {
             entering.leader_seen_at = self.now;
             self.request_join(&mut entering, leader);
         }
-        let until = entering.leader_seen_at + self.config.abandon_after;
+        let until = entering.leader_seen_at + self.config.abandon_after + self.spread;
         if self.now >= until {
             let reason =
                 if entering.founds { DiscardReason::NoLeader } else { DiscardReason::NotJoined };

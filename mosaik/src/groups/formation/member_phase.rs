@@ -158,7 +158,8 @@ impl Formation {
         // Slow disks or busy machines would make each founding time out like the one before.
         let earlier =
             self.timed_out.map_or(0, |(last, count)| count - u32::from(last == state.incarnation));
-        let dissolve_at = since + self.config.dissolve_after * (1 << earlier.min(MAX_DOUBLINGS));
+        let dissolve_at =
+            since + self.spread + self.config.dissolve_after * (1 << earlier.min(MAX_DOUBLINGS));
         let gathered_at = since + self.config.gather_for;
         let (membership, is_gathered) = (&view.membership, self.now >= gathered_at);
         let voters = membership.voters();

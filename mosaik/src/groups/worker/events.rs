@@ -136,7 +136,7 @@ impl Worker {
             // A peer may join only under the member id of its bond.
             WorkerNotice::Formation(Message::Join { member, .. }) if member != from => {}
             WorkerNotice::Formation(message) => {
-                if let Some(peer) = from.peer() {
+                if let Some(peer) = self.cx.core.peer_of(&from) {
                     self.drive(Input::Message { from: peer, message }).await;
                 }
             }
@@ -159,7 +159,7 @@ impl Worker {
             }
             WorkerNotice::Digest { incarnation, mark, digest } => {
                 if self.raft.is_in(incarnation)
-                    && let Some(peer) = from.peer()
+                    && let Some(peer) = self.cx.core.peer_of(&from)
                 {
                     self.results.checkpoints.compare(&self.cx, peer, mark, digest);
                 }

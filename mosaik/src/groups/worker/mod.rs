@@ -264,7 +264,7 @@ impl Worker {
                 // The event may have made periodic work necessary.
                 let is_at_risk = |it: &ActiveIncarnation| it.leads() && !it.view().is_healthy;
                 let within = match self.raft.active() {
-                    _ if self.is_about_to_open() => OPENING,
+                    _ if self.is_about_to_open() => self.opening_interval(),
                     Some(active) if is_at_risk(active) => self.lease_check_interval(),
                     _ => TICK,
                 };
@@ -342,7 +342,7 @@ impl Worker {
         // A trust zone keeps ticking, so that it cuts a revoked peer off at once.
         let may_rest = || self.cx.config().zone.is_none() && self.are_tickets_valid_for(REVOCATION);
         match self.wants_ticks() {
-            _ if self.is_about_to_open() => Some(OPENING),
+            _ if self.is_about_to_open() => Some(self.opening_interval()),
             _ if !has_tickets && self.is_stable() => self.sessions.has_orphans().then_some(REST),
             _ if self.is_stable() && may_rest() => Some(REVOCATION),
             _ if !has_tickets && self.is_following() => Some(FOLLOWING),
@@ -380,6 +380,11 @@ impl Worker {
 
     fn is_following(&self) -> bool {
         self.raft.active().is_some_and(ActiveIncarnation::is_following)
+    }
+
+    /// Hundreds of groups that open together would spend the node's time on their ticks.
+    fn opening_interval(&self) -> Duration {
+        TICK.min(OPENING * (1 + self.cx.bonds.group_count() / PACED_GROUPS) as u32)
     }
 
     fn is_about_to_open(&self) -> bool {
