@@ -1,14 +1,14 @@
 //! Groups: `cargo bench -p mosaik --bench groups [-- NAME] [--quick]`.
 //!
 //! All members are in this process, on one runtime with two workers, and talk over loopback; only
-//! where a leader is killed each node has a runtime of its own. Callers are tasks that make one call
-//! after the other.
+//! where a leader is killed each node has a runtime or a process of its own. Callers are tasks that make
+//! one call after the other.
 
 mod cluster;
 mod figures;
 mod raw;
 
-use cluster::{Cluster, Counter, heartbeats, idle, life, load};
+use cluster::{Cluster, Counter, heartbeats, herd, idle, life, load};
 use figures::{Figures, Goal, Unit};
 use mosaik::groups::Consistency;
 
@@ -16,6 +16,9 @@ use mosaik::groups::Consistency;
 async fn main() {
     if let Some(code) = idle::child() {
         return println!("{}", code.await);
+    }
+    if std::env::args().any(|it| it == herd::CHILD) {
+        return herd::child().await;
     }
     let mut figures = Figures::from_args("groups");
     latencies(&mut figures).await;
@@ -32,6 +35,7 @@ async fn main() {
     life::snapshot(&mut figures).await;
     heartbeats::all(&mut figures).await;
     idle::all(&mut figures).await;
+    herd::all(&mut figures).await;
     figures.finish();
 }
 

@@ -1,6 +1,7 @@
 //! Nodes that are members of one group, all in this process.
 
 pub mod heartbeats;
+pub mod herd;
 pub mod idle;
 #[cfg(feature = "macros")]
 pub mod large;
