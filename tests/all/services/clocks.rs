@@ -112,6 +112,10 @@ async fn time_that_is_ahead_runs_on_and_is_reported(mut nodes: [Network; 3]) {
     assert_eq!(tills[0].read(|it| it.ticks), ticks + 10);
     let report = report(&nodes, &tills[0]).await.unwrap();
     assert!(report.skewed.is_empty() && report.ahead > Some(YEAR as u64 - 60), "{report:?}");
+    for node in &nodes {
+        let mut status = node.inspector().status(tills[0].leader().unwrap()).await.unwrap();
+        assert!(status.members.remove(0).time.unwrap().ahead > Some(YEAR as u64 - 60));
+    }
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]

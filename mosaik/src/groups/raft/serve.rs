@@ -151,10 +151,7 @@ impl RaftNode {
         self.check(&head.address)?;
         let last = head.meta()?.last_log_id;
         head.vote.check(&from, self.view().borrow().term)?;
-        if head.len != length
-            || length > self.network().limits.sent_snapshot
-            || head.vote.leader() != from
-        {
+        if head.len != length || head.vote.leader() != from {
             return Err(RaftServeError::Malformed);
         }
         let view = self.view();
@@ -166,6 +163,15 @@ impl RaftNode {
             || head.vote.term() == term && leader.is_some_and(|leader| leader != from);
         if is_over {
             return Err(RaftServeError::Gone);
+        }
+        let limit = self.network().limits.sent_snapshot;
+        if length > limit {
+            tracing::warn!(
+                bytes = length,
+                limit,
+                "the leader's snapshot is too large for this member, which cannot catch up; raise `state_limit` here"
+            );
+            return Err(RaftServeError::Malformed);
         }
         self.check_snapshot_position(last)
     }

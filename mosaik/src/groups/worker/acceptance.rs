@@ -25,6 +25,9 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
     let first = &mut refusal;
     let mut growth = growth_check(core, time_us, run);
     let panicking = panicking_methods(core, run);
+    if !panicking.is_empty() && core.health().should_log_rejection() {
+        tracing::warn!(group = %config.id.fmt_short(), "{} refuses a node's calls of a method that keeps panicking", config.title.name);
+    }
     let check = log.map(|log| {
         move |command: &[u8]| {
             if let Err(error) = config.formats.check_command(&log.binding, command) {

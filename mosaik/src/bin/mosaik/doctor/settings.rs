@@ -281,8 +281,8 @@ impl SettingsCheck<'_> {
             && !group.is_closed()
         {
             let text = format!("{name} accepts no commands; its nodes are {all}");
-            let advice = "start enough members for a quorum; if they are gone for good, use \
-                `mosaik groups recover`";
+            let advice = "start enough members for a quorum, and wait while they apply their logs; \
+                if they are gone for good, use `mosaik groups recover`";
             findings.push(Finding::problem(CHECK, text, advice));
         }
         findings.extend(results::check(self.observer, group));
