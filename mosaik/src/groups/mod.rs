@@ -224,7 +224,8 @@ impl Groups {
         self.0.leaders()
     }
 
-    /// Leaves all groups gracefully. A member gives up at [`Shutdown::leave_by`], unless its disk hangs.
+    /// Leaves all groups gracefully, and sends the clients' last calls.
+    /// A member gives up at [`Shutdown::leave_by`], unless its disk hangs.
     pub(crate) async fn depart(&self) {
         self.0.depart().await;
     }

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::join_all};
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument;
@@ -15,7 +15,7 @@ use super::{
     GroupsParts, LeadershipPreference, Storage,
     bonds::{BondRegistry, BondRegistryParts, Mismatch},
     builder::JoinError,
-    clients::{self, ClientAccess, ClientHandle},
+    clients::{self, ClientAccess, ClientHandle, ClientHealth},
     config::{Config, GroupConfig},
     grid::TickGrid,
     group::{Group, MemberHandle, MemberState, MemberStateParts, OperationRequest, TypedMember},
@@ -82,7 +82,7 @@ impl JoinedGroup {
 pub(super) struct Registry {
     groups: Mutex<HashMap<GroupId, JoinedGroup>>,
     /// By a digest of the settings in which clients must be equal to share a session.
-    clients: Mutex<HashMap<UniqueId, Weak<ClientHandle>>>,
+    clients: Mutex<BTreeMap<UniqueId, Weak<ClientHandle>>>,
     functions: Functions,
     bonds: BondRegistry,
     discovery: Discovery,
@@ -190,8 +190,9 @@ impl Registry {
         if self.store.iter().flat_map(DiskStore::groups).any(|group| !opened.contains(&group)) {
             return Some("its disk holds groups that the program has not opened yet");
         }
+        let has_opened_nothing = opened.is_empty() && self.clients.lock().is_empty();
         // A peer with a group in common probably runs the same program.
-        let is_alike = |groups: &&BTreeSet<_>| opened.is_empty() || !groups.is_disjoint(&opened);
+        let is_alike = |groups: &&BTreeSet<_>| has_opened_nothing || !groups.is_disjoint(&opened);
         let mut groups = peers().map(PeerEntry::groups).filter(is_alike);
         groups
             .any(|groups| !groups.is_subset(&opened))
@@ -201,7 +202,8 @@ impl Registry {
     pub(super) async fn depart(&self) {
         self.leaving.cancel();
         self.members.close();
-        self.members.wait().await;
+        let clients = Vec::from_iter(self.clients.lock().values().filter_map(Weak::upgrade));
+        tokio::join!(self.members.wait(), join_all(clients.iter().map(|it| it.flush())));
     }
 
     pub(super) fn join<M: StateMachine>(
@@ -429,7 +431,9 @@ impl Registry {
             let readiness = config.holds_readiness.then(|| self.readiness.guard());
             let (core, _) =
                 self.new_member(GroupConfig { holds_readiness: false, ..config }, tasks);
-            let client = Arc::new(clients::start(core, &self.functions, key, readiness));
+            let health = ClientHealth::new(core.clone(), readiness);
+            self.telemetry.add(health.meter());
+            let client = Arc::new(clients::start(core, &self.functions, key, health));
             clients.insert(id, Arc::downgrade(&client));
             client
         })

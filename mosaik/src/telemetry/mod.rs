@@ -208,6 +208,14 @@ metrics! {
         "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
     GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group
         "Requests that this member has served to clients: batches of commands, queries and reads";
+    CLIENT_ONLINE: Gauge "mosaik.groups.client.online" Count Group
+        "1 if a member has accepted this node's client, and its latest request has succeeded";
+    CLIENT_CALLS: Counter "mosaik.groups.client.calls" Count Group
+        "Commands and batches that this node has submitted as a client";
+    CLIENT_OUTSTANDING: Gauge "mosaik.groups.client.calls.outstanding" Count Group
+        "Those of them that wait for their response";
+    CLIENT_FAILURES: Counter "mosaik.groups.client.failures" Count GroupAndReason
+        "Failed attempts of this node's client: `no_members`, `no_leader`, `unreachable`, `refused`, `version` or `request`";
     GROUP_SESSIONS: Gauge "mosaik.groups.sessions" Count Group
         "Sessions of members and clients that the group keeps; beyond 4,096 of clients, the idlest ends";
     GROUP_TAILING_READERS: Gauge "mosaik.groups.readers.tailing" Count Group

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use mosaik::{
     Network,
+    collections::Map,
     groups::{CommandError, Connect, GroupKey, QueryError, Quorum},
     testing::{self, assert_no_divergence},
     tickets::{Expiration, SharedKey, TrustZone},
@@ -275,4 +276,49 @@ async fn follower_passes_on_the_calls_of_a_client_without_a_link_to_the_leader(
     }
     assert_eq!(client.lines().await.unwrap(), Vec::from_iter(0..12));
     assert_eq!(&client.caller().await.unwrap(), nodes[3].local().id().as_bytes());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn node_is_ready_once_its_client_is_accepted_and_through_an_outage(mut nodes: [Network; 6]) {
+    let _members = journals(&nodes).await;
+    let _maps = super::open(&nodes, |node| Map::<u8, u8>::new(node, "map"), Map::when).await;
+    nodes.restart(3).await;
+    let right = Journal::client(&nodes[3], key());
+    nodes.restart(4).await;
+    let _wrong_key = Journal::client(&nodes[4], GroupKey::from_secret("another"));
+    nodes.restart(5).await;
+    let _wrong_types = Map::<u8, String>::client(&nodes[5], "map");
+    pass(2).await;
+    assert_eq!(nodes[3].readiness().reasons(), [""; 0]);
+    pass(30).await;
+    for (node, cause) in [(4, "check the key"), (5, "String")] {
+        let reasons = nodes[node].readiness().reasons().concat();
+        assert!(reasons.contains(cause), "{reasons}");
+    }
+    (0..3).for_each(|node| nodes.crash(node));
+    for _ in 0..5 {
+        assert!(right.write(1).await.is_err() && nodes[3].readiness().is_ready());
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn refused_client_makes_a_ready_node_unready_until_it_has_its_ticket(nodes: [Network; 4]) {
+    nodes[..3].iter().for_each(|node| issue(&SharedKey::new("members"), node));
+    let _members = found(&nodes, |node| Guarded::join(node, key())).await;
+    within(nodes[3].readiness().wait()).await.unwrap();
+    let _client = Guarded::client(&nodes[3], key());
+    pass(10).await;
+    assert!(nodes[3].readiness().reasons().concat().contains("refuses this client"));
+    issue(&SharedKey::new("members"), &nodes[3]);
+    within(nodes[3].readiness().wait()).await.unwrap();
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn client_sends_its_last_commands_when_its_node_stops(nodes: [Network; 4]) {
+    let members = journals(&nodes).await;
+    let [_, _, _, node] = nodes;
+    let client = Journal::client(&node, key());
+    drop(client.write(7));
+    node.shutdown().await;
+    assert_eq!(members[0].lines().await.unwrap(), [7]);
 }

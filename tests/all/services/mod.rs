@@ -61,6 +61,15 @@ async fn within<T>(what: impl IntoFuture<Output = T>) -> T {
     timeout(Duration::from_secs(60), what).await.expect("it takes too long")
 }
 
+/// Runs `main` for a second, and then stops its node as `#[mosaik::main]` does at SIGTERM.
+async fn run_and_stop<T>(node: Network, main: impl AsyncFnOnce(&Network) -> T) {
+    tokio::select! {
+        _ = main(&node) => {}
+        () = async { pass(1).await; node.drain().await } => {}
+    }
+    node.shutdown().await;
+}
+
 /// Lets simulated time pass.
 async fn pass(seconds: u64) {
     sleep(Duration::from_secs(seconds)).await;

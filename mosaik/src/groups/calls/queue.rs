@@ -190,6 +190,12 @@ impl Queue {
         Some(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
 
+    /// Returns the number of all calls so far, and of the outstanding ones.
+    pub(crate) fn counts(&self) -> (u64, usize) {
+        let calls = self.calls.lock();
+        (calls.pushed(), calls.len())
+    }
+
     /// Returns true if no call is outstanding.
     pub(crate) fn is_empty(&self) -> bool {
         self.calls.lock().len() == 0
@@ -202,6 +208,10 @@ impl Queue {
 
     pub(crate) fn forget(&self, id: u64) {
         self.calls.lock().forget(id);
+    }
+
+    pub(crate) fn wake(&self) {
+        self.wake.notify_one();
     }
 
     /// Waits until there may be something to send. Cancel safe.

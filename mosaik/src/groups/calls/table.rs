@@ -142,6 +142,11 @@ impl<W> CallTable<W> {
         id
     }
 
+    /// Returns the number of calls that were ever added.
+    pub(crate) fn pushed(&self) -> u64 {
+        self.next_id
+    }
+
     /// Returns the number of outstanding calls.
     pub(crate) fn len(&self) -> usize {
         self.unsent.len() + self.sent.len()
@@ -513,6 +518,7 @@ impl<W> CallTable<W> {
     /// Removes all calls and returns their waiters, when the group ends on this node.
     pub(crate) fn drain(&mut self) -> Vec<W> {
         let ended = std::mem::take(self);
+        self.next_id = ended.next_id;
         let all = ended.sent.into_iter().chain(ended.unsent).filter_map(|held| held.caller);
         all.map(|caller| caller.waiter).collect()
     }

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     format::ClientFormat,
+    health::ClientHealth,
     protocol::{
         CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
         MemberGreeting, ServingStatus, function_id,
@@ -18,7 +19,6 @@ use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
     groups::{CallOutcome, GroupKey, MemberState, Quorum, format::Format, key::KeyProof},
     id::PeerId,
-    lifecycle::ReadinessGuard,
     schema::{self, EncodeError, Sent, evolution::Fidelity},
     transport::{CloseReason, decode_message},
     util::{backoff::Backoff, sync::Mutex},
@@ -28,8 +28,6 @@ use crate::{
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// The time for a member to respond to a greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time for which a client is out of contact before it logs the cause.
-const SILENCE: Duration = Duration::from_secs(5);
 
 /// The reason why an attempt has failed. The text follows the group's name in the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -57,6 +55,24 @@ pub(crate) enum ClientError {
     Unanswerable(String),
     #[error("cannot get the request: {0}")]
     Encoding(EncodeError),
+}
+
+impl ClientError {
+    /// Returns true if only a change of the client's key, tickets or declaration helps.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused | Self::NotStrict)
+    }
+
+    pub(super) fn label(&self) -> &'static str {
+        match self {
+            Self::NoMembers | Self::Unproved => "no_members",
+            Self::Offline => "no_leader",
+            Self::Unreachable(_) => "unreachable",
+            Self::Refused | Self::NotStrict => "refused",
+            Self::EarlierRelease | Self::NotYet => "version",
+            Self::Unanswerable(_) | Self::Encoding(_) => "request",
+        }
+    }
 }
 
 impl<E: Debug> From<CallError<E>> for ClientError {
@@ -111,8 +127,7 @@ pub(crate) struct ClientConnection {
     greetings: PeerCaller<Bytes, Bytes, ()>,
     calls: PeerCaller<Bytes, Bytes, ()>,
     state: Mutex<ClientConnectionState>,
-    /// `None` if the declaration has opted out of the node's readiness.
-    readiness: Option<ReadinessGuard>,
+    pub(super) health: ClientHealth,
 }
 
 #[derive(Default)]
@@ -121,8 +136,6 @@ struct ClientConnectionState {
     format: Option<Arc<ClientFormat>>,
     /// The member that answers reads.
     source: Option<Arc<MemberContact>>,
-    /// The first failure since the last success, and whether the outage has been logged.
-    outage: Option<(Instant, bool)>,
 }
 
 impl ClientConnection {
@@ -130,14 +143,14 @@ impl ClientConnection {
         core: Arc<MemberState>,
         functions: &Functions,
         key: Option<GroupKey>,
-        readiness: Option<ReadinessGuard>,
+        health: ClientHealth,
     ) -> Self {
         let config = core.config();
         let (name, deltas) = (config.title.name.clone(), core.discovery().group_members(config.id));
         let members = functions.handler_pool(name, deltas, config.validators.clone(), config.zone);
         let [greetings, calls] =
             [GREETING, CALLS].map(|it| members.caller(function_id(&config.id, it)));
-        Self { core, members, key, greetings, calls, state: Mutex::default(), readiness }
+        Self { core, members, key, greetings, calls, state: Mutex::default(), health }
     }
 
     /// Returns the caller of a function that the members serve with [`ClientAccess::serve`](super::ClientAccess::serve).
@@ -178,27 +191,9 @@ impl ClientConnection {
             Format::decode(&bytes).map(|agreed| Arc::new(ClientFormat::new(config, &agreed)))
         });
         let format = format.ok_or_else(malformed)?;
-        let before = self.state.lock().format.replace(format.clone());
-        self.report_misfit(before.and_then(|it| it.misfit.clone()) != format.misfit);
+        self.state.lock().format = Some(format.clone());
+        self.health.on_accepted(format.misfit.as_deref());
         Ok(MemberContact { peer, status, format })
-    }
-
-    /// Returns the reason why this client's version cannot call the group, as of the latest greeting.
-    pub(super) fn misfit(&self) -> Option<String> {
-        let format = self.state.lock().format.clone()?;
-        Some(format!("{} {}", self.core.config().title.name, format.misfit.as_ref()?))
-    }
-
-    fn report_misfit(&self, is_new: bool) {
-        let (group, misfit) = (self.core.config().id, self.misfit());
-        if let Some(misfit) = misfit.as_ref().filter(|_| is_new) {
-            tracing::warn!(group = %group.fmt_short(), "this client cannot call its group: {misfit}");
-        }
-        // A member must be ready, or the rollout would never reach the migration.
-        let is_member = || self.core.discovery().me().groups().contains(&group);
-        if let Some(readiness) = &self.readiness {
-            readiness.set(misfit.filter(|_| !is_member()));
-        }
     }
 
     /// Greets the members, the best first, until one fits. It does not wait for a slow one before it
@@ -237,22 +232,6 @@ impl ClientConnection {
                 Err(_) if patience.is_some() => {}
                 Ok(None) | Err(_) => return Err(error.unwrap_or(ClientError::NoMembers)),
             }
-        }
-    }
-
-    /// Logs the cause of an outage that lasts, and its end.
-    pub(super) fn report(&self, error: Option<&ClientError>) {
-        let (config, mut state) = (self.core.config(), self.state.lock());
-        let (group, name) = (config.id.fmt_short(), &config.title.name);
-        let Some(error) = error else {
-            if state.outage.take().is_some_and(|(_, is_logged)| is_logged) {
-                tracing::info!(%group, "{name} serves this client again");
-            }
-            return;
-        };
-        let (since, is_logged) = state.outage.get_or_insert((Instant::now(), false));
-        if since.elapsed() >= SILENCE && !std::mem::replace(is_logged, true) {
-            tracing::warn!(%group, "this client is offline: {name} {error}");
         }
     }
 
@@ -309,7 +288,7 @@ impl ClientConnection {
                         if started.elapsed() >= limit { limit.saturating_mul(2) } else { limit };
                     match result {
                         Ok(answer) => {
-                            self.report(None);
+                            self.health.on_success();
                             return Ok(answer);
                         }
                         Err(ClientError::Encoding(error)) => {
@@ -343,7 +322,7 @@ impl ClientConnection {
                 }
                 Err(error) => error,
             };
-            self.report(Some(&error));
+            self.health.on_failure(&error);
             unable.clear();
             suspects.clear();
             sleep(self.core.random().jittered(backoff.pause(), 0.5)).await;

@@ -132,7 +132,7 @@ impl<M: StateMachine> Client<M> {
                 Some(Ok(Err(ReadError::Unanswerable(why)))) => {
                     Err(QueryError::Unanswerable(query, why))
                 }
-                Some(Err(_)) => Err(match connection.misfit() {
+                Some(Err(_)) => Err(match connection.health.misfit() {
                     Some(why) => QueryError::Unanswerable(query, why),
                     None => QueryError::Offline(query),
                 }),

@@ -10,6 +10,7 @@
 //! | `connection.rs` | a client's side: finds the leader, or a member to read from |
 //! | `format.rs` | the way between a client's types and the agreed ones |
 //! | `sender.rs` | sends a client's calls, as `worker/proposer.rs` does for a member |
+//! | `health.rs` | a client's readiness, log lines and metrics |
 //! | `poll.rs` | requests that wait for news, on a member or a client |
 //! | `relay.rs` | an unconfirmed member's calls to its leader |
 //! | `handle.rs` | [`Client`] |
@@ -20,6 +21,7 @@ mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handle;
+mod health;
 mod poll;
 pub(super) mod protocol;
 mod relay;
@@ -30,6 +32,7 @@ mod untyped;
 pub use self::handle::Client;
 pub(crate) use self::{
     connection::{ClientConnection, ClientError, ReadError, exchange, malformed},
+    health::ClientHealth,
     poll::{Poller, poll_limit, wait_for_news, wait_until_current},
     relay::{RelayError, call_leader, relay_responses},
     sender::{ClientHandle, start},

@@ -11,6 +11,7 @@ use tokio_util::sync::DropGuard;
 use super::{
     connection::{ClientConnection, ClientError, MemberContact, RETRY_PAUSE, malformed},
     format::ClientFormat,
+    health::ClientHealth,
     protocol::{ClientRequest, ClientResponse, session_id},
 };
 use crate::{
@@ -24,7 +25,6 @@ use crate::{
         state::{ApplyOutcome, ApplyOutcomeKind},
         worker::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls},
     },
-    lifecycle::ReadinessGuard,
     schema,
     util::backoff::Backoff,
 };
@@ -43,14 +43,30 @@ pub(crate) struct ClientHandle {
     _end: DropGuard,
 }
 
+impl ClientHandle {
+    /// When the node leaves: waits for the outstanding calls, as long as one call would at most.
+    pub(crate) async fn flush(&self) {
+        let core = &self.connection.core;
+        let started = Instant::now();
+        while let (_, calls @ 1..) = core.queue().counts() {
+            if started.elapsed() >= core.limit() || Instant::now() >= core.shutdown().leave_by() {
+                let config = core.config();
+                tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this client's last commands, which may be lost", config.title.name);
+                return;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
 /// Starts a client. Without a key, it relies on its tickets.
 pub(crate) fn start(
     core: Arc<MemberState>,
     functions: &Functions,
     key: Option<GroupKey>,
-    readiness: Option<ReadinessGuard>,
+    health: ClientHealth,
 ) -> ClientHandle {
-    let connection = Arc::new(ClientConnection::new(core.clone(), functions, key, readiness));
+    let connection = Arc::new(ClientConnection::new(core.clone(), functions, key, health));
     let sender = ClientSender {
         connection: connection.clone(),
         leader: None,
@@ -94,14 +110,17 @@ impl ClientSender {
                 tokio::select! {
                     biased;
                     () = queue.woken() => {}
-                    // An unready node gets no calls by which it would learn of the migration.
-                    () = sleep(consensus.heartbeat_interval * 2), if connection.misfit().is_some() => break,
+                    // An unready node gets no calls by which it would learn that it is accepted.
+                    () = sleep(consensus.heartbeat_interval * 2), if connection.health.is_refused() => break,
                 }
             }
             queue.gather_if_busy().await;
             let members_changed = connection.members.changed();
             let error = self.step().await.err();
-            connection.report(error.as_ref());
+            match &error {
+                Some(error) => connection.health.on_failure(error),
+                None => connection.health.on_success(),
+            }
             let is_online = error.is_none();
             core.leader_status()
                 .send_if_modified(|it| std::mem::replace(&mut it.online, is_online) != is_online);

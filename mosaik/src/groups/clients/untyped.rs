@@ -85,7 +85,7 @@ impl UntypedClient {
         limit: Duration,
     ) -> Option<Self> {
         let quorum = if types.is_strict { Quorum::Strict(1) } else { Quorum::Elastic };
-        let builder = groups.with_key(key).with_quorum(quorum);
+        let builder = groups.with_key(key).with_quorum(quorum).with_readiness(false);
         let client = builder.connect_untyped(id, Format::decode(&types.format)?);
         Some(Self { client, fingerprint: types.fingerprint, limit })
     }

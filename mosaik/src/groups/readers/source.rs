@@ -10,7 +10,7 @@ use crate::{
     functions::{Functions, PeerCaller},
     groups::{
         MemberState,
-        clients::{ClientConnection, ClientError, exchange},
+        clients::{ClientConnection, ClientError, ClientHealth, exchange},
     },
     id::PeerId,
     util::backoff::Backoff,
@@ -42,8 +42,12 @@ pub(super) struct TailSource {
 
 impl TailSource {
     pub(super) fn new(core: &Arc<MemberState>, functions: &Functions) -> Self {
-        let connection =
-            ClientConnection::new(core.clone(), functions, Some(core.config().key), None);
+        let connection = ClientConnection::new(
+            core.clone(),
+            functions,
+            Some(core.config().key),
+            ClientHealth::new(core.clone(), None),
+        );
         Self {
             caller: connection.caller(TAIL),
             connection,

@@ -83,6 +83,7 @@ async fn use_collections(a: &Network, b: &Network) -> Handles {
     Box::new((
         map,
         Map::<u8, u8>::reader(b, "map"),
+        Map::<u8, u8>::client(b, "no members"),
         collections::Vec::<u8>::new(a, "vec"),
         Set::<u8>::new(a, "set"),
         Set::<u8>::new_with_config(a, "no voters", CollectionConfig::default().with_max_voters(0)),
