@@ -108,6 +108,7 @@ pub(crate) use self::{
     divergence::compare_states,
     group::{CallAbort, InvalidCall, MemberState, Operation},
     key::KeyProof,
+    log_end::LogEndTracker,
     machine::{
         CallRecorder, EarlierVersion, ErasedMachine, FrozenMachine, MachinePanic, Reply,
         ResponseSink, machine_formats,

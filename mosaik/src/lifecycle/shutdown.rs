@@ -83,11 +83,17 @@ impl Shutdown {
 
     /// Waits until the node begins to leave. It stays in its groups while the guard is held.
     pub(crate) fn leaving(&self) -> impl Future<Output = WorkGuard> + use<> {
-        let (leaving, work) = (self.0.leaving.clone(), self.0.last_work.token());
+        let leaving = self.0.leaving.clone();
+        let work = self.last_work();
         async move {
             leaving.cancelled().await;
             work
         }
+    }
+
+    /// Returns the guard of [`Shutdown::leaving`] at once.
+    pub(crate) fn last_work(&self) -> WorkGuard {
+        self.0.last_work.token()
     }
 
     pub(crate) fn has_started(&self) -> bool {

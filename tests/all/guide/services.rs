@@ -3,12 +3,17 @@
 use futures::StreamExt;
 use mosaik::{
     Network,
-    collections::{Locks, Topic},
+    collections::{CollectionConfig, Locks, Topic},
+    groups::Storage,
 };
 
-#[mosaik::network_test(sim, seed = 1)]
+#[mosaik::network_test(sim, disk, seed = 1)]
 async fn topic_and_locks(nodes: [Network; 4]) -> anyhow::Result<()> {
-    let open = |node| (Topic::<String>::new(node, "orders"), Locks::<String>::new(node, "exports"));
+    let open = |network| {
+        let config = CollectionConfig::default().with_storage(Storage::Disk);
+        let exports = Locks::<String>::new_with_config(network, "exports", config);
+        (Topic::<String>::new(network, "orders"), exports)
+    };
     let writers = Vec::from_iter(nodes[..3].iter().map(open));
     writers[0].0.when().online().await;
     let [_, _, _, network] = nodes;

@@ -10,7 +10,7 @@ use mosaik::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{open, pass, within};
+use super::{open, pass, run_and_stop, within};
 
 async fn locks(nodes: &[Network], id: &str) -> Vec<Locks<u8>> {
     open(nodes, |node| Locks::new(node, id), Locks::when).await
@@ -185,4 +185,47 @@ async fn transaction_of_a_revoked_holder_is_aborted(nodes: [Network; 4]) {
     assert_eq!(within(write("late")).await, Err(TxError::Aborted("the lock is lost".into())));
     within(guard.lost()).await;
     assert_eq!(writers[1].text().get().as_deref(), Some("draft"));
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn clients_that_stop_in_order_leave_no_claim(nodes: [Network; 7]) {
+    let members = locks(&nodes, "locks").await;
+    let _guard = within(members[0].lock(1)).await.unwrap();
+    let [_, _, _, clients @ ..] = nodes;
+    // Each waits or holds, in `main` or in a task that outlives it.
+    for (node, (key, is_spawned)) in
+        clients.into_iter().zip([(1, false), (1, true), (2, false), (2, true)])
+    {
+        let client = Locks::<u8>::client(&node, "locks");
+        let work = async move { client.while_holding(key, |_| pending::<()>()).await };
+        run_and_stop(
+            node,
+            async |_| if is_spawned { tokio::spawn(work).await.unwrap() } else { work.await },
+        )
+        .await;
+        pass(1).await;
+        let held = members[0].snapshot().0;
+        assert_eq!(Vec::from_iter(held.iter().map(|(key, _, waiters)| (*key, waiters))), [(1, 0)]);
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn crashed_waiters_cost_one_lease_together_and_the_others_keep_their_order(
+    mut nodes: [Network; 10],
+) {
+    let _members = locks(&nodes, "locks").await;
+    let mut waiters = Vec::new();
+    for node in &nodes[3..] {
+        let client = Locks::<u8>::client(node, "locks");
+        waiters.push(tokio::spawn(async move { client.lock(1).await }));
+        pass(1).await;
+    }
+    [3, 4, 5, 7, 8].into_iter().for_each(|node| nodes.crash(node));
+    let crashed_at = Instant::now();
+    nodes.restart(7).await;
+    for living in [6, 9] {
+        drop(within(&mut waiters[living - 3]).await.unwrap().unwrap());
+    }
+    assert!(crashed_at.elapsed() < Duration::from_secs(11), "{:?}", crashed_at.elapsed());
+    assert_no_divergence(&nodes[..3]).await;
 }

@@ -111,6 +111,8 @@ struct Claim<K: Key> {
     id: ClaimId<K>,
     /// Makes a drain wait for the release of a held lock.
     work: Option<WorkGuard>,
+    /// Makes a leaving node wait for the release.
+    last_work: WorkGuard,
     is_absent: bool,
 }
 
@@ -122,7 +124,12 @@ impl<K: Key> Claim<K> {
         store.within_zone(encode).map_err(|error| Error::Encoding((), error))?;
         let number = u64::from_le_bytes(store.core().random().bytes());
         let id = ClaimId { port: port.clone(), key: encoded.freeze(), number };
-        Ok(Self { id, work: None, is_absent: false })
+        Ok(Self {
+            id,
+            work: None,
+            last_work: store.core().shutdown().last_work(),
+            is_absent: false,
+        })
     }
 
     /// Returns true if the response to a command of that time has left enough of its lease.
@@ -146,7 +153,8 @@ impl<K: Key> Drop for Claim<K> {
         if self.is_absent {
             return;
         }
-        let (store, work) = (self.id.port.store(), self.work.take());
+        let store = self.id.port.store();
+        let work = (self.work.take(), self.last_work.clone());
         let released = submit_until_applied(store.clone(), self.id.command(op::RELEASE));
         store.core().tasks().spawn("collections.unlock", async move {
             released.await;
@@ -155,7 +163,7 @@ impl<K: Key> Drop for Claim<K> {
     }
 }
 
-/// Renews a lease until the lock is lost or its guard is dropped.
+/// Renews a lease until the lock is lost, its guard is dropped, or the node leaves.
 async fn renew<K: Key>(
     claim: ClaimId<K>,
     token: u64,
@@ -182,6 +190,7 @@ async fn renew<K: Key>(
     tokio::select! {
         biased;
         () = valid_until.closed() => {}
+        _ = claim.port.store().core().shutdown().leaving() => {}
         () = renewals => {}
     }
 }
@@ -239,7 +248,12 @@ pub(super) async fn wait<K: Key>(
 ) -> Result<LockGuard<K>, LockError> {
     loop {
         let mut claim = Claim::new(port, key)?;
-        match wait_in_queue(&claim).await? {
+        let status = tokio::select! {
+            biased;
+            _ = port.store().core().shutdown().leaving() => Err(Error::NetworkDown),
+            status = wait_in_queue(&claim) => status,
+        };
+        match status? {
             (LockStatus::Held(token), sent_at) => return Ok(claim.hold(token, sent_at)),
             (LockStatus::Full, _) => {
                 claim.is_absent = true;

@@ -1,6 +1,7 @@
 //! Replicated locks with leases and fencing tokens.
 
 mod claim;
+mod dismissal;
 #[cfg(any(test, feature = "fuzzing"))]
 mod fuzzing;
 mod state;

@@ -10,7 +10,10 @@ use bytes::{Bytes, BytesMut};
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize, de::Error as _};
 
-use super::LockCommand;
+use super::{
+    LockCommand,
+    dismissal::{self, BlockedClaim},
+};
 use crate::{
     collections::{
         changes::ChangeSource,
@@ -176,6 +179,29 @@ impl<K: Key> LockState<K> {
         }
         assert!(state.locks.len() == self.locks.len(), "two keys of locks have become one");
         state
+    }
+
+    /// Returns the claims of other nodes behind each holder that has less than half of its lease left, and
+    /// less than `limit_us`.
+    pub(super) fn blocked_claims(&self, now_us: u64, limit_us: u64) -> Vec<(Owner, BlockedClaim)> {
+        let ending =
+            self.expiries.due_from(0, &ExpiryTrigger::Until(now_us.saturating_add(limit_us)));
+        let mut blocked = Vec::new();
+        for (key, lock) in ending.filter_map(|key| self.locks.get_key_value(key)) {
+            let holder = lock.claims[0];
+            let overdue_us = limit_us.min(holder.lease_us / 2);
+            if lock.deadline_us <= now_us.saturating_add(overdue_us) {
+                let claim = |number| BlockedClaim {
+                    key: key.clone(),
+                    number,
+                    holder_token: lock.token,
+                    overdue_us,
+                };
+                let waiters = lock.claims.iter().filter(|it| it.owner != holder.owner);
+                blocked.extend(waiters.map(|it| (it.owner, claim(it.number))));
+            }
+        }
+        blocked
     }
 
     fn insert(&mut self, key: Bytes, lock: LockEntry<K>) {
@@ -406,6 +432,7 @@ impl<K: Key> CollectionKind for LockKind<K> {
     }
 
     fn start(field: FieldServices<'_>, current: CurrentState<Self::State>) {
+        dismissal::start(&field, current.clone());
         let core = Arc::downgrade(field.core);
         field.access.serve(&function_name(field.name), move |request, _| {
             await_turn(core.clone(), current.clone(), request)

@@ -164,6 +164,8 @@ pub struct FieldServices<'a> {
     pub(crate) access: &'a Arc<ClientAccess>,
     pub(crate) name: &'static str,
     pub(crate) number: u32,
+    /// The number of fields in the store.
+    pub(crate) fields: u64,
     pub(crate) keep: Vec<Keep>,
 }
 

@@ -66,6 +66,7 @@ pub(crate) use self::{
     rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},
     spec::{FieldKind, FieldSpec},
     state_writer::StateWriter,
+    transaction::encode_conditional,
     tx::FieldTx,
     wire::{OF_SUBSCRIBER, RELEASE, RENEW},
 };

@@ -265,7 +265,10 @@ impl Store {
             let Some(access) = &clients else { break };
             let keep =
                 options.keep.iter().filter(|(of, _)| of == name).map(|(_, it)| *it).collect();
-            (kind.start)(FieldServices { core: &core, access, name, number, keep }, &published);
+            (kind.start)(
+                FieldServices { core: &core, access, name, number, fields: store.fields, keep },
+                &published,
+            );
         }
         (store, factory)
     }

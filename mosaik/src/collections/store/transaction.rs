@@ -63,6 +63,19 @@ pub(super) fn encode(
     out.freeze()
 }
 
+/// Encodes a transaction that applies `write` if `read` has this response, which must be the same in all
+/// formats.
+pub(crate) fn encode_conditional(
+    fields: u64,
+    field: u32,
+    read: BytesMut,
+    response: &[u8],
+    write: BytesMut,
+) -> Bytes {
+    let read = RecordedStep { field, command: read, seen: Some(digest(response)) };
+    encode(fields, true, false, &[read, RecordedStep { field, command: write, seen: None }])
+}
+
 pub(super) fn put_step(
     out: &mut BytesMut,
     field: usize,

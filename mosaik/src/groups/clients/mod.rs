@@ -36,6 +36,6 @@ pub(crate) use self::{
     poll::{Poller, poll_limit, wait_for_news, wait_until_current},
     relay::{RelayError, call_leader, relay_responses},
     sender::{ClientHandle, start},
-    server::{ClientAccess, serve, serve_queries},
+    server::{ClientAccess, execute_as, serve, serve_queries},
     untyped::{CallTypes, MethodTypes, UntypedClient},
 };

@@ -26,8 +26,8 @@ use crate::{
         key::KeyProof,
         member::IncarnationId,
         raft::RaftNode,
-        state::{ApplyOutcomeKind, Control, EncodedRun, LogPayload, SessionId},
-        worker::{MAX_ENTRY_BYTES, UncommittedLimit, accept_run, catch_up, fits},
+        state::{ApplyOutcomeKind, Control, EncodedRun, LogPayload, RunBuilder, SessionId},
+        worker::{MAX_CALLS, MAX_ENTRY_BYTES, UncommittedLimit, accept_run, catch_up, fits},
     },
     id::PeerId,
     schema::{self, Sent, evolution::Fidelity},
@@ -268,6 +268,33 @@ async fn respond(
     let run = EncodedRun::parse(run).filter(fits).filter(is_own)?;
     let logged = log(core, &node, uncommitted, session, accept_run(core, core.now_us(), &run));
     Some(logged.await.unwrap_or(ClientResponse::Interrupted))
+}
+
+/// At the leader: commits as many of these commands as fit one log entry, with `caller` as their client.
+/// Returns `None` if this member has lost the lead.
+pub(crate) async fn execute_as(
+    core: &MemberState,
+    caller: PeerId,
+    commands: &[Bytes],
+) -> Option<()> {
+    let (node, log) = core.node().zip(core.formats().log())?;
+    let session = session_id(&caller, u64::from_le_bytes(core.random().bytes()));
+    let mut run = RunBuilder::new(session, 1, 1).in_generation(log.generation);
+    let mut bytes = 0;
+    for command in commands.iter().take(MAX_CALLS as usize) {
+        match &log.binding.down {
+            Some(down) => run.push_many(&down.commands([command], Fidelity::Lossless).ok()?),
+            None => run.push(command),
+        }
+        bytes += command.len();
+        if bytes >= MAX_ENTRY_BYTES {
+            break;
+        }
+    }
+    let open = Control::OpenClientSession { session, peer: caller };
+    node.propose(LogPayload::control(core.now_us(), &open)).await.ok()?;
+    let proposal = node.propose(accept_run(core, core.now_us(), &run.finish())).await.ok()?;
+    proposal.committed().await.ok().map(drop)
 }
 
 /// Decodes a client's request that `from` passes on. Only a member may name another caller.
