@@ -1,14 +1,13 @@
 //! The auction: its replicated state, and the three kinds of node.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use chrono::{DateTime, Utc};
 use futures::{StreamExt, TryFutureExt};
 use mosaik::{
     Network,
     functions::ErrorText,
-    groups::{ApplyContext, Connect, GroupKey, Offset, Outbox},
+    groups::{Connect, GroupKey, Offset, Outbox},
+    imbl::{OrdMap, OrdSet},
 };
 
 #[mosaik::data]
@@ -23,7 +22,8 @@ pub struct Lot {
 #[mosaik::group_state("auction.house", quorum = 3, storage = "disk")]
 #[derive(Clone, Default)]
 pub struct House {
-    lots: BTreeMap<u64, Lot>,
+    lots: OrdMap<u64, Lot>,
+    deadlines: OrdSet<(DateTime<Utc>, u64)>,
     #[outbox(keep = "64 MiB")]
     sold: Outbox<Lot>,
 }
@@ -31,7 +31,10 @@ pub struct House {
 #[mosaik::group_state]
 impl House {
     pub fn offer(&mut self, number: u64, closes: DateTime<Utc>) {
-        self.lots.insert(number, Lot { number, closes, price: 0, bids: 0 });
+        if let Some(old) = self.lots.insert(number, Lot { number, closes, price: 0, bids: 0 }) {
+            self.deadlines.remove(&(old.closes, number));
+        }
+        self.deadlines.insert((closes, number));
     }
 
     /// Returns false if the lot is closed, or has a higher bid.
@@ -43,9 +46,9 @@ impl House {
         true
     }
 
-    #[timer(at = self.lots.values().map(|lot| lot.closes).min())]
-    fn close_lots(&mut self, ctx: &ApplyContext) {
-        for (_, lot) in self.lots.extract_if(.., |_, lot| lot.closes <= ctx.timestamp()) {
+    #[timer(at = self.deadlines.get_min().map(|(closes, _)| *closes))]
+    fn close_lot(&mut self) {
+        if let Some(lot) = self.deadlines.remove_min().and_then(|(_, it)| self.lots.remove(&it)) {
             self.sold.push(lot);
         }
     }

@@ -9,11 +9,12 @@ use tokio::{
 };
 
 use super::{
-    MemberState, StateMachine,
+    ApplyContext, MemberState, StateMachine,
     calls::PanicThrottle,
     group::LeaderStatus,
     log_end::LogEndTracker,
     machine::{PublishedState, guarded},
+    outbox,
     state::{LogPayload, SessionId, TimerPeriod},
     time::SLEW,
 };
@@ -31,6 +32,12 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(5);
 const NOT_YET_PAUSE: Duration = Duration::from_millis(250);
 /// The pauses after a timer has left its deadline due: the first, and the longest, which is logged.
 const STUCK_PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_secs(1)];
+
+/// The pause at which such a timer is tried on a copy of the state: it may be working through equal deadlines.
+const TRIAL_AT: Duration = Duration::from_millis(32);
+/// A timer is stuck if its deadline has not moved after this many runs on the copy, or this time.
+const TRIAL_RUNS: u32 = 100_000;
+const TRIAL_TIME: Duration = Duration::from_secs(2);
 
 /// The due work of one period of leadership.
 pub(crate) trait Schedule: Send {
@@ -132,6 +139,8 @@ pub(super) struct TimerSchedule<M: StateMachine> {
     /// The timers that must pause: the end of the pause, and the pauses for a deadline that stays due.
     paused: BTreeMap<&'static str, (Instant, Backoff)>,
     panics: BTreeMap<&'static str, PanicThrottle>,
+    /// The runs after which a timer's deadline moves, according to its trial.
+    runs_left: BTreeMap<&'static str, u32>,
 }
 
 impl<M: StateMachine> TimerSchedule<M> {
@@ -146,6 +155,7 @@ impl<M: StateMachine> TimerSchedule<M> {
             restored: None,
             paused: BTreeMap::new(),
             panics: BTreeMap::new(),
+            runs_left: BTreeMap::new(),
         }
     }
 
@@ -211,15 +221,57 @@ impl<M: StateMachine> TimerSchedule<M> {
         if self.core.counts().timer_panics() > panics {
             self.panics.entry(name).or_default().on_panic(started.elapsed(), Instant::now());
         }
+        let runs_left = self.runs_left.remove(name).and_then(|it| it.checked_sub(1));
         if period.is_some() {
             self.periods.insert(name, due_us);
         } else if let Ok(Some(next_us)) = self.deadline(timer, now_us)
             && (next_us <= due_us || next_us == logged_us)
         {
-            return Some(self.slow_down(name, "leaves its deadline due"));
+            let runs_left = match runs_left {
+                Some(runs) => runs,
+                None => match self.slow_down(name, "leaves its deadline due") {
+                    TRIAL_AT => match self.trial(position).await {
+                        Some(runs) => runs,
+                        None => return Some(TRIAL_AT),
+                    },
+                    pause => return Some(pause),
+                },
+            };
+            self.runs_left.insert(name, runs_left);
         }
         self.paused.remove(name);
         Some(Duration::ZERO)
+    }
+
+    /// Runs a timer on a copy of the state until its deadline moves, and returns the number of runs. A
+    /// change of the state would prove nothing, since a stuck timer may emit the same item for ever.
+    async fn trial(&self, position: usize) -> Option<u32> {
+        let Timer { command, due: TimerDue::At(at), .. } = &self.timers[position] else {
+            return None;
+        };
+        let core = &self.core;
+        let applied = core.applied();
+        let binding = core.formats().log()?.binding;
+        let mut ctx = ApplyContext::new(core.config().id, *core.discovery().me().network_id());
+        ctx.set_format(binding.agreed.version(), binding.up.is_none());
+        ctx.begin(applied, applied.term(), TRIAL_RUNS, core.now_us());
+        ctx.set_ahead(core.clock().ahead_us());
+        ctx.set_timer();
+        let at = *at;
+        let command = command.clone();
+        let state = self.state.current();
+        let count_runs = move || {
+            let mut copy = Arc::unwrap_or_clone(state);
+            let due = at(&copy)?;
+            let started = Instant::now();
+            (1..=TRIAL_RUNS).take_while(|_| started.elapsed() < TRIAL_TIME).find(|_| {
+                copy.apply(command.clone(), &ctx);
+                ctx.advance();
+                outbox::clear(&mut copy);
+                at(&copy).is_none_or(|next| next > due && next != ctx.timestamp())
+            })
+        };
+        core.tasks().blocking("groups.timer-trial", move || guarded(count_runs).ok()?).await?
     }
 
     fn slow_down(&mut self, timer: &'static str, cause: &str) -> Duration {

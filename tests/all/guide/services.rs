@@ -29,3 +29,51 @@ async fn topic_and_locks(nodes: [Network; 4]) -> anyhow::Result<()> {
     exports.while_holding("may".into(), async |token| upload(token).await).await?;
     Ok(())
 }
+
+mod nightly {
+    use chrono::{DateTime, NaiveDate, Utc};
+    use chrono_tz::Europe::Berlin;
+    use mosaik::groups::ApplyContext;
+
+    #[mosaik::group_state("guide.nightly", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Shop {
+        carts: Vec<u64>,
+        swept_at: DateTime<Utc>,
+    }
+
+    #[mosaik::group_state]
+    impl Shop {
+        pub fn add(&mut self, cart: u64) {
+            self.carts.push(cart);
+        }
+
+        #[timer(at = Some(next_night(self.swept_at)))]
+        fn sweep(&mut self, ctx: &ApplyContext) {
+            self.swept_at = ctx.timestamp();
+            self.carts.clear();
+        }
+    }
+
+    fn next_night(after: DateTime<Utc>) -> DateTime<Utc> {
+        let days = after.with_timezone(&Berlin).date_naive().iter_days();
+        // Two o'clock is missing on one day of the year, and comes twice on another.
+        let at =
+            |day: NaiveDate, h| day.and_hms_opt(h, 0, 0)?.and_local_timezone(Berlin).earliest();
+        let mut nights = days.filter_map(|day| at(day, 2).or(at(day, 3))).map(|it| it.to_utc());
+        nights.find(|night| *night > after).unwrap_or(DateTime::<Utc>::MAX_UTC)
+    }
+
+    #[test]
+    fn each_night_has_one_run_when_the_clocks_change() {
+        for (after, next) in [
+            ("03-27T01", "03-28T01"),
+            ("03-28T01", "03-29T00"),
+            ("10-30T00", "10-31T00"),
+            ("10-31T00", "11-01T01"),
+        ] {
+            let date = |text| format!("2027-{text}:00:00Z").parse::<DateTime<Utc>>().unwrap();
+            assert_eq!(next_night(date(after)), date(next));
+        }
+    }
+}

@@ -171,3 +171,28 @@ async fn timer_that_stays_due_or_panics_is_slowed_down(nodes: [Network; 1]) {
     let runs = stuck.read(|stuck| stuck.runs);
     assert!((10..=11).contains(&runs), "{runs}");
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn timer_that_works_through_equal_deadlines_is_not_slowed_down(nodes: [Network; 1]) {
+    #[mosaik::group_state("tests.reminders", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Reminders(Vec<DateTime<Utc>>);
+
+    #[mosaik::group_state]
+    impl Reminders {
+        pub fn plan(&mut self, ctx: &ApplyContext) {
+            self.0 = vec![ctx.timestamp(); 10_000];
+        }
+
+        #[timer(at = self.0.last().copied())]
+        fn send(&mut self) {
+            self.0.truncate(self.0.len() - 10);
+        }
+    }
+
+    let reminders = Reminders::join(&nodes[0], key());
+    within(reminders.when().online()).await;
+    reminders.plan().await.unwrap();
+    pass(2).await;
+    assert_eq!(reminders.read(|it| it.0.len()), 0);
+}

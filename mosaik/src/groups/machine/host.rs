@@ -79,6 +79,11 @@ impl<M> PublishedState<M> {
         }
     }
 
+    /// Returns the state without holding commands back. It is half changed right after a panic.
+    pub(crate) fn current(&self) -> Arc<M> {
+        self.view().state.clone()
+    }
+
     /// Returns the index of the last applied command.
     pub(crate) fn index(&self) -> Index {
         self.view().index

@@ -3,7 +3,7 @@
 use std::{any::Any, sync::Arc};
 
 use super::{
-    Keep, Outbox, OutboxSource,
+    Keep, Offset, Outbox, OutboxSource,
     command::{OutboxAddress, OutboxCommand, OutboxOperation, OutboxResponse},
 };
 use crate::groups::{
@@ -133,6 +133,14 @@ pub(crate) fn apply<M: StateMachine>(
     let field = M::__outboxes().iter().find(|field| field.names.contains(&&outbox[..]))?;
     let is_allowed = ctx.is_timer() || !matches!(operation, OutboxOperation::Trim { .. });
     is_allowed.then(|| (field.get_mut)(machine).apply(operation, ctx.time_us()))
+}
+
+/// Drops the items of all outboxes of a machine.
+pub(crate) fn clear<M: StateMachine>(machine: &mut M) {
+    let until = Offset { time_us: u64::MAX, sequence: u64::MAX };
+    for field in M::__outboxes() {
+        (field.get_mut)(machine).apply(OutboxOperation::Trim { until }, 0);
+    }
 }
 
 /// Starts the work of a member for its outboxes.

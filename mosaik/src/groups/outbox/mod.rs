@@ -16,7 +16,7 @@ mod subscription;
 mod trimming;
 mod value;
 
-pub(super) use self::field::{apply, start, with_time};
+pub(super) use self::field::{apply, clear, start, with_time};
 pub(crate) use self::source::{OutboxBatch, OutboxContent, OutboxItem, OutboxSource};
 pub use self::{
     field::{OutboxField, OutboxType},
