@@ -90,7 +90,7 @@ pub async fn api(network: &Network) -> Result<()> {
 
 /// The mailer may be down for a day.
 pub async fn mailer(network: &Network) -> Result<()> {
-    let mut sales = House::client(network, key()).sold().subscribe("mailer");
+    let mut sales = House::client(network, key()).sold().subscribe_or_wait("mailer");
     while let Some(sale) = sales.next().await {
         let sale = sale?;
         mail(&sale, sale.offset());

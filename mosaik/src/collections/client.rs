@@ -325,6 +325,7 @@ impl<T: Value> CollectionClient<Topic<T>> {
     forward! { Topic;
         extend(items: impl IntoIterator<Item = T>) -> Extending<T>;
         subscribe(name: impl Into<String>) -> Subscription<T>;
+        subscribe_or_wait(name: impl Into<String>) -> Subscription<T>;
         after(offset: Offset) -> Subscription<T>;
         end() -> impl Future<Output = Result<Offset, OutboxError>>;
         unsubscribe(name: impl Into<String>) -> impl Future<Output = Result<(), OutboxError>>;

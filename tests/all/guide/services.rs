@@ -21,7 +21,7 @@ async fn topic_and_locks(nodes: [Network; 4]) -> anyhow::Result<()> {
     let orders = Topic::<String>::client(&network, "orders");
     orders.push("tea".into()).await?;
 
-    let mut billing = orders.subscribe("billing");
+    let mut billing = orders.subscribe_or_wait("billing");
     assert_eq!(billing.next().await.unwrap()?.done().await?, "tea");
 
     let upload = async |token: u64| assert!(token > 0);

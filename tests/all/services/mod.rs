@@ -9,6 +9,7 @@ mod once;
 mod outbox;
 mod readers;
 mod stored;
+mod subscribers;
 mod timers;
 mod topics;
 mod upgrades;

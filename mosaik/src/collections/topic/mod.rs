@@ -92,6 +92,11 @@ impl<T: Value, const IS_WRITER: bool> Topic<T, IS_WRITER> {
         self.outbox().subscribe(name)
     }
 
+    /// Like [`OutboxHandle::subscribe_or_wait`].
+    pub fn subscribe_or_wait(&self, name: impl Into<String>) -> Subscription<T> {
+        self.outbox().subscribe_or_wait(name)
+    }
+
     /// Like [`OutboxHandle::after`].
     pub fn after(&self, offset: Offset) -> Subscription<T> {
         self.outbox().after(offset)

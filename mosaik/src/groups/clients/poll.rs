@@ -77,9 +77,19 @@ impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
         Req: Sent,
         Res: Sent,
     {
+        let limit = poll_limit(&client.connection.core);
+        Self::remote_within(client, function, limit)
+    }
+
+    /// Like [`Self::remote`], for a function to which a member responds within `limit`.
+    pub(crate) fn remote_within(client: Arc<ClientHandle>, function: &str, limit: Duration) -> Self
+    where
+        Req: Sent,
+        Res: Sent,
+    {
         let (connection, core) = (client.connection.clone(), client.connection.core.clone());
         let caller = Arc::new(connection.caller(function));
-        let limit = poll_limit(&core);
+
         let poll = move |request: Req| {
             let (connection, caller) = (connection.clone(), caller.clone());
             async move { connection.call(&caller, &request, limit).await }.boxed()

@@ -8,9 +8,13 @@
 //! | `source.rs` | reading it on a member, for subscribers and operators |
 //! | `trimming.rs` | the leader's task that enforces `keep` |
 //! | `subscription.rs` | the handles of members and clients |
+//! | `cursor.rs` | tracks and writes the progress of a named subscription |
+//! | `lease.rs` | lets replicas of a subscriber wait for each other |
 
 pub(crate) mod command;
+mod cursor;
 mod field;
+mod lease;
 mod source;
 mod subscription;
 mod trimming;

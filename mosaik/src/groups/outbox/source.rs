@@ -8,16 +8,18 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt, future::BoxFuture};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::{
     Keep, Offset, Outbox,
     command::OutboxAddress,
+    lease::{self, LeaseRequest, LeaseTable},
     trimming::{OutboxRetention, Trimmer},
     value::ClaimStatus,
 };
 use crate::{
     groups::{
-        MemberState, StateMachineMessage,
+        MemberState, StateMachineMessage, Term,
         clients::{
             ClientAccess, RelayError, call_leader, poll_limit, wait_for_news, wait_until_current,
         },
@@ -25,6 +27,7 @@ use crate::{
         timers::run_on_leader,
     },
     schema::{self, Schema, checked_schema_of, evolution::Fidelity, sealed},
+    util::sync::Mutex,
 };
 
 /// The most items in one read.
@@ -97,6 +100,9 @@ pub(crate) trait OutboxContent: Send + Sync {
 
     fn schema(&self) -> Arc<Schema>;
 
+    /// At the leader: returns true if the sender holds the lease.
+    fn apply_lease(&self, request: LeaseRequest, term: Term) -> bool;
+
     /// Like [`OutboxSource::read`], with each item encoded.
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>>;
 }
@@ -109,6 +115,8 @@ pub(crate) struct OutboxSource<S: Clone> {
     names: Arc<[&'static str]>,
     pub(super) address: OutboxAddress,
     pub(super) current: Arc<dyn Fn() -> Outbox<S> + Send + Sync>,
+    /// Used only in the copy that the member has started.
+    leases: Arc<Mutex<LeaseTable>>,
 }
 
 pub(super) fn function_name(outbox: &str) -> String {
@@ -183,6 +191,7 @@ impl<S: OutboxItem> OutboxSource<S> {
             names: names.into(),
             address,
             current: Arc::new(current),
+            leases: Arc::new(Mutex::new(LeaseTable::new(Term::default(), Instant::now()))),
         }
     }
 
@@ -192,6 +201,10 @@ impl<S: OutboxItem> OutboxSource<S> {
         for name in &*self.names {
             let source = self.clone();
             access.serve(&function_name(name), move |request, _| source.clone().serve(request));
+            let source = self.clone();
+            access.serve(&lease::function_name(name), move |request, _| {
+                source.clone().lease(request)
+            });
             let (source, zone) = (self.clone(), core.config().zone);
             access.serve(&encoded_function_name(name), move |request, _| {
                 source
@@ -202,8 +215,35 @@ impl<S: OutboxItem> OutboxSource<S> {
         }
         core.add_outbox(Arc::new(self.clone()));
         run_on_leader(&core.clone(), "groups.outbox", move || {
+            let term = core.leader_status().borrow().term;
+            *self.leases.lock() = LeaseTable::new(term, Instant::now());
             Trimmer::new(core.clone(), self.clone(), OutboxRetention::new(&keep))
         });
+    }
+
+    /// Passes a request to the leader's table. Returns `None` while there is no leader.
+    pub(super) async fn lease(self, request: LeaseRequest) -> Option<bool> {
+        let core = self.core.upgrade()?;
+        let status = *core.leader_status().borrow();
+        if status.online && status.leader == Some(core.local()) {
+            let started = core.outboxes().into_iter().find(|it| it.name() == self.name())?;
+            return Some(started.apply_lease(request, status.term));
+        }
+        // Members admit the calls of a tailing reader only while they remember its greeting.
+        core.require_raft();
+        match Box::pin(call_leader(
+            &core,
+            &lease::function_name(self.name()),
+            request,
+            core.limit(),
+        ))
+        .await
+        {
+            Ok(is_held) => Some(is_held),
+            Err(RelayError::Unavailable) => None,
+            // The leader's program keeps no such leases.
+            Err(RelayError::Unanswerable) => Some(true),
+        }
     }
 
     async fn serve(self, request: OutboxRead) -> Option<OutboxBatch<S::Value>> {
@@ -309,6 +349,15 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
 
     fn schema(&self) -> Arc<Schema> {
         checked_schema_of::<S::Value>()
+    }
+
+    fn apply_lease(&self, request: LeaseRequest, term: Term) -> bool {
+        let has_cursor = (self.current)().cursor(&request.name).is_some();
+        let mut leases = self.leases.lock();
+        if leases.term != term {
+            *leases = LeaseTable::new(term, Instant::now());
+        }
+        leases.apply(request, has_cursor, Instant::now())
     }
 
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {

@@ -10,16 +10,18 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, StreamExt, stream, stream::BoxStream};
+use futures::{Stream, StreamExt, future::OptionFuture, stream, stream::BoxStream};
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
     Offset, OutboxField, OutboxItem, OutboxSource,
     command::{OutboxAddress, OutboxOperation, OutboxResponse},
+    cursor::{CursorTracker, CursorWriter, ItemGuard, NO_HOLDER, WRITE_INTERVAL, execute},
     field::PublishedField,
+    lease::{self, LeaseRequest, SubscriberLease},
     source::{
         DecodedItem, EncodedBatch, OutboxBatch, OutboxRead, encoded_function_name, function_name,
     },
@@ -28,24 +30,25 @@ use super::{
 use crate::{
     functions::ErrorText,
     groups::{
-        CallOutcome, MemberState, StateMachine, StateMachineMessage,
+        MemberState, StateMachine, StateMachineMessage,
         clients::{ClientHandle, Poller, ReadError},
         link::GroupRoute,
     },
+    lifecycle::WorkGuard,
     schema::sealed,
-    util::sync::Mutex,
 };
 
-/// The most items of a named subscription from the first that is not done. Beyond it, it ends.
-const MAX_PENDING: usize = 65_536;
-/// The shortest time between two writes of a cursor, and the pause before a command is repeated.
-const WRITE_INTERVAL: Duration = Duration::from_millis(50);
+/// The pause before a dropped item comes again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The shortest time between two log lines about a subscription's dropped items.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// An error of an [`OutboxHandle`] or a [`Subscription`]. All but `Trimmed` and `Undecodable` end a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OutboxError {
     /// Items were trimmed before this subscriber got them. It continues with the oldest that is kept.
+    /// The cursor of its name has moved there, so it may also end here, and start again.
     #[error(
         "{lost} items were trimmed before the subscriber got them; raise `keep`, or read sooner"
     )]
@@ -65,7 +68,7 @@ pub enum OutboxError {
         /// The part that the type lacks, or its own message.
         reason: String,
     },
-    /// A later subscription has taken the name.
+    /// A later subscription has taken the name, or an operator has moved its cursor.
     #[error("another subscription has taken this subscriber's name")]
     Displaced,
     /// The name is longer than 256 bytes, or the outbox has 1,024 others.
@@ -100,6 +103,7 @@ pub struct OutboxHandle<T> {
     reads: Arc<Poller<OutboxRead, OutboxBatch<T>>>,
     /// On a client: for the batches that it cannot decode whole.
     encoded_reads: Option<Arc<Poller<OutboxRead, EncodedBatch>>>,
+    leases: Arc<Poller<LeaseRequest, bool>>,
 }
 
 impl<T: StateMachineMessage> OutboxHandle<T> {
@@ -123,29 +127,50 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         owner: Arc<dyn Any + Send + Sync>,
     ) -> Self {
         let address = source.address.clone();
+        let leased = source.clone();
+        let lease = move |request| leased.clone().lease(request);
+        let leases = Arc::new(Poller::local(core.clone(), owner.clone(), lease));
         let read = move |request| {
             let source = source.clone();
             async move { source.read(request, usize::MAX).await }
         };
-        Self { address, reads: Arc::new(Poller::local(core, owner, read)), encoded_reads: None }
+        Self {
+            address,
+            reads: Arc::new(Poller::local(core, owner, read)),
+            encoded_reads: None,
+            leases,
+        }
     }
 
     pub(crate) fn of_client(client: Arc<ClientHandle>, name: &str, address: OutboxAddress) -> Self {
         let encoded_reads =
             Some(Arc::new(Poller::remote(client.clone(), &encoded_function_name(name))));
+        let limit = client.connection.core.limit();
+        let leases =
+            Arc::new(Poller::remote_within(client.clone(), &lease::function_name(name), limit));
         Self {
             address,
             reads: Arc::new(Poller::remote(client, &function_name(name))),
             encoded_reads,
+            leases,
         }
     }
 
     /// Subscribes under a name, whose cursor the group keeps: the items begin with the first that was
     /// not marked [done](Delivery::done). A new name begins with the oldest item.
     ///
-    /// The first poll takes the name from any other subscription.
+    /// The first poll takes the name from any other subscription, and an item that is dropped comes again
+    /// only in the next one. Most programs want [`subscribe_or_wait`](Self::subscribe_or_wait).
     pub fn subscribe(&self, name: impl Into<String>) -> Subscription<T> {
-        self.subscription(Offset::START, Some(name.into()))
+        self.subscription(Offset::START, Some(NamedSubscriber::new(self, name.into(), false)))
+    }
+
+    /// Like [`subscribe`](Self::subscribe), for replicas: it waits while another subscription of this kind
+    /// holds the name. It takes over within a second after that has ended, or 10 s after its node has crashed.
+    ///
+    /// An item that is dropped without `done` comes again after a second, before further ones.
+    pub fn subscribe_or_wait(&self, name: impl Into<String>) -> Subscription<T> {
+        self.subscription(Offset::START, Some(NamedSubscriber::new(self, name.into(), true)))
     }
 
     /// Subscribes to the items after an offset, without a name.
@@ -186,16 +211,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     }
 
     async fn execute(&self, operation: OutboxOperation) -> Result<OutboxResponse, OutboxError> {
-        let lacking = || OutboxError::Unreadable("the group's version lacks it".into());
-        match self.reads.core.execute_encoded(self.address.command(&operation)).await {
-            Some(CallOutcome::Applied { reply, .. }) => reply.decode().map_err(|_| lacking()),
-            Some(CallOutcome::Rejected { .. }) => Err(lacking()),
-            Some(CallOutcome::Outdated(why)) => Err(OutboxError::Unreadable(why.into())),
-            _ if self.reads.core.tasks().token().is_cancelled() => {
-                Err(OutboxError::GroupTerminated)
-            }
-            _ => Err(OutboxError::Offline),
-        }
+        execute(&self.reads.core, &self.address, operation).await
     }
 
     /// Repeats an operation while the group is offline, or has not switched to a format with the outbox.
@@ -211,13 +227,12 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         }
     }
 
-    fn subscription(&self, position: Offset, name: Option<String>) -> Subscription<T> {
-        let cursor = name.is_some().then(|| Arc::new(CursorTracker::default()));
+    fn subscription(&self, position: Offset, named: Option<NamedSubscriber>) -> Subscription<T> {
+        let cursor = named.as_ref().map(|it| it.cursor.clone());
         let reader = OutboxReader {
             outbox: self.clone(),
             position,
-            name: name.zip(cursor.clone()),
-            holder: None,
+            named,
             items: VecDeque::new(),
             reads_each: false,
             undecodable: None,
@@ -235,61 +250,179 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     }
 }
 
+/// The part of a subscription that only one with a name has.
+struct NamedSubscriber {
+    name: String,
+    cursor: Arc<CursorTracker>,
+    /// The parts of its task, until the first poll.
+    unstarted: Option<(CursorWriter, Option<SubscriberLease>)>,
+    /// The end of its lease, if it is of the kind that waits.
+    valid_until: Option<watch::Receiver<Instant>>,
+    /// Its number as the holder of the name; `None` before its claim.
+    holder: Option<u64>,
+    warned_at: Option<Instant>,
+}
+
+impl NamedSubscriber {
+    fn new<T>(outbox: &OutboxHandle<T>, name: String, waits: bool) -> Self {
+        let (cursor, writer) =
+            CursorTracker::new(outbox.reads.core.clone(), outbox.address.clone(), name.clone());
+        let lease = waits.then(|| SubscriberLease::new(outbox.leases.clone(), name.clone()));
+        let valid_until = lease.as_ref().map(|it| it.valid_until.subscribe());
+        Self {
+            name,
+            cursor,
+            unstarted: Some((writer, lease)),
+            valid_until,
+            holder: None,
+            warned_at: None,
+        }
+    }
+
+    /// Waits until the subscriber may begin an item: while it has its lease, and its node does not drain.
+    async fn admit(&mut self, core: &MemberState) -> Result<WorkGuard, OutboxError> {
+        if let Some(valid_until) = &mut self.valid_until
+            && valid_until.wait_for(|it| *it > Instant::now()).await.is_err()
+        {
+            self.cursor.check()?;
+            return Err(OutboxError::GroupTerminated);
+        }
+        if let Some(work) = core.shutdown().admit() {
+            return Ok(work);
+        }
+        core.tasks().token().cancelled().await;
+        Err(OutboxError::GroupTerminated)
+    }
+
+    /// Takes the name, and returns its cursor.
+    async fn claim<T: StateMachineMessage>(
+        &mut self,
+        outbox: &OutboxHandle<T>,
+    ) -> Result<Offset, OutboxError> {
+        if self.name.len() > MAX_NAME_BYTES {
+            return Err(OutboxError::NameRefused);
+        }
+        if let Some((writer, lease)) = self.unstarted.take() {
+            writer.spawn(lease, outbox.clone());
+        }
+        drop(self.admit(&outbox.reads.core).await?);
+        let claimed =
+            outbox.execute_until_applied(OutboxOperation::Claim { name: self.name.clone() });
+        let OutboxResponse::Claimed { done, holder } = claimed.await? else {
+            return Err(OutboxError::NameRefused);
+        };
+        self.cursor.begin((holder, done));
+        self.holder = Some(holder);
+        Ok(done)
+    }
+
+    /// Logs a dropped item. Returns true if it is to come again.
+    fn should_retry(&mut self, core: &MemberState) -> bool {
+        let Some(offset) = self.cursor.take_dropped() else { return false };
+        let retries = self.valid_until.is_some();
+        if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            self.warned_at = Some(Instant::now());
+            let config = core.config();
+            let effect = if retries {
+                "it comes again"
+            } else {
+                "it and all later ones come again after a restart"
+            };
+            tracing::warn!(group = %config.id.fmt_short(), subscriber = self.name, %offset, "an item of {} was dropped without `done`; {effect}", config.title.name);
+        }
+        retries
+    }
+
+    /// Writes a cursor behind trimmed items, so that a program which ends at their error can start again.
+    async fn pass_trimmed(
+        &mut self,
+        core: &MemberState,
+        until: Offset,
+        lost: u64,
+    ) -> Result<(), OutboxError> {
+        let work = self.admit(core).await?;
+        let config = core.config();
+        tracing::warn!(group = %config.id.fmt_short(), subscriber = self.name, lost, "{} has trimmed items before this subscriber got them", config.title.name);
+        self.cursor.skip_to(until, work)?;
+        // The loss matters more than a failed write, which the next poll reports.
+        let _ = self.cursor.flush(core.limit()).await;
+        Ok(())
+    }
+}
+
 /// The state of a [`Subscription`].
 struct OutboxReader<T> {
     outbox: OutboxHandle<T>,
     /// The offset of the last item that was received.
     position: Offset,
-    /// The subscriber's name and its cursor, if it has a name.
-    name: Option<(String, Arc<CursorTracker>)>,
-    /// Its number as the holder of that name; `None` before its claim.
-    holder: Option<u64>,
+    named: Option<NamedSubscriber>,
     items: VecDeque<(Offset, DecodedItem<T>)>,
     /// True once a batch has had an item that this program cannot hold.
     reads_each: bool,
     /// Such an item, if it was the last one that was reported.
-    undecodable: Option<Offset>,
+    undecodable: Option<ItemGuard>,
 }
 
 impl<T: StateMachineMessage> OutboxReader<T> {
     async fn next(&mut self) -> Result<Delivery<T>, OutboxError> {
-        let cursor = self.name.as_ref().map(|(_, cursor)| cursor.clone());
-        if self.holder.is_none() {
-            self.claim().await?;
-        }
-        if let Some((offset, cursor)) = self.undecodable.take().zip(cursor.as_ref()) {
-            cursor.finish(offset)?;
-        }
+        self.undecodable.take().map(ItemGuard::finish).transpose()?;
         loop {
-            if let Some((offset, item)) = self.items.pop_front() {
-                cursor.iter().try_for_each(|cursor| cursor.add(offset))?;
-                self.undecodable = item.is_err().then_some(offset);
-                let item = item.map_err(|reason| OutboxError::Undecodable { offset, reason })?;
-                return Ok(Delivery { offset, item, cursor });
-            }
-            let holder = self.name.as_ref().map(|(name, _)| name.clone()).zip(self.holder);
-            let request = OutboxRead { after: Some(self.position), holder };
-            let OutboxBatch { after, lost, items, claim } = self.read(request).await?;
-            match claim.zip(cursor.as_ref()) {
-                Some((ClaimStatus::Displaced, cursor)) => {
-                    cursor.written.send_modify(|written| *written = Err(OutboxError::Displaced));
-                    return Err(OutboxError::Displaced);
+            let core = &self.outbox.reads.core;
+            if let Some(named) = &mut self.named {
+                if named.holder.is_none() {
+                    self.position = named.claim(&self.outbox).await?;
                 }
-                // After a restore, the position says nothing about the items that are done.
-                Some((ClaimStatus::Unclaimed, cursor)) => {
-                    cursor.begin(NO_HOLDER);
-                    self.claim().await?;
+                if named.should_retry(core) {
+                    sleep(RETRY_PAUSE).await;
+                    self.items.clear();
+                    self.position = named.cursor.position();
+                }
+            }
+            let Some((offset, item)) = self.items.pop_front() else {
+                self.read_batch().await?;
+                continue;
+            };
+            let mut guard = None;
+            if let Some(named) = &mut self.named {
+                let work = named.admit(core).await?;
+                guard = named.cursor.add(offset, work)?;
+                if guard.is_none() {
                     continue;
                 }
-                Some((ClaimStatus::Held, _)) | None => {}
             }
-            self.position = items.last().map_or(after, |(offset, _)| *offset);
-            self.items = items.into();
-            if lost > 0 {
-                cursor.iter().try_for_each(|it| it.add(after).and_then(|()| it.finish(after)))?;
-                return Err(OutboxError::Trimmed { lost });
-            }
+            return match item {
+                Ok(item) => Ok(Delivery { offset, item, guard }),
+                Err(reason) => {
+                    self.undecodable = guard;
+                    Err(OutboxError::Undecodable { offset, reason })
+                }
+            };
         }
+    }
+
+    async fn read_batch(&mut self) -> Result<(), OutboxError> {
+        let holder = self.named.as_ref().and_then(|it| Some((it.name.clone(), it.holder?)));
+        let request = OutboxRead { after: Some(self.position), holder };
+        let OutboxBatch { after, lost, items, claim } = self.read(request).await?;
+        match (claim, &mut self.named) {
+            (Some(ClaimStatus::Displaced), Some(named)) => {
+                named.cursor.set_displaced();
+                return Err(OutboxError::Displaced);
+            }
+            // After a restore, the position says nothing about the items that are done.
+            (Some(ClaimStatus::Unclaimed), Some(named)) => {
+                named.cursor.begin(NO_HOLDER);
+                named.holder = None;
+                return Ok(());
+            }
+            (_, Some(named)) if lost > 0 => {
+                named.pass_trimmed(&self.outbox.reads.core, after, lost).await?
+            }
+            _ => {}
+        }
+        self.position = items.last().map_or(after, |(offset, _)| *offset);
+        self.items = items.into();
+        if lost > 0 { Err(OutboxError::Trimmed { lost }) } else { Ok(()) }
     }
 
     async fn read(
@@ -308,116 +441,15 @@ impl<T: StateMachineMessage> OutboxReader<T> {
             Err(error) => self.outbox.read_each(request).await.ok_or(error),
         }
     }
-
-    /// Takes the name, if there is one, and continues at its cursor.
-    async fn claim(&mut self) -> Result<(), OutboxError> {
-        let Some((name, cursor)) = &self.name else { return Ok(()) };
-        if name.len() > MAX_NAME_BYTES {
-            return Err(OutboxError::NameRefused);
-        }
-        let claimed =
-            self.outbox.execute_until_applied(OutboxOperation::Claim { name: name.clone() });
-        let OutboxResponse::Claimed { done, holder } = claimed.await? else {
-            return Err(OutboxError::NameRefused);
-        };
-        cursor.begin((holder, done));
-        self.position = done;
-        if self.holder.replace(holder).is_none() {
-            let (marked, written) = (cursor.marked.subscribe(), cursor.written.clone());
-            let writer = write_cursor(self.outbox.clone(), name.clone(), marked, written);
-            self.outbox.reads.core.tasks().spawn("groups.cursor", writer);
-        }
-        Ok(())
-    }
-}
-
-/// Writes each new mark, and the last one even after the subscription is dropped.
-async fn write_cursor<T: StateMachineMessage>(
-    outbox: OutboxHandle<T>,
-    name: String,
-    mut marked: watch::Receiver<CursorMark>,
-    written: watch::Sender<Result<CursorMark, OutboxError>>,
-) {
-    while written.borrow().is_ok() && marked.changed().await.is_ok() {
-        let mark @ (holder, offset) = *marked.borrow_and_update();
-        if mark == NO_HOLDER {
-            continue;
-        }
-        match outbox.execute(OutboxOperation::Done { name: name.clone(), holder, offset }).await {
-            // The reader claims the name again, or has done so.
-            Ok(OutboxResponse::Unclaimed) => {}
-            Ok(OutboxResponse::Refused) if marked.borrow().0 != holder => {}
-            Ok(OutboxResponse::Refused) => drop(written.send_replace(Err(OutboxError::Displaced))),
-            Ok(_) => written.send_modify(|it| *it = it.clone().map(|it| it.max(mark))),
-            Err(OutboxError::Offline) if marked.has_changed().is_ok() => marked.mark_changed(),
-            Err(error) => drop(written.send_replace(Err(error))),
-        }
-        sleep(WRITE_INTERVAL).await;
-    }
-}
-
-/// The number of a name's holder, and the offset up to which all items are done.
-type CursorMark = (u64, Offset);
-/// The mark while a claim is under way, which would refuse the marks of the earlier one.
-const NO_HOLDER: CursorMark = (0, Offset::START);
-
-/// Tracks the items of a named subscription that are done, in any order.
-#[derive(Debug)]
-struct CursorTracker {
-    /// The items from the first that is not done, each with whether it is.
-    pending: Mutex<VecDeque<(Offset, bool)>>,
-    marked: watch::Sender<CursorMark>,
-    /// The part of that which the group has, or the reason why it takes no more.
-    written: watch::Sender<Result<CursorMark, OutboxError>>,
-}
-
-impl Default for CursorTracker {
-    fn default() -> Self {
-        let written = watch::Sender::new(Ok(NO_HOLDER));
-        Self { pending: Mutex::default(), marked: watch::Sender::default(), written }
-    }
-}
-
-impl CursorTracker {
-    /// Begins at the cursor that a claim has found.
-    fn begin(&self, claimed: CursorMark) {
-        let mut pending = self.pending.lock();
-        pending.clear();
-        self.marked.send_if_modified(|mark| {
-            *mark = claimed;
-            false
-        });
-        self.written.send_modify(|written| *written = written.clone().map(|_| claimed));
-    }
-
-    fn add(&self, offset: Offset) -> Result<(), OutboxError> {
-        self.written.borrow().clone()?;
-        let mut pending = self.pending.lock();
-        if pending.len() >= MAX_PENDING {
-            return Err(OutboxError::NotDone(pending[0].0));
-        }
-        pending.push_back((offset, false));
-        Ok(())
-    }
-
-    fn finish(&self, offset: Offset) -> Result<(), OutboxError> {
-        self.written.borrow().clone()?;
-        let mut pending = self.pending.lock();
-        if let Ok(position) = pending.binary_search_by_key(&offset, |(offset, _)| *offset) {
-            pending[position].1 = true;
-        }
-        let done = pending.iter().take_while(|(_, is_done)| *is_done).count();
-        if let Some((last, _)) = pending.drain(..done).next_back() {
-            self.marked.send_modify(|(_, offset)| *offset = last);
-        }
-        Ok(())
-    }
 }
 
 /// The items of an outbox, in order and each once, also across the loss of a leader or a member.
 ///
 /// It reads only as fast as it is polled, and waits while the group is offline. It ends after any error
 /// but [`OutboxError::Trimmed`] and [`OutboxError::Undecodable`]. Polling it is cancel safe.
+///
+/// One with a name yields nothing once its node [drains](crate::Network::drain). The drain waits for its items
+/// in work, and for its cursor.
 #[derive(derive_more::Debug)]
 #[debug("Subscription {{ .. }}")]
 #[must_use = "a subscription does nothing unless it is polled"]
@@ -433,14 +465,8 @@ impl<T> Subscription<T> {
     /// # Errors
     /// [`OutboxError::Displaced`], or [`OutboxError::Offline`] after `forward_timeout`.
     pub fn flush(&self) -> impl Future<Output = Result<(), OutboxError>> + Send + 'static + use<T> {
-        let cursor = self.cursor.as_ref().map(|it| (*it.marked.borrow(), it.written.subscribe()));
-        let limit = self.limit;
-        async move {
-            let Some((marked, mut written)) = cursor else { return Ok(()) };
-            let has_ended = written.wait_for(|it| !it.as_ref().is_ok_and(|mark| *mark < marked));
-            let written = timeout(limit, has_ended).await.or(Err(OutboxError::Offline))?;
-            written.or(Err(OutboxError::GroupTerminated))?.clone().map(drop)
-        }
+        let flushed = OptionFuture::from(self.cursor.as_ref().map(|it| it.flush(self.limit)));
+        async move { flushed.await.unwrap_or(Ok(())) }
     }
 }
 
@@ -457,7 +483,7 @@ impl<T> Stream for Subscription<T> {
 pub struct Delivery<T> {
     offset: Offset,
     item: T,
-    cursor: Option<Arc<CursorTracker>>,
+    guard: Option<ItemGuard>,
 }
 
 impl<T> Delivery<T> {
@@ -472,11 +498,12 @@ impl<T> Delivery<T> {
     /// come again; [`Subscription::flush`] waits for it.
     ///
     /// # Errors
-    /// [`OutboxError::Displaced`] if the subscription knows that it has lost its name.
+    /// [`OutboxError::Displaced`] if the subscription knows that it has lost its name, and
+    /// [`OutboxError::GroupTerminated`] once its node has left.
     pub async fn done(self) -> Result<T, OutboxError> {
         // A subscriber with a backlog never waits otherwise, and its cursor would not be written.
         tokio::task::consume_budget().await;
-        self.cursor.iter().try_for_each(|cursor| cursor.finish(self.offset))?;
+        self.guard.map(ItemGuard::finish).transpose()?;
         Ok(self.item)
     }
 }

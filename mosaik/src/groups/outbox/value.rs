@@ -218,6 +218,11 @@ impl<T: Clone> Outbox<T> {
         count.checked_sub(1).map_or(self.trimmed, |last| self.offset_at(last))
     }
 
+    /// Returns the offset up to which a named subscriber is done.
+    pub(super) fn cursor(&self, name: &str) -> Option<Offset> {
+        self.subscribers.get(name).map(|cursor| cursor.done)
+    }
+
     pub(super) fn claim_status(&self, name: &str, holder: u64) -> ClaimStatus {
         match self.subscribers.get(name).map(|cursor| cursor.holder.cmp(&holder)) {
             Some(Ordering::Equal) => ClaimStatus::Held,

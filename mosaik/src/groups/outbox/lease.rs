@@ -1,0 +1,132 @@
+//! The leases by which replicas of a subscriber wait for each other.
+//!
+//! Only the leader keeps them, in memory. They decide who claims a name; the claim in the log still decides
+//! who may move its cursor. A new leader gives each holder a lease's time to renew.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+use super::value::{MAX_NAME_BYTES, MAX_SUBSCRIBERS};
+use crate::groups::{Term, clients::Poller};
+
+const LEASE: Duration = Duration::from_secs(10);
+/// The part of a lease in which its holder yields items. The rest is for the item in work.
+const VALID_FOR: Duration = Duration::from_secs(8);
+/// The time between two requests, of a holder and of a waiter.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) fn function_name(outbox: &str) -> String {
+    format!("subscriber lease {outbox}")
+}
+
+/// The response is true if the sender holds the lease. It evolves as the request of any function does.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LeaseRequest {
+    pub(super) name: String,
+    /// A random number of the subscription.
+    id: u64,
+    action: LeaseAction,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum LeaseAction {
+    Acquire,
+    Renew,
+    Release,
+}
+
+/// The leases of one outbox in one term.
+#[derive(Debug)]
+pub(super) struct LeaseTable {
+    pub(super) term: Term,
+    /// The end of the leases that earlier leaders may have granted.
+    earlier_end: Instant,
+    /// The holder of each name, and the end of its lease.
+    leases: BTreeMap<String, (u64, Instant)>,
+}
+
+impl LeaseTable {
+    pub(super) fn new(term: Term, now: Instant) -> Self {
+        Self { term, earlier_end: now + LEASE, leases: BTreeMap::new() }
+    }
+
+    /// `has_cursor` is false for a name that nobody has claimed.
+    pub(super) fn apply(
+        &mut self,
+        LeaseRequest { name, id, action }: LeaseRequest,
+        has_cursor: bool,
+        now: Instant,
+    ) -> bool {
+        let is_granted = match (self.leases.get(&name), action) {
+            (Some((holder, _)), _) if *holder == id => true,
+            (Some((_, end)), LeaseAction::Acquire) => *end <= now,
+            (None, LeaseAction::Acquire) => !has_cursor || self.earlier_end <= now,
+            (None, LeaseAction::Renew) => true,
+            _ => false,
+        };
+        if self.leases.len() > MAX_SUBSCRIBERS {
+            self.leases.retain(|_, (_, end)| *end > now);
+        }
+        // The claim of a name beyond the limits is refused anyway.
+        let fits = name.len() <= MAX_NAME_BYTES && self.leases.len() <= MAX_SUBSCRIBERS;
+        if is_granted && (fits || has_cursor) {
+            self.leases
+                .insert(name, (id, if action == LeaseAction::Release { now } else { now + LEASE }));
+        }
+        is_granted
+    }
+}
+
+/// A subscription's side of its lease.
+pub(super) struct SubscriberLease {
+    requests: Arc<Poller<LeaseRequest, bool>>,
+    request: LeaseRequest,
+    pub(super) valid_until: watch::Sender<Instant>,
+}
+
+impl SubscriberLease {
+    pub(super) fn new(requests: Arc<Poller<LeaseRequest, bool>>, name: String) -> Self {
+        let id = u64::from_le_bytes(requests.core.random().bytes());
+        let request = LeaseRequest { name, id, action: LeaseAction::Acquire };
+        Self { requests, request, valid_until: watch::Sender::new(Instant::now()) }
+    }
+
+    /// Waits for the lease, and renews it until another subscription has it.
+    pub(super) async fn hold(&self) {
+        if !self.send(LeaseAction::Acquire).await {
+            let config = self.requests.core.config();
+            tracing::info!(group = %config.id.fmt_short(), subscriber = self.request.name, "this subscriber of {} waits until its name is free", config.title.name);
+            while !self.send_later(LeaseAction::Acquire).await {}
+        }
+        while self.send_later(LeaseAction::Renew).await {}
+    }
+
+    pub(super) async fn release(self) {
+        let Self { requests, request, valid_until } = self;
+        drop(valid_until);
+        let released = requests.poll(LeaseRequest { action: LeaseAction::Release, ..request });
+        // Otherwise it ends by itself.
+        let _ = timeout(requests.core.limit(), released).await;
+    }
+
+    async fn send_later(&self, action: LeaseAction) -> bool {
+        sleep(INTERVAL).await;
+        self.send(action).await
+    }
+
+    /// Members of an earlier release keep no leases, and so refuse none.
+    async fn send(&self, action: LeaseAction) -> bool {
+        let sent_at = Instant::now();
+        let response = self.requests.poll(LeaseRequest { action, ..self.request.clone() }).await;
+        let is_held = !matches!(response, Some(Ok(false)));
+        if is_held {
+            self.valid_until.send_replace(sent_at + VALID_FOR);
+        }
+        is_held
+    }
+}

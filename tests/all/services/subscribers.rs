@@ -1,0 +1,124 @@
+//! Named subscribers that stop, start again, and run as replicas.
+
+use std::{cell::RefCell, time::Duration};
+
+use futures::StreamExt;
+use mosaik::{
+    Network,
+    collections::{CollectionConfig, Topic},
+    groups::{Connect, Keep, OutboxError, Subscription},
+};
+use mosaik_tests::{node_log::NodeLog, secs};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Journal, journals, key, open, pass, position, run_and_stop, within};
+
+async fn sales(nodes: &[Network], count: u64) -> Vec<Topic<u64>> {
+    let config = CollectionConfig::default().keep(Keep::Items(1000));
+    let topics =
+        open(nodes, |node| Topic::new_with_config(node, "sales", config.clone()), Topic::when)
+            .await;
+    topics[0].extend(0..count).await.unwrap();
+    topics
+}
+
+fn replica(node: &Network) -> Subscription<u64> {
+    Topic::client(node, "sales").subscribe_or_wait("mailer")
+}
+
+/// The guide's loop. An item counts from the start of its work.
+async fn mail(mut sales: Subscription<u64>, mailed: &RefCell<Vec<u64>>) -> Result<(), OutboxError> {
+    while let Some(sale) = sales.next().await {
+        let sale = sale?;
+        mailed.borrow_mut().push(*sale);
+        sleep(Duration::from_millis(30)).await;
+        sale.done().await?;
+    }
+    Ok(())
+}
+
+fn assert_each_once(mailed: RefCell<Vec<u64>>, at_least: usize) {
+    let mailed = mailed.into_inner();
+    assert_eq!(mailed, Vec::from_iter(0..mailed.len().max(at_least) as u64));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn subscriber_that_ends_at_trimmed_items_starts_again_behind_them(nodes: [Network; 4]) {
+    let topics = sales(&nodes, 1).await;
+    drop(within(topics[0].subscribe("mailer").next()).await);
+    topics[0].extend(1..1500).await.unwrap();
+    pass(1).await;
+    let ended = within(mail(replica(&nodes[3]), &RefCell::default())).await;
+    nodes.crash(3);
+    assert_eq!(ended, Err(OutboxError::Trimmed { lost: 500 }));
+    assert_eq!(*within(topics[0].subscribe("mailer").next()).await.unwrap().unwrap(), 500);
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn orderly_stops_repeat_no_item(nodes: [Network; 6]) {
+    let topics = sales(&nodes, 1000).await;
+    let mailed = RefCell::default();
+    let [member, _, _, clients @ ..] = nodes;
+    for node in clients {
+        run_and_stop(node, async |node| {
+            mail(Topic::client(node, "sales").subscribe("mailer"), &mailed).await
+        })
+        .await;
+    }
+    run_and_stop(member, async |_| mail(topics[0].subscribe("mailer"), &mailed).await).await;
+    assert!(timeout(secs(3), mail(topics[1].subscribe("mailer"), &mailed)).await.is_err());
+    assert_each_once(mailed, 150);
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn waiting_replica_takes_over_at_a_stop_without_a_repeat(nodes: [Network; 5]) {
+    let _topics = sales(&nodes, 1000).await;
+    let mailed = RefCell::default();
+    let [_, _, _, first, second] = nodes;
+    let standby = async {
+        sleep(secs(1) / 2).await;
+        assert!(timeout(secs(4), mail(replica(&second), &mailed)).await.is_err());
+    };
+    tokio::join!(run_and_stop(first, async |node| mail(replica(node), &mailed).await), standby);
+    assert_each_once(mailed, 100);
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn holder_keeps_its_name_across_a_failover_and_loses_it_when_cut_off(nodes: [Network; 4]) {
+    let members = journals(&nodes).await;
+    for line in 0..3 {
+        members[0].write(line).await.unwrap();
+    }
+    let mut holder = Journal::client(&nodes[3], key()).written().subscribe_or_wait("mailer");
+    assert_eq!(within(holder.next()).await.unwrap().unwrap().done().await, Ok(0));
+    let leader = position(&nodes, members[0].leader());
+    let mut standby = members[(leader + 1) % 3].written().subscribe_or_wait("mailer");
+    assert!(timeout(secs(15), standby.next()).await.is_err());
+    nodes.crash(leader);
+    assert!(timeout(secs(30), standby.next()).await.is_err());
+
+    nodes.partition(&[&[0, 1, 2], &[3]]);
+    assert_eq!(*timeout(secs(12), standby.next()).await.unwrap().unwrap().unwrap(), 1);
+    assert!(
+        timeout(secs(1), holder.next()).await.is_err(),
+        "it has the item, and must not yield it"
+    );
+    nodes.heal();
+    assert_eq!(within(holder.next()).await.unwrap().unwrap_err(), OutboxError::Displaced);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn dropped_item_is_logged_and_alone_comes_again(nodes: [Network; 4]) {
+    let log = NodeLog::listen();
+    let _topics = sales(&nodes, 4).await;
+    let mut sales = Topic::<u64>::reader(&nodes[3], "sales").subscribe_or_wait("mailer");
+    let mut next = async || within(sales.next()).await.unwrap().unwrap();
+    let [_in_work, dropped, done] = [next().await, next().await, next().await];
+    done.done().await.unwrap();
+    drop(dropped);
+    let dropped_at = Instant::now();
+    assert_eq!(*next().await, 1);
+    assert_eq!(next().await.done().await, Ok(1));
+    assert_eq!((*next().await, dropped_at.elapsed().as_secs()), (3, 2));
+    assert_eq!(log.count("was dropped without `done`"), 1);
+}
