@@ -6,7 +6,8 @@ use bytes::Bytes;
 use iroh::SecretKey;
 
 use super::{
-    CallerReport, DeclaredTypes, InspectRefusal, NodeHealthReport, NodeReport, Schema,
+    CallerReport, CursorChange, CursorReport, DeclaredTypes, InspectRefusal, NodeHealthReport,
+    NodeReport, Schema,
     protocol::{GroupOperation, InspectRequest, InspectResponse, operator_proof},
     report::ReportExtension,
 };
@@ -36,6 +37,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectRequest::Download(Duration::MAX),
         InspectRequest::DescribeExtended(SchemaChoice::None),
         InspectRequest::Types(id),
+        InspectRequest::Cursors {
+            group: id,
+            proof,
+            outbox: "sold".into(),
+            change: Some(("mailer".into(), CursorChange::MoveTo(Default::default()))),
+        },
         InspectRequest::TapOutbox {
             group: id,
             proof,
@@ -72,6 +79,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectResponse::Types(DeclaredTypes::of(&report, id)),
         InspectResponse::ExtendedReport(report.into(), extension.into()),
         InspectResponse::Working(Some((1, 2))),
+        InspectResponse::Cursors(vec![CursorReport {
+            name: "mailer".into(),
+            done: Default::default(),
+            lag: 7,
+        }]),
         InspectResponse::Backup { index: 7, bytes: 4 },
         InspectResponse::Chunk(cell.clone()),
         InspectResponse::Datums { datums: vec![cell.clone()], missed: 3 },

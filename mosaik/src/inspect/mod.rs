@@ -52,7 +52,7 @@ pub use crate::{
     functions::report::{CallerReport, HandlerReport},
     groups::{
         content::FieldReport,
-        outbox::OutboxReport,
+        outbox::{CursorChange, CursorReport, OutboxReport},
         report::{MemberHealthReport, MemberReport, ServicesReport},
     },
     schema::{

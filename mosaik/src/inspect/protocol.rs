@@ -12,7 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{DeclaredTypes, InspectRefusal, NodeReport, report::ReportExtension};
+use super::{
+    CursorChange, CursorReport, DeclaredTypes, InspectRefusal, NodeReport, report::ReportExtension,
+};
 use crate::{
     groups::{
         EncodedChange, EncodedField, GroupChange, GroupKey, KeyProof, Offset, RowFilter,
@@ -96,6 +98,13 @@ pub(super) enum InspectRequest {
         outbox: String,
         after: Option<Offset>,
     },
+    /// Lists the cursors of an outbox, after a change to that of one name.
+    Cursors {
+        group: GroupId,
+        proof: KeyProof,
+        outbox: String,
+        change: Option<(String, CursorChange)>,
+    },
 }
 
 /// A request that may take long. Its first response confirms only that it is admitted.
@@ -153,6 +162,7 @@ pub(super) enum InspectResponse {
     CallTypes(Box<CallTypes>),
     /// It comes every few seconds, also without items.
     OutboxItems(OutboxBatch<Bytes>),
+    Cursors(Vec<CursorReport>),
 }
 
 impl InspectRequest {
@@ -168,6 +178,7 @@ impl InspectRequest {
             | Self::CallTypes { .. }
             | Self::Tap { .. }
             | Self::TapOutbox { .. }
+            | Self::Cursors { .. }
             | Self::Read { .. } => RESPONSE_BYTES,
             Self::Operate { .. } => 2 * CHUNK_BYTES,
             Self::Ping | Self::Change { .. } | Self::Download(_) | Self::Upload => 2 * FILLER.len(),

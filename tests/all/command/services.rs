@@ -162,3 +162,27 @@ async fn size_is_listed_and_a_right_time_is_not_reset() {
     fails(run("put notes").arg("a".repeat(300)), "has reached its `state_limit`").await;
     fails(&mut run("groups reset-time notes --yes"), "is not ahead").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cursors_are_listed_moved_and_removed() {
+    let name = unique_name();
+    let node = lone(&name).build().await.unwrap();
+    let run = |words: &str| observing(&name, &node, &format!("cursors sales{words}"));
+    let config = CollectionConfig::default().with_quorum(Quorum::Strict(1));
+    let topic = Topic::<u8>::new_with_config(&node, "sales", config);
+    within(secs(30), "the topic", topic.when().online()).await;
+    topic.extend([1, 2, 3]).await.unwrap();
+    let next = async || {
+        within(secs(30), "an item", topic.subscribe("mailer").next()).await.unwrap().unwrap()
+    };
+    let first = next().await.offset();
+
+    assert_eq!(as_json(&mut run("")).await, json!([{ "name": "mailer", "done": "0-0", "lag": 3 }]));
+    fails(&mut run(" mailer --move-to end"), "items are skipped").await;
+    fails(&mut run(" mail --remove --yes"), "there is no subscriber `mail`").await;
+    fails(&mut run(&format!(" mailer --move-to {first}0 --yes")), "beyond the last item").await;
+    assert_eq!(as_json(&mut run(" mailer --move-to end --yes")).await[0]["lag"], 0);
+    succeeds(&mut run(&format!(" mailer --move-to {first} --yes"))).await;
+    assert_eq!(*next().await, 2);
+    assert_eq!(as_json(&mut run(" mailer --remove --yes")).await, json!([]));
+}

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use mosaik::private::command::span;
+use mosaik::{groups::ParseOffsetError, inspect::CursorChange, private::command::span};
 
 use crate::{
     files,
@@ -103,6 +103,8 @@ pub enum Subcommand {
         #[command(flatten)]
         outbox: OutboxArgs,
     },
+    /// List the named subscribers of a topic or an outbox; or move or remove a cursor, which asks first
+    Cursors(CursorArgs),
     /// List groups and collections with version, leader, members and lag; or change one
     Groups {
         #[command(subcommand)]
@@ -245,6 +247,31 @@ pub struct OutboxArgs {
     pub after: Option<mosaik::groups::Offset>,
     #[command(flatten)]
     pub keys: KeyArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct CursorArgs {
+    #[command(flatten)]
+    pub group: GroupArgs,
+    /// One subscriber's name
+    pub subscriber: Option<String>,
+    /// One of a group's outboxes or topics
+    #[arg(long, value_parser = files::name)]
+    pub field: Option<String>,
+    /// Let it continue after this offset; 0-0 is before the first item, and `end` is the last
+    #[arg(long, value_name = "OFFSET", value_parser = destination, requires = "subscriber")]
+    pub move_to: Option<CursorChange>,
+    /// Remove its name and its cursor
+    #[arg(long, requires = "subscriber", conflicts_with = "move_to")]
+    pub remove: bool,
+}
+
+fn destination(text: &str) -> Result<CursorChange, ParseOffsetError> {
+    if text.trim() == "end" {
+        Ok(CursorChange::MoveToEnd)
+    } else {
+        text.parse().map(CursorChange::MoveTo)
+    }
 }
 
 #[derive(Debug, clap::Args)]

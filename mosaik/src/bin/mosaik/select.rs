@@ -83,6 +83,20 @@ pub fn group<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a Gro
     one("group", wanted, &overview.groups, |it| (it.id.to_string(), it.name.clone()))
 }
 
+/// Returns the name of a group's outbox or topic. `field` may be missing if it has only one.
+pub fn outbox<'a>(group: &'a GroupOverview, field: Option<&'a str>) -> anyhow::Result<&'a str> {
+    let name = name(&group.id, &group.name);
+    let outboxes = group.services.iter().flat_map(|it| &it.outboxes);
+    let outboxes = Vec::from_iter(outboxes.map(|it| it.name.as_str()));
+    match (field, &outboxes[..]) {
+        (_, []) => bail!("{name} has no outbox and no topic"),
+        (None, [only]) => Ok(only),
+        (Some(_), [""]) => bail!("{name} has no fields; leave --field out"),
+        (Some(field), _) if outboxes.contains(&field) => Ok(field),
+        _ => bail!("name one of the fields {} with --field", list(&outboxes)),
+    }
+}
+
 /// Finds a peer in the catalog, or one that only groups still count as a member.
 pub fn peer_or_member(
     observer: &Observer,

@@ -10,11 +10,13 @@
 //! | `subscription.rs` | the handles of members and clients |
 //! | `cursor.rs` | tracks and writes the progress of a named subscription |
 //! | `lease.rs` | lets replicas of a subscriber wait for each other |
+//! | `operate.rs` | an operator's changes to cursors |
 
 pub(crate) mod command;
 mod cursor;
 mod field;
 mod lease;
+mod operate;
 mod source;
 mod subscription;
 mod trimming;
@@ -24,6 +26,7 @@ pub(super) use self::field::{apply, clear, start, with_time};
 pub(crate) use self::source::{OutboxBatch, OutboxContent, OutboxItem, OutboxSource};
 pub use self::{
     field::{OutboxField, OutboxType},
+    operate::{CursorChange, CursorReport},
     source::OutboxReport,
     subscription::{Delivery, OutboxError, OutboxHandle, Subscription},
     trimming::Keep,

@@ -14,6 +14,7 @@ use super::{
     Keep, Offset, Outbox,
     command::OutboxAddress,
     lease::{self, LeaseRequest, LeaseTable},
+    operate::{CursorChange, CursorError, CursorReport, cursors},
     trimming::{OutboxRetention, Trimmer},
     value::ClaimStatus,
 };
@@ -97,6 +98,13 @@ pub(crate) trait OutboxContent: Send + Sync {
     fn name(&self) -> &'static str;
 
     fn report(&self) -> OutboxReport;
+
+    /// Returns all cursors, after the change if there is one.
+    fn cursors(
+        &self,
+        core: Arc<MemberState>,
+        change: Option<(String, CursorChange)>,
+    ) -> BoxFuture<'_, Result<Vec<CursorReport>, CursorError>>;
 
     fn schema(&self) -> Arc<Schema>;
 
@@ -345,6 +353,14 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
                 .map(|(name, lag)| ((*name).into(), *lag))
                 .collect(),
         }
+    }
+
+    fn cursors(
+        &self,
+        core: Arc<MemberState>,
+        change: Option<(String, CursorChange)>,
+    ) -> BoxFuture<'_, Result<Vec<CursorReport>, CursorError>> {
+        cursors(core, self, change).boxed()
     }
 
     fn schema(&self) -> Arc<Schema> {

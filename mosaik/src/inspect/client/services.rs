@@ -12,7 +12,7 @@ use crate::{
     },
     id::{GroupId, PeerId},
     inspect::{
-        InspectError, Inspector,
+        CursorChange, CursorReport, InspectError, Inspector,
         protocol::{InspectRequest, InspectResponse, MAX_TAP_ITEMS, operator_proof},
     },
     schema::{DynamicValue, ValueBudget},
@@ -136,6 +136,28 @@ impl Inspector {
             }
             response => response,
         })
+    }
+
+    /// Returns the cursors of the named subscribers, after a change to that of one name if it is given.
+    /// `outbox` is as for [`Inspector::tap_outbox`].
+    ///
+    /// # Errors
+    /// Those of [`Inspector::recover`].
+    pub async fn cursors(
+        &self,
+        member: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+        outbox: &str,
+        change: Option<(&str, CursorChange)>,
+    ) -> Result<Vec<CursorReport>> {
+        let proof = operator_proof(key, &self.0.local(), &member);
+        let change = change.map(|(name, change)| (name.into(), change));
+        let request = InspectRequest::Cursors { group, proof, outbox: outbox.into(), change };
+        match self.request(member.into(), request).await? {
+            (InspectResponse::Cursors(cursors), _) => Ok(cursors),
+            _ => Err(InspectError::malformed()),
+        }
     }
 
     /// Reads the items of a member's outbox or topic after an offset, or else from now. `outbox` is the

@@ -196,6 +196,10 @@ impl InspectServer {
                 let (first, feed) = feeds::tap_outbox(&member, &outbox, after)?;
                 return Ok((first, Some(access.guard(feed))));
             }
+            InspectRequest::Cursors { group, proof, outbox, change } => {
+                let (member, _) = self.open_member(operator, &group, &proof)?;
+                operations::cursors(member, operator, &outbox, change).await?
+            }
             InspectRequest::Read { group, proof, filter, follows } => {
                 let (member, access) = self.open_member(operator, &group, &proof)?;
                 return self.read(member, access, filter, follows).await;

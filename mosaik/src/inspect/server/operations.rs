@@ -18,9 +18,10 @@ use crate::{
     },
     id::PeerId,
     inspect::{
-        InspectRefusal,
+        CursorChange, InspectRefusal,
         protocol::{CHUNK_BYTES, GroupOperation, InspectResponse, WORKING_PAUSE},
     },
+    util::fmt::shown,
 };
 
 /// The time for which a write that was sent is awaited.
@@ -100,6 +101,32 @@ fn failed(error: impl Display) -> InspectRefusal {
 async fn operate(member: Arc<MemberState>, operation: Operation) -> Result<Feed, InspectRefusal> {
     member.operate(operation).await.map_err(failed)?;
     Ok(once(InspectResponse::Done))
+}
+
+pub(super) async fn cursors(
+    member: Arc<MemberState>,
+    operator: PeerId,
+    outbox: &str,
+    change: Option<(String, CursorChange)>,
+) -> Result<InspectResponse, InspectRefusal> {
+    if let Some((subscriber, change)) = &change {
+        if member.config().zone.is_some() {
+            return Err(InspectRefusal::InTrustZone);
+        }
+        tracing::info!(
+            subscriber = shown(subscriber.clone()),
+            ?change,
+            "{}: the operator {} requests a change of a cursor",
+            member.config().title.name,
+            operator.fmt_short()
+        );
+    }
+    let outbox = member
+        .outboxes()
+        .into_iter()
+        .find(|it| it.name() == outbox)
+        .ok_or(InspectRefusal::NotFound)?;
+    outbox.cursors(member, change).await.map(InspectResponse::Cursors).map_err(failed)
 }
 
 async fn reset_time(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {

@@ -4,6 +4,7 @@ pub mod backup;
 pub mod bench;
 pub mod bootstrap;
 mod call;
+mod cursors;
 mod describe;
 mod entries;
 mod groups;
@@ -54,6 +55,7 @@ pub async fn run(
         }
         Subcommand::Groups { change: None } => groups::list_all(observer, out).await,
         Subcommand::Groups { change: Some(change) } => groups::change(observer, change, out).await,
+        Subcommand::Cursors(args) => cursors::run(observer, &args, out).await,
         Subcommand::Get(args) => entries::get(observer, &args, out).await,
         Subcommand::Watch(args) => entries::watch(observer, &args, out).await,
         Subcommand::Put { collection, entry } => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use mosaik::{
     futures::StreamExt,
     groups::{GroupKey, Offset},
@@ -15,7 +15,7 @@ use crate::{
     args::OutboxArgs,
     keys::GroupKeys,
     observer::Observer,
-    output::{Output, Tone, list},
+    output::{Output, Tone},
     select,
 };
 
@@ -48,16 +48,7 @@ pub async fn tap(
     count: u64,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let name = select::name(&group.id, &group.name);
-    let outboxes = group.services.iter().flat_map(|it| &it.outboxes);
-    let outboxes = Vec::from_iter(outboxes.map(|it| it.name.as_str()));
-    let outbox = match (args.field.as_deref(), &outboxes[..]) {
-        (_, []) => bail!("{name} has no outbox and no topic"),
-        (None, [only]) => *only,
-        (Some(_), [""]) => bail!("{name} has no fields; leave --field out"),
-        (Some(field), _) if outboxes.contains(&field) => field,
-        _ => bail!("name one of the fields {} with --field", list(&outboxes)),
-    };
+    let outbox = select::outbox(group, args.field.as_deref())?;
     let keys = GroupKeys::read(&args.keys, out)?;
     let mut tap = OutboxTap { observer, out, keys, outbox, position: args.after, left: count };
     let mut noted = None;

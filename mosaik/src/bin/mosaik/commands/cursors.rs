@@ -1,0 +1,65 @@
+//! `cursors`.
+
+use anyhow::Context;
+use mosaik::{GroupKey, inspect::CursorChange};
+use serde_json::json;
+
+use crate::{
+    args::CursorArgs,
+    keys::GroupKeys,
+    observer::Observer,
+    output::{Output, Tone},
+    select,
+};
+
+pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow::Result<()> {
+    let keys = GroupKeys::read(&args.group.keys, out)?;
+    let survey = observer.survey().await;
+    let overview = observer.overview_with_notes(&survey, out);
+    let group = select::group(&overview, &args.group.group)?;
+    let member = select::operated_member(observer, &survey, group, None)?;
+    let outbox = select::outbox(group, args.field.as_deref())?;
+    let request = async |change| {
+        let with_key = async |key| {
+            observer
+                .inspector()
+                .cursors(member, group.id, &GroupKey::new(key), outbox, change)
+                .await
+        };
+        keys.try_each(group, with_key).await
+    };
+    let mut cursors = request(None).await?;
+    if let Some(name) = args.subscriber.as_deref() {
+        let cursor = cursors.iter().find(|it| it.name == name);
+        let cursor = cursor.with_context(|| {
+            format!("there is no subscriber `{name}`; leave the name out to list them")
+        })?;
+        if let Some(change) = args.move_to.or(args.remove.then_some(CursorChange::Remove)) {
+            let effect = match change {
+                CursorChange::Remove => {
+                    "removes it; if the subscriber runs, it gets all items again"
+                }
+                CursorChange::MoveTo(to) if to < cursor.done => {
+                    "moves it back, and items come again"
+                }
+                _ => "moves it forward, and items are skipped",
+            };
+            out.confirm(format_args!(
+                "the cursor of `{name}` is at {}; this {effect}",
+                cursor.done
+            ))
+            .await?;
+            cursors = request(Some((name, change))).await?;
+        }
+        cursors.retain(|it| args.remove || it.name == name);
+    }
+    let values = cursors
+        .iter()
+        .map(|it| json!({ "name": it.name, "done": it.done.to_string(), "lag": it.lag }));
+    let rows = cursors.iter().map(|it| {
+        vec![Tone::Bold.of(&it.name), it.done.to_string().into(), it.lag.to_string().into()]
+    });
+    Ok(out.either(&Vec::from_iter(values), || {
+        out.table(&["subscriber", "done up to", "behind"], rows.collect())
+    })?)
+}
