@@ -1,6 +1,6 @@
 //! The builder that configures and joins a group.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{any::TypeId, borrow::Cow, sync::Arc};
 
 use super::{
     Client, Groups,
@@ -32,15 +32,16 @@ const MOST_VOTERS: usize = 31;
 ///
 /// ```
 /// # async fn example(network: mosaik::Network) {
-/// use mosaik::groups::GroupKey;
+/// use mosaik::groups::{GroupKey, Quorum};
 ///
 /// // Nothing but a leader: no state, no commands.
-/// let group = network.groups().with_key(GroupKey::from_secret("who leads")).join();
+/// let group = network.groups().with_key(GroupKey::from_secret("who leads"));
+/// let group = group.with_quorum(Quorum::Strict(3)).join();
 /// let leader = group.when().leader_elected().await;
 /// # }
 /// ```
 #[derive(derive_more::Debug)]
-#[debug("GroupBuilder {{ key: {key:?}, quorum: {:?}, .. }}", options.quorum)]
+#[debug("GroupBuilder {{ key: {key:?}, quorum: {:?}, .. }}", options.quorum.unwrap_or_default())]
 #[must_use = "a builder does nothing until `join` is called"]
 pub struct GroupBuilder<'g, M = ()> {
     groups: &'g Groups,
@@ -52,7 +53,7 @@ pub struct GroupBuilder<'g, M = ()> {
 #[derive(Clone)]
 struct GroupOptions {
     consensus: ConsensusConfig,
-    quorum: Quorum,
+    quorum: Option<Quorum>,
     on_rivals: OnRivals,
     storage: Option<Storage>,
     max_voters: usize,
@@ -143,7 +144,7 @@ impl<'g> GroupBuilder<'g> {
     pub(super) fn new(groups: &'g Groups, key: GroupKey) -> Self {
         let options = GroupOptions {
             consensus: ConsensusConfig::default(),
-            quorum: Quorum::default(),
+            quorum: None,
             on_rivals: OnRivals::default(),
             storage: None,
             max_voters: DEFAULT_MAX_VOTERS,
@@ -234,7 +235,7 @@ impl<'g> GroupBuilder<'g> {
             id,
             key,
             consensus: options.consensus,
-            quorum: options.quorum,
+            quorum: options.quorum.unwrap_or_default(),
             on_rivals: options.on_rivals,
             storage: groups.storage_of(options.storage, zone.is_some()),
             max_voters: options.max_voters,
@@ -276,9 +277,10 @@ impl<M> GroupBuilder<'_, M> {
         self
     }
 
-    /// Sets the quorum mode, which must be the same on all members. Default: [`Quorum::Elastic`].
+    /// Sets the quorum mode, which must be the same on all members. Default: [`Quorum::Elastic`], which
+    /// can discard acknowledged commands. A state machine that relies on the default gets a warning.
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
-        self.options.quorum = quorum;
+        self.options.quorum = Some(quorum);
         self
     }
 
@@ -427,9 +429,15 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     {
         let Self { groups, key, options, machine } = self;
         let (signature, preference) = (machine.signature(), machine.leadership_preference());
+        let lacks_quorum = options.quorum.is_none()
+            && options.on_rivals == OnRivals::default()
+            && TypeId::of::<M>() != TypeId::of::<NoOp>();
         let builder = GroupBuilder { groups, key, options, machine: () };
         let config =
             builder.into_config::<M>(signature, machine.version(), machine.schema(), preference);
+        if lacks_quorum && groups.0.default_quorums.lock().insert(TypeId::of::<M>()) {
+            tracing::warn!(group = %config.id.fmt_short(), "{} names no quorum, so it is elastic, and discards one side's acknowledged commands after a split; choose one with `with_quorum`", config.title.name);
+        }
         (groups, config, machine)
     }
 }

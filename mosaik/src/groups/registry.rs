@@ -1,7 +1,7 @@
 //! The groups that this node has joined. All handles to a group share one member.
 
 use std::{
-    any::Any,
+    any::{Any, TypeId},
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, OnceLock, Weak},
 };
@@ -94,6 +94,8 @@ pub(super) struct Registry {
     build: Arc<str>,
     /// Set if a test compares each command.
     pub(super) recorder: OnceLock<CallRecorder>,
+    /// The state machines that have been warned of the default quorum.
+    pub(super) default_quorums: Mutex<BTreeSet<TypeId>>,
     pub(super) storage: Storage,
     store: Option<DiskStore>,
     local: PeerId,
@@ -133,6 +135,7 @@ impl Registry {
             config,
             build: parts.build,
             recorder: OnceLock::new(),
+            default_quorums: Mutex::default(),
             storage: parts.storage,
             store: parts.store,
             local,

@@ -61,13 +61,20 @@ mod ledger {
 }
 
 mod leader {
-    use mosaik::{Network, groups::GroupKey};
-    #[tokio::test]
-    async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-leader").offline().build().await?;
-        let group = network.groups().with_key(GroupKey::from_secret("who leads")).join();
-        assert_eq!(group.when().leader_elected().await, network.local().id());
-        Ok(())
+    use mosaik::{
+        Network,
+        groups::{GroupKey, Quorum},
+    };
+    #[mosaik::network_test(sim, seed = 1)]
+    async fn runs(nodes: [Network; 3]) {
+        let elections = nodes.iter().map(async |network| {
+            let group = network.groups().with_key(GroupKey::from_secret("who leads"));
+            let group = group.with_quorum(Quorum::Strict(3)).join();
+            let leader = group.when().leader_elected().await;
+            (group, leader)
+        });
+        let members = futures::future::join_all(elections).await;
+        assert!(members.iter().all(|(_, leader)| *leader == members[0].1));
     }
 }
 
