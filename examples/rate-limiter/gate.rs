@@ -115,7 +115,7 @@ impl Gate {
             }
             match self.take(&wanted).await {
                 Ok(taken) => self.distribute(taken),
-                Err(TxError::NetworkDown) => return Err(TxError::NetworkDown),
+                Err(ended @ (TxError::NetworkDown | TxError::Failed(_))) => return Err(ended),
                 // The outcome is unknown, so assume no tokens. Refusing the waiting requests never
                 // exceeds the limit.
                 Err(_) => self.distribute(wanted.into_keys().map(|client| (client, 0)).collect()),

@@ -23,7 +23,7 @@ const MEMBER_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(2)..=Durati
 /// that differ refuse each other and report the mismatch.
 ///
 /// An invalid option, such as an even quorum, is logged as an error when the collection is opened.
-/// Every write then fails with [`Error::NetworkDown`](super::Error::NetworkDown).
+/// Every write then fails with [`Error::Failed`](super::Error::Failed).
 ///
 /// ```
 /// use mosaik::{collections::CollectionConfig, groups::Quorum};

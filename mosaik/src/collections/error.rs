@@ -7,7 +7,7 @@ use thiserror::Error;
 use super::{store::TxError, version::Version};
 use crate::{
     functions::ErrorText,
-    groups::{NotYet, OnceError},
+    groups::{GroupFailure, MemberState, NotYet, OnceError},
     schema::EncodeError,
 };
 
@@ -75,11 +75,13 @@ pub enum Error<T> {
     /// Concurrent writes changed the value during each of 8 attempts. Nothing was written.
     #[error("others changed it each of 8 times; nothing was written")]
     Conflict(T),
-    /// The collection has ended on this node or never started: the network is gone, the options are
-    /// invalid, or the collection is already open here with another type or other options. The last
-    /// two are logged as an error on opening. Pending writes may or may not be applied.
+    /// The collection has left its group, or the network is gone. Pending writes may or may not be applied.
     #[error("the collection has ended on this node")]
     NetworkDown,
+    /// The collection could not be opened or has failed on this node, for example for invalid options or
+    /// a stored state that does not fit. Pending writes may or may not be applied.
+    #[error(transparent)]
+    Failed(Box<GroupFailure>),
 }
 
 /// Values need not be `Debug`: only the reason is shown.
@@ -103,11 +105,17 @@ impl<T> fmt::Debug for Error<T> {
             Self::OutOfRange(_) => f.write_str("OutOfRange"),
             Self::Conflict(_) => f.write_str("Conflict"),
             Self::NetworkDown => f.write_str("NetworkDown"),
+            Self::Failed(failure) => write!(f, "Failed({failure})"),
         }
     }
 }
 
 impl<T> Error<T> {
+    /// Returns the error of a member that has ended.
+    pub(crate) fn ended(core: &MemberState) -> Self {
+        core.failure().map_or(Self::NetworkDown, |it| Self::Failed(it.into()))
+    }
+
     /// Maps the returned value and keeps the variant.
     pub(crate) fn map<U>(self, map: impl FnOnce(T) -> U) -> Error<U> {
         match self {
@@ -128,6 +136,7 @@ impl<T> Error<T> {
             Self::OutOfRange(value) => Error::OutOfRange(map(value)),
             Self::Conflict(value) => Error::Conflict(map(value)),
             Self::NetworkDown => Error::NetworkDown,
+            Self::Failed(failure) => Error::Failed(failure),
         }
     }
 }

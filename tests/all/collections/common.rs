@@ -194,7 +194,7 @@ async fn impossible_options_are_refused(nodes: [Network; 1]) {
     ];
     for config in impossible {
         let map = Scores::new_with_config(&nodes[0], "options", config);
-        assert_eq!(map.insert(1, 2).await, Err(Error::NetworkDown));
+        assert_eq!(map.insert(1, 2).await, Err(Error::Failed(map.failure().unwrap().into())));
     }
     let map = Scores::new_with_config(&nodes[0], "options", config());
     done(map.insert(1, 2)).await;

@@ -86,7 +86,7 @@ async fn member_timeout_that_is_too_short_or_too_long_is_refused(nodes: [Network
         let jobs =
             Jobs::writer_with_config(&nodes[0], "refused", config().with_member_timeout(timeout));
         let refused = jobs.insert(key("dig"), key("")).await;
-        assert_eq!(refused, Err(Error::NetworkDown));
+        assert_eq!(refused, Err(Error::Failed(jobs.failure().unwrap().into())));
     }
 }
 

@@ -231,7 +231,7 @@ async fn every_write_method_refuses_unreadable_values([node]: [Network; 1]) {
 async fn collection_refuses_values_that_do_not_round_trip([node]: [Network; 1]) {
     let map = Map::<u8, Action>::new(&node, "tests.macros.actions");
     let written = within(secs(20), "a refusal", map.insert(1, Action::Stop)).await;
-    assert!(matches!(written, Err(collections::Error::NetworkDown)), "{written:?}");
+    assert!(matches!(written, Err(collections::Error::Failed(_))), "{written:?}");
     assert_eq!(map.get(&1), None);
 }
 

@@ -99,7 +99,8 @@ impl<K: Key> ClaimId<K> {
     ) -> Result<(LockStatus, Instant), Error<()>> {
         let mut outcome = sent.await;
         while let Err(Error::Offline(()) | Error::Timeout(()) | Error::Lost(())) = outcome {
-            self.port.store().when().online().or_ended().await.or(Err(Error::NetworkDown))?;
+            let store = self.port.store();
+            store.when().online().or_ended().await.map_err(|_| Error::ended(store.core()))?;
             outcome = self.send(op).await;
         }
         outcome
@@ -277,10 +278,11 @@ async fn wait_in_queue<K: Key>(claim: &Claim<K>) -> Result<(LockStatus, Instant)
             outcome = queued => drop(done.send(outcome)),
         }
     });
-    let mut outcome = match turn.await.or(Err(Error::NetworkDown))?.transpose() {
-        Some(outcome) => id.retry(op::LOCK, std::future::ready(outcome)).await,
-        None => id.retry(op::RENEW, id.send(op::RENEW)).await,
-    };
+    let mut outcome =
+        match turn.await.map_err(|_| Error::ended(id.port.store().core()))?.transpose() {
+            Some(outcome) => id.retry(op::LOCK, std::future::ready(outcome)).await,
+            None => id.retry(op::RENEW, id.send(op::RENEW)).await,
+        };
     loop {
         match outcome? {
             (LockStatus::Held(_), sent_at) if !claim.is_fresh(sent_at) => {}
@@ -320,7 +322,7 @@ fn enqueue<K: Key>(
 async fn watch_lock<K: Key>(id: &ClaimId<K>) -> Result<(), Error<()>> {
     let turns = poller(&id.port);
     let turn = || turns.poll((id.key.clone(), id.number));
-    while !turn().await.ok_or(Error::NetworkDown)?.map_err(error_of)? {}
+    while !turn().await.ok_or_else(|| Error::ended(&turns.core))?.map_err(error_of)? {}
     Ok(())
 }
 

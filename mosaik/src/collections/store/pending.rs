@@ -127,7 +127,7 @@ fn response_of(
         Ok((_, CallOutcome::Lost)) => Err(StoreCallError::Unknown(Index::zero())),
         Ok((_, outcome)) => failed(error_of(&core, outcome, ())),
         Err(CallAbort::QueueFull) => failed(Error::Offline(())),
-        Err(CallAbort::Ended) => failed(Error::NetworkDown),
+        Err(CallAbort::Ended) => failed(Error::ended(&core)),
     }
 }
 

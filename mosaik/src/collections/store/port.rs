@@ -217,7 +217,8 @@ impl Store {
             Ok(command) => self.core.submit_once(EncodedCall::One(command), key, kind),
             // The failure that has closed the store says more than one value does.
             Err(_) if self.core.queue().is_closed() || self.core.failure().is_some() => {
-                return Writing::new(async { (Err(Error::NetworkDown), None) });
+                let error = Error::ended(&self.core);
+                return Writing::new(async { (Err(error), None) });
             }
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
@@ -252,7 +253,7 @@ impl Store {
             }
             Ok((_, outcome)) => error_of(&self.core, outcome, value),
             Err(CallAbort::QueueFull) => Error::Offline(value),
-            Err(CallAbort::Ended) => Error::NetworkDown,
+            Err(CallAbort::Ended) => Error::ended(&self.core),
         };
         (Err(error), None)
     }

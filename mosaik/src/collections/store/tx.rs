@@ -98,6 +98,9 @@ pub enum TxError {
     /// applied.
     #[error("the replicated struct has ended on this node")]
     NetworkDown,
+    /// Like [`Error::Failed`](crate::collections::Error::Failed).
+    #[error(transparent)]
+    Failed(Box<crate::groups::GroupFailure>),
 }
 
 impl From<Abort> for TxError {
@@ -118,6 +121,7 @@ impl From<WriteError<()>> for TxError {
             WriteError::NotYet((), not_yet) => Self::NotYet(not_yet),
             WriteError::Full(()) => Self::Full,
             WriteError::NetworkDown => Self::NetworkDown,
+            WriteError::Failed(failure) => Self::Failed(failure),
             _ => Self::Refused,
         }
     }

@@ -82,7 +82,8 @@ impl<T: Value> WorkQueue<T, true> {
     /// taken.
     ///
     /// # Errors
-    /// [`Error::NetworkDown`] if the queue has ended on this node, and [`Error::Refused`] if the
+    /// [`Error::NetworkDown`] or [`Error::Failed`] if the queue has ended on this node,
+    /// and [`Error::Refused`] if the
     /// members refuse the call as invalid. While the queue is offline or the node
     /// [drains](crate::Network::drain), the call waits.
     pub async fn take(&self) -> Result<Job<T>, Error<()>> {
@@ -115,9 +116,14 @@ impl<T: Value> WorkQueue<T, true> {
             match waiter.next() {
                 Some(Ok(job)) => return Ok(job.seen()),
                 Some(Err(Error::Offline(()))) => {
-                    self.when().online().or_ended().await.map_err(|_| Error::NetworkDown)?;
+                    self.when()
+                        .online()
+                        .or_ended()
+                        .await
+                        .map_err(|_| Error::ended(store.core()))?;
                     continue;
                 }
+                Some(Err(Error::NetworkDown)) => return Err(Error::ended(store.core())),
                 Some(Err(error)) => return Err(error),
                 None => {}
             }
@@ -134,7 +140,7 @@ impl<T: Value> WorkQueue<T, true> {
                 () = arrival => {}
                 Some(()) = OptionFuture::from(paused_until.map(sleep_until)) => {}
                 changed = versions.changed() => changed.map_err(|_| Error::NetworkDown)?,
-                () = ended.cancelled() => return Err(Error::NetworkDown),
+                () = ended.cancelled() => return Err(Error::ended(store.core())),
             }
         }
     }
