@@ -440,6 +440,11 @@ impl Discovery {
         self.shared().read(|state| state.has_departed(peer))
     }
 
+    /// Returns the label `name` of the peers that have left the catalog, oldest first.
+    pub(crate) fn departed_names(&self) -> Vec<(PeerId, String)> {
+        self.shared().read(|state| state.visible.departed_names.clone().into())
+    }
+
     /// The date by this node's clock.
     pub(crate) fn date(&self) -> DateTime<Utc> {
         self.shared().date()

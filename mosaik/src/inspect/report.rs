@@ -39,6 +39,9 @@ pub struct NodeReport {
     /// no backup, restore, recovery or write.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub health: Option<NodeHealthReport>,
+    /// The label `name` of the members of its groups that it has seen stop or die.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub departed: BTreeMap<PeerId, String>,
 }
 
 /// The health of a node.
@@ -67,6 +70,8 @@ pub(super) struct ReportExtension {
     times: BTreeMap<GroupId, TimeReport>,
     #[serde(deserialize_with = "schema::or_default")]
     states: BTreeMap<GroupId, StateReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    departed: BTreeMap<PeerId, String>,
 }
 
 impl ReportExtension {
@@ -77,6 +82,7 @@ impl ReportExtension {
         let time = |it: &MemberReport| Some((it.declaration.id, it.time.clone()?));
         Self {
             node: report.health.clone(),
+            departed: report.departed.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -102,7 +108,7 @@ impl ReportExtension {
         }
         let handlers = report.handlers.iter_mut().zip(self.handler_errors);
         handlers.for_each(|(it, errors)| it.errors = Some(errors));
-        NodeReport { health: self.node, ..report }
+        NodeReport { health: self.node, departed: self.departed, ..report }
     }
 }
 

@@ -169,18 +169,18 @@ pub(crate) mod text_only {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     pub(crate) fn serialize<T: Serialize, S: Serializer>(
-        value: &Option<T>,
+        value: &T,
         out: S,
     ) -> Result<S::Ok, S::Error> {
         if out.is_human_readable() { value.serialize(out) } else { out.serialize_unit() }
     }
 
-    pub(crate) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
         input: D,
-    ) -> Result<Option<T>, D::Error> {
+    ) -> Result<T, D::Error> {
         match input.is_human_readable() {
-            true => Option::deserialize(input),
-            false => <()>::deserialize(input).map(|()| None),
+            true => T::deserialize(input),
+            false => <()>::deserialize(input).map(|()| T::default()),
         }
     }
 }

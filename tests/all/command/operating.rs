@@ -153,7 +153,7 @@ async fn lost_node_is_removed_and_a_lost_quorum_is_recovered() {
     exits("status", 3, &["is degraded", &format!("no further failure: it lacks {gone}")]).await;
     exits("may-stop ben", 1, &["notes no 1 of 3 voters stay online, and it needs 2"]).await;
     fails(&mut run(&format!("remove {gone}")), "from notes, and gives up its copies").await;
-    succeeds(&mut run(&format!("remove {gone} --yes"))).await;
+    succeeds(&mut run("remove cleo --yes")).await;
     assert_has(&succeeds(&mut run("groups")).await, &["no failure", &format!("{gone} evicted")]);
 
     ben.shutdown().await;

@@ -65,9 +65,7 @@ pub fn peer_among(
     wanted: &str,
     peers: impl IntoIterator<Item = PeerId>,
 ) -> anyhow::Result<PeerId> {
-    let catalog = observer.network.discovery().catalog();
-    let label = |peer: &PeerId| Some(catalog.get(peer)?.label("name")?.to_owned());
-    one(kind, wanted, peers, |peer| (peer.to_string(), label(peer)))
+    member_among(observer, &Survey::default(), kind, wanted, peers)
 }
 
 pub fn peer(observer: &Observer, wanted: &str) -> anyhow::Result<PeerId> {
@@ -97,14 +95,37 @@ pub fn outbox<'a>(group: &'a GroupOverview, field: Option<&'a str>) -> anyhow::R
     }
 }
 
+/// Like [`peer_among`], also by the name that a stopped member had.
+pub fn member_among(
+    observer: &Observer,
+    survey: &Survey,
+    kind: &str,
+    wanted: &str,
+    peers: impl IntoIterator<Item = PeerId>,
+) -> anyhow::Result<PeerId> {
+    let catalog = observer.network.discovery().catalog();
+    let label = |peer: &PeerId| match catalog.get(peer) {
+        Some(record) => record.label("name").map(Into::into),
+        None => survey.reports().find_map(|(_, it)| it.departed.get(peer).cloned()),
+    };
+    one(kind, wanted, peers, |peer| (peer.to_string(), label(peer)))
+}
+
 /// Finds a peer in the catalog, or one that only groups still count as a member.
 pub fn peer_or_member(
     observer: &Observer,
-    overview: &Overview,
+    survey: &Survey,
     wanted: &str,
 ) -> anyhow::Result<PeerId> {
-    let members = overview.groups.iter().flat_map(|it| &it.members).map(|it| it.peer);
-    peer_among(observer, "peer", wanted, members.chain(observer.peers()).collect::<BTreeSet<_>>())
+    let members =
+        observer.overview(survey).groups.into_iter().flat_map(|it| it.members).map(|it| it.peer);
+    member_among(
+        observer,
+        survey,
+        "peer",
+        wanted,
+        BTreeSet::from_iter(members.chain(observer.peers())),
+    )
 }
 
 /// Returns a peer's report of a group.

@@ -1,6 +1,6 @@
 //! The peers that a node's catalog shows, and the changes and events that follow from them.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
 use imbl::OrdMap;
 use iroh::EndpointAddr;
@@ -19,12 +19,17 @@ use crate::{
     id::{NetworkId, PeerId},
 };
 
+/// The most departed peers whose names are kept. Beyond it, the oldest is forgotten.
+const MAX_NAMES: usize = 1024;
+
 /// The records of admitted and of inserted peers, with their round-trip times.
 #[derive(Debug, Default)]
 pub(crate) struct VisiblePeers {
     signed: OrdMap<PeerId, SignedPeerEntry>,
     unsigned: OrdMap<PeerId, PeerEntry>,
     rtts: RoundTrips,
+    /// The label `name` of peers that are no longer shown, oldest first.
+    pub(crate) departed_names: VecDeque<(PeerId, String)>,
 }
 
 impl VisiblePeers {
@@ -52,6 +57,12 @@ impl VisiblePeers {
             return;
         }
         let old = old.map(|entry| entry.entry().clone());
+        if let Some(name) = old.as_ref().filter(|_| new.is_none()).and_then(|it| it.label("name")) {
+            self.departed_names.push_back((peer, name.into()));
+            if self.departed_names.len() > MAX_NAMES {
+                self.departed_names.pop_front();
+            }
+        }
         let new = new.cloned();
         effects.events.push(match (&old, &new) {
             (None, Some(entry)) => Event::PeerDiscovered(entry.entry().clone()),

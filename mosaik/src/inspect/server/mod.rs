@@ -4,7 +4,7 @@ mod access;
 mod feeds;
 mod operations;
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
@@ -227,7 +227,7 @@ impl InspectServer {
         let InspectParts { transport, streams, functions, groups, .. } = &self.parts;
         let connected = transport.links().iter().take(MAX_CONNECTED).map(|it| it.peer()).collect();
         let declarations = &mut Declarations::new(schemas);
-        NodeReport {
+        let mut report = NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime: self.started.elapsed(),
             producers: streams.producer_reports(declarations),
@@ -236,7 +236,14 @@ impl InspectServer {
             callers: functions.caller_reports(declarations),
             members: groups.member_reports(declarations),
             health: Some(NodeHealthReport { unready: groups.readiness().reasons(), connected }),
-        }
+            departed: Default::default(),
+        };
+        let members = BTreeSet::from_iter(
+            report.members.iter().flat_map(|it| it.voters.iter().chain(&it.learners)),
+        );
+        let departed = self.parts.discovery.departed_names().into_iter();
+        report.departed = departed.filter(|(peer, _)| members.contains(peer)).collect();
+        report
     }
 }
 

@@ -155,7 +155,7 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
         }
         Evict { peer, .. } => {
             let members = group.members.iter().map(|member| member.peer);
-            let peer = select::peer_among(observer, "member", peer, members)?;
+            let peer = select::member_among(observer, &survey, "member", peer, members)?;
             let text = members::evict(observer, group, &keys, peer).await?;
             (json!({ "group": group.id, "evicted": peer }), text)
         }

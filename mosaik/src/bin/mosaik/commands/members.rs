@@ -58,7 +58,7 @@ pub async fn remove(
 ) -> anyhow::Result<()> {
     let (keys, survey) = (GroupKeys::read(keys, out)?, observer.survey().await);
     let overview = observer.overview_with_notes(&survey, out);
-    let peer = select::peer_or_member(observer, &overview, peer)?;
+    let peer = select::peer_or_member(observer, &survey, peer)?;
     let (title, mut groups) = (observer.title(&peer), groups_of(&overview, peer));
     groups.retain(|(_, it)| {
         !matches!(it.role, MemberRole::Joining | MemberRole::Evicted | MemberRole::None)
@@ -96,7 +96,9 @@ pub async fn remove(
 
 pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::Result<ExitCode> {
     let mut survey = observer.survey().await;
-    let peer = select::peer_or_member(observer, &observer.overview(&survey), peer)?;
+    // A node that runs goes before a stopped one of the same name.
+    let peer = select::peer(observer, peer)
+        .or_else(|_| select::peer_or_member(observer, &survey, peer))?;
     // It may be cut off from the others, and hold writes that they lack.
     if survey.response(&peer).is_some_and(|it| it.is_err()) {
         survey.refresh(observer.inspector(), vec![peer], observer.timeout).await;
