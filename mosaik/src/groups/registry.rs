@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 
-use futures::{FutureExt, future::join_all};
+use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument;
@@ -82,7 +82,7 @@ impl JoinedGroup {
 pub(super) struct Registry {
     groups: Mutex<HashMap<GroupId, JoinedGroup>>,
     /// By a digest of the settings in which clients must be equal to share a session.
-    clients: Mutex<BTreeMap<UniqueId, Weak<ClientHandle>>>,
+    clients: Mutex<HashMap<UniqueId, Weak<ClientHandle>>>,
     functions: Functions,
     bonds: BondRegistry,
     discovery: Discovery,
@@ -106,7 +106,7 @@ pub(super) struct Registry {
     shutdown: Shutdown,
     /// Cancelled when the node leaves all groups.
     leaving: CancellationToken,
-    /// Counts the members that have not left yet.
+    /// Counts the members and clients that have not left yet.
     members: tokio_util::task::TaskTracker,
 }
 
@@ -205,8 +205,7 @@ impl Registry {
     pub(super) async fn depart(&self) {
         self.leaving.cancel();
         self.members.close();
-        let clients = Vec::from_iter(self.clients.lock().values().filter_map(Weak::upgrade));
-        tokio::join!(self.members.wait(), join_all(clients.iter().map(|it| it.flush())));
+        self.members.wait().await;
     }
 
     pub(super) fn join<M: StateMachine>(
@@ -436,6 +435,9 @@ impl Registry {
                 self.new_member(GroupConfig { holds_readiness: false, ..config }, tasks);
             let health = ClientHealth::new(core.clone(), readiness);
             self.telemetry.add(health.meter());
+            let flush =
+                self.members.track_future(clients::flush(core.clone(), self.leaving.clone()));
+            core.tasks().spawn("groups.flush", flush);
             let client = Arc::new(clients::start(core, &self.functions, key, health));
             clients.insert(id, Arc::downgrade(&client));
             client

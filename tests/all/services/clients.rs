@@ -291,7 +291,7 @@ async fn node_is_ready_once_its_client_is_accepted_and_through_an_outage(mut nod
     pass(2).await;
     assert_eq!(nodes[3].readiness().reasons(), [""; 0]);
     pass(30).await;
-    for (node, cause) in [(4, "check the key"), (5, "String")] {
+    for (node, cause) in [(4, "check the key"), (5, "a string here")] {
         let reasons = nodes[node].readiness().reasons().concat();
         assert!(reasons.contains(cause), "{reasons}");
     }
@@ -318,7 +318,8 @@ async fn client_sends_its_last_commands_when_its_node_stops(nodes: [Network; 4])
     let members = journals(&nodes).await;
     let [_, _, _, node] = nodes;
     let client = Journal::client(&node, key());
-    drop(client.write(7));
+    node.drain().await;
+    drop((client.write(7), client));
     node.shutdown().await;
     assert_eq!(members[0].lines().await.unwrap(), [7]);
 }

@@ -93,11 +93,12 @@ async fn client_is_offline_without_a_writer_and_holds_no_replica(nodes: [Network
     assert_eq!(within(client.insert(1, 2)).await, Err(Error::Offline((1, 2))));
     assert_eq!(within(client.get(&1)).await, Err(Error::Offline(())));
     assert!(nodes[1].discovery().me().groups().is_empty());
-    assert_eq!(nodes[1].readiness().reasons(), [""; 0]);
+    assert!(nodes[1].readiness().reasons().concat().contains("has no member"));
 
     let writer = Map::<u8, u8>::new_with_config(&nodes[0], "map", CollectionConfig::default());
     within(client.online()).await;
     within(client.insert(1, 3)).await.unwrap();
+    within(nodes[1].readiness().wait()).await.unwrap();
     assert_eq!(writer.get(&1), Some(3));
     let owned = client.execute_many(vec![MapCommand::InsertWhileMember(1, 1)]).await;
     assert!(owned.unwrap_err().to_string().contains("is for members"));

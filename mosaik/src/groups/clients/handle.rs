@@ -25,7 +25,8 @@ type QueryCaller<M> = PeerCaller<<M as StateMachine>::Query, <M as StateMachine>
 /// [guide](crate::guide::services#clients).
 ///
 /// Cheap to clone. The clients of one group on one node share a session, so their commands are applied
-/// in call order. When the last one is dropped, their outstanding calls fail with `GroupTerminated`.
+/// in call order. When the last one is dropped, their outstanding calls fail with `GroupTerminated`,
+/// unless the node has begun to stop: it then still sends them.
 pub struct Client<M: StateMachine> {
     handle: Arc<ClientHandle>,
     /// Created by the first query.

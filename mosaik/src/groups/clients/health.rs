@@ -37,6 +37,8 @@ struct ClientHealthState {
     /// The reason why no member has accepted the client yet.
     waiting: Option<String>,
     refusal: Option<String>,
+    /// The first of the refusals in a row.
+    refused_at: Option<Instant>,
     /// The reason why its types cannot call the group, as of the latest greeting.
     misfit: Option<String>,
     /// The first failure since the last success, and whether the outage has been logged.
@@ -90,7 +92,7 @@ impl ClientHealth {
             return;
         }
         self.update(|state| {
-            state.refusal = None;
+            state.refusal = None; state.refused_at = None;
             if state.outage.take().is_some_and(|(_, is_logged)| is_logged) {
                 let config = self.core.config();
                 tracing::info!(group = %config.id.fmt_short(), "{} serves this client again", config.title.name);
@@ -104,12 +106,16 @@ impl ClientHealth {
         self.meter.failures.count(error.label());
         self.update(|state| {
             let (since, is_logged) = state.outage.get_or_insert((Instant::now(), false));
-            let lasts = since.elapsed() >= SILENCE;
-            if lasts && !std::mem::replace(is_logged, true) {
+            if since.elapsed() >= SILENCE && !std::mem::replace(is_logged, true) {
                 tracing::warn!(group = %config.id.fmt_short(), "this client is offline: {reason}");
             }
-            if lasts && error.is_refusal() {
+            state.refused_at =
+                error.is_refusal().then(|| state.refused_at.unwrap_or_else(Instant::now));
+            if state.refused_at.is_some_and(|at| at.elapsed() >= SILENCE) {
                 state.refusal = Some(reason.clone());
+            } else if *error == ClientError::Offline {
+                // Only a member that admits the client says so.
+                state.refusal = None;
             }
             state.waiting = state.waiting.take().and(Some(reason));
         });
@@ -119,7 +125,7 @@ impl ClientHealth {
         let mut state = self.state.lock();
         let was_refused = state.refusal.is_some() || state.misfit.is_some();
         change(&mut state);
-        let ClientHealthState { waiting, refusal, misfit, outage } = &*state;
+        let ClientHealthState { waiting, refusal, misfit, outage, .. } = &*state;
         self.meter
             .is_online
             .store(waiting.is_none() && misfit.is_none() && outage.is_none(), Relaxed);

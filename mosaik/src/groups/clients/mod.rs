@@ -35,7 +35,7 @@ pub(crate) use self::{
     health::ClientHealth,
     poll::{Poller, poll_limit, wait_for_news, wait_until_current},
     relay::{RelayError, call_leader, relay_responses},
-    sender::{ClientHandle, start},
+    sender::{ClientHandle, flush, start},
     server::{ClientAccess, execute_as, serve, serve_queries},
     untyped::{CallTypes, MethodTypes, UntypedClient},
 };

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
-use tokio_util::sync::DropGuard;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     connection::{ClientConnection, ClientError, MemberContact, RETRY_PAUSE, malformed},
@@ -37,25 +37,32 @@ const DETOUR: Duration = Duration::from_secs(10);
 /// The number of formats in which the client can still read a response.
 const KEPT_FORMATS: usize = 3;
 
-/// The value shared by a client's handles. Dropping it ends the client.
+/// The value shared by a client's handles. Dropping it ends the client, unless it has calls to
+/// [`flush`].
 pub(crate) struct ClientHandle {
     pub(crate) connection: Arc<ClientConnection>,
-    _end: DropGuard,
 }
 
-impl ClientHandle {
-    /// When the node leaves: waits for the outstanding calls, as long as one call would at most.
-    pub(crate) async fn flush(&self) {
+impl Drop for ClientHandle {
+    fn drop(&mut self) {
         let core = &self.connection.core;
-        let started = Instant::now();
-        while let (_, calls @ 1..) = core.queue().counts() {
-            if started.elapsed() >= core.limit() || Instant::now() >= core.shutdown().leave_by() {
-                let config = core.config();
-                tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this client's last commands, which may be lost", config.title.name);
-                return;
-            }
-            sleep(RETRY_PAUSE).await;
+        if !core.shutdown().has_started() || core.queue().is_empty() {
+            core.tasks().cancel();
         }
+    }
+}
+
+/// Once the node leaves: waits for the outstanding calls, as long as one call would at most.
+pub(crate) async fn flush(core: Arc<MemberState>, leaving: CancellationToken) {
+    leaving.cancelled().await;
+    let started = Instant::now();
+    while let (_, calls @ 1..) = core.queue().counts() {
+        if started.elapsed() >= core.limit() || Instant::now() >= core.shutdown().leave_by() {
+            let config = core.config();
+            tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this client's last commands, which may be lost", config.title.name);
+            return;
+        }
+        sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -81,7 +88,7 @@ pub(crate) fn start(
         let _end = end;
         tokio::join!(sender.run(), expire_calls(&member));
     });
-    ClientHandle { connection, _end: core.tasks().cancel_on_drop() }
+    ClientHandle { connection }
 }
 
 struct ClientSender {
