@@ -20,7 +20,7 @@ use crate::{
     },
     functions::ErrorText,
     groups::clients::{Poller, ReadError},
-    lifecycle::WorkGuard,
+    lifecycle::{DrainGuard, WorkGuard},
     schema::{self, check_sent},
     util::sync::Mutex,
 };
@@ -111,7 +111,7 @@ impl<K: Key> ClaimId<K> {
 struct Claim<K: Key> {
     id: ClaimId<K>,
     /// Makes a drain wait for the release of a held lock.
-    work: Option<WorkGuard>,
+    work: Option<DrainGuard>,
     /// Makes a leaving node wait for the release.
     last_work: WorkGuard,
     is_absent: bool,
@@ -144,7 +144,7 @@ impl<K: Key> Claim<K> {
         let (extend, valid_until) = watch::channel(sent_at + lease.mul_f64(VALID_FOR));
         core.tasks()
             .spawn("collections.lease", renew(self.id.clone(), token, sent_at, lease, extend));
-        self.work = core.shutdown().admit();
+        self.work = Some(core.shutdown().guard());
         LockGuard { claim: self, token, valid_until }
     }
 }
