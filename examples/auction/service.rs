@@ -6,7 +6,7 @@ use futures::{StreamExt, TryFutureExt};
 use mosaik::{
     Network,
     functions::ErrorText,
-    groups::{Connect, GroupKey, Offset, Outbox},
+    groups::{ApplyContext, Connect, GroupKey, Offset, Outbox},
     imbl::{OrdMap, OrdSet},
 };
 
@@ -47,9 +47,13 @@ impl House {
     }
 
     #[timer(at = self.deadlines.get_min().map(|(closes, _)| *closes))]
-    fn close_lot(&mut self) {
-        if let Some(lot) = self.deadlines.remove_min().and_then(|(_, it)| self.lots.remove(&it)) {
-            self.sold.push(lot);
+    fn close_lots(&mut self, ctx: &ApplyContext) {
+        let due = self.deadlines.range(..=(ctx.timestamp(), u64::MAX)).take(100);
+        for (closes, number) in Vec::from_iter(due.copied()) {
+            self.deadlines.remove(&(closes, number));
+            if let Some(lot) = self.lots.remove(&number) {
+                self.sold.push(lot);
+            }
         }
     }
 }
