@@ -42,7 +42,8 @@ use crate::{
 /// orders.when().online().await;
 /// let offset = orders.push("tea".into()).await?;
 ///
-/// let order = orders.subscribe("billing").next().await.expect("it ends only after an error")?;
+/// let mut billing = orders.subscribe_or_wait("billing");
+/// let order = billing.next().await.expect("it ends only after an error")?;
 /// assert_eq!(order.offset(), offset);
 /// assert_eq!(order.done().await?, "tea");
 /// # Ok(())

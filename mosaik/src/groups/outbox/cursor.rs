@@ -69,13 +69,39 @@ impl PendingItems {
     }
 }
 
-/// Tracks the items of a named subscription that are done, in any order.
+/// The position of a cursor, here and in the group.
+#[derive(Debug)]
+pub(super) struct CursorMarks {
+    marked: Mutex<CursorMark>,
+    /// The part of that which the group has, or the reason why it takes no more.
+    written: watch::Sender<Result<CursorMark, OutboxError>>,
+}
+
+impl CursorMarks {
+    /// Waits until the group has the current mark.
+    pub(super) fn flush(
+        &self,
+        limit: Duration,
+    ) -> impl Future<Output = Result<(), OutboxError>> + use<> {
+        let marked = *self.marked.lock();
+        let mut written = self.written.subscribe();
+        async move {
+            let has_ended = written.wait_for(|it| !it.as_ref().is_ok_and(|mark| *mark < marked));
+            let written = timeout(limit, has_ended).await.or(Err(OutboxError::Offline))?;
+            written.or(Err(OutboxError::GroupTerminated))?.clone().map(drop)
+        }
+    }
+
+    pub(super) fn fail(&self, error: OutboxError) {
+        self.written.send_modify(|written| *written = Err(error));
+    }
+}
+
+/// Tracks the items of a named subscription that are done, in any order. Dropping it ends the writer.
 #[derive(Debug)]
 pub(super) struct CursorTracker {
     pending: Mutex<PendingItems>,
-    marked: Arc<Mutex<CursorMark>>,
-    /// The part of that which the group has, or the reason why it takes no more.
-    written: watch::Sender<Result<CursorMark, OutboxError>>,
+    pub(super) marks: Arc<CursorMarks>,
     /// Wakes the writer. The guard makes a drain wait for its write.
     moved: mpsc::Sender<WorkGuard>,
 }
@@ -87,39 +113,30 @@ impl CursorTracker {
         name: String,
     ) -> (Arc<Self>, CursorWriter) {
         let (moved, moves) = mpsc::channel(1);
-        let marked = Arc::new(Mutex::new(NO_HOLDER));
-        let written = watch::Sender::new(Ok(NO_HOLDER));
-        let writer = CursorWriter {
-            core,
-            address,
-            name,
-            marked: marked.clone(),
-            written: written.clone(),
-            moves,
-        };
-        (Arc::new(Self { pending: Mutex::default(), marked, written, moved }), writer)
+        let marks = Arc::new(CursorMarks {
+            marked: Mutex::new(NO_HOLDER),
+            written: watch::Sender::new(Ok(NO_HOLDER)),
+        });
+        let writer = CursorWriter { core, address, name, marks: marks.clone(), moves };
+        (Arc::new(Self { pending: Mutex::default(), marks, moved }), writer)
     }
 
     /// Begins at the cursor that a claim has found.
     pub(super) fn begin(&self, claimed: CursorMark) {
         let mut pending = self.pending.lock();
         *pending = PendingItems::default();
-        *self.marked.lock() = claimed;
-        self.written.send_modify(|written| *written = written.clone().map(|_| claimed));
+        *self.marks.marked.lock() = claimed;
+        self.marks.written.send_modify(|written| *written = written.clone().map(|_| claimed));
     }
 
     /// Returns the offset up to which all items are done.
     pub(super) fn position(&self) -> Offset {
-        self.marked.lock().1
+        self.marks.marked.lock().1
     }
 
     /// Fails if the group takes no more marks.
     pub(super) fn check(&self) -> Result<(), OutboxError> {
-        self.written.borrow().clone().map(drop)
-    }
-
-    pub(super) fn set_displaced(&self) {
-        self.written.send_modify(|written| *written = Err(OutboxError::Displaced));
+        self.marks.written.borrow().clone().map(drop)
     }
 
     /// Returns `None` for an item that was read again, and is done or still in work.
@@ -159,24 +176,10 @@ impl CursorTracker {
         self.check()?;
         let done = pending.items.iter().take_while(|(_, it)| *it == ItemProgress::Done).count();
         let Some((last, _)) = pending.items.drain(..done).next_back() else { return Ok(()) };
-        self.marked.lock().1 = last;
+        self.marks.marked.lock().1 = last;
         match self.moved.try_send(work) {
             Ok(()) | Err(TrySendError::Full(_)) => Ok(()),
             Err(TrySendError::Closed(_)) => Err(OutboxError::GroupTerminated),
-        }
-    }
-
-    /// Waits until the group has the current mark.
-    pub(super) fn flush(
-        &self,
-        limit: Duration,
-    ) -> impl Future<Output = Result<(), OutboxError>> + use<> {
-        let marked = *self.marked.lock();
-        let mut written = self.written.subscribe();
-        async move {
-            let has_ended = written.wait_for(|it| !it.as_ref().is_ok_and(|mark| *mark < marked));
-            let written = timeout(limit, has_ended).await.or(Err(OutboxError::Offline))?;
-            written.or(Err(OutboxError::GroupTerminated))?.clone().map(drop)
         }
     }
 }
@@ -218,8 +221,7 @@ pub(super) struct CursorWriter {
     core: Arc<MemberState>,
     address: OutboxAddress,
     name: String,
-    marked: Arc<Mutex<CursorMark>>,
-    written: watch::Sender<Result<CursorMark, OutboxError>>,
+    marks: Arc<CursorMarks>,
     moves: mpsc::Receiver<WorkGuard>,
 }
 
@@ -231,10 +233,14 @@ impl CursorWriter {
         self.core.tasks().clone().spawn("groups.cursor", async move {
             let _guards = guards;
             let Some(lease) = lease else { return self.run().await };
-            let written = self.written.clone();
+            let marks = self.marks.clone();
             let lost = async {
-                lease.hold().await;
-                written.send_modify(|it| *it = Err(OutboxError::Displaced));
+                lease
+                    .hold(|| {
+                        Some(*marks.marked.lock()).filter(|it| *it != NO_HOLDER).map(|it| it.0)
+                    })
+                    .await;
+                marks.fail(OutboxError::Displaced);
             };
             tokio::select! {
                 biased;
@@ -246,7 +252,7 @@ impl CursorWriter {
     }
 
     async fn run(mut self) {
-        let mut written = self.written.subscribe();
+        let mut written = self.marks.written.subscribe();
         loop {
             let work = tokio::select! {
                 biased;
@@ -256,7 +262,7 @@ impl CursorWriter {
             };
             let Some(work) = work else { return };
             if let Err(error) = self.write().await {
-                self.written.send_modify(|it| *it = Err(error));
+                self.marks.fail(error);
             }
             drop(work);
             let _ = timeout(WRITE_INTERVAL, self.core.shutdown().started()).await;
@@ -265,7 +271,7 @@ impl CursorWriter {
 
     async fn write(&self) -> Result<(), OutboxError> {
         loop {
-            let mark @ (holder, offset) = *self.marked.lock();
+            let mark @ (holder, offset) = *self.marks.marked.lock();
             if mark == NO_HOLDER {
                 return Ok(());
             }
@@ -273,10 +279,12 @@ impl CursorWriter {
             match execute(&self.core, &self.address, done).await {
                 // The reader claims the name again, or has done so.
                 Ok(OutboxResponse::Unclaimed) => return Ok(()),
-                Ok(OutboxResponse::Refused) if self.marked.lock().0 != holder => return Ok(()),
+                Ok(OutboxResponse::Refused) if self.marks.marked.lock().0 != holder => {
+                    return Ok(());
+                }
                 Ok(OutboxResponse::Refused) => return Err(OutboxError::Displaced),
                 Ok(_) => {
-                    self.written.send_modify(|it| *it = it.clone().map(|it| it.max(mark)));
+                    self.marks.written.send_modify(|it| *it = it.clone().map(|it| it.max(mark)));
                     return Ok(());
                 }
                 Err(OutboxError::Offline) if !self.moves.is_closed() => sleep(WRITE_INTERVAL).await,

@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::value::{MAX_NAME_BYTES, MAX_SUBSCRIBERS};
+use super::value::{ClaimStatus, MAX_NAME_BYTES, MAX_SUBSCRIBERS, Outbox};
 use crate::groups::{Term, clients::Poller};
 
 const LEASE: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ pub(super) fn function_name(outbox: &str) -> String {
 /// The response is true if the sender holds the lease. It evolves as the request of any function does.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct LeaseRequest {
-    pub(super) name: String,
+    name: String,
     /// A random number of the subscription.
     id: u64,
     action: LeaseAction,
@@ -36,7 +36,8 @@ pub(crate) struct LeaseRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum LeaseAction {
     Acquire,
-    Renew,
+    /// With the number of its claim, unless that is under way.
+    Renew(Option<u64>),
     Release,
 }
 
@@ -55,18 +56,20 @@ impl LeaseTable {
         Self { term, earlier_end: now + LEASE, leases: BTreeMap::new() }
     }
 
-    /// `has_cursor` is false for a name that nobody has claimed.
-    pub(super) fn apply(
+    pub(super) fn apply<T: Clone>(
         &mut self,
         LeaseRequest { name, id, action }: LeaseRequest,
-        has_cursor: bool,
+        outbox: &Outbox<T>,
         now: Instant,
     ) -> bool {
+        let has_cursor = outbox.cursor(&name).is_some();
         let is_granted = match (self.leases.get(&name), action) {
             (Some((holder, _)), _) if *holder == id => true,
             (Some((_, end)), LeaseAction::Acquire) => *end <= now,
             (None, LeaseAction::Acquire) => !has_cursor || self.earlier_end <= now,
-            (None, LeaseAction::Renew) => true,
+            (None, LeaseAction::Renew(holder)) => {
+                holder.is_none_or(|it| outbox.claim_status(&name, it) != ClaimStatus::Displaced)
+            }
             _ => false,
         };
         if self.leases.len() > MAX_SUBSCRIBERS {
@@ -97,13 +100,13 @@ impl SubscriberLease {
     }
 
     /// Waits for the lease, and renews it until another subscription has it.
-    pub(super) async fn hold(&self) {
+    pub(super) async fn hold(&self, holder: impl Fn() -> Option<u64>) {
         if !self.send(LeaseAction::Acquire).await {
             let config = self.requests.core.config();
             tracing::info!(group = %config.id.fmt_short(), subscriber = self.request.name, "this subscriber of {} waits until its name is free", config.title.name);
-            while !self.send_later(LeaseAction::Acquire).await {}
+            while !self.send_later(|| LeaseAction::Acquire).await {}
         }
-        while self.send_later(LeaseAction::Renew).await {}
+        while self.send_later(|| LeaseAction::Renew(holder())).await {}
     }
 
     pub(super) async fn release(self) {
@@ -114,9 +117,9 @@ impl SubscriberLease {
         let _ = timeout(requests.core.limit(), released).await;
     }
 
-    async fn send_later(&self, action: LeaseAction) -> bool {
+    async fn send_later(&self, action: impl Fn() -> LeaseAction) -> bool {
         sleep(INTERVAL).await;
-        self.send(action).await
+        self.send(action()).await
     }
 
     /// Members of an earlier release keep no leases, and so refuse none.
@@ -128,5 +131,24 @@ impl SubscriberLease {
             self.valid_until.send_replace(sent_at + VALID_FOR);
         }
         is_held
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::outbox::command::OutboxOperation;
+
+    #[test]
+    fn new_leader_renews_only_the_latest_holder() {
+        let mut outbox = Outbox::<u8>::default();
+        for holder in [10, 20] {
+            outbox.apply(OutboxOperation::Claim { name: "mailer".into() }, holder);
+        }
+        let now = Instant::now();
+        let mut table = LeaseTable::new(Term(2), now);
+        let renew =
+            |id| LeaseRequest { name: "mailer".into(), id, action: LeaseAction::Renew(Some(id)) };
+        assert_eq!([10, 20].map(|id| table.apply(renew(id), &outbox, now)), [false, true]);
     }
 }

@@ -368,12 +368,12 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
     }
 
     fn apply_lease(&self, request: LeaseRequest, term: Term) -> bool {
-        let has_cursor = (self.current)().cursor(&request.name).is_some();
+        let outbox = (self.current)();
         let mut leases = self.leases.lock();
         if leases.term != term {
             *leases = LeaseTable::new(term, Instant::now());
         }
-        leases.apply(request, has_cursor, Instant::now())
+        leases.apply(request, &outbox, Instant::now())
     }
 
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {

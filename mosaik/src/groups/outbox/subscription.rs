@@ -19,7 +19,9 @@ use tokio::{
 use super::{
     Offset, OutboxField, OutboxItem, OutboxSource,
     command::{OutboxAddress, OutboxOperation, OutboxResponse},
-    cursor::{CursorTracker, CursorWriter, ItemGuard, NO_HOLDER, WRITE_INTERVAL, execute},
+    cursor::{
+        CursorMarks, CursorTracker, CursorWriter, ItemGuard, NO_HOLDER, WRITE_INTERVAL, execute,
+    },
     field::PublishedField,
     lease::{self, LeaseRequest, SubscriberLease},
     source::{
@@ -69,7 +71,7 @@ pub enum OutboxError {
         reason: String,
     },
     /// A later subscription has taken the name, or an operator has moved its cursor.
-    #[error("another subscription has taken this subscriber's name")]
+    #[error("another subscription has taken this subscriber's name, or its cursor was moved")]
     Displaced,
     /// The name is longer than 256 bytes, or the outbox has 1,024 others.
     #[error("the name is longer than 256 bytes, or the outbox has 1,024 others; remove one")]
@@ -168,7 +170,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     /// Like [`subscribe`](Self::subscribe), for replicas: it waits while another subscription of this kind
     /// holds the name. It takes over within a second after that has ended, or 10 s after its node has crashed.
     ///
-    /// An item that is dropped without `done` comes again after a second, before further ones.
+    /// An item that is dropped without `done` comes again, after a second at the earliest.
     pub fn subscribe_or_wait(&self, name: impl Into<String>) -> Subscription<T> {
         self.subscription(Offset::START, Some(NamedSubscriber::new(self, name.into(), true)))
     }
@@ -228,7 +230,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     }
 
     fn subscription(&self, position: Offset, named: Option<NamedSubscriber>) -> Subscription<T> {
-        let cursor = named.as_ref().map(|it| it.cursor.clone());
+        let cursor = named.as_ref().map(|it| it.cursor.marks.clone());
         let reader = OutboxReader {
             outbox: self.clone(),
             position,
@@ -345,7 +347,7 @@ impl NamedSubscriber {
         tracing::warn!(group = %config.id.fmt_short(), subscriber = self.name, lost, "{} has trimmed items before this subscriber got them", config.title.name);
         self.cursor.skip_to(until, work)?;
         // The loss matters more than a failed write, which the next poll reports.
-        let _ = self.cursor.flush(core.limit()).await;
+        let _ = self.cursor.marks.flush(core.limit()).await;
         Ok(())
     }
 }
@@ -406,7 +408,7 @@ impl<T: StateMachineMessage> OutboxReader<T> {
         let OutboxBatch { after, lost, items, claim } = self.read(request).await?;
         match (claim, &mut self.named) {
             (Some(ClaimStatus::Displaced), Some(named)) => {
-                named.cursor.set_displaced();
+                named.cursor.marks.fail(OutboxError::Displaced);
                 return Err(OutboxError::Displaced);
             }
             // After a restore, the position says nothing about the items that are done.
@@ -443,7 +445,8 @@ impl<T: StateMachineMessage> OutboxReader<T> {
     }
 }
 
-/// The items of an outbox, in order and each once, also across the loss of a leader or a member.
+/// The items of an outbox, in order and each once, also across the loss of a leader or a member. Only
+/// [`OutboxHandle::subscribe_or_wait`] repeats one, if that is dropped.
 ///
 /// It reads only as fast as it is polled, and waits while the group is offline. It ends after any error
 /// but [`OutboxError::Trimmed`] and [`OutboxError::Undecodable`]. Polling it is cancel safe.
@@ -455,7 +458,7 @@ impl<T: StateMachineMessage> OutboxReader<T> {
 #[must_use = "a subscription does nothing unless it is polled"]
 pub struct Subscription<T> {
     items: BoxStream<'static, Result<Delivery<T>, OutboxError>>,
-    cursor: Option<Arc<CursorTracker>>,
+    cursor: Option<Arc<CursorMarks>>,
     limit: Duration,
 }
 
