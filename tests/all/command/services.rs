@@ -180,7 +180,7 @@ async fn cursors_are_listed_moved_and_removed() {
     assert_eq!(as_json(&mut run("")).await, json!([{ "name": "mailer", "done": "0-0", "lag": 3 }]));
     fails(&mut run(" mailer --move-to end"), "items are skipped").await;
     fails(&mut run(" mail --remove --yes"), "there is no subscriber `mail`").await;
-    fails(&mut run(&format!(" mailer --move-to {first}0 --yes")), "beyond the last item").await;
+    fails(&mut run(" mailer --move-to 0-2 --yes"), "no item that is kept has this offset").await;
     assert_eq!(as_json(&mut run(" mailer --move-to end --yes")).await[0]["lag"], 0);
     succeeds(&mut run(&format!(" mailer --move-to {first} --yes"))).await;
     assert_eq!(*next().await, 2);

@@ -44,8 +44,8 @@ pub(crate) enum CursorError {
     Offline,
     #[error("there is no such subscriber")]
     UnknownName,
-    #[error("the offset is beyond the last item, {0}")]
-    BeyondEnd(Offset),
+    #[error("no item that is kept has this offset; `mosaik tap --after 0-0` lists them")]
+    UnknownOffset,
     #[error("{0}; the change may be incomplete, so stop the subscriber and repeat it")]
     Interrupted(#[from] OutboxError),
 }
@@ -62,8 +62,10 @@ pub(super) async fn cursors<S: OutboxItem>(
         outbox.cursor(&name).ok_or(CursorError::UnknownName)?;
         let address = &source.address;
         match change {
-            CursorChange::MoveTo(to) if to > outbox.end() => {
-                return Err(CursorError::BeyondEnd(outbox.end()));
+            CursorChange::MoveTo(to)
+                if to != Offset::START && to != outbox.offset_after(outbox.count_until(to)) =>
+            {
+                return Err(CursorError::UnknownOffset);
             }
             CursorChange::MoveTo(to) => {
                 move_to(&core, address, &name, to.max(outbox.trimmed())).await?

@@ -413,6 +413,8 @@ impl<T: StateMachineMessage> OutboxReader<T> {
             }
             // After a restore, the position says nothing about the items that are done.
             (Some(ClaimStatus::Unclaimed), Some(named)) => {
+                let config = self.outbox.reads.core.config();
+                tracing::warn!(group = %config.id.fmt_short(), subscriber = named.name, "{} was restored, or has lost this subscriber's cursor; items may come again", config.title.name);
                 named.cursor.begin(NO_HOLDER);
                 named.holder = None;
                 return Ok(());

@@ -40,7 +40,7 @@ pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow
                     "removes it; if the subscriber runs, it gets all items again"
                 }
                 CursorChange::MoveTo(to) if to < cursor.done => {
-                    "moves it back, and items come again"
+                    "moves it back, and items come again; stop the subscriber first"
                 }
                 _ => "moves it forward, and items are skipped",
             };
