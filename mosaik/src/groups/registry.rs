@@ -175,6 +175,10 @@ impl Registry {
             .collect()
     }
 
+    pub(super) fn clients(&self) -> Vec<Arc<ClientHandle>> {
+        self.clients.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
     /// Returns what a starting node probably still lacks, although all its groups are ready.
     pub(super) fn expected(
         &self,

@@ -1,6 +1,6 @@
 //! A member's report to operators, and their access to the member.
 
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
@@ -155,6 +155,12 @@ impl Groups {
         let mut members = self.0.members();
         members.sort_by_key(|member| member.config().id);
         members.iter().map(|member| member.report(declarations)).collect()
+    }
+
+    pub(crate) fn client_outages(&self) -> BTreeMap<GroupId, String> {
+        let clients = self.0.clients();
+        let connections = clients.iter().map(|it| &it.connection);
+        connections.filter_map(|it| Some((it.core.config().id, it.health.outage()?))).collect()
     }
 
     /// Returns this node's member of a group, without keeping it in the group.

@@ -66,6 +66,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         handlers: Vec::new(),
         callers: vec![CallerReport { declaration, fingerprint: id, handlers: vec![peer] }],
         members: Vec::new(),
+        client_outages: [(id, "it has no leader".into())].into(),
         departed: [(peer, "cleo".into())].into(),
         health: Some(NodeHealthReport { unready: vec!["it leaves".into()], connected: vec![peer] }),
     };

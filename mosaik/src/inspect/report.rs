@@ -42,6 +42,9 @@ pub struct NodeReport {
     /// The label `name` of the members of its groups that it has seen stop or die.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub departed: BTreeMap<PeerId, String>,
+    /// The groups that have stopped serving its clients, each with the reason.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub client_outages: BTreeMap<GroupId, String>,
 }
 
 /// The health of a node.
@@ -72,6 +75,8 @@ pub(super) struct ReportExtension {
     states: BTreeMap<GroupId, StateReport>,
     #[serde(deserialize_with = "schema::or_default")]
     departed: BTreeMap<PeerId, String>,
+    #[serde(deserialize_with = "schema::or_default")]
+    client_outages: BTreeMap<GroupId, String>,
 }
 
 impl ReportExtension {
@@ -83,6 +88,7 @@ impl ReportExtension {
         Self {
             node: report.health.clone(),
             departed: report.departed.clone(),
+            client_outages: report.client_outages.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -108,7 +114,12 @@ impl ReportExtension {
         }
         let handlers = report.handlers.iter_mut().zip(self.handler_errors);
         handlers.for_each(|(it, errors)| it.errors = Some(errors));
-        NodeReport { health: self.node, departed: self.departed, ..report }
+        NodeReport {
+            health: self.node,
+            departed: self.departed,
+            client_outages: self.client_outages,
+            ..report
+        }
     }
 }
 

@@ -299,6 +299,9 @@ async fn node_is_ready_once_its_client_is_accepted_and_through_an_outage(mut nod
     for _ in 0..5 {
         assert!(right.write(1).await.is_err() && nodes[3].readiness().is_ready());
     }
+    pass(10).await;
+    let report = nodes[4].inspector().status(nodes[3].local().id()).await.unwrap();
+    assert_eq!(Vec::from_iter(report.client_outages.keys()), [right.id()]);
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -33,7 +33,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ClientError {
     #[error(
-        "has no member that this client can find; check the key, the zone and the members' tickets"
+        "has no member that this client can find; start them, or check the key, the zone and the members' tickets"
     )]
     NoMembers,
     #[error("has no leader")]
@@ -67,9 +67,10 @@ impl ClientError {
         match self {
             Self::NoMembers | Self::Unproved => "no_members",
             Self::Offline => "no_leader",
-            Self::Unreachable(_) => "unreachable",
+            // A member that stops lacks the function too.
+            Self::Unreachable(_) | Self::EarlierRelease => "unreachable",
             Self::Refused | Self::NotStrict => "refused",
-            Self::EarlierRelease | Self::NotYet => "version",
+            Self::NotYet => "version",
             Self::Unanswerable(_) | Self::Encoding(_) => "request",
         }
     }
@@ -127,7 +128,7 @@ pub(crate) struct ClientConnection {
     greetings: PeerCaller<Bytes, Bytes, ()>,
     calls: PeerCaller<Bytes, Bytes, ()>,
     state: Mutex<ClientConnectionState>,
-    pub(super) health: ClientHealth,
+    pub(crate) health: ClientHealth,
 }
 
 #[derive(Default)]

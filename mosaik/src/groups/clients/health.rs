@@ -43,6 +43,8 @@ struct ClientHealthState {
     misfit: Option<String>,
     /// The first failure since the last success, and whether the outage has been logged.
     outage: Option<(Instant, bool)>,
+    /// The latest failure, and its reason.
+    failure: Option<(Instant, String)>,
 }
 
 impl ClientHealth {
@@ -68,6 +70,14 @@ impl ClientHealth {
 
     pub(super) fn misfit(&self) -> Option<String> {
         self.state.lock().misfit.clone()
+    }
+
+    /// Returns the reason why a client that was accepted keeps failing, unless it has stopped trying.
+    pub(crate) fn outage(&self) -> Option<String> {
+        let state = self.state.lock();
+        let lasts = state.waiting.is_none() && state.outage.is_some_and(|(_, is_logged)| is_logged);
+        let (failed_at, reason) = state.failure.as_ref()?;
+        (lasts && failed_at.elapsed() < 2 * SILENCE).then(|| reason.clone())
     }
 
     pub(super) fn is_refused(&self) -> bool {
@@ -117,6 +127,7 @@ impl ClientHealth {
                 // Only a member that admits the client says so.
                 state.refusal = None;
             }
+            state.failure = Some((Instant::now(), reason.clone()));
             state.waiting = state.waiting.take().and(Some(reason));
         });
     }

@@ -237,6 +237,7 @@ impl InspectServer {
             members: groups.member_reports(declarations),
             health: Some(NodeHealthReport { unready: groups.readiness().reasons(), connected }),
             departed: Default::default(),
+            client_outages: groups.client_outages(),
         };
         let members = BTreeSet::from_iter(
             report.members.iter().flat_map(|it| it.voters.iter().chain(&it.learners)),

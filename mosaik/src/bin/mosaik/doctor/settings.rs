@@ -326,7 +326,7 @@ impl SettingsCheck<'_> {
         Some(Finding::warning("quorum", format_args!("{name} {text}"), advice))
     }
 
-    /// Warns of groups at risk, and of nodes that are not ready.
+    /// Warns of groups at risk, of nodes that are not ready, and of clients that are offline.
     fn risks(&self) -> Vec<Finding> {
         let unready = self
             .overview
@@ -341,6 +341,23 @@ impl SettingsCheck<'_> {
             );
             Finding::warning("ready", text, "stop no other node until it is")
         });
-        self.overview.groups.iter().filter_map(|it| self.redundancy(it)).chain(findings).collect()
+        let outages = self.survey.reports().flat_map(|(peer, report)| {
+            report.client_outages.values().map(move |reason| {
+                let text =
+                    format!("a client on {} is offline: {reason}", self.observer.title(&peer));
+                Finding::problem(
+                    "clients",
+                    text,
+                    "start the group's members, or check the way to them",
+                )
+            })
+        });
+        self.overview
+            .groups
+            .iter()
+            .filter_map(|it| self.redundancy(it))
+            .chain(findings)
+            .chain(outages)
+            .collect()
     }
 }
