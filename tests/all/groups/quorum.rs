@@ -202,7 +202,8 @@ async fn state_machine_without_a_quorum_is_warned_of_once(node: mosaik::Network)
     let log = mosaik_tests::node_log::NodeLog::listen();
     let builder = |key: &str| node.groups().with_key(mosaik::GroupKey::from_secret(key));
     let counter = |key| builder(key).with_state_machine(mosaik_tests::Counter::default());
-    let _silent = (builder("a").join(), counter("b").with_quorum(Quorum::Elastic).join());
+    let _silent =
+        (builder("a").join(), counter("b").with_quorum(mosaik::groups::Quorum::Elastic).join());
     assert_eq!(log.count("names no quorum"), 0);
     let _warned = ["c", "d"].map(|key| counter(key).join());
     assert_eq!(log.count("names no quorum"), 1);
