@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::{groups::majority::majority, id::PeerId};
+use crate::{
+    groups::{Term, majority::majority},
+    id::PeerId,
+};
 
 /// The time gains or loses at most one part in this many while it approaches the clocks.
 pub(crate) const SLEW: u32 = 50;
@@ -52,9 +55,20 @@ pub(super) struct TimeEstimate {
     logged: Duration,
     /// A time of the group, and the moment at which it had it.
     anchor: Option<(Duration, Instant)>,
+    /// The term of the last other leader whose time was taken.
+    followed: Term,
 }
 
 impl TimeEstimate {
+    /// Precedes [`Self::on_applied`] for an entry of another leader. That one may have restarted, and have
+    /// resumed at an earlier time. This member would end its leases early if it led with its own.
+    pub(super) fn follow(&mut self, term: Term, time: Duration, now: Instant) {
+        if time > self.logged && std::mem::replace(&mut self.followed, term) != term {
+            let is_near = self.running(now).is_some_and(|it| it <= time + MAX_STANDSTILL);
+            self.anchor = is_near.then_some((time, now));
+        }
+    }
+
     /// Follows the leader's time. An entry that is not `is_recent` may be of any age.
     pub(super) fn on_applied(&mut self, time: Duration, is_recent: bool, now: Instant) {
         if std::mem::replace(&mut self.logged, time) >= time {

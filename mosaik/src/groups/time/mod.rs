@@ -28,7 +28,7 @@ pub(crate) use self::{
     reading::ClockReading,
     reset::{ResetResponse, continue_from, earlier_release, reset, reset_as_leader},
 };
-use super::{MemberState, raft::Role, state::LogTime};
+use super::{MemberState, Term, raft::Role, state::LogTime};
 use crate::{id::PeerId, util::sync::Mutex};
 
 /// The shortest time between two log lines about a group's clocks.
@@ -93,9 +93,20 @@ impl GroupClock {
         }
     }
 
-    pub(super) fn on_applied(&self, LogTime { time_us, ahead_us }: LogTime, is_recent: bool) {
+    /// `followed` is the term of the last command, unless this member leads in that term.
+    pub(super) fn on_applied(
+        &self,
+        LogTime { time_us, ahead_us }: LogTime,
+        followed: Option<Term>,
+        is_recent: bool,
+    ) {
         let mut estimate = self.estimate.lock();
-        estimate.on_applied(Duration::from_micros(time_us), is_recent, Instant::now());
+        let time = Duration::from_micros(time_us);
+        let now = Instant::now();
+        if let Some(term) = followed {
+            estimate.follow(term, time, now);
+        }
+        estimate.on_applied(time, is_recent, now);
         self.ahead_us.store(ahead_us, Relaxed);
     }
 

@@ -63,3 +63,16 @@ fn reading_allows_for_its_round_trip_and_notices_a_jump() {
     reading.update(ClockReading::new(date(12), at(11), at(11)));
     assert!(!reading.is_steady(at(11)));
 }
+
+#[test]
+fn member_continues_the_earlier_time_of_a_leader_that_has_restarted() {
+    for (lost, is_recent) in [(3, true), (3, false), (30, true), (30, false)] {
+        let mut estimate = TimeEstimate::default();
+        let start = Instant::now();
+        estimate.on_applied(date(YEAR), true, start);
+        let now = start + secs(1 + lost);
+        estimate.follow(Term(2), date(YEAR + 1), now);
+        estimate.on_applied(date(YEAR + 1), is_recent, now);
+        assert_eq!(estimate.advance(&clocks(&[0, 0, 0], 0), now), date(YEAR + 1));
+    }
+}

@@ -144,8 +144,15 @@ impl ReplicaApplier {
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn publish_state(&mut self) {
         self.replica.publish();
-        let is_serving = self.core.leader_status().borrow().is_serving;
-        self.core.clock().on_applied(self.replica.log_time(), is_serving && self.is_revealed);
+        let status = *self.core.leader_status().borrow();
+        let leads_in =
+            |term: &Term| status.term == *term && status.leader == Some(self.core.local());
+        let followed = Some(self.replica.applied().term()).filter(|term| !leads_in(term));
+        self.core.clock().on_applied(
+            self.replica.log_time(),
+            followed,
+            status.is_serving && self.is_revealed,
+        );
         self.core.counts().set_sessions(self.replica.session_count());
         if let Some(keys) = self.replica.key_count() {
             self.core.formats().set_has_services();
