@@ -96,6 +96,15 @@ impl DiskMonitor {
         }
     }
 
+    /// Like [`Self::time`], for work that may find nothing to sync, and so proves no fast disk.
+    pub(super) async fn time_file<T>(&self, bytes: u64, write: impl Future<Output = T>) -> T {
+        let before = self.load.lock().previous_write;
+        let output = self.time(bytes, write).await;
+        let mut load = self.load.lock();
+        load.previous_write = load.previous_write.max(before);
+        output
+    }
+
     /// Reports the result of a write to the log.
     pub(super) fn set_error(&self, error: Option<StorageError>) {
         self.status.send_if_modified(|status| {
@@ -146,5 +155,7 @@ mod tests {
             failed.push(fails(&monitor, bytes, seconds).await);
         }
         assert_eq!(failed, [true, false, false, true, false, false, false, true]);
+        monitor.time_file(0, async {}).await;
+        assert!(!fails(&monitor, 0, 4).await);
     }
 }

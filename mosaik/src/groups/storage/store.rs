@@ -191,7 +191,7 @@ impl DiskStore {
     where
         Work: Future<Output = Result<T, StorageError>> + Send + 'static,
     {
-        self.monitor.time(bytes as u64, Box::pin(self.in_folder(work))).await
+        self.monitor.time_file(bytes as u64, Box::pin(self.in_folder(work))).await
     }
 
     /// Returns the error for work that ends because the node or the member stops.
