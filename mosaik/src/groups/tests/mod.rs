@@ -40,6 +40,7 @@ pub(super) fn join(node: &Network) -> Group<Sum> {
     node.groups()
         .with_key(GroupKey::from_secret("key"))
         .with_state_machine(Sum::default())
+        .with_quorum(Quorum::Elastic)
         .with_consensus_config(ConsensusConfig::fast())
         .join()
 }
