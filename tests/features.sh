@@ -7,7 +7,8 @@
 # anew for each feature. A package still gets only the dependencies that its feature names.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
-export CARGO_TARGET_DIR=$root/target
+CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
+export CARGO_TARGET_DIR
 rm -rf "$CARGO_TARGET_DIR/features"
 mkdir -p "$CARGO_TARGET_DIR/features"
 cd "$CARGO_TARGET_DIR/features"

@@ -11,6 +11,9 @@
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 cd "$root"
+CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+export CARGO_TARGET_DIR
+built=$CARGO_TARGET_DIR/debug
 
 # Each main that counts as released, the newest last.
 RELEASED=(97981d3 6512ee7 94dcfe2f)
@@ -31,7 +34,7 @@ has_history() {
 # unpack FOLDER COMMIT: the release, below the folder of a new workspace. Cargo knows packages by their
 # path in the workspace, and would otherwise mistake them for today's, which share the target directory.
 unpack() {
-    folder=$root/target/released/$1
+    folder=$CARGO_TARGET_DIR/released/$1
     rm -rf "$folder"
     mkdir -p "$folder/$2"
     git archive "$2" | tar -x -C "$folder/$2"
@@ -114,7 +117,7 @@ first_nodes() {
     unpack "$1" "$1"
     as_members "$1" mosaik mosaik-macros examples examples/orderbook tests
     cargo build --manifest-path "$folder/Cargo.toml" -p mosaik-tests --bin test-node
-    cp target/debug/test-node "$folder/test-node"
+    cp "$built/test-node" "$folder/test-node"
     RELEASED_NODE=$folder/test-node cargo test --locked --test all -- --ignored released::
 }
 
@@ -132,7 +135,6 @@ fi
 [ $# -ge 1 ] || usage
 what=$1
 shift
-export CARGO_TARGET_DIR=$root/target
 for commit in "${commits[@]}"; do
     if ! has_history "$commit"; then
         echo "skipped: this clone does not hold commit $commit, and it cannot be fetched" >&2
@@ -157,7 +159,7 @@ for commit in "${commits[@]}"; do
         guests=()
         if has_guests "$commit"; then guests=(--guests half); fi
         # Three nodes, with each storage and each quorum.
-        target/debug/faults --scenario rollout --from target/debug/examples/released-service \
+        "$built/faults" --scenario rollout --from "$built/examples/released-service" \
             --seed 8 --runs 4 --jobs 2 --megabytes 1 "${guests[@]}" "$@"
         ;;
     *) usage ;;
