@@ -440,6 +440,15 @@ impl Discovery {
         self.shared().read(|state| state.has_departed(peer))
     }
 
+    /// Returns true if the peer is connected, and its run is another than the one that had this start.
+    pub(crate) fn has_restarted(&self, peer: &PeerId, start: u64) -> bool {
+        // After a clock was set back, the catalog may keep the record of a run that has ended.
+        self.catalog().get(peer).is_some_and(|entry| {
+            entry.has_restarted_since(start)
+                && self.reach.transport.start_of(peer) == Some(entry.update_version().start())
+        })
+    }
+
     /// Returns the label `name` of the peers that have left the catalog, oldest first.
     pub(crate) fn departed_names(&self) -> Vec<(PeerId, String)> {
         self.shared().read(|state| state.visible.departed_names.clone().into())

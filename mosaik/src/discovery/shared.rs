@@ -383,7 +383,9 @@ impl DiscoveryState {
         let now = self.now();
         self.change(|state, _| {
             let old = state.local().entry().clone();
+            let start = old.update_version().start();
             let version = next(old.update_version(), now);
+            let old = if version.start() == start { old } else { old.with_former_start(start) };
             let local = edit(old).at_version(version).sign(&self.key)?;
             self.record.send_replace(local.entry().clone());
             state.set_local(local);

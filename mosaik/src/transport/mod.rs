@@ -256,6 +256,11 @@ impl Transport {
         *self.0.start.borrow()
     }
 
+    /// The start time that a connected peer has given in its hello.
+    pub(crate) fn start_of(&self, peer: &PeerId) -> Option<u64> {
+        self.0.peers.lock().start(peer)
+    }
+
     /// Watches the start time.
     pub(crate) fn starts(&self) -> watch::Receiver<u64> {
         self.0.start.subscribe()

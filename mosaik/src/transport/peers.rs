@@ -51,6 +51,10 @@ impl ConnectionTable {
         self.entries.get(peer)?.admitted.as_ref().map(|(_, link)| link.clone())
     }
 
+    pub(super) fn start(&self, peer: &PeerId) -> Option<u64> {
+        self.entries.get(peer).filter(|entry| entry.admitted.is_some()).map(|entry| entry.start)
+    }
+
     /// The number of peers, including those still in their hello.
     pub(super) fn len(&self) -> usize {
         self.entries.len()

@@ -94,6 +94,54 @@ async fn wrong_clock_of_the_leader_is_ignored_and_reported(nodes: [Network; 3]) 
     assert_eq!((report(&nodes, till).await, till.read(|it| it.paid.len())), (None, 1));
 }
 
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn corrected_clock_is_no_restart_for_the_entries_of_a_member(mut nodes: [Network; 3]) {
+    let maps = open(&nodes, |node| Map::<u8, u8>::new(node, "present"), Map::when).await;
+    pass(120).await;
+    for node in 0..3 {
+        let key = node as u8 * 2;
+        within(maps[node].insert_while_member(key, 0)).await.unwrap();
+        let start = nodes[node].discovery().me().started_at();
+        set_clock(&nodes, node, -3600);
+        pass(20).await;
+        set_clock(&nodes, node, 0);
+        while nodes[node].discovery().me().started_at() <= start {
+            pass(1).await;
+        }
+        within(maps[node].insert_while_member(key + 1, 0)).await.unwrap();
+        pass(20).await;
+        assert_eq!(maps[0].len(), node * 2 + 2);
+    }
+    nodes.crash(2);
+    nodes.restart(2).await;
+    let _restarted = Map::<u8, u8>::new(&nodes[2], "present");
+    pass(20).await;
+    assert_eq!(maps[0].len(), 4);
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 3)]
+async fn member_that_restarts_after_its_clock_went_back_keeps_new_entries(mut nodes: [Network; 3]) {
+    let join = |node: &Network| Map::<u8, u8>::new(node, "present");
+    let mut maps = open(&nodes, join, Map::when).await;
+    pass(10).await;
+    within(maps[0].insert_while_member(1, 0)).await.unwrap();
+    set_clock(&nodes, 0, -86_400);
+    pass(5).await;
+    nodes.crash(0);
+    nodes.restart(0).await;
+    maps[0] = join(&nodes[0]);
+    within(maps[0].when().online()).await;
+    within(maps[0].insert_while_member(2, 0)).await.unwrap();
+    pass(15).await;
+    assert!(maps[1].contains_key(&2));
+    set_clock(&nodes, 0, 0);
+    while maps[1].contains_key(&1) {
+        pass(1).await;
+    }
+    pass(15).await;
+    assert!(maps[1].contains_key(&2));
+}
+
 #[mosaik::network_test(sim, disk, seed = 1)]
 async fn time_that_is_ahead_runs_on_and_is_reported(mut nodes: [Network; 3]) {
     let before = tills(&nodes).await;

@@ -106,11 +106,10 @@ impl<K: Key> WaiterDismissal<K> {
 
     async fn responds(&self, owner: Owner) -> bool {
         let discovery = self.core.discovery();
-        let started =
-            discovery.catalog().get(&owner.peer).map(|it| it.started_at().timestamp_micros());
         // Any response will do, and every release serves this request.
-        started.is_some_and(|it| u64::try_from(it).unwrap_or(0) <= owner.life)
+        discovery.catalog().get(&owner.peer).is_some()
             && discovery.describe(owner.peer, self.core.config().id).await.is_ok()
+            && !discovery.has_restarted(&owner.peer, owner.life)
     }
 
     /// Returns a release that applies only while the holder is the same, and so never hits a holder.

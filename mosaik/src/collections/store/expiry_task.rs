@@ -80,15 +80,11 @@ impl ExpiryTask {
         let timeout = self.member_timeout.max(heartbeat.saturating_mul(HEARTBEATS));
         let progress = node.map(|node| node.progress()).unwrap_or_default();
         let discovery = self.core.discovery();
-        let catalog = discovery.catalog();
         owners.iter().copied().find(|owner| {
             if owner.peer == self.me.peer {
-                return owner.life != self.me.life;
+                return owner.life != self.me.life && !discovery.me().is_of_run(owner.life);
             }
-            let entry = catalog.get(&owner.peer);
-            let started = entry.map(|entry| entry.started_at().timestamp_micros());
-            if started.is_some_and(|started| u64::try_from(started).is_ok_and(|it| it > owner.life))
-            {
+            if discovery.has_restarted(&owner.peer, owner.life) {
                 return true;
             }
             let of = progress.iter().filter(|other| other.member.is_of(&owner.peer));

@@ -2,6 +2,7 @@
 
 mod labels;
 mod signed;
+mod starts;
 #[cfg(test)]
 mod tests;
 mod ticket_list;
@@ -79,10 +80,13 @@ struct PeerEntryContent {
     body: Body,
     /// The bodies received so far of the tickets that `body` names.
     tickets: BTreeMap<UniqueId, Ticket>,
+    /// In the signed bytes these follow `body`, unless there are none. Programs serialize only `body`.
+    former_starts: Vec<u64>,
 }
 
-/// The part of a record that is encoded, signed and compared. Later versions append fields. An
-/// older decoder can skip them, because the signature covers the bytes as received.
+/// The part of a record that is encoded, signed and compared. Later versions append fields,
+/// after the former starts. An older decoder can skip them, because the signature covers the
+/// bytes as received.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Body {
     network: Tag,
@@ -140,7 +144,12 @@ impl PeerEntry {
             labels: BTreeMap::new(),
             functions: BTreeSet::new(),
         };
-        Self(Arc::new(PeerEntryContent { network_id, body, tickets: BTreeMap::new() }))
+        Self(Arc::new(PeerEntryContent {
+            network_id,
+            body,
+            tickets: BTreeMap::new(),
+            former_starts: Vec::new(),
+        }))
     }
 
     fn from_body(body: Body) -> Self {
@@ -148,6 +157,7 @@ impl PeerEntry {
             network_id: body.network,
             body,
             tickets: BTreeMap::new(),
+            former_starts: Vec::new(),
         }))
     }
 
@@ -333,7 +343,12 @@ impl PeerEntry {
     }
 
     fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(&self.0.body).expect("writing plain data to memory cannot fail")
+        let PeerEntryContent { body, former_starts, .. } = &*self.0;
+        let encoded = match former_starts.is_empty() {
+            true => postcard::to_stdvec(body),
+            false => postcard::to_stdvec(&(body, former_starts)),
+        };
+        encoded.expect("writing plain data to memory cannot fail")
     }
 }
 

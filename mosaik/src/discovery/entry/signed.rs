@@ -223,9 +223,11 @@ impl RawEntry {
         // Bytes beyond the known fields are those of a later version. A record of the first release
         // ends before the labels: the zeros read as no labels, and no functions.
         let bytes = [&self.bytes[..], &[0, 0]].concat();
-        let entry = schema::decode_prefix::<Body>(&bytes)
-            .map(PeerEntry::from_body)
-            .map_err(|_| Refusal::Malformed)?;
+        let (body, rest) = schema::take::<Body>(&bytes).map_err(|_| Refusal::Malformed)?;
+        let former_starts: Vec<u64> = schema::decode_prefix(rest).unwrap_or_default();
+        let entry = former_starts
+            .into_iter()
+            .fold(PeerEntry::from_body(body), PeerEntry::with_former_start);
         if entry.has_too_large_tickets() {
             return Err(Refusal::Oversized);
         }
