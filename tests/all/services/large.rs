@@ -175,7 +175,7 @@ async fn method_whose_panics_overload_the_group_is_refused() {
         }
     }
 
-    #[mosaik::group_state("tests.large.overload", quorum = 1)]
+    #[mosaik::group_state("tests.large.overload", quorum = 3)]
     #[derive(Clone, Default)]
     struct Heavy(Ballast);
 
@@ -191,20 +191,25 @@ async fn method_whose_panics_overload_the_group_is_refused() {
         }
     }
 
-    let [node] = mosaik_tests::nodes::<1>().await;
-    let heavy = Heavy::join(&node, key());
-    within(heavy.when().online()).await;
-    heavy.once("first").set(1).await.unwrap();
-    for burst in [1_u64, 25] {
-        let last = heavy.committed() + burst;
-        (0..burst).for_each(|_| drop(heavy.set(0).now_or_never()));
-        eventually(secs(60), "the panics", || heavy.committed() >= last).await;
+    let nodes = mosaik_tests::nodes::<3>().await;
+    let members = found(&nodes, |node| Heavy::join(node, key())).await;
+    let leader = position(&nodes, members[0].leader());
+    for (heavy, name) in [(&members[leader], "leader"), (&members[(leader + 1) % 3], "follower")] {
+        let before = heavy.once(name).set(1).await.unwrap();
+        for burst in [1_u64, 25] {
+            let last = heavy.committed() + burst;
+            (0..burst).for_each(|_| drop(heavy.set(0).now_or_never()));
+            eventually(secs(60), "the panics", || heavy.committed() >= last).await;
+        }
+        let keyed = heavy.once(name);
+        let fed = heavy.feed(HeavyCommand::Set { value: 2 });
+        let (fed, refused, repeated, other) =
+            tokio::join!(fed, heavy.set(2), keyed.set(1), heavy.get());
+        assert!(fed.unwrap_err().to_string().contains("it was not run"));
+        assert!(refused.unwrap_err().to_string().contains("it was not run"));
+        assert_eq!((repeated.unwrap(), other.unwrap()), (before, 1));
+        within(async { while heavy.set(3).await.is_err() {} }).await;
     }
-    let keyed = heavy.once("first");
-    let (refused, repeated, other) = tokio::join!(heavy.set(2), keyed.set(1), heavy.get());
-    assert!(refused.unwrap_err().to_string().contains("it was not run"));
-    assert_eq!((repeated.unwrap(), other.unwrap()), (0, 1));
-    within(async { while heavy.set(3).await.is_err() {} }).await;
 }
 
 fn limited() -> CollectionConfig {

@@ -266,7 +266,8 @@ async fn respond(
     };
     let is_own = |run: &EncodedRun| run.view().is_some_and(|run| run.session == session);
     let run = EncodedRun::parse(run).filter(fits).filter(is_own)?;
-    let logged = log(core, &node, uncommitted, session, accept_run(core, core.now_us(), &run));
+    let logged =
+        log(core, &node, uncommitted, session, accept_run(core, core.now_us(), &run).payload);
     Some(logged.await.unwrap_or(ClientResponse::Interrupted))
 }
 
@@ -293,7 +294,8 @@ pub(crate) async fn execute_as(
     }
     let open = Control::OpenClientSession { session, peer: caller };
     node.propose(LogPayload::control(core.now_us(), &open)).await.ok()?;
-    let proposal = node.propose(accept_run(core, core.now_us(), &run.finish())).await.ok()?;
+    let proposal =
+        node.propose(accept_run(core, core.now_us(), &run.finish()).payload).await.ok()?;
     proposal.committed().await.ok().map(drop)
 }
 

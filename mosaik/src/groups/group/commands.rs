@@ -77,7 +77,9 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Submits a command and waits only until the leader has appended it to its log. If that leader
-    /// is lost before the commit, the command is sent again and may get another index.
+    /// is lost before the commit, the command is sent again and may get another index. If it refuses the
+    /// command, since the method [keeps panicking](crate::guide::groups#panics), the result is
+    /// [`CommandError::Panicked`].
     ///
     /// Queueing and cancellation work as in [`Group::execute`].
     ///

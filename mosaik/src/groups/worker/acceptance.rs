@@ -19,7 +19,14 @@ use crate::{
 /// The most bytes that one byte of a command adds to a collection, as an empty job or item does.
 const MAX_GROWTH: u64 = 16;
 
-pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> LogPayload {
+#[derive(Debug)]
+pub(crate) struct CheckedRun {
+    pub(crate) payload: LogPayload,
+    /// True if a command was refused. The callers of `feed` must then wait for their outcomes.
+    pub(crate) has_refusal: bool,
+}
+
+pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> CheckedRun {
     let (config, mut refusal) = (core.config(), None);
     let log = core.formats().log().filter(|log| Some(log.generation) == run.generation());
     let first = &mut refusal;
@@ -42,9 +49,17 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
                 log.binding.up.as_ref().and_then(|up| up.commands([command], Fidelity::Lossy).ok());
             match fits(own.as_ref().map_or(command, |own| &own[0])) {
                 true => CommandVerdict::Accepted,
-
                 false => CommandVerdict::Refused(CommandRefusal::Full),
             }
+        }
+    });
+    let mut has_refusal = false;
+    let check = check.map(|mut check| {
+        let has_refusal = &mut has_refusal;
+        move |command: &[u8]| {
+            let verdict = check(command);
+            *has_refusal |= matches!(verdict, CommandVerdict::Refused(_));
+            verdict
         }
     });
     let payload = sealed::within(config.zone, || LogPayload::of_checked_run(time_us, run, check));
@@ -52,7 +67,7 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
         let (group, name) = (config.id.fmt_short(), &config.title.name);
         tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read");
     }
-    payload
+    CheckedRun { payload, has_refusal }
 }
 
 /// Returns `None` unless the run may take a collection beyond its limit, and all members know that refusal.

@@ -71,7 +71,7 @@ pub(super) enum WorkerNotice {
 }
 
 /// A request to the leader, preceded by the id of the incarnation. If the request is logged, the
-/// response is the index of the last command up to its entry.
+/// response is an [`AppendedResponse`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MemberRequest {
     /// Appends an encoded run of the sender's calls.
@@ -90,6 +90,15 @@ pub(super) enum MemberRequest {
     ReplayIn(ReplayBatch, u8),
     /// Sets the date back, or continues the time of a backup. The response is a `ResetResponse`.
     ResetTime { backup: Option<LogTime> },
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct AppendedResponse {
+    /// The index of the last command up to the request's entry.
+    pub(super) last: Index,
+    /// True if a command of the request was refused. Earlier releases refuse none, and end before it.
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(super) has_refusal: bool,
 }
 
 /// Encodes a message; this cannot fail for the worker's types.

@@ -17,7 +17,10 @@ use futures::{
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::messages::{MemberRequest, decode, encode};
+use super::{
+    acceptance::CheckedRun,
+    messages::{AppendedResponse, MemberRequest, decode, encode},
+};
 use crate::groups::{
     FailureCause, Storage,
     bonds::BondHandle,
@@ -174,11 +177,14 @@ impl Proposer {
                 if batch.run.has_keys() {
                     self.core.formats().use_services().ok()?;
                 }
-                let payload = super::accept_run(&self.core, self.core.now_us(), &batch.run);
+                let CheckedRun { payload, has_refusal } =
+                    super::accept_run(&self.core, self.core.now_us(), &batch.run);
                 let mut proposal = node.propose(payload).await.ok()?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await.ok()?.index();
-                    queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
+                    if !has_refusal {
+                        queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
+                    }
                     proposal.committed().await.ok()
                 });
             }
@@ -216,19 +222,21 @@ impl Proposer {
                 let overlapping = spacing.filter(|it| parts == 1 || *it >= LARGE_SPACING);
                 next_at = overlapping.map(|spacing| sent_at + spacing * parts as u32);
                 under_way.push_back(async move {
-                    let last: Index = decode(&leader.request(request, limit).await.ok()?)?;
-                    Some((batch, last, sent_at.elapsed()))
+                    let response = decode(&leader.request(request, limit).await.ok()?)?;
+                    Some((batch, response, sent_at.elapsed()))
                 });
                 continue;
             }
             tokio::select! {
                 biased;
                 Some(response) = under_way.next() => {
-                    let (batch, last, round_trip) = response?;
+                    let (batch, AppendedResponse { last, has_refusal }, round_trip) = response?;
                     if std::mem::replace(&mut logged, last) >= last {
                         return None;
                     }
-                    queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
+                    if !has_refusal {
+                        queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
+                    }
                     spacing = Some(round_trip / MAX_FORWARDS);
                 }
                 () = queue.woken(), if may_send => {}

@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use super::{
     WorkerTaskReport,
     applier::{ReplicaApplier, SessionOwners},
-    messages::{MemberRequest, decode, encode},
+    messages::{AppendedResponse, MemberRequest, decode, encode},
     proposer::MAX_CALLS,
 };
 use crate::groups::{
@@ -71,6 +71,7 @@ impl MemberService {
         let (incarnation, request): (IncarnationId, MemberRequest) = decode(&request)?;
         let node = self.core.node().filter(|node| node.incarnation() == incarnation)?;
         let now_us = self.core.now_us();
+        let mut has_refusal = false;
         let (session, payload) = match request {
             MemberRequest::Leave => {
                 self.worker.send(WorkerTaskReport::Leaving(from)).await.ok()?;
@@ -89,7 +90,9 @@ impl MemberService {
                     self.core.formats().use_services().ok()?;
                 }
                 node.requested_by(from);
-                (Some(run.view()?.session), super::accept_run(&self.core, now_us, &run))
+                let checked = super::accept_run(&self.core, now_us, &run);
+                has_refusal = checked.has_refusal;
+                (Some(run.view()?.session), checked.payload)
             }
             MemberRequest::History => {
                 let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());
@@ -114,7 +117,8 @@ impl MemberService {
         }
         let permits = self.uncommitted.reserve(&payload).await?;
         let mut proposal = node.propose_holding(payload, permits).await.ok()?;
-        Some(encode(&proposal.appended().await.ok()?.index()))
+        let last = proposal.appended().await.ok()?.index();
+        Some(encode(&AppendedResponse { last, has_refusal }))
     }
 
     /// A member vouches for the callers of its half, but cannot take over a session of this one.
