@@ -2,7 +2,12 @@
 
 use thiserror::Error;
 
-use super::{calls::Pending, format::NotYet, index::Index, machine::StateMachine};
+use super::{
+    calls::{Pending, RequestRefusal},
+    format::NotYet,
+    index::Index,
+    machine::StateMachine,
+};
 use crate::{functions::ErrorText, schema::EncodeError};
 
 /// An error from executing a command. Each variant says whether the command was, or can still be,
@@ -86,6 +91,10 @@ pub enum CommandError<M: StateMachine> {
     #[error("this program is too old for the group: {1}")]
     #[debug("Outdated({_1:?})")]
     Outdated(Vec<M::Command>, String),
+    /// The leader has refused the request that carried the command. Nothing was applied.
+    #[error("the leader refuses the request: {1}")]
+    #[debug("Refused({_1:?})")]
+    Refused(Vec<M::Command>, RequestRefusal),
     /// The [key](super::OnceKey) of the command was refused. Nothing was applied.
     #[error("{1}")]
     #[debug("Once({_1:?})")]

@@ -68,7 +68,7 @@ pub use self::{
     backup::BackupError,
     bonds::{Bond, Bonds},
     builder::{GroupBuilder, JoinError},
-    calls::{OnceKey, Pending},
+    calls::{OnceKey, Pending, RequestRefusal},
     clients::Client,
     committed::{Committed, CommittedMany, QueryResultAt},
     config::{

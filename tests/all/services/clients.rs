@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mosaik::{
-    Network,
+    Bytes, Network,
     collections::Map,
     groups::{CommandError, Connect, GroupKey, QueryError, Quorum},
-    testing::{self, assert_no_divergence},
+    testing::{self, LinkQuality, assert_no_divergence},
     tickets::{Expiration, SharedKey, TrustZone},
 };
 use mosaik_tests::Counter;
@@ -325,4 +325,38 @@ async fn client_sends_its_last_commands_when_its_node_stops(nodes: [Network; 4])
     drop((client.write(7), client));
     node.shutdown().await;
     assert_eq!(members[0].lines().await.unwrap(), [7]);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn burst_waits_on_a_client_and_on_a_follower(nodes: [Network; 4]) {
+    let maps = super::open(&nodes, |node| Map::<u8, Bytes>::new(node, "map"), Map::when).await;
+    let client = Map::<u8, Bytes>::client(&nodes[3], "map");
+    nodes.set_links(LinkQuality::default().with_latency(Duration::from_millis(100)));
+    let value = Bytes::from(vec![7; 512 * 1024]);
+    for writer in [Some(&maps[1]), Some(&maps[2]), None] {
+        let started = Instant::now();
+        let insert = |_| {
+            writer.map_or_else(|| client.insert(0, value.clone()), |it| it.insert(0, value.clone()))
+        };
+        assert!(join_all((0..12).map(insert)).await.iter().all(Result::is_ok));
+        assert!(writer.is_some() || started.elapsed() > Duration::from_secs(2));
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn call_of_a_client_does_not_wait_for_the_previous_request(nodes: [Network; 4]) {
+    let _members = journals(&nodes).await;
+    let client = Journal::client(&nodes[3], key());
+    within(client.write(0)).await.unwrap();
+    nodes.set_links(LinkQuality::default().with_latency(Duration::from_millis(100)));
+    let timed = async |line: u64| {
+        sleep(Duration::from_millis(line * 30)).await;
+        let started = Instant::now();
+        assert_eq!(client.write(line).await.unwrap() as u64, line + 1);
+        started.elapsed()
+    };
+    let alone = timed(1).await;
+    let mut times = join_all((2..100).map(timed)).await;
+    times.sort();
+    assert!(times[80] < alone * 13 / 10, "{alone:?} alone, and {times:?}");
 }

@@ -101,7 +101,11 @@ impl<K: Key> WaiterDismissal<K> {
         tracing::info!(group = %config.id.fmt_short(), peer = %owner.peer.fmt_short(), "{} removes the waiters of a silent node", config.title.name);
         let releases = Vec::from_iter(claims.iter().map(|claim| self.release(claim)));
         // After a failure, the next check finds the same claims.
-        let _ = timeout(self.core.limit(), execute_as(&self.core, owner.peer, &releases)).await;
+        if let Ok(Err(error)) =
+            timeout(self.core.limit(), execute_as(&self.core, owner.peer, &releases)).await
+        {
+            tracing::debug!(%error, "the waiters stay");
+        }
     }
 
     async fn responds(&self, owner: Owner) -> bool {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::RequestRefusal;
 use crate::groups::{
     config::MAX_COMMAND_BYTES,
     error::OnceError,
@@ -144,6 +145,8 @@ pub(crate) enum CallOutcome {
     NotYet(Box<str>),
     /// Not applied, because this client's types are too old, for this reason.
     Outdated(Box<str>),
+    /// Not applied, because the leader has refused the request that carried it.
+    Refused { index: Index, refusal: RequestRefusal },
     /// Committed, and refused for its key.
     KeyRefused { index: Index, error: OnceError },
     /// Timed out before it was sent, and will not be applied.

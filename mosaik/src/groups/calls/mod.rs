@@ -12,7 +12,9 @@ mod format;
 mod once;
 mod outcomes;
 mod pending;
+mod pipeline;
 mod queue;
+mod refusal;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -20,8 +22,9 @@ mod throttle;
 
 pub(crate) use self::{breaker::PanicBreaker, throttle::PanicThrottle};
 pub(crate) use self::{
-    call::{CallOutcome, EncodedCall, Kind},
+    call::{Batch, CallOutcome, EncodedCall, Kind},
     outcomes::ClientOutcomes,
+    pipeline::{BatchSender, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, send_batches},
     queue::{Queue, SubmittedCall},
 };
-pub use self::{once::OnceKey, pending::Pending};
+pub use self::{once::OnceKey, pending::Pending, refusal::RequestRefusal};

@@ -14,8 +14,8 @@ use crate::{
 /// An outcome, and the format of its response if that is known.
 type FormattedOutcome = (ApplyOutcome, Option<Arc<Format>>);
 
-/// The outcomes for each waiting request, by its session and a number. A session has several requests if
-/// its client has given up on one.
+/// The outcomes for each waiting request, by its session and a number. A session may have several
+/// requests under way.
 #[derive(Debug, Default)]
 pub(crate) struct ClientOutcomes(Mutex<BTreeMap<(SessionId, u64), Vec<FormattedOutcome>>>);
 

@@ -92,6 +92,8 @@ pub(crate) struct Queue {
     /// True if the last batch had several calls.
     is_busy: AtomicBool,
     panics: Mutex<PanicThrottle>,
+    /// The last time at which the group has completed a call.
+    progressed_at: Mutex<Option<Instant>>,
 }
 
 impl Queue {
@@ -106,6 +108,7 @@ impl Queue {
             closed: AtomicBool::new(false),
             is_busy: AtomicBool::new(false),
             panics: Mutex::default(),
+            progressed_at: Mutex::default(),
         }
     }
 
@@ -302,7 +305,11 @@ impl Queue {
     ) -> T {
         let mut notifications = Vec::new();
         let mut calls = self.calls.lock();
+        let lowest = calls.lowest();
         let changed = change(&mut calls, &mut notifications);
+        if calls.lowest() > lowest {
+            *self.progressed_at.lock() = Some(Instant::now());
+        }
         let has_work = calls.has_work();
         let has_capacity = calls.len() < MAX_CALLS;
         drop(calls);
@@ -314,6 +321,12 @@ impl Queue {
             self.wake.notify_one();
         }
         changed
+    }
+
+    /// Returns `deadline`, or else `limit` after the last completed call: a call that only waits behind
+    /// earlier ones does not time out.
+    pub(crate) fn extend_deadline(&self, deadline: Instant, limit: Duration) -> Instant {
+        self.progressed_at.lock().map_or(deadline, |at| deadline.max(at + limit))
     }
 
     /// Returns the earliest deadline of a call; waits while there is none.

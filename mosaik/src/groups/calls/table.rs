@@ -1,11 +1,15 @@
 //! Tracks the send order, deadlines and outcomes of this node's calls, without I/O.
 
-use std::collections::{HashMap, VecDeque};
+use std::{
+    borrow::Cow,
+    collections::{HashMap, VecDeque},
+};
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{
+    RequestRefusal,
     call::{Batch, CallOutcome, EncodedCall, Kind},
     format::CallFormat,
 };
@@ -32,6 +36,8 @@ struct OutstandingCall<W> {
     was_fed: bool,
     /// The index of its first command, if the current leader has appended it.
     appended: Option<Index>,
+    /// The reason why the leader has refused it. It is then sent as undecodable, to use its sequence number up.
+    refusal: Option<RequestRefusal>,
 }
 
 #[derive(Debug)]
@@ -137,6 +143,7 @@ impl<W> CallTable<W> {
             is_forgotten: false,
             was_sent: false,
             was_fed: false,
+            refusal: None,
             appended: None,
         });
         id
@@ -275,7 +282,11 @@ impl<W> CallTable<W> {
             if self.given == self.sent.len() && (self.given >= self.window || !self.promote()) {
                 break;
             }
-            let call = self.format.translate(&self.sent[self.given].call);
+            let held = &self.sent[self.given];
+            let call = match held.refusal {
+                Some(_) => Cow::Owned(held.call.undecodable()),
+                None => self.format.translate(&held.call),
+            };
             bytes += call.bytes();
             if bytes > max_bytes && calls > 0 {
                 break;
@@ -338,6 +349,17 @@ impl<W> CallTable<W> {
         }
     }
 
+    /// Records that the leader has refused the batch. Its calls fail with that reason, unless an earlier
+    /// request has applied them.
+    pub(crate) fn refuse(&mut self, batch: &Batch, refusal: RequestRefusal) {
+        for number in batch.first..batch.first + batch.calls {
+            if let Some(at) = self.position(number).filter(|_| self.session == Some(batch.session))
+            {
+                self.sent[at].refusal = Some(refusal);
+            }
+        }
+    }
+
     /// Acts on an outcome of this session. `last` is the index of the last applied command.
     pub(crate) fn resolve(
         &mut self,
@@ -353,7 +375,10 @@ impl<W> CallTable<W> {
                 MachineResponse::Unencodable => CallOutcome::Undecodable { index },
                 MachineResponse::Undecodable => self
                     .position(sequence)
-                    .and_then(|at| self.format.outdated(&self.sent[at].call))
+                    .and_then(|at| match self.sent[at].refusal {
+                        Some(refusal) => Some(CallOutcome::Refused { index, refusal }),
+                        None => self.format.outdated(&self.sent[at].call),
+                    })
                     .unwrap_or(CallOutcome::Rejected { index }),
                 MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
                 MachineResponse::KeyReused => refused(OnceError::KeyReused),
@@ -405,6 +430,7 @@ impl<W> CallTable<W> {
             | CallOutcome::Appended { index }
             | CallOutcome::Panicked { index, .. }
             | CallOutcome::KeyRefused { index, .. }
+            | CallOutcome::Refused { index, .. }
             | CallOutcome::Lagging { index } => *index,
             CallOutcome::NotYet(_)
             | CallOutcome::Outdated(_)

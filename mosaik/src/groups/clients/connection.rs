@@ -17,7 +17,9 @@ use super::{
 };
 use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
-    groups::{CallOutcome, GroupKey, MemberState, Quorum, format::Format, key::KeyProof},
+    groups::{
+        CallOutcome, GroupKey, MemberState, Quorum, RequestRefusal, format::Format, key::KeyProof,
+    },
     id::PeerId,
     schema::{self, EncodeError, Sent, evolution::Fidelity},
     transport::{CloseReason, decode_message},
@@ -53,6 +55,8 @@ pub(crate) enum ClientError {
     /// The member has the request, and could not answer it with any amount of time.
     #[error("cannot answer: {0}")]
     Unanswerable(String),
+    #[error("refuses a request: {0}")]
+    Request(RequestRefusal),
     #[error("cannot get the request: {0}")]
     Encoding(EncodeError),
 }
@@ -71,7 +75,7 @@ impl ClientError {
             Self::Unreachable(_) | Self::EarlierRelease => "unreachable",
             Self::Refused | Self::NotStrict => "refused",
             Self::NotYet => "version",
-            Self::Unanswerable(_) | Self::Encoding(_) => "request",
+            Self::Unanswerable(_) | Self::Encoding(_) | Self::Request(_) => "request",
         }
     }
 }
@@ -165,7 +169,10 @@ impl ClientConnection {
         request: &ClientRequest,
         limit: Duration,
     ) -> Result<ClientResponse, ClientError> {
-        exchange(&self.calls, member, request, limit).await
+        match exchange(&self.calls, member, request, limit).await? {
+            ClientResponse::Refused(refusal) => Err(ClientError::Request(refusal)),
+            response => Ok(response),
+        }
     }
 
     pub(crate) async fn greet(&self, peer: PeerId) -> Result<MemberContact, ClientError> {
@@ -300,6 +307,9 @@ impl ClientConnection {
                         {
                             self.state.lock().source = None;
                             continue;
+                        }
+                        Err(error @ ClientError::Request(_)) => {
+                            return Err(ReadError::Unanswerable(error.to_string()));
                         }
                         // It has greeted in between, so it is its program that lacks the function.
                         Err(

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     groups::{
+        RequestRefusal,
         format::{FormatId, UpgradeHold},
         index::{Index, Term},
         key::KeyProof,
@@ -108,4 +109,6 @@ pub(crate) enum ClientResponse {
     Recalled(Vec<ApplyOutcome>),
     /// The follower has reached the leader.
     Reached,
+    /// Nothing was logged. A client of an earlier release takes this for a malformed response.
+    Refused(RequestRefusal),
 }

@@ -1,9 +1,8 @@
 //! Moves a client's calls from its queue to the leader, and their outcomes back.
 //!
-//! One request is under way at a time. The client opens its session at its first call, and sends
-//! nothing while it has no call.
+//! The client opens its session at its first call, and sends nothing while it has no call.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -18,12 +17,13 @@ use crate::{
     functions::Functions,
     groups::{
         CallOutcome, GroupKey, MemberState,
+        calls::{Batch, BatchSender, send_batches},
         format::{FormatId, SERVICES},
         index::Index,
         member::IncarnationId,
         raft::transmission_limit,
-        state::{ApplyOutcome, ApplyOutcomeKind},
-        worker::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls},
+        state::{ApplyOutcome, ApplyOutcomeKind, MAX_RESPONSES},
+        worker::expire_calls,
     },
     schema,
     util::backoff::Backoff,
@@ -55,9 +55,10 @@ impl Drop for ClientHandle {
 /// Once the node leaves: waits for the outstanding calls, as long as one call would at most.
 pub(crate) async fn flush(core: Arc<MemberState>, leaving: CancellationToken) {
     leaving.cancelled().await;
-    let started = Instant::now();
+    let deadline = Instant::now() + core.limit();
     while let (_, calls @ 1..) = core.queue().counts() {
-        if started.elapsed() >= core.limit() || Instant::now() >= core.shutdown().leave_by() {
+        let deadline = core.queue().extend_deadline(deadline, core.limit());
+        if Instant::now() >= deadline.min(core.shutdown().leave_by()) {
             let config = core.config();
             tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this client's last commands, which may be lost", config.title.name);
             return;
@@ -74,6 +75,8 @@ pub(crate) fn start(
     health: ClientHealth,
 ) -> ClientHandle {
     let connection = Arc::new(ClientConnection::new(core.clone(), functions, key, health));
+    // A new leader must still have the responses to all calls that are under way.
+    core.queue().update(|calls, _| calls.set_window(MAX_RESPONSES));
     let sender = ClientSender {
         connection: connection.clone(),
         leader: None,
@@ -121,7 +124,6 @@ impl ClientSender {
                     () = sleep(consensus.heartbeat_interval * 2), if connection.health.is_refused() => break,
                 }
             }
-            queue.gather_if_busy().await;
             let members_changed = connection.members.changed();
             let error = self.step().await.err();
             match &error {
@@ -146,7 +148,7 @@ impl ClientSender {
         }
     }
 
-    /// Makes one request for the outstanding calls, after those that it needs first.
+    /// Finds the leader, and opens the session or sends calls.
     async fn step(&mut self) -> Result<(), ClientError> {
         let (leader, core) = (self.find_leader().await?, self.connection.core.clone());
         let (queue, incarnation) = (core.queue(), leader.status.incarnation);
@@ -174,7 +176,10 @@ impl ClientSender {
             }
         }
         match self.session {
-            Some((_, nonce)) => self.send_calls(&leader, nonce).await,
+            Some((_, nonce)) => {
+                let mut sender = SessionSender { client: self, leader, nonce, sent_below: None };
+                send_batches(queue, &mut sender).await
+            }
             None => self.open_session(&leader).await,
         }
     }
@@ -225,49 +230,18 @@ impl ClientSender {
         self.connection.search(Vec::new(), MemberContact::leads).await
     }
 
-    /// Sends a request to the leader, and gives up as soon as another member leads.
-    async fn request(
-        &mut self,
-        leader: &MemberContact,
-        request: &ClientRequest,
-        bytes: usize,
-    ) -> Result<ClientResponse, ClientError> {
-        let connection = &self.connection;
-        let request = match leader.leads() {
-            true => request,
-            false => {
-                &ClientRequest::Forward(schema::encode(request).map_err(ClientError::Encoding)?)
-            }
-        };
-        let limit = connection.core.limit().saturating_add(transmission_limit(bytes));
-        let succeeds = |it: &MemberContact| {
-            let is_later = it.status.term > leader.status.term
-                || it.status.incarnation != leader.status.incarnation;
-            it.leads() && is_later
-        };
-        let successor = async {
-            let pause = connection.core.config().consensus().heartbeat_interval;
-            loop {
-                sleep(pause).await;
-                if connection.search(vec![leader.peer], succeeds).await.is_ok() {
-                    return;
-                }
-            }
-        };
-        let response = tokio::select! {
-            biased;
-            response = connection.request(leader.peer, request, limit) => response?,
-            () = successor => return Err(ClientError::Offline),
-        };
-        self.contacted_at = Some(Instant::now());
-        Ok(response)
-    }
-
     async fn open_session(&mut self, leader: &MemberContact) -> Result<(), ClientError> {
         let core = self.connection.core.clone();
         let (incarnation, nonce) =
             (leader.status.incarnation, u64::from_le_bytes(core.random().bytes()));
-        match self.request(leader, &ClientRequest::Open { incarnation, nonce }, 0).await? {
+        let open = ClientRequest::Open { incarnation, nonce };
+        let response = tokio::select! {
+            biased;
+            response = request(&self.connection, leader, open, 0) => response?,
+            error = wait_for_successor(&self.connection, leader) => return Err(error),
+        };
+        self.contacted_at = Some(Instant::now());
+        match response {
             ClientResponse::Opened => {
                 self.session = Some((incarnation, nonce));
                 core.queue().open(session_id(&core.local(), nonce));
@@ -281,38 +255,19 @@ impl ClientSender {
         Ok(())
     }
 
-    async fn send_calls(&mut self, leader: &MemberContact, nonce: u64) -> Result<(), ClientError> {
-        let Some(batch) = self.connection.core.queue().take(MAX_CALLS, MAX_ENTRY_BYTES) else {
-            return Ok(());
-        };
-        let (run, end) = (batch.run.bytes().clone(), batch.first + batch.calls);
-        let (earlier_doubt, bytes) = (self.in_doubt_below, run.len());
-        self.in_doubt_below = earlier_doubt.max(end);
-        let request = ClientRequest::Run { incarnation: leader.status.incarnation, nonce, run };
-        match self.request(leader, &request, bytes).await? {
-            ClientResponse::Outcomes(last, outcomes) => {
-                self.on_outcomes(last, outcomes, earlier_doubt, end)
-            }
-            ClientResponse::Stale | ClientResponse::NotYet(_) => {
-                self.in_doubt_below = earlier_doubt;
-                Err(ClientError::Offline)
-            }
-            ClientResponse::Interrupted => Err(ClientError::Offline),
-            _ => Err(malformed()),
-        }
-    }
-
-    /// `earlier_doubt` is the value of `in_doubt_below` before the request, whose calls end before `end`.
+    /// `earlier_doubt` is the value of `in_doubt_below` if the batch was not applied.
     fn on_outcomes(
         &mut self,
+        batch: &Batch,
         last: Index,
-        outcomes: Vec<(ApplyOutcome, Option<FormatId>)>,
+        mut outcomes: Vec<(ApplyOutcome, Option<FormatId>)>,
         earlier_doubt: u64,
-        end: u64,
-    ) -> Result<(), ClientError> {
+    ) -> Result<ControlFlow<()>, ClientError> {
         let queue = self.connection.core.queue().clone();
-        let lowest = queue.lowest();
-        let final_kind = outcomes.last().map(|(outcome, _)| outcome.kind.clone());
+        let calls = batch.first..batch.first + batch.calls;
+        // A leader of an earlier release adds those of the other requests under way.
+        outcomes.retain(|(outcome, _)| calls.contains(&outcome.sequence));
+        let final_outcome = outcomes.last().map(|(it, _)| (it.sequence, it.kind.clone()));
         queue.update(|calls, notifications| {
             for (mut outcome, format) in outcomes {
                 let known = self.formats.iter().find(|it| Some(it.agreed) == format);
@@ -320,19 +275,22 @@ impl ClientSender {
                 calls.resolve(outcome, last, notifications);
             }
         });
-        match final_kind {
-            Some(ApplyOutcomeKind::UnknownSession) => {
+        match final_outcome {
+            Some((_, ApplyOutcomeKind::UnknownSession)) => {
                 self.in_doubt_below = earlier_doubt;
                 self.end_session();
             }
+            // The request has overtaken another.
+            Some((first, ApplyOutcomeKind::Gap { expected })) if expected < first => {}
             // The group has switched, so no call of the earlier format is applied from now on.
-            Some(ApplyOutcomeKind::Gap { expected }) if expected <= end => {
+            Some((_, ApplyOutcomeKind::Gap { expected })) if expected <= calls.end => {
                 (self.in_doubt_below, self.contacted_at) = (expected, None);
             }
-            _ if queue.lowest() == lowest => return Err(ClientError::Offline),
+            _ if queue.lowest() >= calls.end => return Ok(ControlFlow::Continue(())),
+            _ if queue.lowest() <= calls.start => return Err(ClientError::Offline),
             _ => {}
         }
-        Ok(())
+        Ok(ControlFlow::Break(()))
     }
 
     fn is_in_doubt(&self) -> bool {
@@ -354,5 +312,109 @@ impl ClientSender {
         let queue = self.connection.core.queue();
         queue.update(|calls, notifications| calls.refuse_all(outcome, notifications));
         (self.session, self.in_doubt_below) = (None, 0);
+    }
+}
+
+/// Sends the batches of an open session.
+struct SessionSender<'a> {
+    client: &'a mut ClientSender,
+    leader: Arc<MemberContact>,
+    nonce: u64,
+    /// The sequence number after the last batch.
+    sent_below: Option<u64>,
+}
+
+impl<'a> BatchSender for SessionSender<'a> {
+    /// With the value of `in_doubt_below` before the request.
+    type Response = (Result<ClientResponse, ClientError>, u64);
+    type Error = ClientError;
+
+    /// After its first request, it ends whenever the client has to greet, to search, or to report that it is online.
+    fn is_open(&self) -> bool {
+        let ClientSender { connection, contacted_at, searched_at, .. } = &*self.client;
+        let is_steady = || {
+            self.leader.format.refusal.is_none()
+                && !self.leader.format.may_refuse()
+                && (self.leader.leads() || searched_at.elapsed() < DETOUR)
+                && connection.core.leader_status().borrow().online
+                && !connection.health.is_refused()
+        };
+        match self.sent_below {
+            None => !connection.core.queue().is_empty(),
+            Some(_) => contacted_at.is_some_and(|at| at.elapsed() < IDLE) && is_steady(),
+        }
+    }
+
+    fn send(&mut self, batch: &Batch) -> impl Future<Output = Self::Response> + Send + use<'a> {
+        let earlier_doubt = self.client.in_doubt_below;
+        self.client.in_doubt_below =
+            earlier_doubt.max(*self.sent_below.insert(batch.first + batch.calls));
+        let connection = self.client.connection.clone();
+        let leader = self.leader.clone();
+        let run = batch.run.bytes().clone();
+        let bytes = run.len();
+        let run =
+            ClientRequest::Run { incarnation: leader.status.incarnation, nonce: self.nonce, run };
+        async move { (request(&connection, &leader, run, bytes).await, earlier_doubt) }
+    }
+
+    fn on_response(
+        &mut self,
+        batch: &Batch,
+        (response, earlier_doubt): Self::Response,
+    ) -> Result<ControlFlow<()>, ClientError> {
+        let client = &mut *self.client;
+        if let Err(ClientError::Request(refusal)) = response {
+            client.connection.core.queue().update(|calls, _| calls.refuse(batch, refusal));
+        }
+        let response = response?;
+        client.contacted_at = Some(Instant::now());
+        // A later request may still be applied.
+        let is_last = self.sent_below == Some(batch.first + batch.calls);
+        let earlier_doubt = if is_last { earlier_doubt } else { client.in_doubt_below };
+        match response {
+            ClientResponse::Outcomes(last, outcomes) => client
+                .on_outcomes(batch, last, outcomes, earlier_doubt)
+                .inspect(|_| client.connection.health.on_success()),
+            ClientResponse::Stale | ClientResponse::NotYet(_) => {
+                client.in_doubt_below = earlier_doubt;
+                Err(ClientError::Offline)
+            }
+            ClientResponse::Interrupted => Err(ClientError::Offline),
+            _ => Err(malformed()),
+        }
+    }
+
+    fn abandoned(&self) -> impl Future<Output = ClientError> + Send {
+        wait_for_successor(&self.client.connection, &self.leader)
+    }
+}
+
+/// Sends a request of about so many bytes to the leader, through a follower if need be.
+async fn request(
+    connection: &ClientConnection,
+    leader: &MemberContact,
+    request: ClientRequest,
+    bytes: usize,
+) -> Result<ClientResponse, ClientError> {
+    let request = match leader.leads() {
+        true => request,
+        false => ClientRequest::Forward(schema::encode(&request).map_err(ClientError::Encoding)?),
+    };
+    let limit = connection.core.limit().saturating_add(transmission_limit(bytes));
+    connection.request(leader.peer, &request, limit).await
+}
+
+async fn wait_for_successor(connection: &ClientConnection, leader: &MemberContact) -> ClientError {
+    let succeeds = |it: &MemberContact| {
+        let is_later = it.status.term > leader.status.term
+            || it.status.incarnation != leader.status.incarnation;
+        it.leads() && is_later
+    };
+    loop {
+        sleep(connection.core.config().consensus().heartbeat_interval).await;
+        if Box::pin(connection.search(vec![leader.peer], succeeds)).await.is_ok() {
+            return ClientError::Offline;
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::{Arc, Weak},
 };
 
@@ -21,16 +22,20 @@ use crate::{
     functions::{CallContext, Functions, UnlistedOptions},
     groups::{
         GroupConfig, MAX_COMMAND_BYTES, MemberState, Quorum, StateMachine,
+        calls::{MAX_BATCH_CALLS, MAX_ENTRY_BYTES, RequestRefusal},
         format::{Format, FormatId},
         group::{TypedMember, strong},
         key::KeyProof,
         member::IncarnationId,
         raft::RaftNode,
-        state::{ApplyOutcomeKind, Control, EncodedRun, LogPayload, RunBuilder, SessionId},
-        worker::{MAX_CALLS, MAX_ENTRY_BYTES, UncommittedLimit, accept_run, catch_up, fits},
+        state::{ApplyOutcomeKind, Control, LogPayload, RunBuilder, SessionId},
+        worker::{GroupRequestError, UncommittedLimit, accept_run, catch_up, parse_run},
     },
     id::PeerId,
-    schema::{self, Sent, evolution::Fidelity},
+    schema::{
+        self, Sent,
+        evolution::{ConvertError, Fidelity},
+    },
     tickets::TicketValidator,
     transport::decode_message,
     util::sync::Mutex,
@@ -144,8 +149,10 @@ impl ClientAccess {
     }
 
     fn greet(&self, client: PeerId, greeting: &[u8]) -> Option<MemberGreeting> {
-        let (core, greeting) = (self.core.upgrade()?, decode_message(greeting).ok()?);
-        let ClientGreeting { proof, format: known } = greeting;
+        let core = self.core.upgrade()?;
+        let Ok(ClientGreeting { proof, format: known }) = decode_message(greeting) else {
+            return Some(MemberGreeting::Refused);
+        };
         let proof_of = |context| KeyProof::new(context, &core.config().key, &client, &core.local());
         let has_key = proof.is_some_and(|proof| proof.equals(&proof_of(CLIENT_PROOF)));
         if !core.discovery().peer_info(&client).is_some_and(|peer| self.passes(&peer, has_key)) {
@@ -200,8 +207,12 @@ pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<Clien
     access.serve(CALLS, move |request: Bytes, client| {
         let (core, limits) = (core.upgrade(), limits.clone());
         async move {
-            let (core, request) = (core?, decode_message(&request).ok()?);
-            schema::encode(&respond(&core, &limits, client, request).await?).ok()
+            let core = core?;
+            let response = match respond(&core, &limits, client, &request).await {
+                Ok(response) => response,
+                Err(error) => ClientResponse::Refused(error.report(&core, Some(client))?),
+            };
+            schema::encode(&response).ok()
         }
     });
     access
@@ -227,64 +238,82 @@ pub(crate) fn serve_queries<M: StateMachine>(
     });
 }
 
-/// Returns `None` for a malformed request, and for a read that the member cannot answer.
 async fn respond(
     core: &Arc<MemberState>,
     (uncommitted, evaluations): &(UncommittedLimit, Arc<Semaphore>),
     client: PeerId,
-    request: ClientRequest,
-) -> Option<ClientResponse> {
-    let (client, request) = match request {
+    request: &[u8],
+) -> Result<ClientResponse, GroupRequestError> {
+    const NO_LEADER: GroupRequestError =
+        GroupRequestError::Unavailable("the leader has not responded");
+    const NOT_CURRENT: GroupRequestError =
+        GroupRequestError::Unavailable("this member's state is not current");
+    let (client, request) = match decode_message(request).or(Err(RequestRefusal::Malformed))? {
         ClientRequest::Forwarded { client: origin, request } => {
             (origin, forwarded(core, client, &request)?)
         }
         request => (client, request),
     };
     let (incarnation, nonce, run) = match request {
-        ClientRequest::Probe { term } => return Box::pin(probe(core, term)).await,
-        ClientRequest::Forward(request) => return Box::pin(forward(core, client, request)).await,
-        ClientRequest::Forwarded { .. } => return None,
+        ClientRequest::Probe { term } => return Box::pin(probe(core, term)).await.ok_or(NO_LEADER),
+        ClientRequest::Forward(request) => {
+            return Box::pin(forward(core, client, request)).await.ok_or(NO_LEADER);
+        }
+        ClientRequest::Forwarded { .. } => return Err(RequestRefusal::Malformed.into()),
         ClientRequest::Read { format, command } => {
-            return Box::pin(read(core, evaluations, format, command)).await;
+            return Box::pin(read(core, evaluations, format, command)).await.ok_or(NOT_CURRENT);
         }
         ClientRequest::Recall(request) => {
-            return Box::pin(recall(core, client, request)).await.map(ClientResponse::Recalled);
+            let outcomes = Box::pin(recall(core, client, request)).await;
+            return outcomes.map(ClientResponse::Recalled).ok_or(NOT_CURRENT);
         }
         ClientRequest::Open { incarnation, nonce } => (incarnation, nonce, None),
         ClientRequest::Run { incarnation, nonce, run } => (incarnation, nonce, Some(run)),
     };
-    let Some(node) = leading_node(core, incarnation) else { return Some(ClientResponse::Stale) };
+    let Some(node) = leading_node(core, incarnation) else { return Ok(ClientResponse::Stale) };
     if let Err(not_yet) = core.formats().use_services() {
-        return Some(ClientResponse::NotYet(not_yet.holds));
+        return Ok(ClientResponse::NotYet(not_yet.holds));
     }
     let session = session_id(&client, nonce);
-    let Some(run) = run else {
-        let open = Control::OpenClientSession { session, peer: client };
-        let logged =
-            log(core, &node, uncommitted, session, LogPayload::control(core.now_us(), &open));
-        return Some(logged.await.map_or(ClientResponse::Interrupted, |_| ClientResponse::Opened));
+    let logged = match run.map(parse_run).transpose()? {
+        None => {
+            let open = Control::OpenClientSession { session, peer: client };
+            let payload = LogPayload::control(core.now_us(), &open);
+            log(core, &node, uncommitted, (session, 0..0), payload)
+                .await
+                .map(|_| ClientResponse::Opened)
+        }
+        Some((named, _)) if named != session => return Err(RequestRefusal::ForeignCaller.into()),
+        Some((_, run)) => {
+            let calls = run.view().map_or(0..0, |it| it.first..it.first + it.calls.count() as u64);
+            let payload = accept_run(core, core.now_us(), &run).payload;
+            log(core, &node, uncommitted, (session, calls), payload).await
+        }
     };
-    let is_own = |run: &EncodedRun| run.view().is_some_and(|run| run.session == session);
-    let run = EncodedRun::parse(run).filter(fits).filter(is_own)?;
-    let logged =
-        log(core, &node, uncommitted, session, accept_run(core, core.now_us(), &run).payload);
-    Some(logged.await.unwrap_or(ClientResponse::Interrupted))
+    Ok(logged.unwrap_or_else(|error| {
+        error.report(core, Some(client));
+        ClientResponse::Interrupted
+    }))
 }
 
 /// At the leader: commits as many of these commands as fit one log entry, with `caller` as their client.
-/// Returns `None` if this member has lost the lead.
 pub(crate) async fn execute_as(
     core: &MemberState,
     caller: PeerId,
     commands: &[Bytes],
-) -> Option<()> {
-    let (node, log) = core.node().zip(core.formats().log())?;
+) -> Result<(), GroupRequestError> {
+    let (node, log) =
+        core.node().zip(core.formats().log()).ok_or(GroupRequestError::NOT_SERVING)?;
+    let not_yet =
+        |error: ConvertError| GroupRequestError::NotYet(core.formats().not_yet(error.needs()));
     let session = session_id(&caller, u64::from_le_bytes(core.random().bytes()));
     let mut run = RunBuilder::new(session, 1, 1).in_generation(log.generation);
     let mut bytes = 0;
-    for command in commands.iter().take(MAX_CALLS as usize) {
+    for command in commands.iter().take(MAX_BATCH_CALLS as usize) {
         match &log.binding.down {
-            Some(down) => run.push_many(&down.commands([command], Fidelity::Lossless).ok()?),
+            Some(down) => {
+                run.push_many(&down.commands([command], Fidelity::Lossless).map_err(not_yet)?)
+            }
             None => run.push(command),
         }
         bytes += command.len();
@@ -293,18 +322,25 @@ pub(crate) async fn execute_as(
         }
     }
     let open = Control::OpenClientSession { session, peer: caller };
-    node.propose(LogPayload::control(core.now_us(), &open)).await.ok()?;
-    let proposal =
-        node.propose(accept_run(core, core.now_us(), &run.finish()).payload).await.ok()?;
-    proposal.committed().await.ok().map(drop)
+    node.propose(LogPayload::control(core.now_us(), &open)).await?;
+    node.propose(accept_run(core, core.now_us(), &run.finish()).payload).await?.committed().await?;
+    Ok(())
 }
 
 /// Decodes a client's request that `from` passes on. Only a member may name another caller.
-fn forwarded(core: &MemberState, from: PeerId, request: &[u8]) -> Option<ClientRequest> {
-    let is_member =
-        core.bonds().borrow().iter().any(|it| it.bond.peer() == from && !it.bond.is_observer());
-    let request = decode_message(request).ok().filter(|_| is_member)?;
-    matches!(request, ClientRequest::Open { .. } | ClientRequest::Run { .. }).then_some(request)
+fn forwarded(
+    core: &MemberState,
+    from: PeerId,
+    request: &[u8],
+) -> Result<ClientRequest, GroupRequestError> {
+    if !core.bonds().borrow().iter().any(|it| it.bond.peer() == from && !it.bond.is_observer()) {
+        // Its bond may just have ended.
+        return Err(GroupRequestError::Unavailable("the sender is no connected member"));
+    }
+    match decode_message(request) {
+        Ok(request @ (ClientRequest::Open { .. } | ClientRequest::Run { .. })) => Ok(request),
+        _ => Err(RequestRefusal::Malformed.into()),
+    }
 }
 
 fn leading_node(core: &MemberState, incarnation: IncarnationId) -> Option<Arc<RaftNode>> {
@@ -313,20 +349,22 @@ fn leading_node(core: &MemberState, incarnation: IncarnationId) -> Option<Arc<Ra
     core.node().filter(|node| leads && node.incarnation() == incarnation)
 }
 
-/// Commits an entry, and returns the outcomes that the session has got meanwhile.
+/// Commits an entry, and returns the outcomes of these calls of a session.
 async fn log(
     core: &MemberState,
     node: &RaftNode,
     uncommitted: &UncommittedLimit,
-    session: SessionId,
+    (session, calls): (SessionId, Range<u64>),
     payload: LogPayload,
-) -> Option<ClientResponse> {
+) -> Result<ClientResponse, GroupRequestError> {
     let permits = uncommitted.reserve(&payload).await?;
     let collector = core.client_outcomes().collect(session);
-    let last = node.propose_holding(payload, permits).await.ok()?.committed().await.ok()?.index();
+    let last = node.propose_holding(payload, permits).await?.committed().await?.index();
     let (mut outcomes, mut bytes) = (Vec::new(), 0);
     let mut known: Option<(Arc<Format>, FormatId)> = None;
-    for (mut outcome, format) in collector.finish() {
+    for (mut outcome, format) in
+        collector.finish().into_iter().filter(|(it, _)| calls.contains(&it.sequence))
+    {
         if let ApplyOutcomeKind::Executed(reply) | ApplyOutcomeKind::Repeated(reply) = &outcome.kind
         {
             bytes += reply.len();
@@ -342,7 +380,10 @@ async fn log(
         });
         outcomes.push((outcome, id));
     }
-    core.results().is_exact().then_some(ClientResponse::Outcomes(last, outcomes))
+    core.results()
+        .is_exact()
+        .then_some(ClientResponse::Outcomes(last, outcomes))
+        .ok_or(GroupRequestError::NOT_SERVING)
 }
 
 async fn read(

@@ -109,6 +109,7 @@ impl UntypedClient {
             CallOutcome::Offline => OFFLINE.into(),
             CallOutcome::NotYet(needs) => core.formats().not_yet(needs).to_string(),
             CallOutcome::Outdated(why) => format!("the member's types are outdated: {why}"),
+            CallOutcome::Refused { refusal, .. } => format!("the leader refuses it: {refusal}"),
             CallOutcome::KeyRefused { error, .. } => error.to_string(),
             CallOutcome::Rejected { .. } => "the members refused it; nothing was applied. Check that each argument is valid for its type: the leader's log has the reason".into(),
             CallOutcome::Panicked { message, .. } => {

@@ -57,7 +57,8 @@ pub struct ConsensusConfig {
     /// once every node that announces the group has responded. A node with hundreds of groups waits up
     /// to 30 s longer for those. Default 1 s.
     pub bootstrap_delay: Duration,
-    /// The time that a command may wait for a leader and for its response. It then fails with
+    /// The time that a command may wait for a leader and for its response, counted from the last
+    /// response to an earlier command of this node, so that a burst waits. It then fails with
     /// `CommandError::Offline`, `Timeout` or `Lagging`. Default 2 s.
     pub forward_timeout: Duration,
     /// The time that a strong query may wait for a leader and for its result. It then fails with

@@ -279,6 +279,7 @@ impl<M: StateMachine> CommandSender<M> {
             }
             CallOutcome::Outdated(reason) => CommandError::Outdated(commands(), reason.into()),
             CallOutcome::KeyRefused { error, .. } => CommandError::Once(commands(), error),
+            CallOutcome::Refused { refusal, .. } => CommandError::Refused(commands(), refusal),
             CallOutcome::Lost => CommandError::Lost,
             // `Applied` and `Appended` get here only for the other kind of call; the response is
             // unknown.

@@ -51,7 +51,6 @@ mod wire;
 
 pub(crate) use contact::Heartbeat;
 pub(crate) use disk::{stored_items, stored_voters};
-#[cfg(test)]
 pub(crate) use errors::ProposeError;
 pub(crate) use errors::{ChangeError, RaftServeError};
 pub(crate) use export::{ExportedSnapshot, LogPage};

@@ -12,11 +12,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::protocol::{EntryPosition, TAIL, TailRequest, TailResponse, TailStart, WAIT};
 use crate::{
     groups::{
-        MemberState,
+        MemberState, RequestRefusal,
         bonds::Agreement,
         clients::ClientAccess,
         raft::{ExportedSnapshot, RaftNode},
-        worker::agreement,
+        worker::{GroupRequestError, agreement},
     },
     id::PeerId,
     schema,
@@ -134,7 +134,15 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
         async move {
             let mut response = None;
             if has_capacity {
-                response = respond(&*core?, &kept, decode_message(&request).ok()?).await;
+                let core = core?;
+                response = match decode_message(&request) {
+                    Ok(request) => respond(&core, &kept, request).await,
+                    Err(_) => {
+                        GroupRequestError::from(RequestRefusal::Malformed)
+                            .report(&core, Some(reader));
+                        Some(TailResponse::Mismatch)
+                    }
+                };
             }
             // A ticket may have been revoked while the request waited.
             if !is_admitted || !access.admits_as_member(&reader) {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     groups::{
-        MemberState,
+        MemberState, RequestRefusal,
         format::FormatClaim,
         formation::{self, FormationStatus},
         index::Index,
@@ -99,6 +99,21 @@ pub(super) struct AppendedResponse {
     /// True if a command of the request was refused. Earlier releases refuse none, and end before it.
     #[serde(deserialize_with = "schema::or_default")]
     pub(super) has_refusal: bool,
+}
+
+/// Precedes the refusal of a run. It is no valid varint, so an earlier release sends the run again.
+const REFUSED: &[u8] = &[0xff; 10];
+
+pub(super) fn encode_refusal(refusal: RequestRefusal) -> Bytes {
+    [REFUSED, &encode(&refusal)].concat().into()
+}
+
+/// Decodes the response to [`MemberRequest::Forward`].
+pub(super) fn decode_appended(response: &[u8]) -> Option<Result<AppendedResponse, RequestRefusal>> {
+    match response.strip_prefix(REFUSED) {
+        Some(refusal) => decode(refusal).map(Err),
+        None => decode(response).map(Ok),
+    }
 }
 
 /// Encodes a message; this cannot fail for the worker's types.

@@ -42,6 +42,7 @@ mod proposer;
 mod reads;
 mod refusals;
 mod reports;
+mod request_error;
 mod results;
 mod rollback;
 #[cfg(test)]
@@ -67,10 +68,11 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::{
     acceptance::accept_run,
     applier::ReplicaApplier,
-    proposer::{MAX_CALLS, MAX_ENTRY_BYTES, expire_calls, log_backup_part, request_time_reset},
+    proposer::{expire_calls, log_backup_part, request_time_reset},
     reads::{ReadBarrier, catch_up},
+    request_error::GroupRequestError,
     results::verify_state,
-    service::{UncommittedLimit, fits},
+    service::{UncommittedLimit, parse_run},
     spec::agreement,
     supervisor::{WorkerParts, WorkerSuccession, announce, run, serve},
 };

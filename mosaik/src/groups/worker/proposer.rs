@@ -4,48 +4,35 @@
 //! log entry, or one request to the leader.
 
 use std::{
+    ops::ControlFlow,
     panic::{AssertUnwindSafe, resume_unwind},
     sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::{
-    FutureExt, StreamExt,
-    future::OptionFuture,
-    stream::{FuturesOrdered, FuturesUnordered},
-};
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
+    GroupRequestError,
     acceptance::CheckedRun,
-    messages::{AppendedResponse, MemberRequest, decode, encode},
+    messages::{AppendedResponse, MemberRequest, decode, decode_appended, encode},
 };
 use crate::groups::{
     FailureCause, Storage,
     bonds::BondHandle,
+    calls::{Batch, BatchSender, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, send_batches},
     clients::relay_responses,
     group::MemberState,
     index::{Index, Term},
-    raft::{RaftNode, Role, transmission_limit},
+    raft::{RaftNode, Role, WireError, transmission_limit},
     state::{Control, LogPayload, LogTime},
     time::{ResetResponse, reset_as_leader},
 };
 
 /// The most uncommitted log entries with the leader's own calls; further calls wait in the queue.
 const MAX_UNCOMMITTED: usize = 4;
-/// The most forwarded requests under way. A leader serves six of one member at a time.
-const MAX_FORWARDS: u32 = 5;
-/// A forwarded request counts as one more for each so many bytes, or the next would overtake it.
-const OVERLAPPED_BYTES: usize = 32 * 1024;
-/// Below this spacing, nothing overlaps with a larger request: it takes longer than its share.
-const LARGE_SPACING: Duration = Duration::from_millis(4);
-/// The most calls in one log entry or forwarded request. Further calls go into the next; the leader
-/// refuses a request with more.
-pub(crate) const MAX_CALLS: u64 = 4096;
-/// The most bytes of calls in one log entry. Further calls go into the next; a larger call gets an
-/// entry of its own.
-pub(crate) const MAX_ENTRY_BYTES: usize = 1024 * 1024;
 /// The pause after a refusal.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// The time after which a client session is requested again; half a lease if that is longer.
@@ -128,10 +115,21 @@ impl Proposer {
         while self.core.queue().session().is_none() {
             Box::pin(self.open_session(route)).await;
         }
-        match &route.bond {
+        let sent = match &route.bond {
             None => Box::pin(self.propose(&route.node)).await,
-            Some(bond) => Box::pin(self.forward(&route.node, bond)).await,
+            Some(leader) => {
+                let mut sender = FollowerSender {
+                    core: &self.core,
+                    node: &route.node,
+                    leader,
+                    logged: Index::zero(),
+                };
+                Box::pin(send_batches(self.core.queue(), &mut sender)).await
+            }
         };
+        if let Err(error) = sent {
+            tracing::debug!(%error, "the outstanding calls are sent again");
+        }
         sleep(RETRY_PAUSE).await;
         Some(())
     }
@@ -162,30 +160,32 @@ impl Proposer {
         let _ = timeout(limit, opened).await;
     }
 
-    /// Appends calls to this leader's log; returns `None` at the first refusal.
-    async fn propose(&self, node: &RaftNode) -> Option<()> {
+    /// Appends calls to this leader's log, until the session ends.
+    async fn propose(&self, node: &RaftNode) -> Result<(), GroupRequestError> {
         let (queue, mut uncommitted) = (self.core.queue(), FuturesUnordered::new());
         loop {
             // A call that just misses an entry would wait for that entry's fsync, and then its own.
             if self.core.config().storage() == Storage::Disk {
                 queue.gather().await;
             }
-            queue.session()?;
+            if queue.session().is_none() {
+                return Ok(());
+            }
             while uncommitted.len() < MAX_UNCOMMITTED
-                && let Some(batch) = queue.take(MAX_CALLS, MAX_ENTRY_BYTES)
+                && let Some(batch) = queue.take(MAX_BATCH_CALLS, MAX_ENTRY_BYTES)
             {
                 if batch.run.has_keys() {
-                    self.core.formats().use_services().ok()?;
+                    self.core.formats().use_services().map_err(GroupRequestError::NotYet)?;
                 }
                 let CheckedRun { payload, has_refusal } =
                     super::accept_run(&self.core, self.core.now_us(), &batch.run);
-                let mut proposal = node.propose(payload).await.ok()?;
+                let mut proposal = node.propose(payload).await?;
                 uncommitted.push(async move {
-                    let last = proposal.appended().await.ok()?.index();
+                    let last = proposal.appended().await?.index();
                     if !has_refusal {
                         queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
                     }
-                    proposal.committed().await.ok()
+                    proposal.committed().await
                 });
             }
             tokio::select! {
@@ -195,54 +195,49 @@ impl Proposer {
             }
         }
     }
+}
 
-    /// Forwards calls to the leader; returns `None` at the first refusal, or if a request has overtaken
-    /// another. The log skips the calls of that one, so they have to be sent again.
-    ///
-    /// Requests are spread evenly over a round trip: then a call waits for a fifth of it at most, and
-    /// they rarely overtake each other.
-    async fn forward(&self, node: &RaftNode, leader: &BondHandle) -> Option<()> {
-        let (queue, mut under_way) = (self.core.queue(), FuturesOrdered::new());
-        let (mut logged, mut spacing) = (Index::zero(), None);
-        // The time from which the next request may overlap with the last.
-        let mut next_at = None;
-        loop {
-            queue.gather_if_busy().await;
-            queue.session()?;
-            let overlaps_at = next_at.filter(|_| under_way.len() < MAX_FORWARDS as usize);
-            let may_send =
-                under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
-            if may_send && let Some(batch) = queue.take(MAX_CALLS, MAX_ENTRY_BYTES) {
-                let request = encode(&(
-                    node.incarnation(),
-                    MemberRequest::Forward(batch.run.bytes().clone()),
-                ));
-                let limit = self.core.limit().saturating_add(transmission_limit(request.len()));
-                let (sent_at, parts) = (Instant::now(), request.len().div_ceil(OVERLAPPED_BYTES));
-                let overlapping = spacing.filter(|it| parts == 1 || *it >= LARGE_SPACING);
-                next_at = overlapping.map(|spacing| sent_at + spacing * parts as u32);
-                under_way.push_back(async move {
-                    let response = decode(&leader.request(request, limit).await.ok()?)?;
-                    Some((batch, response, sent_at.elapsed()))
-                });
-                continue;
-            }
-            tokio::select! {
-                biased;
-                Some(response) = under_way.next() => {
-                    let (batch, AppendedResponse { last, has_refusal }, round_trip) = response?;
-                    if std::mem::replace(&mut logged, last) >= last {
-                        return None;
-                    }
-                    if !has_refusal {
-                        queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
-                    }
-                    spacing = Some(round_trip / MAX_FORWARDS);
-                }
-                () = queue.woken(), if may_send => {}
-                Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if !may_send => {}
-            }
+/// Forwards a follower's batches over its bond. Their outcomes come from its own log.
+struct FollowerSender<'a> {
+    core: &'a MemberState,
+    node: &'a RaftNode,
+    leader: &'a BondHandle,
+    /// The last index of the previous batch.
+    logged: Index,
+}
+
+impl<'a> BatchSender for FollowerSender<'a> {
+    type Response = Result<Bytes, WireError>;
+    type Error = GroupRequestError;
+
+    fn is_open(&self) -> bool {
+        true
+    }
+
+    fn send(&mut self, batch: &Batch) -> impl Future<Output = Self::Response> + Send + use<'a> {
+        let request =
+            encode(&(self.node.incarnation(), MemberRequest::Forward(batch.run.bytes().clone())));
+        let limit = self.core.limit().saturating_add(transmission_limit(request.len()));
+        self.leader.request(request, limit)
+    }
+
+    fn on_response(
+        &mut self,
+        batch: &Batch,
+        response: Self::Response,
+    ) -> Result<ControlFlow<()>, Self::Error> {
+        let queue = self.core.queue();
+        let AppendedResponse { last, has_refusal } = decode_appended(&response?)
+            .ok_or(GroupRequestError::Unavailable("the leader's response is malformed"))?
+            .inspect_err(|refusal| queue.update(|calls, _| calls.refuse(batch, *refusal)))?;
+        // The request has overtaken the previous one.
+        if std::mem::replace(&mut self.logged, last) >= last {
+            return Ok(ControlFlow::Break(()));
         }
+        if !has_refusal {
+            queue.appended(batch, last - u64::from(batch.run.commands() - 1));
+        }
+        Ok(ControlFlow::Continue(()))
     }
 }
 
@@ -250,7 +245,11 @@ impl Proposer {
 pub(crate) async fn expire_calls(core: &MemberState) {
     let queue = core.queue();
     loop {
-        sleep_until(queue.next_expiry().await).await;
+        let deadline = queue.extend_deadline(queue.next_expiry().await, core.limit());
+        sleep_until(deadline).await;
+        if queue.extend_deadline(deadline, core.limit()) > deadline {
+            continue;
+        }
         // While the group is offline, no call counts as committed.
         let node = core.node().filter(|_| core.leader_status().borrow().online);
         let committed = node.map_or(Index::zero(), |node| node.committed().index());

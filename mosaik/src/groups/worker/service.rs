@@ -7,19 +7,19 @@ use futures::FutureExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 use super::{
-    WorkerTaskReport,
+    GroupRequestError, WorkerTaskReport,
     applier::{ReplicaApplier, SessionOwners},
-    messages::{AppendedResponse, MemberRequest, decode, encode},
-    proposer::MAX_CALLS,
+    messages::{AppendedResponse, MemberRequest, decode, encode, encode_refusal},
 };
 use crate::groups::{
     bonds::RequestHandler,
+    calls::{MAX_BATCH_CALLS, RequestRefusal},
     config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
     group::MemberState,
     member::{IncarnationId, MemberId},
     raft::RaftNode,
     replay::ReplayBatch,
-    state::{CallKey, CallReader, Control, EncodedRun, LogPayload, trace_bytes},
+    state::{CallKey, CallReader, Control, EncodedRun, LogPayload, SessionId, trace_bytes},
     time::reset_as_leader,
 };
 
@@ -39,9 +39,12 @@ impl UncommittedLimit {
         Self(Arc::new(Semaphore::new(MAX_UNCOMMITTED)))
     }
 
-    pub(crate) async fn reserve(&self, payload: &LogPayload) -> Option<OwnedSemaphorePermit> {
-        let permits = u32::try_from(1 + payload.0.len() / PERMIT_BYTES).ok()?;
-        self.0.clone().acquire_many_owned(permits).await.ok()
+    pub(crate) async fn reserve(
+        &self,
+        payload: &LogPayload,
+    ) -> Result<OwnedSemaphorePermit, GroupRequestError> {
+        let permits = (1 + payload.0.len() / PERMIT_BYTES).min(MAX_UNCOMMITTED) as u32;
+        self.0.clone().acquire_many_owned(permits).await.or(Err(GroupRequestError::STOPPED))
     }
 }
 
@@ -66,59 +69,91 @@ pub(super) fn handler(
 }
 
 impl MemberService {
-    /// Returns the response, or `None` for a refusal.
+    /// Returns `None` if the request has failed, unless it is a refused run: its callers get the reason.
     async fn respond(self: Arc<Self>, from: MemberId, request: Bytes) -> Option<Bytes> {
-        let (incarnation, request): (IncarnationId, MemberRequest) = decode(&request)?;
-        let node = self.core.node().filter(|node| node.incarnation() == incarnation)?;
-        let now_us = self.core.now_us();
+        let request: Option<(IncarnationId, MemberRequest)> = decode(&request);
+        let is_run = matches!(request, Some((_, MemberRequest::Forward(_))));
+        let served = match request {
+            Some((incarnation, request)) => self.serve(from, incarnation, request).await,
+            None => Err(RequestRefusal::Malformed.into()),
+        };
+        match served {
+            Ok(response) => Some(response),
+            Err(error) => {
+                error.report(&self.core, from.peer()).filter(|_| is_run).map(encode_refusal)
+            }
+        }
+    }
+
+    async fn serve(
+        &self,
+        from: MemberId,
+        incarnation: IncarnationId,
+        request: MemberRequest,
+    ) -> Result<Bytes, GroupRequestError> {
+        let node = self
+            .core
+            .node()
+            .filter(|node| node.incarnation() == incarnation)
+            .ok_or(GroupRequestError::NOT_SERVING)?;
         let mut has_refusal = false;
-        let (session, payload) = match request {
+        let payload = match request {
             MemberRequest::Leave => {
-                self.worker.send(WorkerTaskReport::Leaving(from)).await.ok()?;
-                return Some(Bytes::new());
+                self.worker
+                    .send(WorkerTaskReport::Leaving(from))
+                    .await
+                    .or(Err(GroupRequestError::STOPPED))?;
+                return Ok(Bytes::new());
             }
             MemberRequest::OpenSession(session) => {
-                let peer = self.core.peer_of(&from)?;
-                (
-                    Some(session),
-                    LogPayload::control(now_us, &Control::OpenSession { session, peer }),
-                )
+                self.check_owner(from, session)?;
+                let peer = self
+                    .core
+                    .peer_of(&from)
+                    .ok_or(GroupRequestError::Unavailable("the bond has ended"))?;
+                LogPayload::control(self.core.now_us(), &Control::OpenSession { session, peer })
             }
             MemberRequest::Forward(run) => {
-                let run = EncodedRun::parse(run).filter(fits)?;
+                let (session, run) = parse_run(run)?;
+                self.check_owner(from, session)?;
                 if run.has_keys() && self.core.leader_status().borrow().is_serving {
-                    self.core.formats().use_services().ok()?;
+                    self.core.formats().use_services().map_err(GroupRequestError::NotYet)?;
                 }
                 node.requested_by(from);
-                let checked = super::accept_run(&self.core, now_us, &run);
+                let checked = super::accept_run(&self.core, self.core.now_us(), &run);
                 has_refusal = checked.has_refusal;
-                (Some(run.view()?.session), checked.payload)
+                checked.payload
             }
             MemberRequest::History => {
                 let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());
-                return Some(encode(&Box::pin(summary).await?));
+                return Ok(encode(&Box::pin(summary).await.ok_or(GroupRequestError::STOPPED)?));
             }
             MemberRequest::Replay(batch) => {
-                return Some(encode(&Box::pin(self.replay(&node, from, batch, 0)).await?));
+                return Ok(encode(&Box::pin(self.replay(&node, from, batch, 0)).await?));
             }
             MemberRequest::ReplayIn(batch, generation) => {
-                return Some(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?));
+                return Ok(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?));
             }
             MemberRequest::ResetTime { backup } => {
-                return Some(encode(&Box::pin(reset_as_leader(&self.core, &node, backup)).await?));
+                let response = Box::pin(reset_as_leader(&self.core, &node, backup)).await;
+                return Ok(encode(&response.ok_or(GroupRequestError::NOT_SERVING)?));
             }
-            MemberRequest::Restore(part) => (None, LogPayload::backup(&part)?),
+            MemberRequest::Restore(part) => {
+                LogPayload::backup(&part).ok_or(RequestRefusal::Malformed)?
+            }
         };
-        // An unknown session is refused when the entry is applied.
-        let owner = session.and_then(|session| self.sessions.borrow().get(&session).copied());
-        let is_foreign = owner.is_some_and(|owner| !from.is_of(&owner));
-        if is_foreign || !self.core.leader_status().borrow().is_serving {
-            return None;
+        if !self.core.leader_status().borrow().is_serving {
+            return Err(GroupRequestError::NOT_SERVING);
         }
         let permits = self.uncommitted.reserve(&payload).await?;
-        let mut proposal = node.propose_holding(payload, permits).await.ok()?;
-        let last = proposal.appended().await.ok()?.index();
-        Some(encode(&AppendedResponse { last, has_refusal }))
+        let last = node.propose_holding(payload, permits).await?.appended().await?.index();
+        Ok(encode(&AppendedResponse { last, has_refusal }))
+    }
+
+    /// An unknown session is refused when its entry is applied.
+    fn check_owner(&self, from: MemberId, session: SessionId) -> Result<(), RequestRefusal> {
+        let is_own = self.sessions.borrow().get(&session).is_none_or(|owner| from.is_of(owner));
+        is_own.then_some(()).ok_or(RequestRefusal::ForeignCaller)
     }
 
     /// A member vouches for the callers of its half, but cannot take over a session of this one.
@@ -141,37 +176,50 @@ impl MemberService {
         from: MemberId,
         batch: ReplayBatch,
         generation: u8,
-    ) -> Option<bool> {
-        let permit = self.replaying.clone().acquire_owned().await.ok()?;
-        if !self.is_admissible(from, &batch) || !self.core.leader_status().borrow().is_serving {
-            return None;
+    ) -> Result<bool, GroupRequestError> {
+        let permit =
+            self.replaying.clone().acquire_owned().await.or(Err(GroupRequestError::STOPPED))?;
+        if !self.core.leader_status().borrow().is_serving {
+            return Err(GroupRequestError::NOT_SERVING);
+        }
+        if !self.is_admissible(from, &batch) {
+            return Err(RequestRefusal::ForeignCaller.into());
         }
         let payload =
-            LogPayload::replay(self.core.now_us(), &batch, node.last().index(), generation)?;
+            LogPayload::replay(self.core.now_us(), &batch, node.last().index(), generation)
+                .ok_or(RequestRefusal::Malformed)?;
         let is_included = |batch: ReplayBatch| {
             node.inspect(move |applier: &ReplicaApplier| applier.replica().includes(&batch))
         };
-        if is_included(batch.clone()).await? {
-            return Some(false);
+        if is_included(batch.clone()).await.ok_or(GroupRequestError::STOPPED)? {
+            return Ok(false);
         }
-        node.propose_holding(payload, permit).await.ok()?.committed().await.ok()?;
+        node.propose_holding(payload, permit).await?.committed().await?;
         // The incarnation may have yielded first.
-        is_included(batch).await?.then_some(true)
+        is_included(batch).await.filter(|it| *it).ok_or(GroupRequestError::NOT_SERVING)
     }
+}
+
+/// Validates a peer's run. The caller must check that the session belongs to that peer.
+pub(crate) fn parse_run(bytes: Bytes) -> Result<(SessionId, EncodedRun), RequestRefusal> {
+    let run = EncodedRun::parse(bytes).ok_or(RequestRefusal::Malformed)?;
+    let mut view = run.view().ok_or(RequestRefusal::Malformed)?;
+    if view.keys.any(|key| !key.is_empty() && CallKey::decode(key).is_none()) {
+        return Err(RequestRefusal::Malformed);
+    }
+    let session = view.session;
+    fits(&run).then_some((session, run)).ok_or(RequestRefusal::TooLarge)
 }
 
 /// Returns true if the number and the sizes of the calls are within the limits, which a correct
 /// sender never exceeds.
-pub(crate) fn fits(run: &EncodedRun) -> bool {
+fn fits(run: &EncodedRun) -> bool {
     let Some(mut run) = run.view() else { return false };
     let is_call = |call: CallReader<'_>| {
         let bytes = call.bytes().saturating_add(run.traces.next().map_or(0, trace_bytes));
-        let key = run.keys.next().filter(|key| !key.is_empty());
-        call.count_left() as usize <= MAX_COMMANDS
-            && bytes <= MAX_COMMAND_BYTES
-            && key.is_none_or(|key| CallKey::decode(key).is_some())
+        call.count_left() as usize <= MAX_COMMANDS && bytes <= MAX_COMMAND_BYTES
     };
-    run.calls.by_ref().take(MAX_CALLS as usize).all(is_call) && run.calls.next().is_none()
+    run.calls.by_ref().take(MAX_BATCH_CALLS as usize).all(is_call) && run.calls.next().is_none()
 }
 
 #[cfg(test)]
@@ -180,10 +228,10 @@ mod tests {
 
     use super::*;
     use crate::groups::{
-        Group,
+        CallOutcome, EncodedCall, Group, GroupKey, Kind,
         group::MemberState,
-        state::{RunBuilder, SessionId},
-        tests::{join, nodes, sum::Sum, within},
+        state::RunBuilder,
+        tests::{join, logged::LogLines, nodes, sum::Sum, within},
     };
 
     /// The encoded size of a call's command count and of one command's length.
@@ -208,7 +256,9 @@ mod tests {
     async fn is_accepted(core: &MemberState, request: MemberRequest) -> bool {
         let node = core.node().unwrap();
         let bond = core.bond_with(&node.current_view().leader.unwrap()).unwrap();
-        bond.request(encode(&(node.incarnation(), request)), Duration::from_secs(5)).await.is_ok()
+        let response =
+            bond.request(encode(&(node.incarnation(), request)), Duration::from_secs(5)).await;
+        response.is_ok_and(|it| decode::<AppendedResponse>(&it).is_some())
     }
 
     #[tokio::test(start_paused = true)]
@@ -238,6 +288,27 @@ mod tests {
         assert!(!is_accepted(&member, append(MAX_COMMAND_BYTES - LENGTHS + 1)).await);
         assert_eq!(groups[0].log_position(), before);
         assert!(is_accepted(&member, append(MAX_COMMAND_BYTES - LENGTHS)).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refusal_reaches_the_caller_and_is_logged_once() {
+        let (nodes, groups, [follower, _]) = group().await;
+        let builder = nodes[0].groups().with_key(GroupKey::from_secret("key"));
+        let client = builder.with_state_machine(Sum::default()).client();
+        let (lines, _guard) = LogLines::keep();
+        for core in [&follower, &client.connection().core] {
+            // A handle would refuse it before it is queued.
+            let oversized = EncodedCall::One(vec![1; MAX_COMMAND_BYTES].into());
+            let call = core.queue().submit(oversized, Kind::Execute, Duration::from_secs(9));
+            let (_, outcome) = call.unwrap().outcome().await.unwrap();
+            assert!(
+                matches!(outcome, CallOutcome::Refused { refusal: RequestRefusal::TooLarge, .. }),
+                "{outcome:?}"
+            );
+        }
+        assert_eq!(lines.count("refuses a request of a peer: it has too many"), 1);
+        assert_eq!(*groups[1].execute(1).await.unwrap(), 4);
+        assert_eq!(*client.execute(1).await.unwrap(), 5);
     }
 
     #[test]
@@ -277,6 +348,6 @@ mod tests {
             (0..calls).for_each(|_| run.push(&[1]));
             run.finish()
         };
-        assert!(fits(&run(MAX_CALLS)) && !fits(&run(MAX_CALLS + 1)));
+        assert!(fits(&run(MAX_BATCH_CALLS)) && !fits(&run(MAX_BATCH_CALLS + 1)));
     }
 }

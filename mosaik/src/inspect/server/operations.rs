@@ -182,7 +182,9 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
         CallOutcome::NotYet(needs) => return Err(failed(member.formats().not_yet(needs))),
         CallOutcome::Offline => "the collection is offline; nothing was written",
         outcome if outcome.is_full() => STATE_IS_FULL,
-        CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
+        CallOutcome::Rejected { .. }
+        | CallOutcome::Refused { .. }
+        | CallOutcome::Panicked { .. } => {
             "the members refused it; nothing was written. The leader's log says why"
         }
         _ => "the collection did not respond in time; it may still be written",

@@ -1,0 +1,93 @@
+//! The loop that sends a follower's or a client's calls to the leader.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use futures::{StreamExt, future::OptionFuture, stream::FuturesOrdered};
+use tokio::time::{Instant, sleep_until};
+
+use super::{Batch, Queue};
+
+/// The most calls in one log entry or request. Further calls go into the next; the leader refuses a
+/// request with more.
+pub(crate) const MAX_BATCH_CALLS: u64 = 4096;
+/// The most bytes of calls in one log entry. Further calls go into the next; a larger call gets an
+/// entry of its own.
+pub(crate) const MAX_ENTRY_BYTES: usize = 1024 * 1024;
+/// The most requests under way. A leader serves six of one member at a time.
+const MAX_FORWARDS: u32 = 5;
+/// A request counts as one more for each so many bytes, or the next would overtake it.
+const OVERLAPPED_BYTES: usize = 32 * 1024;
+/// Below this spacing, nothing overlaps with a larger request: it takes longer than its share.
+const LARGE_SPACING: Duration = Duration::from_millis(4);
+
+/// Carries batches to one leader.
+pub(crate) trait BatchSender {
+    type Response;
+    type Error;
+
+    /// Returns false if the loop is to end after the requests that are under way.
+    fn is_open(&self) -> bool;
+
+    fn send(&mut self, batch: &Batch) -> impl Future<Output = Self::Response> + Send + use<Self>;
+
+    /// Gets the responses in the order of their requests. After `Break` or an error, the outstanding
+    /// calls have to be sent again.
+    fn on_response(
+        &mut self,
+        batch: &Batch,
+        response: Self::Response,
+    ) -> Result<ControlFlow<()>, Self::Error>;
+
+    /// Resolves when a response is no longer worth waiting for.
+    fn abandoned(&self) -> impl Future<Output = Self::Error> + Send {
+        std::future::pending()
+    }
+}
+
+/// Sends calls until the session or the sender ends.
+///
+/// The first request goes alone. Later ones are spread evenly over a round trip: then a call waits for a
+/// fifth of it at most, and they rarely overtake each other. The log skips the calls of one that does.
+pub(crate) async fn send_batches<S: BatchSender>(
+    queue: &Queue,
+    sender: &mut S,
+) -> Result<(), S::Error> {
+    let mut under_way = FuturesOrdered::new();
+    let mut spacing: Option<Duration> = None;
+    // The time from which the next request may overlap with the last.
+    let mut next_at: Option<Instant> = None;
+    loop {
+        queue.gather_if_busy().await;
+        let is_open = sender.is_open();
+        if queue.session().is_none() || !is_open && under_way.is_empty() {
+            return Ok(());
+        }
+        let overlaps_at = next_at.filter(|_| is_open && under_way.len() < MAX_FORWARDS as usize);
+        let may_send = under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
+        if may_send && let Some(batch) = queue.take(MAX_BATCH_CALLS, MAX_ENTRY_BYTES) {
+            let sent_at = Instant::now();
+            let parts = batch.run.bytes().len().div_ceil(OVERLAPPED_BYTES);
+            let overlapping = spacing.filter(|it| parts == 1 || *it >= LARGE_SPACING);
+            next_at = overlapping.map(|spacing| sent_at + spacing * parts as u32);
+            let response = sender.send(&batch);
+            under_way.push_back(async move { (batch, response.await, sent_at.elapsed()) });
+            continue;
+        }
+        // The queue may have refused all its calls, for the format that the sender knows.
+        if under_way.is_empty() && !sender.is_open() {
+            return Ok(());
+        }
+        tokio::select! {
+            biased;
+            Some((batch, response, round_trip)) = under_way.next() => {
+                if sender.on_response(&batch, response)?.is_break() {
+                    return Ok(());
+                }
+                spacing = Some(round_trip / MAX_FORWARDS);
+            }
+            () = queue.woken(), if may_send => {}
+            Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if !may_send => {}
+            error = sender.abandoned(), if !under_way.is_empty() => return Err(error),
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! The reasons why a member does not serve a request of another node.
+
+use serde::{Deserialize, Serialize};
+
+/// The reason why a member refuses a request, however often it is sent. The sender's mosaik is of a later
+/// release, or has a fault.
+// Peers receive it, so new variants are appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestRefusal {
+    /// The member cannot decode the request.
+    #[error("it is malformed, or of a later release; run one release of mosaik on both nodes")]
+    Malformed,
+    /// The request exceeds the member's limits for one call or one log entry.
+    #[error("it has too many calls or commands, or too large a call; split it")]
+    TooLarge,
+    /// The request names a caller or a client session that is not the sender's.
+    #[error("it is made in the name of another node")]
+    ForeignCaller,
+}
