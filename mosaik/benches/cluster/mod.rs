@@ -4,6 +4,7 @@ pub mod heartbeats;
 pub mod herd;
 pub mod idle;
 #[cfg(feature = "macros")]
+pub mod keys;
 pub mod large;
 pub mod life;
 pub mod load;

@@ -130,14 +130,17 @@ pub enum OnceError {
         "the key was used with another command or other arguments; give each request its own key"
     )]
     KeyReused,
-    /// The group holds 1,000,000 keys, or 256 MiB of their commands and responses.
+    /// This node has used its share of [`once_limit`](super::ConsensusConfig::once_limit).
     #[error(
-        "the group has no capacity for another key; try again later, or keep keys for a shorter time"
+        "the group has no capacity for another key; try again later, keep keys for a shorter time, or raise `once_limit`"
     )]
     Full,
     /// Each side of a split would apply the command.
     #[error("`once` needs a strict group; declare a quorum, such as `quorum = 3`")]
     Elastic,
+    /// The key is to be kept for longer than [`once_max_keep`](super::ConsensusConfig::once_max_keep).
+    #[error("the group keeps no key for so long; lower `keep_for`, or raise `once_max_keep`")]
+    KeptTooLong,
 }
 
 /// An error from a query. A query changes nothing, so it is always safe to retry.

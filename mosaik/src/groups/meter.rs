@@ -17,7 +17,7 @@ use super::{
     group::{LeaderStatus, MemberState},
     outbox::OutboxContent,
     readers::ServedReaders,
-    size::{StateReport, StateSize},
+    size::{KeyMonitor, StateReport, StateSize},
 };
 use crate::{
     id::PeerId,
@@ -31,8 +31,7 @@ pub(crate) struct MemberCounters {
     elections: AtomicU64,
     leader_changes: AtomicU64,
     snapshots: AtomicU64,
-    /// The number of keys that the state keeps for `once`.
-    keys: AtomicU64,
+    pub(super) keys: KeyMonitor,
     client_requests: AtomicU64,
     sessions: AtomicU64,
     pub(super) readers: ServedReaders,
@@ -52,14 +51,6 @@ impl MemberCounters {
     /// Counts a membership change that this member made as the leader.
     pub(crate) fn member_changed(&self, reason: MembershipReason) {
         self.memberships.count(reason.label());
-    }
-
-    pub(crate) fn set_keys(&self, keys: usize) {
-        self.keys.store(keys as u64, Ordering::Relaxed);
-    }
-
-    pub(crate) fn keys(&self) -> u64 {
-        self.keys.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_sessions(&self, sessions: usize) {
@@ -147,7 +138,8 @@ impl Metered for Meter {
             (&telemetry::GROUP_LEADER, u64::from(seen.leader == Some(core.local()))),
             (&telemetry::GROUP_LAG, lag.unwrap_or(0)),
             (&telemetry::GROUP_COMMITTED, core.applied().index().0),
-            (&telemetry::GROUP_ONCE_KEYS, counts.keys()),
+            (&telemetry::GROUP_ONCE_KEYS, counts.keys.usage().count as u64),
+            (&telemetry::GROUP_ONCE_FILL, state.once_percent),
             (&telemetry::GROUP_CLIENT_REQUESTS, counts.client_requests()),
             (&telemetry::GROUP_SESSIONS, counts.sessions.load(Ordering::Relaxed)),
             (&telemetry::GROUP_TAILING_READERS, counts.readers.count(Instant::now()) as u64),

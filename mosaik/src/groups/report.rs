@@ -240,7 +240,7 @@ impl MemberState {
         let deadlines = self.counts().deadlines.lock().clone().into_iter().filter(|_| leads);
         ServicesReport {
             client_requests: self.counts().client_requests(),
-            keys: self.counts().keys(),
+            keys: self.counts().keys.usage().count as u64,
             timers: deadlines.map(|(name, due_us)| (name.into(), due_us.and_then(date))).collect(),
             outboxes: self.outboxes().iter().map(|outbox| outbox.report()).collect(),
         }

@@ -1,4 +1,4 @@
-//! The size of a member's state and the time of its clone, which operators are warned of.
+//! The size of a member's state and keys, and the time of its clone, which operators are warned of.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -6,10 +6,13 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
-use super::{GroupConfig, MemberState};
+use super::{GroupConfig, MemberState, state::KeyUsage};
+use crate::util::sync::Mutex;
 
 const SLOW_CLONE_MS: u64 = 100;
+pub(super) const WARNING_PERCENT: u64 = 80;
 
 /// The [size of a group's state](crate::guide::groups#large-states) at one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,12 +24,19 @@ pub struct StateReport {
     pub limit: u64,
     /// The milliseconds that a clone of a state machine takes, if those are 100 or more.
     pub slow_clone_ms: Option<u64>,
+    /// The fill of the [keys of `once`](crate::guide::services#once-for-a-key). At 100, new ones are refused.
+    pub once_percent: u64,
+    /// The short id of the node that holds the most keys; `None` while `once_limit` is not in force.
+    pub once_caller: Option<[u8; 5]>,
 }
 
 impl StateReport {
     pub(super) fn of(core: &MemberState) -> Self {
+        let (once_percent, once_caller) = core.counts().keys.usage().fill();
         let size = &core.counts().size;
         Self {
+            once_percent,
+            once_caller,
             bytes: core.collection().map_or(size.bytes.load(Relaxed), |it| it.bytes()),
             limit: core.config().consensus().state_limit,
             slow_clone_ms: Some(size.clone_ms.load(Relaxed)).filter(|it| *it >= SLOW_CLONE_MS),
@@ -64,6 +74,28 @@ impl StateSize {
         if should_log(&self.has_logged_clone, ms, SLOW_CLONE_MS) {
             tracing::warn!(group = %config.id.fmt_short(), ms, "{} has a state that is slow to clone, which delays its commands; keep large collections in those of `mosaik::imbl`", config.title.name);
         }
+    }
+}
+
+/// The size of the keys of `once`, as of the last applied entry.
+#[derive(Debug, Default)]
+pub(super) struct KeyMonitor {
+    usage: Mutex<KeyUsage>,
+    has_logged: AtomicBool,
+    /// The last attempt of this member to log its limits. Runs wait for the lock, and so stay in order.
+    pub(super) tried_at: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl KeyMonitor {
+    pub(super) fn usage(&self) -> KeyUsage {
+        self.usage.lock().clone()
+    }
+
+    pub(super) fn set_usage(&self, config: &GroupConfig, usage: KeyUsage) {
+        if should_log(&self.has_logged, usage.fill().0, WARNING_PERCENT) {
+            tracing::warn!(group = %config.id.fmt_short(), "{} will soon refuse new keys of `once`; `mosaik status` has the cause", config.title.name);
+        }
+        *self.usage.lock() = usage;
     }
 }
 

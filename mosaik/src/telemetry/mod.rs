@@ -203,7 +203,9 @@ metrics! {
     GROUP_FAILED: Gauge "mosaik.groups.failed" Count GroupAndReason
         "1 for a group that has ended on this node: `stored_types`, `stored_version`, `damaged`, `storage`, `declaration` or `panicked`";
     GROUP_ONCE_KEYS: Gauge "mosaik.groups.once.keys" Count Group
-        "Keys that the group keeps for `once`; new ones are refused at 1,000,000";
+        "Keys that the group keeps for `once`";
+    GROUP_ONCE_FILL: Gauge "mosaik.groups.once.fill" Count Group
+        "The percentage at 100 of which the node with the most keys of `once` gets no new one";
     GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
         "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
     GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group

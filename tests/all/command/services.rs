@@ -147,17 +147,23 @@ async fn size_is_listed_and_a_right_time_is_not_reset() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
     let run = |words: &str| observing(&name, &node, words);
-    let consensus = ConsensusConfig::builder().with_state_limit(2048).build().unwrap();
+    let consensus =
+        ConsensusConfig::builder().with_state_limit(2048).with_once_limit(250).build().unwrap();
     let config =
         CollectionConfig::default().with_quorum(Quorum::Strict(1)).with_consensus_config(consensus);
     let topic = Topic::<String>::new_with_config(&node, "notes", config);
     within(secs(30), "the topic", topic.when().online()).await;
-    topic.push("a".repeat(1820)).await.unwrap();
+    topic.once(1).push("a".repeat(1820)).await.unwrap();
 
     assert_has(&succeeds(&mut run("groups")).await, &["SIZE", "1.8 KiB"]);
     assert_has(
         &super::outcome(&mut run("status")).await.1,
-        &["takes 1.8 KiB of 2.0 KiB", "`state_limit`"],
+        &[
+            "takes 1.8 KiB of 2.0 KiB",
+            "`state_limit`",
+            "`once_limit`",
+            &format!("node {} holds the most", node.local().id().fmt_short()),
+        ],
     );
     fails(run("put notes").arg("a".repeat(300)), "has reached its `state_limit`").await;
     fails(&mut run("groups reset-time notes --yes"), "is not ahead").await;

@@ -3,13 +3,14 @@
 use std::{collections::HashMap, time::Duration};
 
 use mosaik::{
-    Network,
-    groups::{CommandError, Connect, GroupKey, OnceError, OnceKey},
+    Bytes, Network,
+    collections::{CollectionConfig, Error, Map},
+    groups::{CommandError, Connect, ConsensusConfig, GroupKey, OnceError, OnceKey, Quorum},
     testing::assert_no_divergence,
 };
 use mosaik_tests::Counter;
 
-use super::{Journal, found, journals, key, pass, within};
+use super::{Journal, found, journals, key, open, pass, within};
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn key_applies_its_command_once_from_any_node(mut nodes: [Network; 5]) {
@@ -85,6 +86,134 @@ async fn order_of_a_hash_map_does_not_make_other_arguments(nodes: [Network; 1]) 
             within(sums.once("a").add((0..50).map(|it| (it, 1)).collect())).await.unwrap(),
             50
         );
+    }
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn keys_of_large_commands_are_small_and_survive_a_restart_and_a_restore(
+    mut nodes: [Network; 3],
+) {
+    let strict = || {
+        CollectionConfig::default()
+            .with_quorum(Quorum::Strict(3))
+            .with_storage(mosaik::groups::Storage::Disk)
+    };
+    let map = |name| move |node: &Network| Map::<u8, Bytes>::new_with_config(node, name, strict());
+    let maps = open(&nodes, map("documents"), Map::when).await;
+    let text = |number: u8| Bytes::from(vec![number; 128 * 1024]);
+    for number in 0..30 {
+        maps[1].once(number).insert(0, text(number)).await.unwrap();
+    }
+    let mut backup = Vec::new();
+    maps[0].backup(&mut backup).await.unwrap();
+    assert!(backup.len() < 12 * text(0).len(), "{}", backup.len());
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let reopened = open(&nodes, map("documents"), Map::when).await;
+    let restored = open(&nodes, map("restored"), Map::when).await;
+    within(restored[0].restore(&backup[..])).await.unwrap();
+    for map in [&reopened[2], &restored[2]] {
+        for number in [0_u8, 28] {
+            map.once(number).insert(0, text(number)).await.unwrap();
+            let reused = map.once(number).insert(0, text(99)).await;
+            assert!(matches!(reused, Err(Error::Once(_, OnceError::KeyReused))));
+        }
+        assert!(map.get(&0) == Some(text(29)));
+    }
+    assert_no_divergence(&nodes).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn caller_has_a_share_and_a_longest_time_which_a_rollout_raises(mut nodes: [Network; 4]) {
+    let hour = Duration::from_secs(3600);
+    let map = |bytes| {
+        move |node: &Network| {
+            let limits = ConsensusConfig::builder().with_once_limit(bytes).with_once_max_keep(hour);
+            let config = CollectionConfig::default()
+                .with_quorum(Quorum::Strict(3))
+                .with_consensus_config(limits.build().unwrap());
+            Map::<u8, u8>::new_with_config(node, "map", config)
+        }
+    };
+    let mut maps = open(&nodes, map(2000), Map::when).await;
+    let client = Map::<u8, u8>::client(&nodes[3], "map");
+    let long = client.once(OnceKey::from(0).keep_for(2 * hour)).insert(0, 0).await;
+    assert_eq!(long, Err(Error::Once((0, 0), OnceError::KeptTooLong)));
+    for number in 0..10 {
+        client.once(number).insert(0, 0).await.unwrap();
+    }
+    assert_eq!(client.once(10).insert(0, 0).await, Err(Error::Once((0, 0), OnceError::Full)));
+    client.once(9).insert(0, 0).await.unwrap();
+    maps[1].once(11).insert(0, 0).await.unwrap();
+    for node in 0..3 {
+        nodes.restart(node).await;
+        maps[node] = map(4000)(&nodes[node]);
+        pass(15).await;
+    }
+    client.once(10).insert(0, 0).await.unwrap();
+    assert_no_divergence(&nodes).await;
+}
+
+/// A limit of its own makes a group hash its keys from the start.
+fn hashing() -> ConsensusConfig {
+    ConsensusConfig::builder().with_once_limit(1 << 20).build().unwrap()
+}
+
+mod old {
+    #[mosaik::group_state("tests.hashed", quorum = 1, storage = "disk", consensus = super::hashing())]
+    #[derive(Clone, Default)]
+    pub struct Tally(u32);
+
+    #[mosaik::data]
+    #[derive(Clone)]
+    pub struct Receipt {
+        pub total: u32,
+    }
+
+    #[mosaik::group_state]
+    impl Tally {
+        pub fn add(&mut self, amounts: super::HashMap<u32, u32>) -> Receipt {
+            self.0 += amounts.values().sum::<u32>();
+            Receipt { total: self.0 }
+        }
+    }
+}
+
+mod new {
+    #[mosaik::group_state("tests.hashed", quorum = 1, storage = "disk", consensus = super::hashing())]
+    #[derive(Clone, Default)]
+    pub struct Tally(u32);
+
+    #[mosaik::data]
+    #[derive(Clone)]
+    pub struct Receipt {
+        pub note: Option<String>,
+        pub total: u32,
+    }
+
+    #[mosaik::group_state]
+    impl Tally {
+        pub fn add(&mut self, note: Option<String>, amounts: super::HashMap<u32, u32>) -> Receipt {
+            self.0 += amounts.values().sum::<u32>();
+            Receipt { note, total: self.0 }
+        }
+    }
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn hashed_key_is_compared_and_answered_after_a_switch(mut nodes: [Network; 1]) {
+    let amounts = |count| (0..count).map(|it| (it, 1)).collect();
+    let tally = old::Tally::join(&nodes[0], key());
+    within(tally.when().online()).await;
+    assert_eq!(tally.once("a").add(amounts(50)).await.unwrap().total, 50);
+    nodes.restart(0).await;
+    let tally = new::Tally::join(&nodes[0], key());
+    within(tally.when().upgraded()).await;
+    assert_eq!(tally.once("a").add(None, amounts(50)).await.unwrap().total, 50);
+    for (note, count) in [(Some("other".into()), 50), (None, 49)] {
+        let reused = tally.once("a").add(note, amounts(count)).await;
+        assert!(matches!(reused, Err(CommandError::Once(_, OnceError::KeyReused))));
     }
 }
 

@@ -22,7 +22,7 @@ use super::{
     raft::{RaftNode, transmission_limit},
     replay::apply_log,
     state::{self, LogTime, Replica, ServiceState, StartState},
-    time::continue_from,
+    time::{continue_from, earlier_release},
     worker::{catch_up, log_backup_part, verify_state},
 };
 
@@ -167,8 +167,7 @@ impl MemberState {
         };
         let declared = &self.config().formats;
         if format.id() != to.agreed.id() {
-            services.keys =
-                services.keys.translate(declared.command_translation(&to.agreed, &format).as_ref());
+            services.keys.switch(&format, &to.agreed, declared);
         }
         let own = declared.own.id();
         let state = if declared.own.has_hook && to.agreed.id() == own && format.id() != own {
@@ -214,6 +213,12 @@ impl MemberState {
     ) -> Result<(), BackupError> {
         if !self.origin().is_new() {
             return Err(BackupError::NotNew);
+        }
+        if backup.has_hashed_keys()
+            && let Some(peer) = earlier_release(self)
+        {
+            let advice = "runs an earlier release of mosaik, which cannot read the backup's keys; upgrade it first";
+            return Err(BackupError::State(format!("{} {advice}", peer.fmt_short())));
         }
         if backup.has_services() {
             self.formats().use_services().map_err(|it| BackupError::State(it.to_string()))?;

@@ -150,6 +150,17 @@ fn is_of_earlier_release(link: &Link) -> bool {
     link.version() < u32::from(VERSION)
 }
 
+/// Refuses the third release, which sends no clock, once it cannot follow the log.
+fn release_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
+    let advice = "that node cannot read this group's keys of `once`: upgrade mosaik there";
+    (theirs.clock_ms.is_none() && group.formats.as_ref()?.has_hashed_keys()).then(|| Mismatch {
+        field: Mismatch::PROTOCOL,
+        ours: "this release".into(),
+        theirs: "an earlier release".into(),
+        detail: Some(advice.into()),
+    })
+}
+
 /// Establishes a bond with the peer of `link`. Fails with `NotAllowed` if this node has refused an
 /// outsider, which says nothing about this node's place in the group.
 pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStream, CloseReason> {
@@ -302,7 +313,8 @@ impl BondHandshake {
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<(), CloseReason> {
-        if let Some(mismatch) = Box::pin(self.find_mismatch(group, side, ours, theirs)).await? {
+        let mismatch = Box::pin(self.find_mismatch(group, side, ours, theirs)).await?;
+        if let Some(mismatch) = mismatch.or_else(|| release_mismatch(group, theirs)) {
             group.differs(self.link.peer(), mismatch, Some(theirs.status.clone().into())).await;
             return Err(CloseReason::GroupMismatch);
         }

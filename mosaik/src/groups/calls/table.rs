@@ -17,7 +17,9 @@ use crate::groups::{
     error::OnceError,
     format::Translation,
     index::Index,
-    state::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, RunBuilder, SessionId},
+    state::{
+        ApplyOutcome, ApplyOutcomeKind, KEPT_TOO_LONG, MachineResponse, RunBuilder, SessionId,
+    },
 };
 
 #[derive(Debug)]
@@ -380,6 +382,9 @@ impl<W> CallTable<W> {
                         None => self.format.outdated(&self.sent[at].call),
                     })
                     .unwrap_or(CallOutcome::Rejected { index }),
+                MachineResponse::Panicked(it) if &*it == KEPT_TOO_LONG => {
+                    refused(OnceError::KeptTooLong)
+                }
                 MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
                 MachineResponse::KeyReused => refused(OnceError::KeyReused),
                 MachineResponse::KeysFull => refused(OnceError::Full),

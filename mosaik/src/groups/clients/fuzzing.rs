@@ -15,7 +15,7 @@ use crate::{
         member::IncarnationId,
         outbox::command::{OutboxAddress, OutboxCommand, OutboxOperation},
         raft::LogPage,
-        readers::protocol::{EntryPosition, TailRequest, TailResponse, TailStart},
+        readers::protocol::{EntryPosition, TailEnvelope, TailRequest, TailResponse, TailStart},
         state::{ApplyOutcome, ApplyOutcomeKind, LogPayload, MachineResponse, SessionId},
     },
     schema,
@@ -72,7 +72,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         TailResponse::Entries { page, leader: peer, term: Term(7) },
     ];
     vec![
-        messages("groups/tail-request", &tail_requests),
+        messages(
+            "groups/tail-request",
+            &tail_requests.map(|request| TailEnvelope { request, reads_hashed_keys: true }),
+        ),
         messages("groups/tail-response", &tail_responses),
         messages("groups/client-greeting", &[ClientGreeting { proof, format: Some(id) }]),
         messages("groups/member-greeting", &[MemberGreeting::Admitted(proof, Some(status))]),

@@ -29,7 +29,9 @@ use crate::{
         member::IncarnationId,
         raft::RaftNode,
         state::{ApplyOutcomeKind, Control, LogPayload, RunBuilder, SessionId},
-        worker::{GroupRequestError, UncommittedLimit, accept_run, catch_up, parse_run},
+        worker::{
+            GroupRequestError, UncommittedLimit, accept_run, catch_up, parse_run, prepare_for_keys,
+        },
     },
     id::PeerId,
     schema::{
@@ -285,6 +287,9 @@ async fn respond(
         }
         Some((named, _)) if named != session => return Err(RequestRefusal::ForeignCaller.into()),
         Some((_, run)) => {
+            if run.has_keys() {
+                Box::pin(prepare_for_keys(core, &node)).await?;
+            }
             let calls = run.view().map_or(0..0, |it| it.first..it.first + it.calls.count() as u64);
             let payload = accept_run(core, core.now_us(), &run).payload;
             log(core, &node, uncommitted, (session, calls), payload).await

@@ -89,6 +89,21 @@ pub struct ConsensusConfig {
     /// 1 TiB; default 4 GiB.
     #[serde(default = "default_state_limit")]
     pub state_limit: u64,
+    /// The size of the [keys of `once`](crate::guide::services#once-for-a-key), while this member leads. A key
+    /// counts as 100 bytes and its response, and one node gets at most half. At most 4 GiB, or a higher
+    /// `state_limit`; default 2 GiB.
+    #[serde(default = "default_once_limit")]
+    pub once_limit: u64,
+    /// The longest [`keep_for`](crate::groups::OnceKey::keep_for) of a key, while this member leads. Below an
+    /// hour, each key needs its own `keep_for`. Default none.
+    #[serde(default)]
+    pub once_max_keep: Option<Duration>,
+}
+
+const DEFAULT_ONCE_LIMIT: u64 = 2 << 30;
+
+const fn default_once_limit() -> u64 {
+    DEFAULT_ONCE_LIMIT
 }
 
 const fn default_state_limit() -> u64 {
@@ -125,6 +140,8 @@ impl Default for ConsensusConfig {
             reform_after: default_reform_after(),
             replay_limit: default_replay_limit(),
             state_limit: default_state_limit(),
+            once_limit: DEFAULT_ONCE_LIMIT,
+            once_max_keep: None,
         }
     }
 }
@@ -235,6 +252,9 @@ impl ConsensusConfig {
         }
         if !(1..=MAX_TRANSFER_BYTES / 2).contains(&self.state_limit) {
             return refuse("state_limit must be more than zero, and at most 1 TiB");
+        }
+        if !(1..=self.transfer_limit() / 2).contains(&self.once_limit) {
+            return refuse("once_limit must be more than zero, and at most 4 GiB or state_limit");
         }
         let spans = [
             self.bootstrap_delay,
@@ -348,6 +368,18 @@ impl ConsensusConfigBuilder {
         self
     }
 
+    /// See [`ConsensusConfig::once_limit`].
+    pub fn with_once_limit(mut self, bytes: u64) -> Self {
+        self.0.once_limit = bytes;
+        self
+    }
+
+    /// See [`ConsensusConfig::once_max_keep`].
+    pub fn with_once_max_keep(mut self, span: Duration) -> Self {
+        self.0.once_max_keep = Some(span);
+        self
+    }
+
     /// Validates and returns the configuration.
     ///
     /// # Errors
@@ -357,7 +389,8 @@ impl ConsensusConfigBuilder {
     ///   `election_timeout`;
     /// - `forward_timeout` and `query_timeout` are more than zero;
     /// - `replay_limit` is at most 1 GiB, and `state_limit` between 1 byte and 1 TiB;
-    /// - none of the others is longer than a year.
+    /// - `once_limit` is between 1 byte and 4 GiB, or a higher `state_limit`;
+    /// - none of the others but `once_max_keep` is longer than a year.
     ///
     /// A configuration that was not made by a builder is checked when a group is joined with it.
     pub fn build(self) -> Result<ConsensusConfig, ConsensusConfigBuilderError> {

@@ -114,6 +114,8 @@ struct MemberFormatsState {
     earlier_releases: Vec<PeerId>,
     /// True if the log has, or is about to get, an entry that those cannot read.
     has_services: bool,
+    /// The same for an entry that the third release cannot read.
+    has_hashed_keys: bool,
 }
 
 impl MemberFormats {
@@ -161,6 +163,14 @@ impl MemberFormats {
 
     pub(crate) fn set_earlier_releases(&self, peers: Vec<PeerId>) {
         self.state.lock().earlier_releases = peers;
+    }
+
+    pub(crate) fn set_has_hashed_keys(&self) {
+        self.state.lock().has_hashed_keys = true;
+    }
+
+    pub(crate) fn has_hashed_keys(&self) -> bool {
+        self.state.lock().has_hashed_keys
     }
 
     /// Records that the log has an entry for a client, a key or a timer.

@@ -194,7 +194,10 @@ impl Machine {
 
     fn snapshot_if_due(&mut self) {
         let last_len = || self.current.get().map_or(0, |last| last.snapshot.bytes.len());
-        if self.since.is_due(&self.limits, last_len) {
+        let spacing = self.replicated.as_ref().map_or(0, |state| state.snapshot_spacing());
+        let limits =
+            RaftLimits { snapshot_every: self.limits.snapshot_every.max(spacing), ..self.limits };
+        if self.since.is_due(&limits, last_len) {
             self.begin_snapshot();
         }
     }

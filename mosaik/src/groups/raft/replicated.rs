@@ -53,6 +53,11 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
         Ok(())
     }
 
+    /// Returns the number of commands to which the state raises `snapshot_every`.
+    fn snapshot_spacing(&self) -> u64 {
+        0
+    }
+
     /// Returns true while no snapshot may be made.
     fn defers_snapshot(&self) -> bool {
         false

@@ -34,6 +34,15 @@ pub(crate) enum TailRequest {
     Entries { from: EntryPosition, is_current: bool },
 }
 
+/// A request as it is sent.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TailEnvelope {
+    pub(crate) request: TailRequest,
+    /// False from the third release, whose message ends before it.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(crate) reads_hashed_keys: bool,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum TailResponse {
     /// The reader lacks a member's tickets.

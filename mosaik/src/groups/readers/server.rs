@@ -9,7 +9,9 @@ use std::{
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::protocol::{EntryPosition, TAIL, TailRequest, TailResponse, TailStart, WAIT};
+use super::protocol::{
+    EntryPosition, TAIL, TailEnvelope, TailRequest, TailResponse, TailStart, WAIT,
+};
 use crate::{
     groups::{
         MemberState, RequestRefusal,
@@ -87,18 +89,27 @@ impl KeptSnapshots {
     }
 }
 
-/// The readers of this member, each with the time of its last request.
+/// The readers of this member.
 #[derive(Debug, Default)]
-pub(crate) struct ServedReaders(Mutex<BTreeMap<PeerId, Instant>>);
+pub(crate) struct ServedReaders {
+    /// The time of each one's last request.
+    seen_at: Mutex<BTreeMap<PeerId, Instant>>,
+    /// The time of the last request by the third release.
+    earlier_release_at: Mutex<Option<Instant>>,
+}
 
 impl ServedReaders {
+    pub(crate) fn has_earlier_release(&self) -> bool {
+        self.earlier_release_at.lock().is_some_and(|at| at.elapsed() < KEEP_FOR)
+    }
+
     pub(crate) fn count(&self, now: Instant) -> usize {
-        prune(&mut self.0.lock(), now)
+        prune(&mut self.seen_at.lock(), now)
     }
 
     /// Returns false if there is no capacity for this reader.
     fn admit(&self, reader: PeerId, now: Instant) -> bool {
-        let mut readers = self.0.lock();
+        let mut readers = self.seen_at.lock();
         let has_capacity = readers.contains_key(&reader) || prune(&mut readers, now) < MAX_READERS;
         if has_capacity {
             readers.insert(reader, now);
@@ -136,7 +147,18 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
             if has_capacity {
                 let core = core?;
                 response = match decode_message(&request) {
-                    Ok(request) => respond(&core, &kept, request).await,
+                    Ok(TailEnvelope { request, reads_hashed_keys: true }) => {
+                        respond(&core, &kept, request).await
+                    }
+                    Ok(TailEnvelope { request, .. }) => {
+                        *core.counts().readers.earlier_release_at.lock() = Some(Instant::now());
+                        let response = respond(&core, &kept, request).await;
+                        // It then tries to become an observer, and that handshake reports the cause.
+                        core.formats()
+                            .has_hashed_keys()
+                            .then_some(TailResponse::Mismatch)
+                            .or(response)
+                    }
                     Err(_) => {
                         GroupRequestError::from(RequestRefusal::Malformed)
                             .report(&core, Some(reader));

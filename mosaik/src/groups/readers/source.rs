@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::protocol::{TAIL, TailRequest, TailResponse, WAIT};
+use super::protocol::{TAIL, TailEnvelope, TailRequest, TailResponse, WAIT};
 use crate::{
     functions::{Functions, PeerCaller},
     groups::{
@@ -70,6 +70,7 @@ impl TailSource {
             sleep_until(self.next_at).await;
         }
         let member = self.member().await?;
+        let request = &TailEnvelope { request: request.clone(), reads_hashed_keys: true };
         let (started, limit) = (Instant::now(), WAIT + self.patience);
         let response = tokio::select! {
             response = exchange(&self.caller, member, request, limit) => response,

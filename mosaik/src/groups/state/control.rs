@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::session_id::SessionId;
+use super::{KeyLimits, session_id::SessionId};
 use crate::{groups::member::IncarnationId, id::PeerId};
 
 /// A log entry that holds no caller's command. It consumes no application index.
@@ -32,4 +32,6 @@ pub(crate) enum Control {
     OpenClientSession { session: SessionId, peer: PeerId },
     /// Raises the microseconds by which the times in the log are ahead of their dates.
     SetAhead { ahead_us: u64 },
+    /// Sets the limits of the keys of `once`. From the first on, keys keep a hash in place of their command.
+    SetKeyLimits(KeyLimits),
 }

@@ -205,6 +205,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         let _ = replica.apply(Term(1), &item, &mut Vec::new());
         snapshots.samples.extend(replica.freeze().encode().map(|it| it.to_bytes().to_vec()));
     }
+    let limits = Control::SetKeyLimits(super::KeyLimits { bytes: 1000, keep_us: 1000 });
+    replica.reset();
+    for item in [LogPayload::control(1, &limits)].into_iter().chain(service_items()) {
+        let _ = replica.apply(Term(1), &item, &mut Vec::new());
+    }
+    items_decoder.samples.push(LogPayload::control(1, &limits).0.to_vec());
+    snapshots.samples.extend(replica.freeze().encode().map(|it| it.to_bytes().to_vec()));
     vec![items_decoder, summaries, runs, snapshots]
 }
 

@@ -28,7 +28,7 @@ pub(crate) use control::Control;
 #[cfg(test)]
 pub(crate) use item::DecodedPayload;
 pub(crate) use item::LogPayload;
-pub(crate) use keys::CallKey;
+pub(crate) use keys::{CallKey, KeyLimits, KeyUsage};
 pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
 pub(crate) use replica::{Replica, ReplicaFactory};
 pub(crate) use run::{
@@ -42,4 +42,4 @@ pub(crate) use snapshot::{
     FrozenReplica, LogTime, RestoreError, StateOrigin, logged_format, machine_state,
 };
 pub(crate) use start::StartState;
-pub(crate) use verdict::{CommandRefusal, CommandVerdict, STATE_IS_FULL};
+pub(crate) use verdict::{CommandRefusal, CommandVerdict, KEPT_TOO_LONG, STATE_IS_FULL};

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{STATE_IS_FULL, session_id::SessionId};
+use super::{KEPT_TOO_LONG, STATE_IS_FULL, session_id::SessionId};
 use crate::groups::{
+    format::Translation,
     index::Index,
     machine::{MachinePanic, Reply},
 };
@@ -29,7 +30,13 @@ impl MachineResponse {
     /// Returns true if members that run other code may have applied the call.
     pub(super) fn is_refused_by_code(&self) -> bool {
         matches!(self, Self::Undecodable)
-            || matches!(self, Self::Panicked(it) if &**it != STATE_IS_FULL)
+            || matches!(self, Self::Panicked(it) if ![STATE_IS_FULL, KEPT_TOO_LONG].contains(&&**it))
+    }
+
+    /// Converts the response to an applied call, whose commands are in the reader's format.
+    pub(super) fn translate(&self, translation: &Translation, commands: &[bytes::Bytes]) -> Self {
+        let Self::Applied(reply) = self else { return Self::Unencodable };
+        translation.reply(commands, reply.as_bytes()).map_or(Self::Unencodable, Self::Applied)
     }
 
     /// Returns the size of the encoded reply.

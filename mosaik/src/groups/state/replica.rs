@@ -10,7 +10,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use self::{replace::StateReplacement, savepoint::Savepoint};
 use super::{
-    Control, FrozenReplica, LogPayload, LogTime, RestoreError, Runs, SessionId, StateOrigin,
+    Control, FrozenReplica, KeyUsage, LogPayload, LogTime, RestoreError, Runs, SessionId,
+    StateOrigin,
     item::DecodedPayload,
     outcome::{ApplyOutcome, ApplyOutcomeKind, Step},
     session::{ClientSessionState, OpenSessionOutcome},
@@ -310,6 +311,13 @@ impl Replica {
             Control::SetAhead { ahead_us } => {
                 self.status.ahead_us = self.status.ahead_us.max(ahead_us);
             }
+            Control::SetKeyLimits(limits) => {
+                // The third release would skip this entry, but refuses the snapshot that follows it.
+                if self.status.services.get_or_insert_default().keys.set_limits(limits) {
+                    self.publish();
+                    return Step::Replace;
+                }
+            }
             Control::Resume => self.status.yielded_to = None,
             // The others' digests are of types that this member does not have.
             Control::Checkpoint if self.machine.binding().up.is_some() => {}
@@ -432,9 +440,9 @@ impl Replica {
         self.refused
     }
 
-    /// Returns the number of keys; `None` while a release without services can read the log.
-    pub(crate) fn key_count(&self) -> Option<usize> {
-        self.status.services.as_ref().map(|services| services.keys.len())
+    /// Returns the size of the keys; `None` while a release without services can read the log.
+    pub(crate) fn key_usage(&self) -> Option<KeyUsage> {
+        self.status.services.as_ref().map(|services| services.keys.usage())
     }
 
     pub(crate) fn session_count(&self) -> usize {

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::BytesMut;
 use serde::{Deserialize, Serialize};
 
 use super::keys::KeyTable;
+use crate::schema::{self, DecodeError, EncodeError};
 
 /// The most periodic timers that a group remembers. Beyond it, the one that ran longest ago is forgotten.
 const MAX_PERIODIC: usize = 1024;
@@ -29,6 +31,27 @@ pub(crate) struct TimerPeriod {
 impl ServiceState {
     pub(crate) fn is_empty(&self) -> bool {
         self.keys.len() == 0 && self.periods.is_empty()
+    }
+
+    pub(super) fn has_hashed_keys(&self) -> bool {
+        self.keys.hashed.is_some()
+    }
+
+    /// Appends the state, and then its hashed keys if it has those.
+    pub(super) fn encode_into(&self, out: &mut BytesMut) -> Result<(), EncodeError> {
+        schema::encode_into(self, out)?;
+        self.keys.hashed.as_ref().map_or(Ok(()), |hashed| schema::encode_into(hashed, out))
+    }
+
+    /// Decodes the state, and returns the bytes after it.
+    pub(super) fn take(bytes: &[u8], has_hashed_keys: bool) -> Result<(Self, &[u8]), DecodeError> {
+        let (mut state, rest): (Self, _) = schema::take(bytes)?;
+        if !has_hashed_keys {
+            return Ok((state, rest));
+        }
+        let (hashed, rest) = schema::take(rest)?;
+        state.keys.hashed = Some(hashed);
+        Ok((state, rest))
     }
 
     /// Returns false if the timer has run in this period or a later one.

@@ -40,6 +40,8 @@ const WITH_FORMATS: u8 = 5;
 const WITH_SERVICES: u8 = 6;
 /// The version after the date was set back: `ahead_us` (8 bytes, little-endian), and an earlier version.
 const WITH_DATE: u8 = 7;
+/// Like [`WITH_SERVICES`], whose section ends with the hashed keys.
+const WITH_HASHED_KEYS: u8 = 8;
 /// The version in disk format 1, which has no call history.
 const WITHOUT_HISTORY: u8 = 3;
 
@@ -199,11 +201,17 @@ impl ReplicaStatus {
     }
 
     /// `services` is empty if the snapshot has none.
-    fn decode(head: &[u8], services: &[u8]) -> Option<Self> {
+    fn decode(head: &[u8], services: &[u8], version: u8) -> Option<Self> {
         let head: ReplicaHeader = schema::decode(head).ok()?;
         let (clients, services): (Vec<SessionRecord>, _) = match services {
             [] => (Vec::new(), None),
-            bytes => schema::decode(bytes).map(|(clients, state)| (clients, Some(state))).ok()?,
+            bytes => {
+                let (clients, rest) = schema::take(bytes).ok()?;
+                let Ok((state, [])) = ServiceState::take(rest, version == WITH_HASHED_KEYS) else {
+                    return None;
+                };
+                (clients, Some(state))
+            }
         };
         let fits = head.sessions.len() <= MAX_SESSIONS
             && clients.len() <= MAX_CLIENT_SESSIONS
@@ -321,7 +329,12 @@ impl FrozenReplica {
         let (version, sections) = match &status.services {
             Some(services) => {
                 let clients = status.session_records(true, CachedResponse::clone);
-                (WITH_SERVICES, vec![formats, schema::encode(&(clients, services))?])
+                let mut section = BytesMut::new();
+                schema::encode_into(&clients, &mut section)?;
+                services.encode_into(&mut section)?;
+                let version =
+                    if services.has_hashed_keys() { WITH_HASHED_KEYS } else { WITH_SERVICES };
+                (version, vec![formats, section.freeze()])
             }
             None if has_switched => (WITH_FORMATS, vec![formats]),
             None => (VERSION, Vec::new()),
@@ -365,6 +378,9 @@ impl FrozenReplica {
             let clients = self.status.session_records(true, CachedResponse::without_reply);
             head =
                 head.derive(Digest::hash(&schema::encode(&(clients, keys.expiries(), periods))?));
+            if let Some([checksum, _]) = keys.checksums() {
+                head = head.derive(Digest::hash(&checksum.to_le_bytes()));
+            }
         }
         if self.status.ahead_us > 0 {
             head = head.derive(Digest::hash(&self.status.ahead_us.to_le_bytes()));
@@ -382,6 +398,11 @@ impl FrozenReplica {
             encoded.clear();
             schema::encode_into(response, &mut encoded)?;
             hasher.update(&encoded);
+        }
+        if let Some([_, checksum]) =
+            self.status.services.as_ref().and_then(|it| it.keys.checksums())
+        {
+            hasher.update(&checksum.to_le_bytes());
         }
         Ok(Digest::from_bytes(hasher.finalize().into()))
     }
@@ -418,9 +439,9 @@ fn split_switches(bytes: &[u8]) -> Result<(u8, FormatSwitches, &[u8]), RestoreEr
         (&version @ (VERSION | WITHOUT_HISTORY), rest) => {
             Ok((version, FormatSwitches::default(), rest))
         }
-        (&version @ (WITH_FORMATS | WITH_SERVICES), rest) => section(rest)
+        (&version @ (WITH_FORMATS | WITH_SERVICES | WITH_HASHED_KEYS), rest) => section(rest)
             .and_then(|(formats, rest)| match formats {
-                [] if version == WITH_SERVICES => Some((version, FormatSwitches::default(), rest)),
+                [] if version >= WITH_SERVICES => Some((version, FormatSwitches::default(), rest)),
                 formats => Some((version, FormatSwitches::decode(formats)?, rest)),
             })
             .ok_or(RestoreError::Malformed),
@@ -432,10 +453,11 @@ fn split_switches(bytes: &[u8]) -> Result<(u8, FormatSwitches, &[u8]), RestoreEr
 pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
     let (ahead_us, bytes) = split_ahead(bytes);
     let (version, switches, rest) = split_switches(bytes)?;
-    let services = if version == WITH_SERVICES { section(rest) } else { Some((&[][..], rest)) };
+    let services = if version >= WITH_SERVICES { section(rest) } else { Some((&[][..], rest)) };
     let (services, rest) = services.ok_or(RestoreError::Malformed)?;
     let (head, rest) = section(rest).ok_or(RestoreError::Malformed)?;
-    let mut status = ReplicaStatus::decode(head, services).ok_or(RestoreError::Malformed)?;
+    let mut status =
+        ReplicaStatus::decode(head, services, version).ok_or(RestoreError::Malformed)?;
     status.switches = switches;
     status.ahead_us = ahead_us;
     if version == WITHOUT_HISTORY {

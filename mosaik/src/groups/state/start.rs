@@ -6,7 +6,7 @@ use super::{LogPayload, ServiceState};
 use crate::{
     groups::{config::MAX_TRANSFER_BYTES, index::Index, machine::FrozenMachine},
     id::Digest,
-    schema::{self, EncodeError},
+    schema::EncodeError,
 };
 
 /// The most bytes of the start state in one log entry; the rest go in further entries.
@@ -22,6 +22,8 @@ pub(super) const MAX_INDICES: u64 = 1 << 48;
 
 /// The bit above the generation which says that the state of the services precedes the machine's.
 const HAS_SERVICES: u8 = 0x80;
+/// Precedes a state of the services that has hashed keys. It reads as an empty one, which is never logged.
+const HAS_HASHED_KEYS: &[u8] = &[0, 0];
 
 /// Puts the generation of a format into the highest byte of a number of indices.
 pub(super) fn join_generation(indices: u64, generation: u8) -> u64 {
@@ -60,9 +62,15 @@ impl StartState {
         generation: u8,
     ) -> Self {
         let (has_services, indices) = (!services.is_empty(), index.next().0);
-        // Plain data cannot fail to be encoded.
-        let with_services =
-            || [schema::encode(&services).unwrap_or_default(), state.clone()].concat();
+        let with_services = || {
+            let mut out =
+                BytesMut::from(if services.has_hashed_keys() { HAS_HASHED_KEYS } else { &[] });
+            // Plain data cannot fail to be encoded.
+            let encoded = services.encode_into(&mut out);
+            debug_assert_eq!(encoded, Ok(()));
+            out.extend_from_slice(&state);
+            out
+        };
         let bytes = if has_services { with_services().into() } else { state };
         Self { digest: Digest::hash(&bytes), bytes, version, indices, generation, has_services }
     }
@@ -71,12 +79,19 @@ impl StartState {
         self.has_services
     }
 
+    pub(crate) fn has_hashed_keys(&self) -> bool {
+        self.has_services && self.bytes.starts_with(HAS_HASHED_KEYS)
+    }
+
     /// Returns the state of a backup's services, if it has one, and the machine's state.
     pub(super) fn split(&self) -> Option<(Option<ServiceState>, &[u8])> {
-        match self.has_services {
-            true => schema::take(&self.bytes).ok().map(|(services, state)| (Some(services), state)),
-            false => Some((None, &self.bytes)),
+        if !self.has_services {
+            return Some((None, &self.bytes));
         }
+        let bytes = self.bytes.strip_prefix(HAS_HASHED_KEYS).unwrap_or(&self.bytes);
+        ServiceState::take(bytes, self.has_hashed_keys())
+            .ok()
+            .map(|(services, state)| (Some(services), state))
     }
 
     pub(crate) fn size(&self) -> usize {

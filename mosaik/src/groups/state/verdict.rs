@@ -8,6 +8,8 @@ const MARKER: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffmosaik";
 /// Refusals are stored and sent as the messages of panics, which clients of earlier releases understand.
 pub(crate) const STATE_IS_FULL: &str =
     "the collection has reached its `state_limit`; nothing was written";
+pub(crate) const KEPT_TOO_LONG: &str =
+    "`keep_for` exceeds the group's `once_max_keep`; nothing was applied";
 const KEEPS_PANICKING: &str =
     "it was not run, since this node's calls of the method keep panicking";
 
@@ -29,7 +31,16 @@ pub(crate) enum CommandRefusal {
 impl CommandRefusal {
     /// The hash lets a key of `once` recognize its first command.
     pub(super) fn marker(self, command: &[u8]) -> Vec<u8> {
-        [MARKER, &[self as u8], &blake3::hash(command).as_bytes()[..16]].concat()
+        [MARKER, &[self as u8], &Self::command_hash(command)].concat()
+    }
+
+    /// Returns the hash of a command, or of the one that a marker stands for.
+    pub(super) fn command_hash(logged: &[u8]) -> [u8; 16] {
+        let marked = logged.strip_prefix(MARKER).and_then(<[u8]>::last_chunk);
+        marked.copied().unwrap_or_else(|| {
+            let hash = blake3::hash(logged);
+            std::array::from_fn(|at| hash.as_bytes()[at])
+        })
     }
 
     #[inline]

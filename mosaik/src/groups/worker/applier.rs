@@ -154,9 +154,12 @@ impl ReplicaApplier {
             status.is_serving && self.is_revealed,
         );
         self.core.counts().set_sessions(self.replica.session_count());
-        if let Some(keys) = self.replica.key_count() {
+        if let Some(keys) = self.replica.key_usage() {
             self.core.formats().set_has_services();
-            self.core.counts().set_keys(keys);
+            if keys.limits().is_some() {
+                self.core.formats().set_has_hashed_keys();
+            }
+            self.core.counts().keys.set_usage(self.core.config(), keys);
         }
         if self.is_revealed {
             self.publish_format();
@@ -500,6 +503,11 @@ impl ReplicatedState for ReplicaApplier {
             ));
         }
         self.reveal();
+    }
+
+    fn snapshot_spacing(&self) -> u64 {
+        // A command then pays for the encoding of 16 keys at most.
+        self.replica.key_usage().map_or(0, |keys| keys.count as u64 / 16)
     }
 
     fn defers_snapshot(&self) -> bool {

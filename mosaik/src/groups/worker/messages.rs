@@ -90,6 +90,8 @@ pub(super) enum MemberRequest {
     ReplayIn(ReplayBatch, u8),
     /// Sets the date back, or continues the time of a backup. The response is a `ResetResponse`.
     ResetTime { backup: Option<LogTime> },
+    /// From the leader. The response is true if a reader of the third release tails the member.
+    HasEarlierReaders,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -29,6 +29,7 @@ mod evictions;
 pub(crate) mod fuzzing;
 mod handover;
 mod incarnation;
+mod key_limits;
 mod lag;
 mod members;
 mod messages;
@@ -68,6 +69,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::{
     acceptance::accept_run,
     applier::ReplicaApplier,
+    key_limits::prepare_for_keys,
     proposer::{expire_calls, log_backup_part, request_time_reset},
     reads::{ReadBarrier, catch_up},
     request_error::GroupRequestError,

@@ -175,7 +175,7 @@ impl Proposer {
                 && let Some(batch) = queue.take(MAX_BATCH_CALLS, MAX_ENTRY_BYTES)
             {
                 if batch.run.has_keys() {
-                    self.core.formats().use_services().map_err(GroupRequestError::NotYet)?;
+                    Box::pin(super::prepare_for_keys(&self.core, node)).await?;
                 }
                 let CheckedRun { payload, has_refusal } =
                     super::accept_run(&self.core, self.core.now_us(), &batch.run);

@@ -117,12 +117,15 @@ impl MemberService {
                 let (session, run) = parse_run(run)?;
                 self.check_owner(from, session)?;
                 if run.has_keys() && self.core.leader_status().borrow().is_serving {
-                    self.core.formats().use_services().map_err(GroupRequestError::NotYet)?;
+                    Box::pin(super::prepare_for_keys(&self.core, &node)).await?;
                 }
                 node.requested_by(from);
                 let checked = super::accept_run(&self.core, self.core.now_us(), &run);
                 has_refusal = checked.has_refusal;
                 checked.payload
+            }
+            MemberRequest::HasEarlierReaders => {
+                return Ok(encode(&self.core.counts().readers.has_earlier_release()));
             }
             MemberRequest::History => {
                 let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());

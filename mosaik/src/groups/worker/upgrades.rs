@@ -81,6 +81,12 @@ impl Upgrades {
             let bonds = earlier.clone().filter_map(|peer| cx.bonds.get(peer));
             bonds.for_each(|bond| bond.close(CloseReason::Cancelled));
         }
+        if formats.has_hashed_keys() {
+            let bonds = peers.statuses().keys().filter_map(|peer| cx.bonds.get(peer));
+            bonds
+                .filter(|bond| bond.clock().is_none())
+                .for_each(|bond| bond.close(CloseReason::Cancelled));
+        }
         formats.set_earlier_releases(earlier.copied().collect());
         cx.core.queue().set_refuses_keys(formats.holds_services());
         let claim = formats.claim();

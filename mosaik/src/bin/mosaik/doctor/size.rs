@@ -23,6 +23,21 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
             };
             findings.push(Finding::warning(CHECK, text, advice));
         }
+        if let percent @ 80.. = state.once_percent {
+            let text = format!("the keys of `once` in {name} are at {percent} % of their limit");
+            let advice = match state
+                .once_caller
+                .map(|id| id.map(|byte| format!("{byte:02x}")).concat())
+            {
+                Some(node) => format!(
+                    "node {node} holds the most, and is refused first; lower its `keep_for`, or raise `once_limit`"
+                ),
+                None => {
+                    "upgrade mosaik on all members and readers, so that `once_limit` applies".into()
+                }
+            };
+            findings.push(Finding::warning(CHECK, text, advice));
+        }
         if let Some(ms) = state.slow_clone_ms {
             let text = format!("each clone of the state of {name} delays its commands by {ms} ms");
             findings.push(Finding::warning(

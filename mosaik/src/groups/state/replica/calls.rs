@@ -11,7 +11,7 @@ use crate::{
         state::{
             AnnotationReader, ApplyOutcome, ApplyOutcomeKind, CallKey, CallsReader,
             MachineResponse, Run, Runs, SessionId, TimerPeriod, annotations::trace_context,
-            snapshot::ReplicaStatus,
+            keys::KeyedCall, snapshot::ReplicaStatus,
         },
     },
     schema::sealed,
@@ -118,7 +118,8 @@ impl Replica {
         let Self { machine, status, panics, ctx, refused, replay_limit, span_ids, .. } = self;
         let ReplicaStatus { sessions, history, time_us, services, .. } = status;
         let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
-        ctx.set_caller(session.peer);
+        let caller = session.peer;
+        ctx.set_caller(caller);
         let is_traced = spans::may_be_enabled() && traces.has_context();
         let span_ids = span_ids.filter(|_| is_traced).map(|ids| ids.with_peer(&session.peer));
         let mut keep = |index, response: MachineResponse, note: &[u8]| {
@@ -151,16 +152,23 @@ impl Replica {
         {
             return machine.apply(calls, ctx, &mut keep);
         }
+        let format = machine.binding().agreed.clone();
         while let Some(call) = calls.split_first() {
             let _span = span_ids.and_then(|ids| enter_span(&ids, ctx.index(), traces.next()?));
             let (commands, key) = (call.count_commands(), keys.next().and_then(CallKey::decode));
-            let encoded = { call }.next_encoded().unwrap_or_default();
+            let key = key.map(|key| KeyedCall {
+                key,
+                commands: call,
+                format: &format,
+                caller,
+                now_us: *time_us,
+            });
             let mut keyed = key.map(|key| (key, &mut services.get_or_insert_default().keys));
             let panic = panics.range(ctx.index()..ctx.index() + commands).next();
             let settled =
                 panic.map(|(_, it)| MachineResponse::Panicked(it.clone())).or_else(|| {
                     let (key, table) = keyed.as_ref()?;
-                    table.check(key, encoded, &machine.binding().agreed, *time_us)
+                    table.check(key, machine.declared())
                 });
             if let Some(response) = settled.or_else(|| Some(call.refusal()?.response())) {
                 keep(ctx.index(), response, &[]);
@@ -169,7 +177,7 @@ impl Replica {
             }
             machine.apply(call, ctx, &mut |index, response, note| {
                 if let Some((key, table)) = &mut keyed {
-                    table.record(key, encoded, &response, *time_us);
+                    table.record(key, &response);
                 }
                 keep(index, response, note);
             })?;

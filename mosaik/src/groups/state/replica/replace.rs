@@ -85,7 +85,7 @@ impl Replica {
             None => self.status.history.shrink_journal(0),
         }
         if let Some(services) = &mut self.status.services {
-            services.keys = services.keys.translate(translation.as_ref());
+            services.keys.switch(&from, to, self.machine.declared());
         }
         Ok(from)
     }

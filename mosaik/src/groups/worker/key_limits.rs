@@ -1,0 +1,89 @@
+//! At a leader: logs its limits for the keys of `once`, once no node of the third release follows the log.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use super::{
+    GroupRequestError,
+    messages::{MemberRequest, decode, encode},
+};
+use crate::{
+    groups::{
+        ConsensusConfig, MemberState,
+        bonds::BondHandle,
+        raft::RaftNode,
+        size::WARNING_PERCENT,
+        state::{Control, KeyLimits, LogPayload},
+        time::earlier_release,
+    },
+    id::PeerId,
+};
+
+/// The time between two attempts.
+const RETRY: Duration = Duration::from_secs(5);
+
+fn limits_of(config: &ConsensusConfig) -> KeyLimits {
+    let keep_us = config.once_max_keep.and_then(|it| it.as_micros().try_into().ok());
+    KeyLimits { bytes: config.once_limit, keep_us: keep_us.unwrap_or(u64::MAX) }
+}
+
+/// Prepares the log for a run with keys.
+pub(crate) async fn prepare_for_keys(
+    core: &MemberState,
+    node: &RaftNode,
+) -> Result<(), GroupRequestError> {
+    core.formats().use_services().map_err(GroupRequestError::NotYet)?;
+    let config = core.config();
+    let limits = limits_of(config.consensus());
+    let usage = core.counts().keys.usage();
+    let is_due = match usage.limits() {
+        Some(logged) => logged != limits,
+        None => usage.is_large() || limits != limits_of(&ConsensusConfig::default()),
+    };
+    if !is_due {
+        return Ok(());
+    }
+    let mut tried_at = core.counts().keys.tried_at.lock().await;
+    if tried_at.is_some_and(|at| at.elapsed() < RETRY) {
+        return Ok(());
+    }
+    let is_first = tried_at.replace(Instant::now()).is_none();
+    if usage.limits().is_none()
+        && let Some(peer) =
+            Box::pin(find_earlier_release(core, node, usage.fill().0 >= WARNING_PERCENT)).await
+    {
+        if is_first {
+            tracing::warn!(group = %config.id.fmt_short(), peer = %peer.fmt_short(), "{} does not apply `once_limit` yet; upgrade or start that peer, and upgrade the readers that tail it", config.title.name);
+        }
+        return Ok(());
+    }
+    core.formats().set_has_hashed_keys();
+    node.propose(LogPayload::control(core.now_us(), &Control::SetKeyLimits(limits))).await?;
+    Ok(())
+}
+
+/// Returns a member that runs the third release or serves a reader of it. Unless the table is nearly full,
+/// a silent member counts as one.
+async fn find_earlier_release(
+    core: &MemberState,
+    node: &RaftNode,
+    is_urgent: bool,
+) -> Option<PeerId> {
+    let voters = node.current_view().members.voters.clone();
+    let missing =
+        voters.iter().find(|it| !is_urgent && **it != node.me() && core.bond_with(it).is_none());
+    let own = core.counts().readers.has_earlier_release().then(|| core.local());
+    if let Some(peer) = earlier_release(core).or(own).or_else(|| missing?.peer()) {
+        return Some(peer);
+    }
+    let request = &encode(&(node.incarnation(), MemberRequest::HasEarlierReaders));
+    let check = |bond: BondHandle| async move {
+        let response =
+            bond.request(request.clone(), core.config().consensus().election_timeout).await;
+        response.ok().and_then(|it| decode(&it)).unwrap_or(!is_urgent).then(|| bond.peer())
+    };
+    let bonds = Vec::from_iter(core.bonds().borrow().iter().map(|it| it.bond.clone()));
+    join_all(bonds.into_iter().map(check)).await.into_iter().flatten().next()
+}
