@@ -305,6 +305,15 @@ async fn node_is_ready_once_its_client_is_accepted_and_through_an_outage(mut nod
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+async fn wrong_key_on_a_ready_node_is_reported(nodes: [Network; 2]) {
+    within(nodes[0].readiness().wait()).await.unwrap();
+    let client = Journal::client(&nodes[0], key());
+    pass(10).await;
+    let report = nodes[1].inspector().status(nodes[0].local().id()).await.unwrap();
+    assert!(report.client_outages[client.id()].contains("check the key"));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
 async fn refused_client_makes_a_ready_node_unready_until_it_has_its_ticket(nodes: [Network; 4]) {
     nodes[..3].iter().for_each(|node| issue(&SharedKey::new("members"), node));
     let _members = found(&nodes, |node| Guarded::join(node, key())).await;

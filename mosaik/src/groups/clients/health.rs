@@ -72,10 +72,13 @@ impl ClientHealth {
         self.state.lock().misfit.clone()
     }
 
-    /// Returns the reason why a client that was accepted keeps failing, unless it has stopped trying.
+    /// Returns the reason why the client keeps failing, unless it has stopped trying, or its node's
+    /// readiness has that reason.
     pub(crate) fn outage(&self) -> Option<String> {
         let state = self.state.lock();
-        let lasts = state.waiting.is_none() && state.outage.is_some_and(|(_, is_logged)| is_logged);
+        let holds_node = state.waiting.is_some()
+            && self.readiness.as_ref().is_some_and(|it| !it.readiness().was_ready());
+        let lasts = !holds_node && state.outage.is_some_and(|(_, is_logged)| is_logged);
         let (failed_at, reason) = state.failure.as_ref()?;
         (lasts && failed_at.elapsed() < 2 * SILENCE).then(|| reason.clone())
     }
@@ -102,7 +105,8 @@ impl ClientHealth {
             return;
         }
         self.update(|state| {
-            state.refusal = None; state.refused_at = None;
+            state.refusal = None;
+            state.refused_at = None;
             if state.outage.take().is_some_and(|(_, is_logged)| is_logged) {
                 let config = self.core.config();
                 tracing::info!(group = %config.id.fmt_short(), "{} serves this client again", config.title.name);

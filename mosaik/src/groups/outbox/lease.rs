@@ -126,6 +126,12 @@ impl SubscriberLease {
     async fn send(&self, action: LeaseAction) -> bool {
         let sent_at = Instant::now();
         let response = self.requests.poll(LeaseRequest { action, ..self.request.clone() }).await;
+        if let Some(Err(error)) = &response
+            && action == LeaseAction::Acquire
+        {
+            let config = self.requests.core.config();
+            tracing::warn!(group = %config.id.fmt_short(), subscriber = self.request.name, ?error, "{} keeps no leases for subscribers, so replicas displace each other; upgrade its members", config.title.name);
+        }
         let is_held = !matches!(response, Some(Ok(false)));
         if is_held {
             self.valid_until.send_replace(sent_at + VALID_FOR);
