@@ -29,6 +29,7 @@ async fn main() {
     cluster::services::all(&mut figures).await;
     #[cfg(feature = "macros")]
     cluster::large::all(&mut figures).await;
+    #[cfg(feature = "macros")]
     cluster::keys::all(&mut figures).await;
     life::all_online(&mut figures).await;
     life::all_failovers(&mut figures).await;

@@ -5,6 +5,7 @@ pub mod herd;
 pub mod idle;
 #[cfg(feature = "macros")]
 pub mod keys;
+#[cfg(feature = "macros")]
 pub mod large;
 pub mod life;
 pub mod load;

@@ -1,6 +1,7 @@
 //! A member's health: why it cannot serve yet, or why it has ended. The node's readiness follows it.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -17,7 +18,7 @@ use crate::{
     util::sync::Mutex,
 };
 
-/// The shortest time between two log lines about rejected commands.
+/// The shortest time between two log lines about one kind of rejection.
 const REJECTION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reason why a group or collection has ended on this node.
@@ -104,7 +105,7 @@ pub(crate) struct MemberHealth {
     _unusable_command: Option<ReadinessGuard>,
     /// The reason why the latest snapshot has failed.
     snapshot_error: ArcSwapOption<String>,
-    rejection_logged_at: Mutex<Option<Instant>>,
+    rejection_logged_at: Mutex<BTreeMap<&'static str, Instant>>,
 }
 
 impl MemberHealth {
@@ -132,11 +133,11 @@ impl MemberHealth {
         self.snapshot_error.load_full()
     }
 
-    pub(crate) fn should_log_rejection(&self) -> bool {
+    pub(crate) fn should_log_rejection(&self, kind: &'static str) -> bool {
         let mut logged_at = self.rejection_logged_at.lock();
-        logged_at.take_if(|at| at.elapsed() >= REJECTION_INTERVAL);
-        let is_due = logged_at.is_none();
-        logged_at.get_or_insert_with(Instant::now);
+        logged_at.retain(|_, at| at.elapsed() < REJECTION_INTERVAL);
+        let is_due = !logged_at.contains_key(kind);
+        logged_at.entry(kind).or_insert_with(Instant::now);
         is_due
     }
 

@@ -26,7 +26,8 @@ pub struct StateReport {
     pub slow_clone_ms: Option<u64>,
     /// The fill of the [keys of `once`](crate::guide::services#once-for-a-key). At 100, new ones are refused.
     pub once_percent: u64,
-    /// The short id of the node that holds the most keys; `None` while `once_limit` is not in force.
+    /// The short id of the node that holds the most keys, or zeros if those kept for over a day are more.
+    /// `None` while `once_limit` is not in force.
     pub once_caller: Option<[u8; 5]>,
 }
 

@@ -137,7 +137,11 @@ async fn caller_has_a_share_and_a_longest_time_which_a_rollout_raises(mut nodes:
         }
     };
     let mut maps = open(&nodes, map(2000), Map::when).await;
-    let client = Map::<u8, u8>::client(&nodes[3], "map");
+    let client = Map::<u8, u8>::client_with_config(
+        &nodes[3],
+        "map",
+        CollectionConfig::default().with_quorum(Quorum::Strict(3)),
+    );
     let long = client.once(OnceKey::from(0).keep_for(2 * hour)).insert(0, 0).await;
     assert_eq!(long, Err(Error::Once((0, 0), OnceError::KeptTooLong)));
     for number in 0..10 {
@@ -153,6 +157,20 @@ async fn caller_has_a_share_and_a_longest_time_which_a_rollout_raises(mut nodes:
     }
     client.once(10).insert(0, 0).await.unwrap();
     assert_no_divergence(&nodes).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn keys_that_are_kept_long_have_one_share_together(nodes: [Network; 3]) {
+    let limits = ConsensusConfig::builder().with_once_limit(200).build().unwrap();
+    let config =
+        CollectionConfig::default().with_quorum(Quorum::Strict(3)).with_consensus_config(limits);
+    let maps =
+        open(&nodes, |node| Map::<u8, u8>::new_with_config(node, "map", config.clone()), Map::when)
+            .await;
+    let for_ever = |node: usize| maps[node].once(OnceKey::from(node).keep_for(Duration::MAX));
+    for_ever(0).clear().await.unwrap();
+    assert_eq!(for_ever(1).clear().await, Err(Error::Once((), OnceError::Full)));
+    maps[0].once("short").clear().await.unwrap();
 }
 
 /// A limit of its own makes a group hash its keys from the start.

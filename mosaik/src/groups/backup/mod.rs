@@ -22,8 +22,8 @@ use super::{
     raft::{RaftNode, transmission_limit},
     replay::apply_log,
     state::{self, LogTime, Replica, ServiceState, StartState},
-    time::{continue_from, earlier_release},
-    worker::{catch_up, log_backup_part, verify_state},
+    time::continue_from,
+    worker::{catch_up, find_earlier_release, log_backup_part, verify_state},
 };
 
 impl<M: StateMachine> Group<M> {
@@ -214,11 +214,15 @@ impl MemberState {
         if !self.origin().is_new() {
             return Err(BackupError::NotNew);
         }
-        if backup.has_hashed_keys()
-            && let Some(peer) = earlier_release(self)
-        {
-            let advice = "runs an earlier release of mosaik, which cannot read the backup's keys; upgrade it first";
-            return Err(BackupError::State(format!("{} {advice}", peer.fmt_short())));
+        if backup.has_hashed_keys() {
+            if let Some(peer) = find_earlier_release(self, node, false).await {
+                let advice = "the backup's keys of `once` need this release of mosaik on all members and readers";
+                return Err(BackupError::State(format!(
+                    "{advice}; upgrade or start {}",
+                    peer.fmt_short()
+                )));
+            }
+            self.formats().set_has_hashed_keys();
         }
         if backup.has_services() {
             self.formats().use_services().map_err(|it| BackupError::State(it.to_string()))?;
@@ -233,7 +237,13 @@ impl MemberState {
             let (mut last, mut sent) = (Index::zero(), 0);
             for part in backup.parts() {
                 sent += part.len();
-                last = log_backup_part(self, node, part).await?;
+                match log_backup_part(self, node, part).await {
+                    Ok(index) => last = index,
+                    Err(error) => {
+                        tracing::info!(group = %self.config().id.fmt_short(), %error, "a restore is interrupted");
+                        return None;
+                    }
+                }
                 progress(sent.min(backup.size()), backup.size());
             }
             self.applied_watch()

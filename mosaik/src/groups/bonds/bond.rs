@@ -164,6 +164,8 @@ pub(super) struct BondState {
     pub(super) queue: mpsc::Sender<Bytes>,
     /// Limits the peer's requests that are served at once.
     pub(super) permits: Semaphore,
+    /// Logs the peer's first malformed request.
+    pub(super) violation: std::sync::Once,
     /// Cancels the snapshot that is being received.
     pub(super) snapshot: Mutex<Option<CancellationToken>>,
     pub(super) ended: CancellationToken,

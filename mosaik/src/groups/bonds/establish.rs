@@ -129,6 +129,7 @@ impl LocalBondHello {
             their_log_slot: theirs.log_slot,
             queue,
             permits: Semaphore::new(requests::PERMITS),
+            violation: std::sync::Once::new(),
             snapshot: Default::default(),
             ended: Default::default(),
             reason: Default::default(),

@@ -19,8 +19,8 @@ use crate::{
     },
     system::tasks::timeout,
     transport::{
-        CloseReason, Exchange, Link, ReceiveLimits, RecvStream, RequestError, SendStream,
-        StreamKind, decode_message,
+        CloseReason, Exchange, Link, MessageError, ReceiveLimits, RecvStream, RequestError,
+        SendStream, StreamKind, decode_message,
     },
     util::rope::Rope,
 };
@@ -107,6 +107,21 @@ pub(super) async fn send_snapshot(
     Ok(response.ok_or(RequestError::NoResponse)?)
 }
 
+/// The reason why a member's request gets no response.
+#[derive(Debug, thiserror::Error)]
+enum BondServeError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Snapshot(#[from] WireError),
+    #[error("the member has too many requests under way")]
+    Busy,
+    #[error("it has not been served in time")]
+    Timeout,
+    #[error("this member does not take it now")]
+    Declined,
+}
+
 /// Serves one request of a peer. All refusals look the same from outside.
 pub(super) async fn serve(
     shared: Weak<BondRegistryState>,
@@ -122,7 +137,8 @@ pub(super) async fn serve(
         let group = shared.upgrade()?.numbered(bond, &peer)?;
         let bond = group.bond(&peer)?;
         let response = pin!(respond(&group, &bond, kind, &mut exchange));
-        let response = bond.state().ended.run_until_cancelled(response).await??;
+        let response = bond.state().ended.run_until_cancelled(response).await?;
+        let response = response.inspect_err(|error| log_failure(&group, &bond, error)).ok()?;
         group.traffic.sent.add(response.len());
         Some(response)
     };
@@ -131,12 +147,30 @@ pub(super) async fn serve(
     let _ = exchange.respond(response, Instant::now() + STALL).await;
 }
 
+fn log_failure(group: &BondGroup, bond: &BondHandle, error: &BondServeError) {
+    let group = group.id.fmt_short();
+    let peer = bond.peer();
+    if matches!(
+        error,
+        BondServeError::Request(RequestError::Message(
+            MessageError::TooLarge { .. } | MessageError::Malformed
+        ))
+    ) {
+        bond.state().violation.call_once(|| {
+            tracing::warn!(%group, peer = %peer.fmt_short(), %error, "a member has sent a malformed or oversized request");
+});
+    } else {
+        tracing::debug!(%group, peer = %peer.fmt_short(), %error, "a member's request gets no response");
+    }
+}
+
 async fn respond(
     group: &BondGroup,
     bond: &BondHandle,
     kind: RequestKind,
     exchange: &mut Exchange,
-) -> Option<Bytes> {
+) -> Result<Bytes, BondServeError> {
+    use BondServeError::{Busy, Declined, Timeout};
     let (permits, limits) = match kind {
         RequestKind::Member => (
             MEMBER_PERMITS,
@@ -144,19 +178,21 @@ async fn respond(
         ),
         RequestKind::Raft | RequestKind::Snapshot { .. } => (1, SHORT),
     };
-    let _permits = bond.state().permits.try_acquire_many(permits).ok()?;
-    let request = exchange.receive_within(limits).await.ok()??;
+    let _permits = bond.state().permits.try_acquire_many(permits).or(Err(Busy))?;
+    let request = exchange
+        .receive_within(limits)
+        .await?
+        .ok_or(RequestError::Message(MessageError::Truncated))?;
     group.traffic.received.add(request.len());
-    let _lasting = exchange.accept_lasting()?;
+    let _lasting = exchange.accept_lasting().ok_or(Busy)?;
     match kind {
         RequestKind::Raft => {
-            timeout(SYNC_LIMIT, pin!(group.served()?.serve_request(bond.member(), request)))
-                .await
-                .ok()?
-                .ok()
+            let response = group.served().ok_or(Declined)?.serve_request(bond.member(), request);
+            timeout(SYNC_LIMIT, pin!(response)).await.or(Err(Timeout))?.or(Err(Declined))
         }
         RequestKind::Member => {
-            timeout(STALL, pin!((group.handler)(bond.member(), request))).await.ok()?
+            let response = pin!((group.handler)(bond.member(), request));
+            timeout(STALL, response).await.or(Err(Timeout))?.ok_or(Declined)
         }
         RequestKind::Snapshot { length } => {
             Box::pin(receive_snapshot(group, bond, request, length, exchange)).await
@@ -171,24 +207,25 @@ async fn receive_snapshot(
     head: Bytes,
     length: u64,
     exchange: &mut Exchange,
-) -> Option<Bytes> {
-    let (state, served) = (bond.state(), group.served()?);
+) -> Result<Bytes, BondServeError> {
+    let state = bond.state();
+    let served = group.served().ok_or(BondServeError::Declined)?;
     if length > MAX_TRANSFER_BYTES || !served.admits(bond.member(), &head, length) {
-        return None;
+        return Err(BondServeError::Declined);
     }
     let replaced = state.ended.child_token();
     state.snapshot.lock().replace(replaced.clone()).inspect(|earlier| earlier.cancel());
     let receive = async {
-        let mut parts = step(state, STALL, exchange.receive_stream(PART_BYTES)).await.ok()?;
+        let mut parts = step(state, STALL, exchange.receive_stream(PART_BYTES)).await?;
         let mut body = BytesMut::new();
-        while let Some(part) = step(state, STALL, parts.next_bytes()).await.ok()? {
+        while let Some(part) = step(state, STALL, parts.next_bytes()).await? {
             if part.is_empty() || (body.len() + part.len()) as u64 > length {
-                return None;
+                return Err(RequestError::Message(MessageError::Malformed).into());
             }
             body.extend_from_slice(&part);
         }
         group.traffic.received.add(body.len());
-        served.install(head, body.freeze()).await.ok()
+        served.install(head, body.freeze()).await.or(Err(BondServeError::Declined))
     };
-    replaced.run_until_cancelled(receive).await?
+    replaced.run_until_cancelled(receive).await.ok_or(BondServeError::Declined)?
 }

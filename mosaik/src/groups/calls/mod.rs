@@ -23,7 +23,7 @@ mod throttle;
 pub(crate) use self::{breaker::PanicBreaker, throttle::PanicThrottle};
 pub(crate) use self::{
     call::{Batch, CallOutcome, EncodedCall, Kind},
-    outcomes::ClientOutcomes,
+    outcomes::{ClientOutcomes, select_outcomes},
     pipeline::{BatchSender, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, send_batches},
     queue::{Queue, SubmittedCall},
 };

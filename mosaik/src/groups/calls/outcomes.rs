@@ -1,12 +1,12 @@
 //! Passes the outcomes of clients' calls from the apply task to the requests that wait for them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use crate::{
     groups::{
         format::Format,
         index::Index,
-        state::{ApplyOutcome, SessionId},
+        state::{ApplyOutcome, ApplyOutcomeKind, SessionId},
     },
     util::sync::Mutex,
 };
@@ -59,5 +59,45 @@ impl OutcomeCollector<'_> {
 impl Drop for OutcomeCollector<'_> {
     fn drop(&mut self) {
         self.0.0.lock().remove(&self.1);
+    }
+}
+
+/// Selects the outcomes of one request among those of its session: one for each call, in order, and then
+/// the reason why the rest was skipped.
+pub(crate) fn select_outcomes<T>(
+    mut outcomes: Vec<(ApplyOutcome, T)>,
+    calls: &Range<u64>,
+) -> Vec<(ApplyOutcome, T)> {
+    use ApplyOutcomeKind::{Executed, Forgotten, Repeated};
+    let completes = |it: &ApplyOutcome| matches!(it.kind, Executed(_) | Repeated(_) | Forgotten);
+    outcomes.retain(|(it, _)| calls.contains(&it.sequence));
+    let end = outcomes.pop_if(|(it, _)| !completes(it));
+    outcomes.retain(|(it, _)| completes(it));
+    outcomes.sort_by_key(|(it, _)| it.sequence);
+    outcomes.dedup_by_key(|(it, _)| it.sequence);
+    outcomes.extend(end);
+    outcomes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outcomes_of_an_abandoned_request_do_not_overtake() {
+        use ApplyOutcomeKind::{Forgotten, Gap};
+        let collected = [
+            (2, Forgotten),
+            (3, Gap { expected: 1 }),
+            (1, Forgotten),
+            (2, Forgotten),
+            (1, Gap { expected: 3 }),
+            (4, Forgotten),
+        ];
+        let outcomes = collected
+            .into_iter()
+            .map(|(number, kind)| ApplyOutcome::new(SessionId(1), number, Index::zero(), kind));
+        let selected = select_outcomes(outcomes.zip(0..).collect(), &(1..4));
+        assert_eq!(Vec::from_iter(selected.into_iter().map(|(_, at)| at)), [2, 0, 4]);
     }
 }

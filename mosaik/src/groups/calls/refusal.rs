@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The reason why a member refuses a request, however often it is sent. The sender's mosaik is of a later
-/// release, or has a fault.
+/// The reason why a member refuses a request, however often it is sent.
 // Peers receive it, so new variants are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
@@ -17,4 +16,9 @@ pub enum RequestRefusal {
     /// The request names a caller or a client session that is not the sender's.
     #[error("it is made in the name of another node")]
     ForeignCaller,
+    /// The member's types cannot read the arguments of a read, or convert its result.
+    #[error(
+        "its arguments or its result do not fit the member's types; run the same types on both nodes"
+    )]
+    Unreadable,
 }

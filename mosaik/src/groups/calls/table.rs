@@ -40,6 +40,8 @@ struct OutstandingCall<W> {
     appended: Option<Index>,
     /// The reason why the leader has refused it. It is then sent as undecodable, to use its sequence number up.
     refusal: Option<RequestRefusal>,
+    /// The number of requests that have carried it.
+    requests: u8,
 }
 
 #[derive(Debug)]
@@ -146,6 +148,7 @@ impl<W> CallTable<W> {
             was_sent: false,
             was_fed: false,
             refusal: None,
+            requests: 0,
             appended: None,
         });
         id
@@ -294,6 +297,7 @@ impl<W> CallTable<W> {
                 break;
             }
             call.add_to(&mut run);
+            self.sent[self.given].requests = held.requests.saturating_add(1);
             calls += 1;
             self.given += 1;
         }
@@ -342,7 +346,8 @@ impl<W> CallTable<W> {
             let Some(position) = self.position(number) else { continue };
             let held = &mut self.sent[position];
             held.appended = Some(index);
-            let is_feed = |caller: &mut WaitingCaller<W>| caller.kind == Kind::Feed;
+            let is_feed =
+                |caller: &mut WaitingCaller<W>| caller.kind == Kind::Feed && held.refusal.is_none();
             if let Some(caller) = held.caller.take_if(is_feed) {
                 held.was_fed = true;
                 notifications.push((caller.waiter, CallOutcome::Appended { index }));
@@ -353,11 +358,23 @@ impl<W> CallTable<W> {
 
     /// Records that the leader has refused the batch. Its calls fail with that reason, unless an earlier
     /// request has applied them.
-    pub(crate) fn refuse(&mut self, batch: &Batch, refusal: RequestRefusal) {
+    pub(crate) fn refuse(
+        &mut self,
+        batch: &Batch,
+        refusal: RequestRefusal,
+        notifications: &mut CallNotifications<W>,
+    ) {
         for number in batch.first..batch.first + batch.calls {
             if let Some(at) = self.position(number).filter(|_| self.session == Some(batch.session))
             {
-                self.sent[at].refusal = Some(refusal);
+                let held = &mut self.sent[at];
+                held.refusal = Some(refusal);
+                if let Some(caller) = held.caller.take_if(|_| held.requests == 1) {
+                    notifications.push((
+                        caller.waiter,
+                        CallOutcome::Refused { index: Index::zero(), refusal },
+                    ));
+                }
             }
         }
     }

@@ -104,7 +104,7 @@ pub(crate) enum ClientResponse {
     Opened,
     /// The index of the last applied command, and each outcome with the format of its response.
     Outcomes(Index, Vec<(ApplyOutcome, Option<FormatId>)>),
-    /// The response of a read; `None` if the collection refuses it.
+    /// The response of a read; an earlier release sends `None` in place of `Refused`.
     Read(Option<Bytes>),
     Recalled(Vec<ApplyOutcome>),
     /// The follower has reached the leader.

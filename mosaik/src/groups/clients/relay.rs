@@ -12,11 +12,11 @@ use super::{
 };
 use crate::{
     groups::{
-        MemberState,
+        MemberState, RequestRefusal,
         index::Term,
         raft::transmission_limit,
         state::{ApplyOutcome, SessionId},
-        worker::ReplicaApplier,
+        worker::{GroupRequestError, ReplicaApplier},
     },
     id::PeerId,
     schema::{self, Sent},
@@ -92,11 +92,24 @@ pub(super) async fn forward(
     core: &MemberState,
     client: PeerId,
     request: Bytes,
-) -> Option<ClientResponse> {
+) -> Result<ClientResponse, GroupRequestError> {
     let limit = core.limit().saturating_add(transmission_limit(request.len()));
-    let request = schema::encode(&ClientRequest::Forwarded { client, request }).ok()?;
-    let response: Bytes = call_leader(core, CALLS, request, limit).await.ok()?;
-    decode_message(&response).ok()
+    exchange(core, &ClientRequest::Forwarded { client, request }, limit).await
+}
+
+async fn exchange(
+    core: &MemberState,
+    request: &ClientRequest,
+    limit: Duration,
+) -> Result<ClientResponse, GroupRequestError> {
+    let request = schema::encode(request).or(Err(RequestRefusal::Malformed))?;
+    // The leader may have logged it, so none of these is a refusal.
+    let response: Bytes =
+        call_leader(core, CALLS, request, limit).await.map_err(|error| match error {
+            RelayError::Unavailable => GroupRequestError::NO_LEADER,
+            RelayError::Unanswerable => GroupRequestError::Unavailable("the leader cannot answer"),
+        })?;
+    decode_message(&response).or(Err(GroupRequestError::BAD_RESPONSE))
 }
 
 /// Completes this node's calls whose responses the apply task has withheld. It runs until it is cancelled.
@@ -132,12 +145,13 @@ async fn complete(core: &MemberState, session: SessionId, first: u64, last: u64)
     let outcomes = if core.results().is_exact() {
         recall(core, core.local(), request).await?
     } else {
-        let request = schema::encode(&ClientRequest::Recall(request)).ok()?;
-        let response: Bytes = call_leader(core, CALLS, request, core.limit()).await.ok()?;
-        let ClientResponse::Recalled(outcomes) = decode_message(&response).ok()? else {
-            return None;
-        };
-        outcomes
+        match exchange(core, &ClientRequest::Recall(request), core.limit()).await {
+            Ok(ClientResponse::Recalled(outcomes)) => outcomes,
+            response => {
+                tracing::debug!(?response, "the leader has not sent this node's responses");
+                return None;
+            }
+        }
     };
     node.inspect(move |applier: &ReplicaApplier| applier.complete(outcomes)).await
 }

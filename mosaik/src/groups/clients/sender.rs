@@ -17,7 +17,7 @@ use crate::{
     functions::Functions,
     groups::{
         CallOutcome, GroupKey, MemberState,
-        calls::{Batch, BatchSender, send_batches},
+        calls::{Batch, BatchSender, select_outcomes, send_batches},
         format::{FormatId, SERVICES},
         index::Index,
         member::IncarnationId,
@@ -126,10 +126,7 @@ impl ClientSender {
             }
             let members_changed = connection.members.changed();
             let error = self.step().await.err();
-            match &error {
-                Some(error) => connection.health.on_failure(error),
-                None => connection.health.on_success(),
-            }
+            error.iter().for_each(|error| connection.health.on_failure(error));
             let is_online = error.is_none();
             core.leader_status()
                 .send_if_modified(|it| std::mem::replace(&mut it.online, is_online) != is_online);
@@ -157,9 +154,13 @@ impl ClientSender {
         }
         // Calls in doubt are sent again in their own format, which yields their outcomes or nothing.
         match &leader.format.refusal {
-            _ if queue.is_empty() => return Ok(()),
+            _ if queue.is_empty() => {
+                self.connection.health.on_success();
+                return Ok(());
+            }
             Some(refusal) if !self.is_in_doubt() => {
                 self.refuse_all(refusal);
+                self.connection.health.on_success();
                 return Ok(());
             }
             Some(_) => queue.rewind(),
@@ -237,9 +238,13 @@ impl ClientSender {
         let open = ClientRequest::Open { incarnation, nonce };
         let response = tokio::select! {
             biased;
-            response = request(&self.connection, leader, open, 0) => response?,
+            response = request(&self.connection, leader, open, 0) => response,
             error = wait_for_successor(&self.connection, leader) => return Err(error),
         };
+        if let Err(ClientError::Request(refusal)) = response {
+            self.refuse_all(&CallOutcome::Refused { index: Index::zero(), refusal });
+        }
+        let response = response?;
         self.contacted_at = Some(Instant::now());
         match response {
             ClientResponse::Opened => {
@@ -252,6 +257,7 @@ impl ClientSender {
             }
             _ => return Err(ClientError::Offline),
         }
+        self.connection.health.on_success();
         Ok(())
     }
 
@@ -260,13 +266,13 @@ impl ClientSender {
         &mut self,
         batch: &Batch,
         last: Index,
-        mut outcomes: Vec<(ApplyOutcome, Option<FormatId>)>,
+        outcomes: Vec<(ApplyOutcome, Option<FormatId>)>,
         earlier_doubt: u64,
     ) -> Result<ControlFlow<()>, ClientError> {
         let queue = self.connection.core.queue().clone();
         let calls = batch.first..batch.first + batch.calls;
         // A leader of an earlier release adds those of the other requests under way.
-        outcomes.retain(|(outcome, _)| calls.contains(&outcome.sequence));
+        let outcomes = select_outcomes(outcomes, &calls);
         let final_outcome = outcomes.last().map(|(it, _)| (it.sequence, it.kind.clone()));
         queue.update(|calls, notifications| {
             for (mut outcome, format) in outcomes {
@@ -365,7 +371,11 @@ impl<'a> BatchSender for SessionSender<'a> {
     ) -> Result<ControlFlow<()>, ClientError> {
         let client = &mut *self.client;
         if let Err(ClientError::Request(refusal)) = response {
-            client.connection.core.queue().update(|calls, _| calls.refuse(batch, refusal));
+            client
+                .connection
+                .core
+                .queue()
+                .update(|calls, notifications| calls.refuse(batch, refusal, notifications));
         }
         let response = response?;
         client.contacted_at = Some(Instant::now());

@@ -22,7 +22,7 @@ use crate::{
     functions::{CallContext, Functions, UnlistedOptions},
     groups::{
         GroupConfig, MAX_COMMAND_BYTES, MemberState, Quorum, StateMachine,
-        calls::{MAX_BATCH_CALLS, MAX_ENTRY_BYTES, RequestRefusal},
+        calls::{MAX_BATCH_CALLS, MAX_ENTRY_BYTES, RequestRefusal, select_outcomes},
         format::{Format, FormatId},
         group::{TypedMember, strong},
         key::KeyProof,
@@ -153,6 +153,7 @@ impl ClientAccess {
     fn greet(&self, client: PeerId, greeting: &[u8]) -> Option<MemberGreeting> {
         let core = self.core.upgrade()?;
         let Ok(ClientGreeting { proof, format: known }) = decode_message(greeting) else {
+            GroupRequestError::from(RequestRefusal::Malformed).report(&core, Some(client));
             return Some(MemberGreeting::Refused);
         };
         let proof_of = |context| KeyProof::new(context, &core.config().key, &client, &core.local());
@@ -246,8 +247,6 @@ async fn respond(
     client: PeerId,
     request: &[u8],
 ) -> Result<ClientResponse, GroupRequestError> {
-    const NO_LEADER: GroupRequestError =
-        GroupRequestError::Unavailable("the leader has not responded");
     const NOT_CURRENT: GroupRequestError =
         GroupRequestError::Unavailable("this member's state is not current");
     let (client, request) = match decode_message(request).or(Err(RequestRefusal::Malformed))? {
@@ -257,13 +256,17 @@ async fn respond(
         request => (client, request),
     };
     let (incarnation, nonce, run) = match request {
-        ClientRequest::Probe { term } => return Box::pin(probe(core, term)).await.ok_or(NO_LEADER),
+        ClientRequest::Probe { term } => {
+            return Box::pin(probe(core, term)).await.ok_or(GroupRequestError::NO_LEADER);
+        }
         ClientRequest::Forward(request) => {
-            return Box::pin(forward(core, client, request)).await.ok_or(NO_LEADER);
+            return Box::pin(forward(core, client, request)).await;
         }
         ClientRequest::Forwarded { .. } => return Err(RequestRefusal::Malformed.into()),
         ClientRequest::Read { format, command } => {
-            return Box::pin(read(core, evaluations, format, command)).await.ok_or(NOT_CURRENT);
+            return Ok(Box::pin(read(core, evaluations, format, command))
+                .await
+                .ok_or(NOT_CURRENT)??);
         }
         ClientRequest::Recall(request) => {
             let outcomes = Box::pin(recall(core, client, request)).await;
@@ -367,9 +370,7 @@ async fn log(
     let last = node.propose_holding(payload, permits).await?.committed().await?.index();
     let (mut outcomes, mut bytes) = (Vec::new(), 0);
     let mut known: Option<(Arc<Format>, FormatId)> = None;
-    for (mut outcome, format) in
-        collector.finish().into_iter().filter(|(it, _)| calls.contains(&it.sequence))
-    {
+    for (mut outcome, format) in select_outcomes(collector.finish(), &calls) {
         if let ApplyOutcomeKind::Executed(reply) | ApplyOutcomeKind::Repeated(reply) = &outcome.kind
         {
             bytes += reply.len();
@@ -391,18 +392,19 @@ async fn log(
         .ok_or(GroupRequestError::NOT_SERVING)
 }
 
+/// Returns `None` while the member's state is not current.
 async fn read(
     core: &Arc<MemberState>,
     evaluations: &Arc<Semaphore>,
     format: FormatId,
     command: Bytes,
-) -> Option<ClientResponse> {
+) -> Option<Result<ClientResponse, RequestRefusal>> {
     let content = core.collection().filter(|_| core.results().is_confirmed())?.clone();
     let barrier = timeout(core.config().consensus().query_timeout, catch_up(core)).await.ok()??;
     let permit = evaluations.clone().acquire_owned().await.ok()?;
     let binding = core.formats().log()?.binding;
     if binding.agreed.id() != format || binding.is_partial {
-        return Some(ClientResponse::Stale);
+        return Some(Ok(ClientResponse::Stale));
     }
     let member = core.clone();
     let evaluate = move || {
@@ -410,13 +412,16 @@ async fn read(
         let up = binding.up.as_ref().map(|up| up.commands([&command], Fidelity::Lossless));
         let own = up.map_or(Some(command.clone()), |own| own.ok()?.pop());
         let Some((index, reply)) = own.and_then(|own| content.evaluate(&member, &own)) else {
-            return Some(ClientResponse::Read(None));
+            return Some(Err(RequestRefusal::Unreadable));
         };
         let reply = match &binding.down {
-            Some(down) => Bytes::copy_from_slice(down.reply(&[command], &reply).ok()?.as_bytes()),
+            Some(down) => match down.reply(&[command], &reply) {
+                Ok(reply) => Bytes::copy_from_slice(reply.as_bytes()),
+                Err(_) => return Some(Err(RequestRefusal::Unreadable)),
+            },
             None => reply,
         };
-        barrier.covers(&member, index).then_some(ClientResponse::Read(Some(reply)))
+        barrier.covers(&member, index).then_some(Ok(ClientResponse::Read(Some(reply))))
     };
     core.tasks().blocking("groups.read", evaluate).await?
 }

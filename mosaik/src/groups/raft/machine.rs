@@ -195,8 +195,11 @@ impl Machine {
     fn snapshot_if_due(&mut self) {
         let last_len = || self.current.get().map_or(0, |last| last.snapshot.bytes.len());
         let spacing = self.replicated.as_ref().map_or(0, |state| state.snapshot_spacing());
-        let limits =
-            RaftLimits { snapshot_every: self.limits.snapshot_every.max(spacing), ..self.limits };
+        let limits = RaftLimits {
+            snapshot_every: self.limits.snapshot_every.max(spacing),
+            snapshot_bytes: self.limits.snapshot_bytes.max(spacing as usize * 1024),
+            ..self.limits
+        };
         if self.since.is_due(&limits, last_len) {
             self.begin_snapshot();
         }

@@ -53,7 +53,7 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
         Ok(())
     }
 
-    /// Returns the number of commands to which the state raises `snapshot_every`.
+    /// Returns the least number of commands, or of KiB of log, between two snapshots.
     fn snapshot_spacing(&self) -> u64 {
         0
     }

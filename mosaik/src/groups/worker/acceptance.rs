@@ -32,7 +32,7 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
     let first = &mut refusal;
     let mut growth = growth_check(core, time_us, run);
     let panicking = panicking_methods(core, run);
-    if !panicking.is_empty() && core.health().should_log_rejection() {
+    if !panicking.is_empty() && core.health().should_log_rejection("panics") {
         tracing::warn!(group = %config.id.fmt_short(), "{} refuses a node's calls of a method that keeps panicking", config.title.name);
     }
     let check = log.map(|log| {
@@ -63,7 +63,7 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
         }
     });
     let payload = sealed::within(config.zone, || LogPayload::of_checked_run(time_us, run, check));
-    if let Some(error) = refusal.filter(|_| core.health().should_log_rejection()) {
+    if let Some(error) = refusal.filter(|_| core.health().should_log_rejection("types")) {
         let (group, name) = (config.id.fmt_short(), &config.title.name);
         tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read");
     }

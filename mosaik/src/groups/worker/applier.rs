@@ -506,7 +506,7 @@ impl ReplicatedState for ReplicaApplier {
     }
 
     fn snapshot_spacing(&self) -> u64 {
-        // A command then pays for the encoding of 16 keys at most.
+        // A command or a KiB then pays for the encoding of 16 keys at most.
         self.replica.key_usage().map_or(0, |keys| keys.count as u64 / 16)
     }
 

@@ -66,7 +66,7 @@ pub(crate) async fn prepare_for_keys(
 
 /// Returns a member that runs the third release or serves a reader of it. Unless the table is nearly full,
 /// a silent member counts as one.
-async fn find_earlier_release(
+pub(crate) async fn find_earlier_release(
     core: &MemberState,
     node: &RaftNode,
     is_urgent: bool,

@@ -103,14 +103,14 @@ pub(super) struct AppendedResponse {
     pub(super) has_refusal: bool,
 }
 
-/// Precedes the refusal of a run. It is no valid varint, so an earlier release sends the run again.
+/// Precedes a refusal. It is no valid varint, so an earlier release takes the request as failed.
 const REFUSED: &[u8] = &[0xff; 10];
 
 pub(super) fn encode_refusal(refusal: RequestRefusal) -> Bytes {
     [REFUSED, &encode(&refusal)].concat().into()
 }
 
-/// Decodes the response to [`MemberRequest::Forward`].
+/// Decodes the response to [`MemberRequest::Forward`] or [`MemberRequest::Restore`].
 pub(super) fn decode_appended(response: &[u8]) -> Option<Result<AppendedResponse, RequestRefusal>> {
     match response.strip_prefix(REFUSED) {
         Some(refusal) => decode(refusal).map(Err),

@@ -69,7 +69,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::{
     acceptance::accept_run,
     applier::ReplicaApplier,
-    key_limits::prepare_for_keys,
+    key_limits::{find_earlier_release, prepare_for_keys},
     proposer::{expire_calls, log_backup_part, request_time_reset},
     reads::{ReadBarrier, catch_up},
     request_error::GroupRequestError,

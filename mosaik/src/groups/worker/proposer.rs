@@ -20,7 +20,7 @@ use super::{
     messages::{AppendedResponse, MemberRequest, decode, decode_appended, encode},
 };
 use crate::groups::{
-    FailureCause, Storage,
+    FailureCause, RequestRefusal, Storage,
     bonds::BondHandle,
     calls::{Batch, BatchSender, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, send_batches},
     clients::relay_responses,
@@ -129,6 +129,9 @@ impl Proposer {
         };
         if let Err(error) = sent {
             tracing::debug!(%error, "the outstanding calls are sent again");
+            if matches!(error, GroupRequestError::Refused(_)) {
+                sleep(route.node.timing().heartbeat).await;
+            }
         }
         sleep(RETRY_PAUSE).await;
         Some(())
@@ -228,8 +231,10 @@ impl<'a> BatchSender for FollowerSender<'a> {
     ) -> Result<ControlFlow<()>, Self::Error> {
         let queue = self.core.queue();
         let AppendedResponse { last, has_refusal } = decode_appended(&response?)
-            .ok_or(GroupRequestError::Unavailable("the leader's response is malformed"))?
-            .inspect_err(|refusal| queue.update(|calls, _| calls.refuse(batch, *refusal)))?;
+            .ok_or(GroupRequestError::BAD_RESPONSE)?
+            .inspect_err(|refusal| {
+                queue.update(|calls, notifications| calls.refuse(batch, *refusal, notifications))
+            })?;
         // The request has overtaken the previous one.
         if std::mem::replace(&mut self.logged, last) >= last {
             return Ok(ControlFlow::Break(()));
@@ -262,16 +267,18 @@ pub(crate) async fn log_backup_part(
     core: &MemberState,
     node: &RaftNode,
     part: Bytes,
-) -> Option<Index> {
-    let leader = node.current_view().leader?;
+) -> Result<Index, GroupRequestError> {
+    let leader = node.current_view().leader.ok_or(GroupRequestError::NO_LEADER)?;
     if leader == node.me() {
-        return Some(
-            node.propose(LogPayload::backup(&part)?).await.ok()?.committed().await.ok()?.index(),
-        );
+        let payload = LogPayload::backup(&part).ok_or(RequestRefusal::Malformed)?;
+        return Ok(node.propose(payload).await?.committed().await?.index());
     }
     let request = encode(&(node.incarnation(), MemberRequest::Restore(part)));
     let limit = core.limit().saturating_add(transmission_limit(request.len()));
-    decode(&core.bond_with(&leader)?.request(request, limit).await.ok()?)
+    let bond = core.bond_with(&leader).ok_or(GroupRequestError::NO_LEADER)?;
+    Ok(decode_appended(&bond.request(request, limit).await?)
+        .ok_or(GroupRequestError::BAD_RESPONSE)??
+        .last)
 }
 
 pub(crate) async fn request_time_reset(

@@ -24,6 +24,8 @@ pub(crate) enum GroupRequestError {
 }
 
 impl GroupRequestError {
+    pub(crate) const NO_LEADER: Self = Self::Unavailable("the leader has not responded");
+    pub(crate) const BAD_RESPONSE: Self = Self::Unavailable("the leader's response is malformed");
     pub(crate) const STOPPED: Self = Self::Unavailable("this member has stopped");
     pub(crate) const NOT_SERVING: Self = Self::Unavailable("this member does not serve that log");
 
@@ -35,7 +37,7 @@ impl GroupRequestError {
             tracing::debug!(%group, peer, error = %self, "a request cannot be served now");
             return None;
         };
-        if core.health().should_log_rejection() {
+        if core.health().should_log_rejection("request") {
             tracing::warn!(%group, peer, "{} refuses a request of a peer: {refusal}", core.config().title.name);
         }
         Some(refusal)

@@ -69,10 +69,12 @@ pub(super) fn handler(
 }
 
 impl MemberService {
-    /// Returns `None` if the request has failed, unless it is a refused run: its callers get the reason.
+    /// Returns the response or the refusal, or `None` if the request is to be repeated.
     async fn respond(self: Arc<Self>, from: MemberId, request: Bytes) -> Option<Bytes> {
         let request: Option<(IncarnationId, MemberRequest)> = decode(&request);
-        let is_run = matches!(request, Some((_, MemberRequest::Forward(_))));
+        // The senders of these take any response for a success.
+        let takes_refusal =
+            !matches!(request, Some((_, MemberRequest::OpenSession(_) | MemberRequest::Leave)));
         let served = match request {
             Some((incarnation, request)) => self.serve(from, incarnation, request).await,
             None => Err(RequestRefusal::Malformed.into()),
@@ -80,7 +82,7 @@ impl MemberService {
         match served {
             Ok(response) => Some(response),
             Err(error) => {
-                error.report(&self.core, from.peer()).filter(|_| is_run).map(encode_refusal)
+                error.report(&self.core, from.peer()).filter(|_| takes_refusal).map(encode_refusal)
             }
         }
     }
@@ -299,10 +301,10 @@ mod tests {
         let builder = nodes[0].groups().with_key(GroupKey::from_secret("key"));
         let client = builder.with_state_machine(Sum::default()).client();
         let (lines, _guard) = LogLines::keep();
-        for core in [&follower, &client.connection().core] {
+        for (core, kind) in [(&follower, Kind::Feed), (&client.connection().core, Kind::Execute)] {
             // A handle would refuse it before it is queued.
             let oversized = EncodedCall::One(vec![1; MAX_COMMAND_BYTES].into());
-            let call = core.queue().submit(oversized, Kind::Execute, Duration::from_secs(9));
+            let call = core.queue().submit(oversized, kind, Duration::from_secs(9));
             let (_, outcome) = call.unwrap().outcome().await.unwrap();
             assert!(
                 matches!(outcome, CallOutcome::Refused { refusal: RequestRefusal::TooLarge, .. }),

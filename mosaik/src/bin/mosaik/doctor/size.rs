@@ -29,6 +29,9 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
                 .once_caller
                 .map(|id| id.map(|byte| format!("{byte:02x}")).concat())
             {
+                Some(_) if state.once_caller == Some([0; 5]) => {
+                    "those kept for over a day are refused first; raise `once_limit`".into()
+                }
                 Some(node) => format!(
                     "node {node} holds the most, and is refused first; lower its `keep_for`, or raise `once_limit`"
                 ),

@@ -19,10 +19,13 @@ use crate::{
 
 /// The size that a key counts as, without its response.
 const KEY_BYTES: u64 = 100;
+/// Keys that are kept for more than a day have one share together, so callers that are gone cannot fill
+/// the table for good.
+const LONG_KEEP_US: u64 = 86_400_000_000;
 /// The number of switches through which a response stays readable.
 const KEPT_FORMATS: usize = 16;
 
-/// The short id of a node.
+/// The short id of a node, or zeros for the keys that are kept long.
 pub(super) type CallerTag = [u8; 5];
 
 /// Its encoding is part of the disk format.
@@ -98,7 +101,7 @@ impl HashedKeys {
             return Some(MachineResponse::Panicked(KEPT_TOO_LONG.into()));
         }
         let totals = &self.keys.totals;
-        let own = totals.callers.get(&prefix::<5>(caller.as_bytes())).unwrap_or(&0);
+        let own = totals.callers.get(&share_of(key, caller)).unwrap_or(&0);
         (own + totals.bytes >= self.limits.bytes).then_some(MachineResponse::KeysFull)
     }
 
@@ -106,7 +109,7 @@ impl HashedKeys {
         let record = HashedKey {
             expires_us: call.expires_us(),
             call: hash_call(call.commands.flatten(), call.format),
-            caller: prefix(call.caller.as_bytes()),
+            caller: share_of(&call.key, &call.caller),
             switches: self.switches,
             response,
         };
@@ -164,7 +167,11 @@ impl HashedKeys {
     }
 }
 
-/// The hash ignores the order of maps, and is the same for a command and the marker of its refusal.
+fn share_of(key: &CallKey, caller: &PeerId) -> CallerTag {
+    if key.keep_us > LONG_KEEP_US { CallerTag::default() } else { prefix(caller.as_bytes()) }
+}
+
+/// The hash ignores the order of maps. A command that needs no sorting has the same as its refusal's marker.
 fn hash_call<'a>(commands: impl Iterator<Item = &'a [u8]>, format: &Format) -> [u8; 8] {
     let mut hasher = blake3::Hasher::new();
     for command in commands {
