@@ -24,7 +24,7 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
             findings.push(Finding::warning(CHECK, text, advice));
         }
         if let percent @ 80.. = state.once_percent {
-            let text = format!("the keys of `once` in {name} are at {percent} % of their limit");
+            let text = format!("the keys of `once` in {name} take {percent} % of one node's share");
             let advice = match state
                 .once_caller
                 .map(|id| id.map(|byte| format!("{byte:02x}")).concat())
