@@ -1,5 +1,7 @@
 //! A map of keys in the order of their expiry.
 
+use std::sync::Arc;
+
 use imbl::{OrdMap, OrdSet};
 use serde::Serialize;
 
@@ -19,7 +21,8 @@ pub(super) trait KeyRecord: Clone + Serialize {
 /// Cheap to clone. Encoded as a list of digests with their records.
 #[derive(Clone, Debug)]
 pub(super) struct KeyRecords<R: KeyRecord> {
-    pub(super) records: OrdMap<KeyDigest, R>,
+    /// Digests are random, so a clone soon has its own copy of each node. It shares the records.
+    pub(super) records: OrdMap<KeyDigest, Arc<R>>,
     pub(super) expiries: OrdSet<(u64, KeyDigest)>,
     pub(super) totals: R::Totals,
 }
@@ -32,14 +35,14 @@ impl<R: KeyRecord> Default for KeyRecords<R> {
 
 impl<R: KeyRecord> KeyRecords<R> {
     pub(super) fn get(&self, digest: &KeyDigest, now_us: u64) -> Option<&R> {
-        self.records.get(digest).filter(|record| now_us < record.expires_us())
+        self.records.get(digest).map(Arc::as_ref).filter(|record| now_us < record.expires_us())
     }
 
     pub(super) fn insert(&mut self, digest: KeyDigest, record: R) {
         self.remove(&digest);
         record.count(&digest, 1, &mut self.totals);
         self.expiries.insert((record.expires_us(), digest));
-        self.records.insert(digest, record);
+        self.records.insert(digest, Arc::new(record));
     }
 
     fn remove(&mut self, digest: &KeyDigest) {
@@ -69,7 +72,7 @@ impl<R: KeyRecord> FromIterator<(KeyDigest, R)> for KeyRecords<R> {
 
 impl<R: KeyRecord> Serialize for KeyRecords<R> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(&self.records)
+        serializer.collect_seq(self.records.iter().map(|(digest, record)| (digest, &**record)))
     }
 }
 
