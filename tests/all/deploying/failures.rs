@@ -64,10 +64,10 @@ fn damaged_snapshot_makes_a_ready_node_unready_without_spinning() {
         let node = on_disk(&simulation, directory.path()).await;
         let group = counter(&node, "key");
         within(secs(10), "the group", group.when().online().or_ended()).await.unwrap();
-        while files(directory.path(), "snapshot").is_empty() {
-            group.execute(1).await.unwrap();
-            sleep(secs(1)).await;
-        }
+        // A snapshot counts only once the log names it. Simulated time passes only after that write.
+        group.execute(1).await.unwrap();
+        sleep(secs(1)).await;
+        assert!(!files(directory.path(), "snapshot").is_empty());
         node.shutdown().await;
         assert_eq!(group.failure(), None, "an orderly end is no failure");
         assert_eq!(

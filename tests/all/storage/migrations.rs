@@ -94,7 +94,11 @@ fn state_that_does_not_fit_is_refused_and_kept() {
         eventually(secs(10), "the failure", || broken.storage_error().is_some()).await;
         assert!(broken.storage_error().unwrap().to_string().contains("on purpose"));
         drop(broken);
-        assert_eq!(v3::Till::join(node, key()).add(1).await.unwrap(), 7003);
+        let migrated = v3::Till::join(node, key());
+        assert_eq!(migrated.add(1).await.unwrap(), 7003);
+        // The member stores its version after the snapshot that follows the migration.
+        tokio::time::sleep(secs(1)).await;
+        drop(migrated);
         let refusal = v2::Till::join(node, key()).storage_error();
         assert!(matches!(
             refusal,
