@@ -154,11 +154,11 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
                         *core.counts().readers.earlier_release_at.lock() = Some(Instant::now());
                         let response = respond(&core, &kept, request).await;
                         let is_refused = core.formats().has_hashed_keys();
-if is_refused && core.health().should_log_rejection("reader") {
-let config = core.config();
+                        if is_refused && core.health().should_log_rejection("reader") {
+                            let config = core.config();
                             tracing::warn!(group = %config.id.fmt_short(), peer = %reader.fmt_short(), "{} refuses a reader of an earlier release; upgrade mosaik there", config.title.name);
-}
-is_refused.then_some(TailResponse::Mismatch).or(response)
+                        }
+                        is_refused.then_some(TailResponse::Mismatch).or(response)
                     }
                     Err(_) => {
                         GroupRequestError::from(RequestRefusal::Malformed)
