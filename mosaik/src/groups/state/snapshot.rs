@@ -326,33 +326,29 @@ impl FrozenReplica {
         let out = snapshot.buffer();
         let has_switched = status.switches.generation > 0;
         let formats = if has_switched { status.switches.encode() } else { Bytes::new() };
-        let (version, sections) = match &status.services {
-            Some(services) => {
-                let clients = status.session_records(true, CachedResponse::clone);
-                let mut section = BytesMut::new();
-                schema::encode_into(&clients, &mut section)?;
-                services.encode_into(&mut section)?;
-                let version =
-                    if services.has_hashed_keys() { WITH_HASHED_KEYS } else { WITH_SERVICES };
-                (version, vec![formats, section.freeze()])
-            }
-            None if has_switched => (WITH_FORMATS, vec![formats]),
-            None => (VERSION, Vec::new()),
+        let version = match &status.services {
+            Some(services) if services.has_hashed_keys() => WITH_HASHED_KEYS,
+            Some(_) => WITH_SERVICES,
+            None if has_switched => WITH_FORMATS,
+            None => VERSION,
         };
         if status.ahead_us > 0 {
             out.put_u8(WITH_DATE);
             out.put_u64_le(status.ahead_us);
         }
         out.put_u8(version);
-        for section in sections.into_iter().chain([status.encode_header(CachedResponse::clone)?]) {
-            out.put_u64_le(section.len() as u64);
-            out.extend_from_slice(&section);
+        if version != VERSION {
+            put_section(out, |out| out.put(formats));
         }
-        out.put_u64_le(0);
-        let start = out.len();
-        status.history.encode(out)?;
-        let length = (out.len() - start) as u64;
-        out[start - 8..start].copy_from_slice(&length.to_le_bytes());
+        if let Some(services) = &status.services {
+            put_section(out, |out| {
+                schema::encode_into(&status.session_records(true, CachedResponse::clone), out)?;
+                services.encode_into(out)
+            })?;
+        }
+        let header = status.encode_header(CachedResponse::clone)?;
+        put_section(out, |out| out.put(header));
+        put_section(out, |out| status.history.encode(out))?;
         let head_bytes = out.len();
         self.machine.encode_into(&mut snapshot)?;
         let snapshot = snapshot.finish();
@@ -470,6 +466,16 @@ pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError
     let (history, machine) = section(rest).ok_or(RestoreError::Malformed)?;
     status.history = CallHistory::decode(history).ok_or(RestoreError::Malformed)?;
     Ok((status, machine))
+}
+
+/// Appends bytes after their length. It writes them in place, since keys can take hundreds of megabytes.
+fn put_section<T>(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) -> T) -> T {
+    out.put_u64_le(0);
+    let start = out.len();
+    let result = write(out);
+    let length = (out.len() - start) as u64;
+    out[start - 8..start].copy_from_slice(&length.to_le_bytes());
+    result
 }
 
 /// Splits off bytes that follow their length.

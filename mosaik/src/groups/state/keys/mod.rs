@@ -4,12 +4,12 @@
 //! it keeps hashes, and that release cannot follow it.
 
 mod hashed;
+mod packed;
 mod records;
 #[cfg(test)]
 mod tests;
 mod whole;
 
-use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::hashed::KeyLimits;
@@ -74,6 +74,7 @@ impl KeyedCall<'_> {
 /// The keys of a group. Cheap to clone.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct KeyTable {
+    #[serde(serialize_with = "KeyRecords::serialize_by_digest")]
     whole: KeyRecords<WholeKey>,
     /// It is encoded after the parts that the third release reads.
     #[serde(skip)]
@@ -168,13 +169,13 @@ impl KeyTable {
 
     /// Returns the responses of the whole keys.
     pub(super) fn responses(&self) -> impl Iterator<Item = &MachineResponse> {
-        self.whole.records.values().map(|record| &record.response)
+        self.whole.by_digest().map(|(_, record)| &record.response)
     }
 
     /// Returns the part of the whole keys that members compare. Each encodes a hash map in a response
     /// differently.
-    pub(super) fn expiries(&self) -> &OrdSet<(u64, KeyDigest)> {
-        &self.whole.expiries
+    pub(super) fn expiries(&self) -> Vec<(u64, KeyDigest)> {
+        self.whole.records.iter().map(|(digest, it)| (it.expires_us, *digest)).collect()
     }
 
     /// Returns the checksums of the hashed keys, without and with their responses.

@@ -1,11 +1,11 @@
 //! A map of keys in the order of their expiry.
 
-use std::sync::Arc;
+use serde::{Serialize, Serializer, ser::SerializeSeq};
 
-use imbl::{OrdMap, OrdSet};
-use serde::Serialize;
-
-use super::KeyDigest;
+use super::{
+    KeyDigest,
+    packed::{PackedSet, SortKey},
+};
 
 pub(super) trait KeyRecord: Clone + Serialize {
     /// What the map sums up over its records.
@@ -18,47 +18,84 @@ pub(super) trait KeyRecord: Clone + Serialize {
     fn count(&self, digest: &KeyDigest, times: i64, totals: &mut Self::Totals);
 }
 
-/// Cheap to clone. Encoded as a list of digests with their records.
+impl<R: KeyRecord> SortKey for (KeyDigest, R) {
+    type Key = (u64, KeyDigest);
+
+    fn key(&self) -> Self::Key {
+        (self.1.expires_us(), self.0)
+    }
+}
+
+#[derive(Clone, Debug)]
+struct KeyExpiry {
+    digest: KeyDigest,
+    expires_us: u64,
+}
+
+impl SortKey for KeyExpiry {
+    type Key = KeyDigest;
+
+    fn key(&self) -> KeyDigest {
+        self.digest
+    }
+}
+
+/// Cheap to clone. Encoded as a list of digests with their records, in any order.
 #[derive(Clone, Debug)]
 pub(super) struct KeyRecords<R: KeyRecord> {
-    /// Digests are random, so a clone soon has its own copy of each node. It shares the records.
-    pub(super) records: OrdMap<KeyDigest, Arc<R>>,
-    pub(super) expiries: OrdSet<(u64, KeyDigest)>,
+    /// It changes mostly at its ends, so clones share nearly all of it.
+    pub(super) records: PackedSet<(KeyDigest, R)>,
+    /// Digests are random, so a clone that lasts ends up with its own copy.
+    index: PackedSet<KeyExpiry>,
     pub(super) totals: R::Totals,
 }
 
 impl<R: KeyRecord> Default for KeyRecords<R> {
     fn default() -> Self {
-        Self { records: OrdMap::new(), expiries: OrdSet::new(), totals: R::Totals::default() }
+        Self { records: PackedSet::new(), index: PackedSet::new(), totals: R::Totals::default() }
     }
 }
 
 impl<R: KeyRecord> KeyRecords<R> {
     pub(super) fn get(&self, digest: &KeyDigest, now_us: u64) -> Option<&R> {
-        self.records.get(digest).map(Arc::as_ref).filter(|record| now_us < record.expires_us())
+        let found = self.index.get(*digest).filter(|it| now_us < it.expires_us)?;
+        self.records.get((found.expires_us, *digest)).map(|(_, record)| record)
+    }
+
+    pub(super) fn by_digest(&self) -> impl Iterator<Item = &(KeyDigest, R)> {
+        self.index.iter().filter_map(|it| self.records.get((it.expires_us, it.digest)))
     }
 
     pub(super) fn insert(&mut self, digest: KeyDigest, record: R) {
-        self.remove(&digest);
+        self.remove(digest);
         record.count(&digest, 1, &mut self.totals);
-        self.expiries.insert((record.expires_us(), digest));
-        self.records.insert(digest, Arc::new(record));
+        self.index.insert(KeyExpiry { digest, expires_us: record.expires_us() });
+        self.records.insert((digest, record));
     }
 
-    fn remove(&mut self, digest: &KeyDigest) {
-        if let Some(record) = self.records.remove(digest) {
-            record.count(digest, -1, &mut self.totals);
-            self.expiries.remove(&(record.expires_us(), *digest));
+    fn remove(&mut self, digest: KeyDigest) {
+        if let Some(found) = self.index.remove(digest)
+            && let Some((_, record)) = self.records.remove((found.expires_us, digest))
+        {
+            record.count(&digest, -1, &mut self.totals);
         }
     }
 
     pub(super) fn expire(&mut self, now_us: u64, at_most: usize) {
         for _ in 0..at_most {
-            match self.expiries.get_min().copied() {
-                Some((expires_us, digest)) if expires_us <= now_us => self.remove(&digest),
+            match self.records.first().map(SortKey::key) {
+                Some((expires_us, digest)) if expires_us <= now_us => self.remove(digest),
                 _ => return,
             }
         }
+    }
+
+    /// Writes the same bytes as the third release.
+    pub(super) fn serialize_by_digest<S: Serializer>(
+        &self,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        Vec::from_iter(self.by_digest()).serialize(serializer)
     }
 }
 
@@ -71,8 +108,10 @@ impl<R: KeyRecord> FromIterator<(KeyDigest, R)> for KeyRecords<R> {
 }
 
 impl<R: KeyRecord> Serialize for KeyRecords<R> {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.records.iter().map(|(digest, record)| (digest, &**record)))
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut list = serializer.serialize_seq(Some(self.records.len()))?;
+        self.records.iter().try_for_each(|it| list.serialize_element(it))?;
+        list.end()
     }
 }
 
