@@ -5,7 +5,7 @@ use futures::StreamExt;
 use mosaik::{
     GroupKey,
     collections::{CollectionConfig, Locks, Topic},
-    groups::{ConsensusConfig, Outbox, Quorum},
+    groups::{ConsensusConfig, Keep, Outbox, Quorum},
     primitives::json::Json,
     tickets::{Expiration, SharedKey, TrustZone},
 };
@@ -191,4 +191,23 @@ async fn cursors_are_listed_moved_and_removed() {
     succeeds(&mut run(&format!(" mailer --move-to {first} --yes"))).await;
     assert_eq!(*next().await, 2);
     assert_eq!(as_json(&mut run(" mailer --remove --yes")).await, json!([]));
+}
+
+#[tokio::test]
+async fn status_names_a_subscriber_that_has_lost_items() {
+    let name = unique_name();
+    let node = lone(&name).build().await.unwrap();
+    let config = CollectionConfig::default().with_quorum(Quorum::Strict(1)).keep(Keep::Items(1));
+    let topic = Topic::<u8>::new_with_config(&node, "sales", config);
+    within(secs(30), "the topic", topic.when().online()).await;
+    topic.push(1).await.unwrap();
+    drop(within(secs(30), "an item", topic.subscribe("mailer").next()).await);
+    topic.extend([2, 3]).await.unwrap();
+    mosaik_tests::eventually(secs(30), "the trim", || topic.len() == 1).await;
+    let status = observing(&name, &node, "status").output().await.unwrap();
+    let text = String::from_utf8_lossy(&status.stdout);
+    assert!(
+        text.contains(r#"trimmed 2 items that the subscriber "mailer" has not done"#),
+        "{text}"
+    );
 }

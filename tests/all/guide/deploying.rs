@@ -43,6 +43,8 @@ mod slow_start {
 fn systemd_understands_the_unit() {
     let page = read(&root().join("mosaik/docs/deploying.md"));
     let unit = page.split_once("```ini\n").unwrap().1.split_once("```").unwrap().0;
+    // A target waits for each unit that it wants, unless that is ordered after it.
+    assert!(unit.lines().any(|it| it.starts_with("After=") && it.contains("multi-user.target")));
     // It looks for the program.
     let program = env::current_exe().unwrap();
     let unit = unit.replace("/usr/local/bin/my-app", program.to_str().unwrap());
