@@ -7,7 +7,7 @@ use thiserror::Error;
 use super::{store::TxError, version::Version};
 use crate::{
     functions::ErrorText,
-    groups::{GroupFailure, MemberState, NotYet, OnceError},
+    groups::{GroupFailure, MemberState, NotYet, OnceError, RequestRefusal},
     schema::EncodeError,
 };
 
@@ -51,6 +51,9 @@ pub enum Error<T> {
     /// `Clone` or `Ord` panics. Nothing was written.
     #[error("the members refused it; nothing was written. The leader's log says why")]
     Refused(T),
+    /// A member has refused the request that carried the write or the read. Nothing was written.
+    #[error("a member refuses the request: {1}")]
+    Request(T, RequestRefusal),
     /// The write would take the collection beyond its [`state_limit`](crate::groups::ConsensusConfig::state_limit).
     /// Nothing was written. Removals still work.
     #[error("the collection is full; nothing was written. Remove entries, or raise `state_limit`")]
@@ -99,6 +102,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::Lost(_) => f.write_str("Lost"),
             Self::Full(_) => f.write_str("Full"),
             Self::Refused(_) => f.write_str("Refused"),
+            Self::Request(_, refusal) => write!(f, "Request({refusal:?})"),
             Self::NotYet(_, not_yet) => write!(f, "NotYet({not_yet})"),
             Self::Outdated(_, reason) => write!(f, "Outdated({reason:?})"),
             Self::Once(_, error) => write!(f, "Once({error:?})"),
@@ -130,6 +134,7 @@ impl<T> Error<T> {
             Self::Lost(value) => Error::Lost(map(value)),
             Self::Full(value) => Error::Full(map(value)),
             Self::Refused(value) => Error::Refused(map(value)),
+            Self::Request(value, refusal) => Error::Request(map(value), refusal),
             Self::NotYet(value, not_yet) => Error::NotYet(map(value), not_yet),
             Self::Outdated(value, reason) => Error::Outdated(map(value), reason),
             Self::Once(value, error) => Error::Once(map(value), error),

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 
-use super::{MemberState, Storage, When, storage::DiskStore};
+use super::{MemberState, Storage, storage::DiskStore};
 use crate::id::GroupId;
 
 /// The time in which a program that uses one name with several keys opens the others.
@@ -26,7 +26,12 @@ pub(super) fn watch(core: Arc<MemberState>, store: DiskStore) -> impl Future<Out
 async fn store_name(core: &Arc<MemberState>, store: &DiskStore) {
     let (config, name) = (core.config(), &core.config().title.name);
     if config.storage == Storage::Disk {
-        When::new(core.clone()).online().await;
+        // A reader that tails is online too, but stores nothing.
+        _ = core
+            .leader_status()
+            .subscribe()
+            .wait_for(|it| it.online && core.node().is_some())
+            .await;
         let types = store.store_types(&config.id, (config.format(), config.types()));
         // One after the other, since both are written through the same temporary file.
         if let Err(error) = store.store_name(&config.id, name).await.and(types.await) {

@@ -1,12 +1,12 @@
 //! Clients of a state machine.
 
-use std::time::Duration;
+use std::{num::NonZeroU8, time::Duration};
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use mosaik::{
     Bytes, Network,
-    collections::Map,
-    groups::{CommandError, Connect, GroupKey, QueryError, Quorum},
+    collections::{Error, Map},
+    groups::{CommandError, Connect, GroupKey, QueryError, Quorum, RequestRefusal},
     testing::{self, LinkQuality, assert_no_divergence},
     tickets::{Expiration, SharedKey, TrustZone},
 };
@@ -368,4 +368,27 @@ async fn call_of_a_client_does_not_wait_for_the_previous_request(nodes: [Network
     let mut times = join_all((2..100).map(timed)).await;
     times.sort();
     assert!(times[80] < alone * 13 / 10, "{alone:?} alone, and {times:?}");
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn burst_waits_on_a_link_that_carries_no_full_request_in_time(nodes: [Network; 4]) {
+    let maps = super::open(&nodes, |node| Map::<u8, Bytes>::new(node, "map"), Map::when).await;
+    let client = Map::<u8, Bytes>::client(&nodes[3], "map");
+    nodes.set_links(
+        LinkQuality::default().with_latency(Duration::from_millis(25)).with_bandwidth(400_000),
+    );
+    let value = Bytes::from(vec![7; 10_000]);
+
+    try_join_all((0..300).map(|_| client.insert(0, value.clone()))).await.unwrap();
+    for member in &maps[..2] {
+        try_join_all((0..300).map(|_| member.insert(0, value.clone()))).await.unwrap();
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn refused_read_of_a_collection_has_its_cause(nodes: [Network; 4]) {
+    let _maps = super::open(&nodes, |node| Map::<NonZeroU8, u8>::new(node, "map"), Map::when).await;
+    let client = Map::<u8, u8>::client(&nodes[3], "map");
+    assert_eq!(client.get(&1).await, Ok(None));
+    assert_eq!(client.get(&0).await, Err(Error::Request((), RequestRefusal::Unreadable)));
 }

@@ -1,12 +1,15 @@
 //! Named subscribers that stop, start again, and run as replicas.
 
-use std::{cell::RefCell, time::Duration};
+use std::{
+    cell::RefCell,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use futures::StreamExt;
 use mosaik::{
     Network,
     collections::{CollectionConfig, Topic},
-    groups::{Connect, Keep, OutboxError, Subscription},
+    groups::{Connect, Keep, Outbox, OutboxError, Subscription},
 };
 use mosaik_tests::{node_log::NodeLog, secs};
 use tokio::time::{Instant, sleep, timeout};
@@ -121,4 +124,30 @@ async fn dropped_item_is_logged_and_alone_comes_again(nodes: [Network; 4]) {
     assert_eq!(next().await.done().await, Ok(1));
     assert_eq!((*next().await, dropped_at.elapsed().as_secs()), (3, 2));
     assert_eq!(log.count("was dropped without `done`"), 1);
+}
+
+#[mosaik::group_state("tests.dates", quorum = 1)]
+#[derive(Clone, Default)]
+struct Dates {
+    #[outbox]
+    dates: Outbox<SystemTime>,
+}
+
+#[mosaik::group_state]
+impl Dates {
+    /// Serde refuses a time before 1970.
+    pub fn emit(&mut self) {
+        self.dates.push(UNIX_EPOCH - Duration::from_secs(1));
+        self.dates.push(UNIX_EPOCH);
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn item_that_a_member_cannot_encode_holds_up_no_other(nodes: [Network; 2]) {
+    let member = Dates::join(&nodes[0], key());
+    within(member.when().online()).await;
+    member.emit().await.unwrap();
+    let mut dates = Dates::client(&nodes[1], key()).dates().subscribe_or_wait("mailer");
+    assert!(matches!(within(dates.next()).await, Some(Err(OutboxError::Undecodable { .. }))));
+    assert_eq!(*within(dates.next()).await.unwrap().unwrap(), UNIX_EPOCH);
 }

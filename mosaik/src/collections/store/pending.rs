@@ -101,9 +101,8 @@ pub(super) fn error_of<T>(core: &MemberState, outcome: CallOutcome, value: T) ->
         CallOutcome::Outdated(reason) => Error::Outdated(value, reason.into()),
         CallOutcome::KeyRefused { error, .. } => Error::Once(value, error),
         outcome if outcome.is_full() => Error::Full(value),
-        CallOutcome::Rejected { .. }
-        | CallOutcome::Refused { .. }
-        | CallOutcome::Panicked { .. } => Error::Refused(value),
+        CallOutcome::Refused { refusal, .. } => Error::Request(value, refusal),
+        CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => Error::Refused(value),
         CallOutcome::Applied { index, .. }
         | CallOutcome::Lagging { index }
         | CallOutcome::Undecodable { index }

@@ -84,6 +84,9 @@ pub enum TxError {
     /// The members refused the transaction as invalid. Nothing has changed.
     #[error("the members refused it; nothing was changed. The leader's log says why")]
     Refused,
+    /// The leader has refused the request that carried the transaction. Nothing was changed.
+    #[error("the leader refuses the request: {0}")]
+    Request(crate::groups::RequestRefusal),
     /// The transaction would take the struct beyond its
     /// [`state_limit`](crate::groups::ConsensusConfig::state_limit). Nothing has changed.
     #[error(
@@ -120,6 +123,7 @@ impl From<WriteError<()>> for TxError {
             WriteError::Conflict(_) => Self::Conflict,
             WriteError::NotYet((), not_yet) => Self::NotYet(not_yet),
             WriteError::Full(()) => Self::Full,
+            WriteError::Request((), refusal) => Self::Request(refusal),
             WriteError::NetworkDown => Self::NetworkDown,
             WriteError::Failed(failure) => Self::Failed(failure),
             _ => Self::Refused,

@@ -208,7 +208,15 @@ impl HeartbeatRound {
         let heartbeats = if with_list { self.heartbeats.clone() } else { Vec::new() };
         let request = encode(&HeartbeatRequest { list: self.list, heartbeats });
         let response = self.link.short_request(StreamKind::Heartbeat, None, request).await;
-        decode_message(&response.ok()?).ok()
+        let response = response
+            .map_err(|it| it.to_string())
+            .and_then(|it| decode_message(&it).map_err(|it| it.to_string()));
+        let peer = self.link.peer();
+        response
+            .inspect_err(
+                |error| tracing::debug!(peer = %peer.fmt_short(), error, "a heartbeat has failed"),
+            )
+            .ok()
     }
 }
 

@@ -13,6 +13,8 @@ pub(crate) const MAX_BATCH_CALLS: u64 = 4096;
 /// The most bytes of calls in one log entry. Further calls go into the next; a larger call gets an
 /// entry of its own.
 pub(crate) const MAX_ENTRY_BYTES: usize = 1024 * 1024;
+/// The most bytes of calls in a request until the link has shown that it carries more in time.
+const FIRST_REQUEST_BYTES: usize = 64 * 1024;
 /// The most requests under way. A leader serves six of one member at a time.
 const MAX_FORWARDS: u32 = 5;
 /// A request counts as one more for each so many bytes, or the next would overtake it.
@@ -48,11 +50,15 @@ pub(crate) trait BatchSender {
 ///
 /// The first request goes alone. Later ones are spread evenly over a round trip: then a call waits for a
 /// fifth of it at most, and they rarely overtake each other. The log skips the calls of one that does.
+///
+/// A request is sized to take half of `limit` at most, because the queued calls fail if none completes in that.
 pub(crate) async fn send_batches<S: BatchSender>(
     queue: &Queue,
+    limit: Duration,
     sender: &mut S,
 ) -> Result<(), S::Error> {
     let mut under_way = FuturesOrdered::new();
+    let mut max_bytes = FIRST_REQUEST_BYTES;
     let mut spacing: Option<Duration> = None;
     // The time from which the next request may overlap with the last.
     let mut next_at: Option<Instant> = None;
@@ -64,7 +70,7 @@ pub(crate) async fn send_batches<S: BatchSender>(
         }
         let overlaps_at = next_at.filter(|_| is_open && under_way.len() < MAX_FORWARDS as usize);
         let may_send = under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
-        if may_send && let Some(batch) = queue.take(MAX_BATCH_CALLS, MAX_ENTRY_BYTES) {
+        if may_send && let Some(batch) = queue.take(MAX_BATCH_CALLS, max_bytes) {
             let sent_at = Instant::now();
             let parts = batch.run.bytes().len().div_ceil(OVERLAPPED_BYTES);
             let overlapping = spacing.filter(|it| parts == 1 || *it >= LARGE_SPACING);
@@ -84,6 +90,8 @@ pub(crate) async fn send_batches<S: BatchSender>(
                     return Ok(());
                 }
                 spacing = Some(round_trip / MAX_FORWARDS);
+                let in_time = batch.run.bytes().len() as f64 * limit.div_duration_f64(2 * round_trip);
+                max_bytes = (in_time as usize).clamp(FIRST_REQUEST_BYTES, MAX_ENTRY_BYTES).min(2 * max_bytes);
             }
             () = queue.woken(), if may_send => {}
             Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if !may_send => {}

@@ -375,10 +375,14 @@ impl ClientConnection {
             None => command.clone(),
         };
         let request = ClientRequest::Read { format: format.agreed, command: agreed };
-        let ClientResponse::Read(response) = self.request(peer, &request, limit).await? else {
-            return Err(ClientError::Offline);
+        let response = match self.request(peer, &request, limit).await {
+            Ok(ClientResponse::Read(response)) => response.ok_or_else(malformed)?,
+            Ok(_) => return Err(ClientError::Offline),
+            Err(ClientError::Request(refusal)) => {
+                return Ok(Err(CallOutcome::Refused { index: Default::default(), refusal }));
+            }
+            Err(error) => return Err(error),
         };
-        let response = response.ok_or_else(malformed)?;
         Ok(match format.up().map(|up| up.reply(&[command], &response)) {
             Some(Ok(own)) => Ok(Bytes::copy_from_slice(own.as_bytes())),
             Some(Err(error)) => Err(CallOutcome::Outdated(error.to_string().into())),

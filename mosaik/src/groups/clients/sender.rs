@@ -179,7 +179,7 @@ impl ClientSender {
         match self.session {
             Some((_, nonce)) => {
                 let mut sender = SessionSender { client: self, leader, nonce, sent_below: None };
-                send_batches(queue, &mut sender).await
+                send_batches(queue, core.limit(), &mut sender).await
             }
             None => self.open_session(&leader).await,
         }

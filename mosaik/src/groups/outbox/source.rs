@@ -139,7 +139,7 @@ pub(super) fn encoded_function_name(outbox: &str) -> String {
 /// Items that a subscriber decodes one by one, so that one which it cannot hold does not hide the others.
 #[derive(Serialize, Deserialize)]
 pub(super) struct EncodedBatch {
-    /// The encoded layout of the items.
+    /// The encoded layout of the items; empty if their type has none.
     layout: Bytes,
     batch: OutboxBatch<Bytes>,
 }
@@ -148,9 +148,9 @@ pub(super) struct EncodedBatch {
 pub(super) type DecodedItem<T> = Result<T, String>;
 
 impl EncodedBatch {
-    fn new<T: StateMachineMessage>(batch: OutboxBatch<T>) -> Option<Self> {
-        let layout = schema::encode(&**checked_schema_of::<T>().layout()?).ok()?;
-        Some(Self { layout, batch: batch.encode()? })
+    fn new<T: StateMachineMessage>(batch: OutboxBatch<T>) -> Self {
+        let layout = checked_schema_of::<T>().layout().and_then(|it| schema::encode(&**it).ok());
+        Self { layout: layout.unwrap_or_default(), batch: batch.encode() }
     }
 
     /// Returns `None` if the types are incompatible as a whole.
@@ -177,13 +177,17 @@ impl<T> OutboxBatch<T> {
         }
     }
 
-    fn encode(self) -> Option<OutboxBatch<Bytes>>
+    /// An item that cannot be encoded becomes empty, which its reader reports as undecodable.
+    fn encode(self) -> OutboxBatch<Bytes>
     where
         T: Serialize,
     {
-        let Self { after, lost, items, claim } = self;
-        let items = items.iter().map(|(at, it)| Some((*at, schema::encode(it).ok()?)));
-        Some(OutboxBatch { after, lost, items: items.collect::<Option<_>>()?, claim })
+        self.map(|item| {
+            schema::encode(&item).unwrap_or_else(|error| {
+                tracing::warn!(%error, "an item of an outbox cannot be encoded");
+                Bytes::new()
+            })
+        })
     }
 }
 
@@ -218,7 +222,7 @@ impl<S: OutboxItem> OutboxSource<S> {
                 source
                     .clone()
                     .serve(request)
-                    .map(move |it| sealed::within(zone, || EncodedBatch::new(it?)))
+                    .map(move |it| sealed::within(zone, || it.map(EncodedBatch::new)))
             });
         }
         core.add_outbox(Arc::new(self.clone()));
@@ -377,6 +381,8 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
     }
 
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {
-        self.read(OutboxRead { after, holder: None }, BATCH_BYTES).map(|it| it?.encode()).boxed()
+        self.read(OutboxRead { after, holder: None }, BATCH_BYTES)
+            .map(|it| it.map(OutboxBatch::encode))
+            .boxed()
     }
 }

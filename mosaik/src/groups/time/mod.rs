@@ -26,7 +26,7 @@ use self::estimate::{MAX_SLEWED, MAX_STANDSTILL, MemberClock, MemberClocks, Time
 pub(crate) use self::{
     estimate::SLEW,
     reading::ClockReading,
-    reset::{ResetResponse, continue_from, earlier_release, reset, reset_as_leader},
+    reset::{ResetResponse, absent_voter, continue_from, earlier_release, reset, reset_as_leader},
 };
 use super::{MemberState, Term, raft::Role, state::LogTime};
 use crate::{id::PeerId, util::sync::Mutex};

@@ -11,7 +11,7 @@ use crate::{
         MemberState, OperateError,
         raft::RaftNode,
         state::{Control, LogPayload, LogTime},
-        worker::request_time_reset,
+        worker::{GroupRequestError, request_time_reset},
     },
     id::PeerId,
 };
@@ -35,21 +35,29 @@ pub(crate) async fn reset(
 ) -> Result<Duration, OperateError> {
     let request = async {
         if let Some(peer) = earlier_release(core) {
-            return Some(ResetResponse::EarlierRelease(peer));
+            return Ok(ResetResponse::EarlierRelease(peer));
         }
-        core.leader_status().subscribe().wait_for(|it| it.online).await.ok()?;
-        request_time_reset(core, &*core.node()?, backup).await
+        core.leader_status()
+            .subscribe()
+            .wait_for(|it| it.online)
+            .await
+            .or(Err(GroupRequestError::STOPPED))?;
+        request_time_reset(core, &*core.node().ok_or(GroupRequestError::NOT_SERVING)?, backup).await
     };
     match core.tasks().until_cancelled(timeout(core.limit(), request)).await {
-        Some(Ok(Some(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
-        Some(Ok(Some(ResetResponse::EarlierRelease(peer)))) => Err(OperateError::Unsuitable(
+        Some(Ok(Ok(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
+        Some(Ok(Ok(ResetResponse::EarlierRelease(peer)))) => Err(OperateError::Unsuitable(
             peer,
             "it runs an earlier release of mosaik; upgrade it first",
         )),
-        Some(Ok(Some(ResetResponse::Disconnected(peer)))) => {
+        Some(Ok(Ok(ResetResponse::Disconnected(peer)))) => {
             Err(OperateError::Unsuitable(peer, "it is not connected; start or replace it first"))
         }
-        Some(_) => Err(OperateError::Timeout),
+        Some(Ok(Err(error))) => {
+            tracing::info!(group = %core.config().id.fmt_short(), %error, "a reset of the time has failed");
+            Err(OperateError::Timeout)
+        }
+        Some(Err(_)) => Err(OperateError::Timeout),
         None => Err(OperateError::GroupTerminated),
     }
 }
@@ -68,41 +76,40 @@ pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result
     Ok(())
 }
 
-/// Returns `None` if this member does not lead, or loses the lead.
+/// Fails if this member does not lead, or loses the lead.
 pub(crate) async fn reset_as_leader(
     core: &MemberState,
     node: &RaftNode,
     backup: Option<LogTime>,
-) -> Option<ResetResponse> {
+) -> Result<ResetResponse, GroupRequestError> {
     // Read first, so that a concurrent reset cannot count twice.
     let ahead_us = core.clock().ahead_us();
     let (time, clocks) = core.clock().read(core);
-    let by_us = micros(time.saturating_sub(clocks?.nearest(time)));
+    let clocks = clocks.ok_or(GroupRequestError::Unavailable("too few clocks are known"))?;
+    let by_us = micros(time.saturating_sub(clocks.nearest(time)));
     let next = match backup {
         Some(backup) => backup,
-        None if by_us <= micros(MAX_SLEWED) => return Some(ResetResponse::Done(0)),
+        None if by_us <= micros(MAX_SLEWED) => return Ok(ResetResponse::Done(0)),
         None => LogTime { time_us: micros(time), ahead_us: ahead_us.saturating_add(by_us) },
     };
     if next.ahead_us > 0
         && let Some(refusal) = refusal(core, node)
     {
-        return Some(refusal);
+        return Ok(refusal);
     }
     let control = Control::SetAhead { ahead_us: next.ahead_us };
-    node.propose(LogPayload::control(next.time_us, &control)).await.ok()?.committed().await.ok()?;
+    node.propose(LogPayload::control(next.time_us, &control)).await?.committed().await?;
     // The entry takes no index, but moves the deadlines of timers.
     core.applied_watch().send_modify(|_| ());
     if backup.is_none() {
         let config = core.config();
         tracing::info!(group = %config.id.fmt_short(), seconds = by_us / 1_000_000, "{} has set its time back", config.title.name);
     }
-    Some(ResetResponse::Done(by_us))
+    Ok(ResetResponse::Done(by_us))
 }
 
 fn refusal(core: &MemberState, node: &RaftNode) -> Option<ResetResponse> {
-    let voters = node.current_view().members.voters.clone();
-    let missing = voters.iter().find(|it| **it != node.me() && core.bond_with(it).is_none());
-    let missing = missing.and_then(|it| it.peer()).map(ResetResponse::Disconnected);
+    let missing = absent_voter(core, node).map(ResetResponse::Disconnected);
     missing.or_else(|| earlier_release(core).map(ResetResponse::EarlierRelease))
 }
 
@@ -110,4 +117,10 @@ fn refusal(core: &MemberState, node: &RaftNode) -> Option<ResetResponse> {
 pub(crate) fn earlier_release(core: &MemberState) -> Option<PeerId> {
     let bonds = core.bonds().borrow();
     bonds.iter().find(|it| it.bond.clock().is_none()).map(|it| it.bond.peer())
+}
+
+/// Returns a voter without a bond, whose release is therefore unknown.
+pub(crate) fn absent_voter(core: &MemberState, node: &RaftNode) -> Option<PeerId> {
+    let voters = node.current_view().members.voters.clone();
+    voters.iter().find(|it| **it != node.me() && core.bond_with(it).is_none())?.peer()
 }

@@ -16,7 +16,7 @@ use crate::{
         raft::RaftNode,
         size::WARNING_PERCENT,
         state::{Control, KeyLimits, LogPayload},
-        time::earlier_release,
+        time::{absent_voter, earlier_release},
     },
     id::PeerId,
 };
@@ -71,11 +71,9 @@ pub(crate) async fn find_earlier_release(
     node: &RaftNode,
     is_urgent: bool,
 ) -> Option<PeerId> {
-    let voters = node.current_view().members.voters.clone();
-    let missing =
-        voters.iter().find(|it| !is_urgent && **it != node.me() && core.bond_with(it).is_none());
+    let missing = absent_voter(core, node).filter(|_| !is_urgent);
     let own = core.counts().readers.has_earlier_release().then(|| core.local());
-    if let Some(peer) = earlier_release(core).or(own).or_else(|| missing?.peer()) {
+    if let Some(peer) = earlier_release(core).or(own).or(missing) {
         return Some(peer);
     }
     let request = &encode(&(node.incarnation(), MemberRequest::HasEarlierReaders));

@@ -110,8 +110,10 @@ pub(super) fn encode_refusal(refusal: RequestRefusal) -> Bytes {
     [REFUSED, &encode(&refusal)].concat().into()
 }
 
-/// Decodes the response to [`MemberRequest::Forward`] or [`MemberRequest::Restore`].
-pub(super) fn decode_appended(response: &[u8]) -> Option<Result<AppendedResponse, RequestRefusal>> {
+/// Decodes the response to a [`MemberRequest`], or its refusal.
+pub(super) fn decode_response<T: DeserializeOwned>(
+    response: &[u8],
+) -> Option<Result<T, RequestRefusal>> {
     match response.strip_prefix(REFUSED) {
         Some(refusal) => decode(refusal).map(Err),
         None => decode(response).map(Ok),

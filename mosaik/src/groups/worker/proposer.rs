@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::{
     GroupRequestError,
     acceptance::CheckedRun,
-    messages::{AppendedResponse, MemberRequest, decode, decode_appended, encode},
+    messages::{AppendedResponse, MemberRequest, decode_response, encode},
 };
 use crate::groups::{
     FailureCause, RequestRefusal, Storage,
@@ -124,7 +124,7 @@ impl Proposer {
                     leader,
                     logged: Index::zero(),
                 };
-                Box::pin(send_batches(self.core.queue(), &mut sender)).await
+                Box::pin(send_batches(self.core.queue(), self.core.limit(), &mut sender)).await
             }
         };
         if let Err(error) = sent {
@@ -230,7 +230,7 @@ impl<'a> BatchSender for FollowerSender<'a> {
         response: Self::Response,
     ) -> Result<ControlFlow<()>, Self::Error> {
         let queue = self.core.queue();
-        let AppendedResponse { last, has_refusal } = decode_appended(&response?)
+        let AppendedResponse { last, has_refusal } = decode_response(&response?)
             .ok_or(GroupRequestError::BAD_RESPONSE)?
             .inspect_err(|refusal| {
                 queue.update(|calls, notifications| calls.refuse(batch, *refusal, notifications))
@@ -276,7 +276,7 @@ pub(crate) async fn log_backup_part(
     let request = encode(&(node.incarnation(), MemberRequest::Restore(part)));
     let limit = core.limit().saturating_add(transmission_limit(request.len()));
     let bond = core.bond_with(&leader).ok_or(GroupRequestError::NO_LEADER)?;
-    Ok(decode_appended(&bond.request(request, limit).await?)
+    Ok(decode_response::<AppendedResponse>(&bond.request(request, limit).await?)
         .ok_or(GroupRequestError::BAD_RESPONSE)??
         .last)
 }
@@ -285,11 +285,13 @@ pub(crate) async fn request_time_reset(
     core: &MemberState,
     node: &RaftNode,
     backup: Option<LogTime>,
-) -> Option<ResetResponse> {
-    let leader = node.current_view().leader?;
+) -> Result<ResetResponse, GroupRequestError> {
+    let leader = node.current_view().leader.ok_or(GroupRequestError::NO_LEADER)?;
     if leader == node.me() {
         return reset_as_leader(core, node, backup).await;
     }
     let request = encode(&(node.incarnation(), MemberRequest::ResetTime { backup }));
-    decode(&core.bond_with(&leader)?.request(request, core.limit()).await.ok()?)
+    let bond = core.bond_with(&leader).ok_or(GroupRequestError::NO_LEADER)?;
+    Ok(decode_response(&bond.request(request, core.limit()).await?)
+        .ok_or(GroupRequestError::BAD_RESPONSE)??)
 }

@@ -141,7 +141,7 @@ impl MemberService {
             }
             MemberRequest::ResetTime { backup } => {
                 let response = Box::pin(reset_as_leader(&self.core, &node, backup)).await;
-                return Ok(encode(&response.ok_or(GroupRequestError::NOT_SERVING)?));
+                return Ok(encode(&response?));
             }
             MemberRequest::Restore(part) => {
                 LogPayload::backup(&part).ok_or(RequestRefusal::Malformed)?
