@@ -273,7 +273,7 @@ impl FunctionRegistry {
         };
         let service = service.ok_or(CloseReason::FunctionNotFound)?;
         if length > service.max_request_bytes {
-            return Err(CloseReason::ProtocolViolation);
+            return Err(service.refusals.refuse(caller.id(), "it is too large"));
         }
         let until = self.authorize(&caller, &service)?;
         let has_same_types = service.has_types(types);

@@ -5,7 +5,7 @@ use std::{
     panic::AssertUnwindSafe,
     pin::pin,
     sync::{
-        Arc, OnceLock,
+        Arc, Once, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -54,6 +54,22 @@ pub(super) fn encode_response<T: Sent>(
     sealed::within(zone, || CallResponseKind::Done.with(&response)).map(FunctionOutput::Response)
 }
 
+/// Logs the first request that a function refuses for its content.
+pub(super) struct RefusalLog {
+    function: Arc<str>,
+    logged: Once,
+}
+
+impl RefusalLog {
+    pub(super) fn refuse(&self, caller: &PeerId, reason: &str) -> CloseReason {
+        self.logged.call_once(|| {
+            let peer = caller.fmt_short();
+            tracing::warn!(%peer, "{} refuses a request of a peer: {reason}", self.function);
+        });
+        CloseReason::ProtocolViolation
+    }
+}
+
 /// A function that is served.
 pub(super) struct ServedFunction {
     pub(super) id: FunctionId,
@@ -73,6 +89,7 @@ pub(super) struct ServedFunction {
     /// Permits for concurrent calls; `None` if unlimited.
     pub(super) permits: Option<Semaphore>,
     pub(super) max_request_bytes: usize,
+    pub(super) refusals: Arc<RefusalLog>,
     pub(super) stats: Stats,
     /// Cancelled when the handler is dropped.
     pub(super) closing: CancellationToken,
@@ -133,20 +150,28 @@ impl ServedFunction {
         Fut: Future<Output = Result<T, E>> + Send + 'static,
     {
         let (serve, types) = (Arc::new(serve), Res::schema());
+        let refusals = Arc::new(RefusalLog { function: name.clone(), logged: Once::new() });
         Self {
             id,
             name,
+            refusals: refusals.clone(),
             intent: None,
             types: types.fingerprint(),
             layout_id: prefix(&types.layout_id()),
             profile: FunctionProfile::of::<Req, Res, E>(zone, None),
             serve: Box::new(move |request, context| {
                 let serve = serve.clone();
+                let refusals = refusals.clone();
                 Box::pin(async move {
                     let decoded = sealed::within(zone, || schema::decode(&request));
                     // It may hold the packets that it came in.
                     drop(request);
-                    let request = decoded.map_err(|_| CloseReason::ProtocolViolation)?;
+                    let request = decoded.map_err(|_| {
+                        refusals.refuse(
+                            context.caller().id(),
+                            "this node's types cannot read its arguments",
+                        )
+                    })?;
                     let served = match serve(request, context).await {
                         Ok(response) => encode(response, zone),
                         Err(error) => {

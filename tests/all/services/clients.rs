@@ -10,7 +10,7 @@ use mosaik::{
     testing::{self, LinkQuality, assert_no_divergence},
     tickets::{Expiration, SharedKey, TrustZone},
 };
-use mosaik_tests::Counter;
+use mosaik_tests::{Counter, node_log::NodeLog};
 use tokio::time::{Instant, sleep};
 
 use super::{Journal, found, journals, key, pass, position, resume, within};
@@ -379,6 +379,7 @@ async fn burst_waits_on_a_link_that_carries_no_full_request_in_time(nodes: [Netw
     );
     let value = Bytes::from(vec![7; 10_000]);
 
+    client.clear().await.unwrap();
     try_join_all((0..300).map(|_| client.insert(0, value.clone()))).await.unwrap();
     for member in &maps[..2] {
         try_join_all((0..300).map(|_| member.insert(0, value.clone()))).await.unwrap();
@@ -391,4 +392,28 @@ async fn refused_read_of_a_collection_has_its_cause(nodes: [Network; 4]) {
     let client = Map::<u8, u8>::client(&nodes[3], "map");
     assert_eq!(client.get(&1).await, Ok(None));
     assert_eq!(client.get(&0).await, Err(Error::Request((), RequestRefusal::Unreadable)));
+}
+
+#[mosaik::group_state("tests.lengths", quorum = 1)]
+#[derive(Clone, Default)]
+struct Lengths;
+
+#[mosaik::group_state]
+impl Lengths {
+    pub fn length(&self, text: Bytes) -> usize {
+        text.len()
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn oversized_query_has_its_cause_and_is_logged_once(nodes: [Network; 2]) {
+    let log = NodeLog::listen();
+    let _member = Lengths::join(&nodes[0], key());
+    let client = Lengths::client(&nodes[1], key());
+    within(client.online()).await;
+    for _ in 0..2 {
+        let error = client.length(vec![0; 10 << 20].into()).await.unwrap_err();
+        assert!(error.to_string().contains("too large"), "{error}");
+    }
+    assert_eq!(log.count("refuses a request of a peer: it is too large"), 1);
 }

@@ -13,14 +13,42 @@ pub(crate) const MAX_BATCH_CALLS: u64 = 4096;
 /// The most bytes of calls in one log entry. Further calls go into the next; a larger call gets an
 /// entry of its own.
 pub(crate) const MAX_ENTRY_BYTES: usize = 1024 * 1024;
-/// The most bytes of calls in a request until the link has shown that it carries more in time.
-const FIRST_REQUEST_BYTES: usize = 64 * 1024;
 /// The most requests under way. A leader serves six of one member at a time.
 const MAX_FORWARDS: u32 = 5;
 /// A request counts as one more for each so many bytes, or the next would overtake it.
 const OVERLAPPED_BYTES: usize = 32 * 1024;
 /// Below this spacing, nothing overlaps with a larger request: it takes longer than its share.
 const LARGE_SPACING: Duration = Duration::from_millis(4);
+
+/// The bytes of calls in a request until the link has shown that it carries more in time.
+const MIN_REQUEST_BYTES: usize = 64 * 1024;
+/// The round trip of a smaller request counts as latency.
+const SMALL_REQUEST_BYTES: usize = 8 * 1024;
+
+/// Sizes requests to take half of the timeout at most, because the queued calls fail if none completes in that.
+#[derive(Debug)]
+pub(super) struct LinkEstimate {
+    latency: Duration,
+    max_bytes: usize,
+}
+
+impl LinkEstimate {
+    pub(super) fn new() -> Self {
+        Self { latency: Duration::ZERO, max_bytes: MIN_REQUEST_BYTES }
+    }
+
+    fn on_response(&mut self, bytes: usize, round_trip: Duration, limit: Duration) {
+        if bytes < SMALL_REQUEST_BYTES {
+            self.latency = round_trip;
+            return;
+        }
+        let transmission = round_trip.saturating_sub(self.latency);
+        let in_time =
+            bytes as f64 * limit.saturating_sub(self.latency).div_duration_f64(2 * transmission);
+        self.max_bytes =
+            (in_time as usize).clamp(MIN_REQUEST_BYTES, MAX_ENTRY_BYTES.min(2 * self.max_bytes));
+    }
+}
 
 /// Carries batches to one leader.
 pub(crate) trait BatchSender {
@@ -50,15 +78,13 @@ pub(crate) trait BatchSender {
 ///
 /// The first request goes alone. Later ones are spread evenly over a round trip: then a call waits for a
 /// fifth of it at most, and they rarely overtake each other. The log skips the calls of one that does.
-///
-/// A request is sized to take half of `limit` at most, because the queued calls fail if none completes in that.
 pub(crate) async fn send_batches<S: BatchSender>(
     queue: &Queue,
     limit: Duration,
     sender: &mut S,
 ) -> Result<(), S::Error> {
     let mut under_way = FuturesOrdered::new();
-    let mut max_bytes = FIRST_REQUEST_BYTES;
+    let mut bytes_under_way = 0;
     let mut spacing: Option<Duration> = None;
     // The time from which the next request may overlap with the last.
     let mut next_at: Option<Instant> = None;
@@ -68,10 +94,13 @@ pub(crate) async fn send_batches<S: BatchSender>(
         if queue.session().is_none() || !is_open && under_way.is_empty() {
             return Ok(());
         }
-        let overlaps_at = next_at.filter(|_| is_open && under_way.len() < MAX_FORWARDS as usize);
+        let max_bytes = queue.link.lock().max_bytes;
+        let has_capacity = under_way.len() < MAX_FORWARDS as usize && bytes_under_way < max_bytes;
+        let overlaps_at = next_at.filter(|_| is_open && has_capacity);
         let may_send = under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
         if may_send && let Some(batch) = queue.take(MAX_BATCH_CALLS, max_bytes) {
             let sent_at = Instant::now();
+            bytes_under_way += batch.run.bytes().len();
             let parts = batch.run.bytes().len().div_ceil(OVERLAPPED_BYTES);
             let overlapping = spacing.filter(|it| parts == 1 || *it >= LARGE_SPACING);
             next_at = overlapping.map(|spacing| sent_at + spacing * parts as u32);
@@ -90,12 +119,31 @@ pub(crate) async fn send_batches<S: BatchSender>(
                     return Ok(());
                 }
                 spacing = Some(round_trip / MAX_FORWARDS);
-                let in_time = batch.run.bytes().len() as f64 * limit.div_duration_f64(2 * round_trip);
-                max_bytes = (in_time as usize).clamp(FIRST_REQUEST_BYTES, MAX_ENTRY_BYTES).min(2 * max_bytes);
+                bytes_under_way -= batch.run.bytes().len();
+                queue.link.lock().on_response(batch.run.bytes().len(), round_trip, limit);
             }
             () = queue.woken(), if may_send => {}
             Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if !may_send => {}
             error = sender.abandoned(), if !under_way.is_empty() => return Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_size_follows_the_bandwidth_and_not_the_latency() {
+        let settled = |latency_ms: u64, bytes_per_ms: usize| {
+            let mut link = LinkEstimate::new();
+            for request in 0..10 {
+                let bytes = if request == 0 { 1 } else { link.max_bytes };
+                let round_trip = Duration::from_millis(latency_ms + (bytes / bytes_per_ms) as u64);
+                link.on_response(bytes, round_trip, Duration::from_secs(2));
+            }
+            link.max_bytes / 1024
+        };
+        assert_eq!([settled(1200, 100_000), settled(0, 200), settled(0, 10)], [1024, 195, 64]);
     }
 }

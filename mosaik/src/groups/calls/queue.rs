@@ -16,6 +16,7 @@ use tokio::{
 
 use super::{
     call::{Batch, CallOutcome, EncodedCall, Kind},
+    pipeline::LinkEstimate,
     table::{CallNotifications, CallTable, ResumeError},
     throttle::PanicThrottle,
 };
@@ -94,6 +95,7 @@ pub(crate) struct Queue {
     panics: Mutex<PanicThrottle>,
     /// The last time at which the group has completed a call.
     progressed_at: Mutex<Option<Instant>>,
+    pub(super) link: Mutex<LinkEstimate>,
 }
 
 impl Queue {
@@ -109,6 +111,7 @@ impl Queue {
             is_busy: AtomicBool::new(false),
             panics: Mutex::default(),
             progressed_at: Mutex::default(),
+            link: Mutex::new(LinkEstimate::new()),
         }
     }
 

@@ -18,7 +18,8 @@ use super::{
 use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
     groups::{
-        CallOutcome, GroupKey, MemberState, Quorum, RequestRefusal, format::Format, key::KeyProof,
+        CallOutcome, GroupKey, MAX_COMMAND_BYTES, MemberState, Quorum, RequestRefusal,
+        format::Format, key::KeyProof,
     },
     id::PeerId,
     schema::{self, EncodeError, Sent, evolution::Fidelity},
@@ -88,9 +89,10 @@ impl<E: Debug> From<CallError<E>> for ClientError {
             CallError::Rejected(close) => match close.clone().into() {
                 CloseReason::CallNotAllowed | CloseReason::TicketsPending => Self::Refused,
                 CloseReason::FunctionNotFound => Self::EarlierRelease,
-                CloseReason::SchemaMismatch | CloseReason::ProtocolViolation => {
-                    Self::Unanswerable(error.to_string())
-                }
+                CloseReason::ProtocolViolation => Self::Unanswerable(
+                    "the request is too large, or the member's types cannot read it".into(),
+                ),
+                CloseReason::SchemaMismatch => Self::Unanswerable(error.to_string()),
                 _ => Self::Unreachable(error.to_string()),
             },
             CallError::HandlerFailed
@@ -343,13 +345,21 @@ impl ClientConnection {
     /// Runs a command of a collection on a copy of its current state, and returns the response. The
     /// error is the outcome that a write would have.
     pub(crate) async fn read_collection(&self, command: Bytes) -> Result<Bytes, CallOutcome> {
+        let refused = |refusal| CallOutcome::Refused { index: Default::default(), refusal };
+        if command.len() > MAX_COMMAND_BYTES {
+            return Err(refused(RequestRefusal::TooLarge));
+        }
         let limit = self.core.config().consensus().query_timeout;
         let attempt = |member: Arc<MemberContact>, limit| {
             self.try_read_collection(member.peer, &command, limit)
         };
         match timeout(limit, self.read(limit / 2, attempt)).await {
             Ok(Ok(response)) => response,
-            Ok(Err(_)) => Err(CallOutcome::Rejected { index: Default::default() }),
+            Ok(Err(error)) => {
+                let group = self.core.config().id.fmt_short();
+                tracing::info!(%group, ?error, "no member can answer a read");
+                Err(CallOutcome::Rejected { index: Default::default() })
+            }
             Err(_) => Err(CallOutcome::Offline),
         }
     }

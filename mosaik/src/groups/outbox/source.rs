@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    sync::{Arc, Weak},
+    sync::{Arc, Once, Weak},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -182,9 +182,11 @@ impl<T> OutboxBatch<T> {
     where
         T: Serialize,
     {
+        let warning = Once::new();
         self.map(|item| {
             schema::encode(&item).unwrap_or_else(|error| {
-                tracing::warn!(%error, "an item of an outbox cannot be encoded");
+                warning
+                    .call_once(|| tracing::warn!(%error, "an item of an outbox cannot be encoded"));
                 Bytes::new()
             })
         })
