@@ -179,7 +179,7 @@ fn hashing() -> ConsensusConfig {
 }
 
 mod old {
-    #[mosaik::group_state("tests.hashed", quorum = 1, storage = "disk", consensus = super::hashing())]
+    #[mosaik::group_state("tests.hashed", quorum = 1, storage = "disk", snapshot_every = 1, consensus = super::hashing())]
     #[derive(Clone, Default)]
     pub struct Tally(u32);
 
@@ -225,6 +225,9 @@ async fn hashed_key_is_compared_and_answered_after_a_switch(mut nodes: [Network;
     let tally = old::Tally::join(&nodes[0], key());
     within(tally.when().online()).await;
     assert_eq!(tally.once("a").add(amounts(50)).await.unwrap().total, 50);
+    pass(5).await;
+    let report = nodes[0].inspector().status(nodes[0].local().id()).await.unwrap();
+    assert!(!format!("{report:?}").contains("cannot be read back"));
     nodes.restart(0).await;
     let tally = new::Tally::join(&nodes[0], key());
     within(tally.when().upgraded()).await;

@@ -40,6 +40,7 @@ pub(crate) use session::MAX_RESPONSES;
 pub(crate) use session_id::SessionId;
 pub(crate) use snapshot::{
     FrozenReplica, LogTime, RestoreError, StateOrigin, logged_format, machine_state,
+    without_hashed_keys,
 };
 pub(crate) use start::StartState;
 pub(crate) use verdict::{CommandRefusal, CommandVerdict, KEPT_TOO_LONG, STATE_IS_FULL};

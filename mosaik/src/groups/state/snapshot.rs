@@ -423,6 +423,15 @@ pub(crate) fn logged_format(snapshot: &[u8]) -> Option<Arc<Format>> {
     split_switches(split_ahead(snapshot).1).ok()?.1.agreed().cloned()
 }
 
+/// Returns a snapshot for a trial of the machine's part. Hashed keys would only cost memory and time there.
+pub(crate) fn without_hashed_keys(snapshot: Bytes) -> Bytes {
+    let Ok((WITH_HASHED_KEYS, _, services)) = split_switches(split_ahead(&snapshot).1) else {
+        return snapshot;
+    };
+    let Some((_, rest)) = section(services) else { return snapshot };
+    [&snapshot[..snapshot.len() - services.len()], &0_u64.to_le_bytes(), rest].concat().into()
+}
+
 /// Splits off [`ReplicaStatus::ahead_us`].
 fn split_ahead(bytes: &[u8]) -> (u64, &[u8]) {
     let split = bytes.strip_prefix(&[WITH_DATE]).and_then(<[u8]>::split_first_chunk);
