@@ -2,11 +2,12 @@
 
 use std::{cell::RefCell, future::pending, time::Duration};
 
-use futures::{FutureExt, future::join_all};
+use futures::{FutureExt, StreamExt, future::join_all};
 use mosaik::{
     Network,
-    collections::{ConnectStruct, Error, LockError, Locks, TxError},
-    testing::assert_no_divergence,
+    collections::{CollectionConfig, ConnectStruct, Error, LockError, Locks, Topic, TxError},
+    groups::ConsensusConfig,
+    testing::{DiskCondition, assert_no_divergence},
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -228,4 +229,22 @@ async fn crashed_waiters_cost_one_lease_together_and_the_others_keep_their_order
     }
     assert!(crashed_at.elapsed() < Duration::from_secs(11), "{:?}", crashed_at.elapsed());
     assert_no_divergence(&nodes[..3]).await;
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn lock_and_subscriber_work_while_commits_outlast_the_timeout(nodes: [Network; 4]) {
+    let _members = locks(&nodes, "locks").await;
+    let topics = open(&nodes, |node| Topic::<u8>::new(node, "sales"), Topic::when).await;
+    topics[0].push(7).await.unwrap();
+    (0..3).for_each(|node| nodes.set_disk(node, DiskCondition::Slow(Duration::from_secs(1))));
+    let hasty = ConsensusConfig::builder()
+        .with_forward_timeout(Duration::from_millis(900))
+        .build()
+        .unwrap();
+    let config = CollectionConfig::default().with_consensus_config(hasty);
+    let client = Locks::<u8>::client_with_config(&nodes[3], "locks", config.clone());
+    within(client.while_holding(1, |_| pass(12))).await.unwrap();
+    let mut sales =
+        Topic::<u8>::client_with_config(&nodes[3], "sales", config).subscribe_or_wait("mailer");
+    assert_eq!(*within(sales.next()).await.unwrap().unwrap(), 7);
 }

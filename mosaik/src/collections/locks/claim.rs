@@ -82,7 +82,14 @@ impl<K: Key> ClaimId<K> {
         let (sent_at, response) =
             (Instant::now(), submit(self.port.store().core(), self.command(op)));
         async move {
-            match response.await {
+            let mut response = response.await;
+            // A repetition would queue behind it, and so never get a response from a group that is only slow.
+            while matches!(op, op::LOCK | op::RENEW)
+                && let Err(StoreCallError::Pending(call)) = response
+            {
+                response = call.wait().await;
+            }
+            match response {
                 Ok(reply) => Ok((reply.decode().or(Err(Error::Refused(())))?, sent_at)),
                 Err(StoreCallError::Pending(_)) => Err(Error::Timeout(())),
                 Err(StoreCallError::Unknown(_)) => Err(Error::Lost(())),

@@ -106,7 +106,7 @@ impl ExpiryTask {
         let mut command = BytesMut::new();
         put_number(&mut command, self.fields + number);
         rest(&mut command);
-        match self.core.execute_encoded(command.freeze()).await {
+        match self.core.execute_encoded(command.freeze(), Duration::ZERO).await {
             Some(CallOutcome::Applied { .. }) => Duration::ZERO,
             _ => RETRY_PAUSE,
         }

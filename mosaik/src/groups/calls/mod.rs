@@ -24,7 +24,7 @@ pub(crate) use self::{breaker::PanicBreaker, throttle::PanicThrottle};
 pub(crate) use self::{
     call::{Batch, CallOutcome, EncodedCall, Kind},
     outcomes::{ClientOutcomes, select_outcomes},
-    pipeline::{BatchSender, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, send_batches},
+    pipeline::{BatchSender, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, SLOW_COMMIT, send_batches},
     queue::{Queue, SubmittedCall},
 };
 pub use self::{once::OnceKey, pending::Pending, refusal::RequestRefusal};

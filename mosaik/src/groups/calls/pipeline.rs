@@ -13,6 +13,8 @@ pub(crate) const MAX_BATCH_CALLS: u64 = 4096;
 /// The most bytes of calls in one log entry. Further calls go into the next; a larger call gets an
 /// entry of its own.
 pub(crate) const MAX_ENTRY_BYTES: usize = 1024 * 1024;
+/// The time for which the runtime waits for a commit before it repeats a request or a command of its own.
+pub(crate) const SLOW_COMMIT: Duration = Duration::from_secs(10);
 /// The most requests under way. A leader serves six of one member at a time.
 const MAX_FORWARDS: u32 = 5;
 /// A request counts as one more for each so many bytes, or the next would overtake it.

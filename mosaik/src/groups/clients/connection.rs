@@ -85,6 +85,7 @@ impl<E: Debug> From<CallError<E>> for ClientError {
     fn from(error: CallError<E>) -> Self {
         match &error {
             CallError::Application(_) => Self::Offline,
+            CallError::Unavailable => Self::Unreachable("the member cannot be reached".into()),
             CallError::Encode(error) => Self::Encoding(error.clone()),
             CallError::Rejected(close) => match close.clone().into() {
                 CloseReason::CallNotAllowed | CloseReason::TicketsPending => Self::Refused,

@@ -17,7 +17,7 @@ use crate::{
     functions::Functions,
     groups::{
         CallOutcome, GroupKey, MemberState,
-        calls::{Batch, BatchSender, select_outcomes, send_batches},
+        calls::{Batch, BatchSender, SLOW_COMMIT, select_outcomes, send_batches},
         format::{FormatId, SERVICES},
         index::Index,
         member::IncarnationId,
@@ -411,7 +411,8 @@ async fn request(
         true => request,
         false => ClientRequest::Forward(schema::encode(&request).map_err(ClientError::Encoding)?),
     };
-    let limit = connection.core.limit().saturating_add(transmission_limit(bytes));
+    // The response follows the commit, and a repetition would be no faster on a slow disk.
+    let limit = connection.core.limit().max(SLOW_COMMIT).saturating_add(transmission_limit(bytes));
     connection.request(leader.peer, &request, limit).await
 }
 

@@ -78,11 +78,14 @@ impl MemberState {
         self.submit(EncodedCall::Keyed(Box::new((call, key))), kind)
     }
 
-    /// Executes one of the runtime's own commands, which may be repeated. After a timeout its outcome is
-    /// discarded.
-    pub(crate) async fn execute_encoded(&self, command: Bytes) -> Option<CallOutcome> {
+    /// Executes one of the runtime's own commands, which may be repeated. See [`Self::outcome_within`].
+    pub(crate) async fn execute_encoded(
+        &self,
+        command: Bytes,
+        limit: Duration,
+    ) -> Option<CallOutcome> {
         let started = self.submit(EncodedCall::One(command), Kind::Response).ok()?;
-        self.outcome_within(started, Kind::Response, Duration::ZERO).await.ok()
+        self.outcome_within(started, Kind::Response, limit).await.ok()
     }
 
     /// Waits for an outcome beyond the group's own timeout, for a caller that cannot repeat its call.

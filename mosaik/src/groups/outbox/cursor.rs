@@ -16,7 +16,7 @@ use super::{
     lease::SubscriberLease,
 };
 use crate::{
-    groups::{CallOutcome, MemberState},
+    groups::{CallOutcome, MemberState, calls::SLOW_COMMIT},
     lifecycle::WorkGuard,
     util::sync::Mutex,
 };
@@ -38,7 +38,12 @@ pub(super) async fn execute(
     operation: OutboxOperation,
 ) -> Result<OutboxResponse, OutboxError> {
     let lacking = || OutboxError::Unreadable("the group's version lacks it".into());
-    match core.execute_encoded(address.command(&operation)).await {
+    let limit = if matches!(operation, OutboxOperation::Remove { .. }) {
+        Duration::ZERO
+    } else {
+        SLOW_COMMIT
+    };
+    match core.execute_encoded(address.command(&operation), limit).await {
         Some(CallOutcome::Applied { reply, .. }) => reply.decode().map_err(|_| lacking()),
         Some(CallOutcome::Rejected { .. }) => Err(lacking()),
         Some(CallOutcome::Outdated(why)) => Err(OutboxError::Unreadable(why.into())),
