@@ -86,6 +86,21 @@ pub struct ServicesReport {
     pub timers: Vec<(String, Option<DateTime<Utc>>)>,
     /// The outboxes or topics.
     pub outboxes: Vec<OutboxReport>,
+    /// The timers, and the last subscriber of each outbox, that are a minute or more behind; `None` if none is.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub delays: Option<Vec<ServiceDelay>>,
+}
+
+/// A timer or a named subscriber whose work is overdue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServiceDelay {
+    /// True for a timer.
+    pub is_timer: bool,
+    /// Its name.
+    pub name: String,
+    /// The age of its deadline, or of the oldest item that it has not done.
+    pub seconds: u64,
 }
 
 /// The health of a member, and of its group as the member sees it.
@@ -237,8 +252,20 @@ impl MemberState {
         let date = |due_us: u64| {
             DateTime::from_timestamp_micros(i64::try_from(due_us.saturating_sub(ahead_us)).ok()?)
         };
-        let deadlines = self.counts().deadlines.lock().clone().into_iter().filter(|_| leads);
+        let deadlines = self.counts().deadlines.lock().clone();
+        let deadlines = deadlines.iter().map(|(name, due_us)| (*name, *due_us)).filter(|_| leads);
+        let timers =
+            deadlines.clone().filter_map(|(name, due_us)| Some((true, (name.into(), due_us?))));
+        let subscribers =
+            self.outboxes().into_iter().filter_map(|it| Some((false, it.last_subscriber()?)));
+        let delays = timers.chain(subscribers).map(|(is_timer, (name, due_us))| ServiceDelay {
+            is_timer,
+            name,
+            seconds: self.now_us().saturating_sub(due_us) / 1_000_000,
+        });
+        let delays = Vec::from_iter(delays.filter(|it| it.seconds >= 60));
         ServicesReport {
+            delays: Some(delays).filter(|it| !it.is_empty()),
             client_requests: self.counts().client_requests(),
             keys: self.counts().keys.usage().count as u64,
             timers: deadlines.map(|(name, due_us)| (name.into(), due_us.and_then(date))).collect(),

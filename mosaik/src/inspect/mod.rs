@@ -53,7 +53,7 @@ pub use crate::{
     groups::{
         content::FieldReport,
         outbox::{CursorChange, CursorReport, OutboxReport},
-        report::{MemberHealthReport, MemberReport, ServicesReport},
+        report::{MemberHealthReport, MemberReport, ServiceDelay, ServicesReport},
     },
     schema::{
         DynamicValue, Schema, ShapeError,

@@ -12,7 +12,7 @@ use super::{
     OutboxReport, ProducerReport, ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
-    groups::{ResultsReport, StateReport, TimeReport, UpgradeStatus},
+    groups::{ResultsReport, StateReport, TimeReport, UpgradeStatus, report::ServiceDelay},
     id::{GroupId, PeerId},
     schema,
 };
@@ -77,6 +77,8 @@ pub(super) struct ReportExtension {
     departed: BTreeMap<PeerId, String>,
     #[serde(deserialize_with = "schema::or_default")]
     client_outages: BTreeMap<GroupId, String>,
+    #[serde(deserialize_with = "schema::or_default")]
+    delays: BTreeMap<GroupId, Vec<ServiceDelay>>,
 }
 
 impl ReportExtension {
@@ -85,8 +87,11 @@ impl ReportExtension {
         let services = |it: &MemberReport| Some((it.declaration.id, it.services.clone()?));
         let results = |it: &MemberReport| Some((it.declaration.id, it.results.clone()?));
         let time = |it: &MemberReport| Some((it.declaration.id, it.time.clone()?));
+        let delays =
+            |it: &MemberReport| Some((it.declaration.id, it.services.as_ref()?.delays.clone()?));
         Self {
             node: report.health.clone(),
+            delays: report.members.iter().filter_map(delays).collect(),
             departed: report.departed.clone(),
             client_outages: report.client_outages.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
@@ -107,7 +112,11 @@ impl ReportExtension {
         report.members.iter_mut().zip(self.members).for_each(|(it, new)| it.health = Some(new));
         for member in &mut report.members {
             member.upgrade = self.upgrades.remove(&member.declaration.id);
-            member.services = self.services.remove(&member.declaration.id);
+            let delays = self.delays.remove(&member.declaration.id);
+            member.services = self
+                .services
+                .remove(&member.declaration.id)
+                .map(|it| ServicesReport { delays, ..it });
             member.results = self.results.remove(&member.declaration.id);
             member.state = self.states.remove(&member.declaration.id);
             member.time = self.times.remove(&member.declaration.id);
@@ -157,7 +166,9 @@ impl NodeReport {
         let subscriptions: usize = self.producers.iter().map(|it| it.subscriptions.len()).sum();
         let services = self.members.iter().filter_map(|it| it.services.as_ref());
         let lags = services.clone().flat_map(|it| &it.outboxes).map(|it| 1 + it.lags.len());
-        let names: usize = lags.chain(services.map(|it| it.timers.len())).sum();
+        let names: usize = lags
+            .chain(services.map(|it| it.timers.len() + it.delays.as_ref().map_or(0, Vec::len)))
+            .sum();
         names * size_of::<OutboxReport>()
             + schema::encode(&(self, ReportExtension::of(self))).map_or(0, |bytes| 2 * bytes.len())
             + self.declarations().count() * size_of::<MemberReport>()

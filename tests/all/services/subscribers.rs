@@ -5,11 +5,12 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use chrono::{DateTime, Utc};
 use futures::StreamExt;
 use mosaik::{
     Network,
     collections::{CollectionConfig, Topic},
-    groups::{Connect, Keep, Outbox, OutboxError, Subscription},
+    groups::{ApplyContext, Connect, Keep, Outbox, OutboxError, Subscription},
 };
 use mosaik_tests::{node_log::NodeLog, secs};
 use tokio::time::{Instant, sleep, timeout};
@@ -150,4 +151,39 @@ async fn item_that_a_member_cannot_encode_holds_up_no_other(nodes: [Network; 2])
     let mut dates = Dates::client(&nodes[1], key()).dates().subscribe_or_wait("mailer");
     assert!(matches!(within(dates.next()).await, Some(Err(OutboxError::Undecodable { .. }))));
     assert_eq!(*within(dates.next()).await.unwrap().unwrap(), UNIX_EPOCH);
+}
+
+#[mosaik::group_state("tests.stalled", quorum = 1)]
+#[derive(Clone, Default)]
+struct Stalled {
+    due: Option<DateTime<Utc>>,
+    #[outbox]
+    items: Outbox<u8>,
+}
+
+#[mosaik::group_state]
+impl Stalled {
+    pub fn begin(&mut self, ctx: &ApplyContext) {
+        self.due = Some(ctx.timestamp());
+        self.items.push(1);
+    }
+
+    #[timer(at = self.due)]
+    fn close(&mut self) {
+        assert!(self.due.is_none(), "on purpose");
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn timer_and_subscriber_that_are_stuck_are_reported(nodes: [Network; 2]) {
+    let member = Stalled::join(&nodes[0], key());
+    within(member.when().online()).await;
+    member.begin().await.unwrap();
+    let _in_work = within(member.items().subscribe_or_wait("mailer").next()).await;
+    for expected in [&[][..], &[(true, "close"), (false, "mailer")]] {
+        pass(40).await;
+        let report = nodes[1].inspector().status(nodes[0].local().id()).await.unwrap();
+        let delays = report.members[0].services.iter().flat_map(|it| &it.delays).flatten();
+        assert_eq!(Vec::from_iter(delays.map(|it| (it.is_timer, &*it.name))), expected);
+    }
 }

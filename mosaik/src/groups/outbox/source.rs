@@ -99,6 +99,9 @@ pub(crate) trait OutboxContent: Send + Sync {
 
     fn report(&self) -> OutboxReport;
 
+    /// Returns the subscriber that is furthest behind, and the time of its next item.
+    fn last_subscriber(&self) -> Option<(String, u64)>;
+
     /// Returns all cursors, after the change if there is one.
     fn cursors(
         &self,
@@ -367,6 +370,14 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
         change: Option<(String, CursorChange)>,
     ) -> BoxFuture<'_, Result<Vec<CursorReport>, CursorError>> {
         cursors(core, self, change).boxed()
+    }
+
+    fn last_subscriber(&self) -> Option<(String, u64)> {
+        let outbox = (self.current)();
+        let (name, _) = outbox.lags().max_by_key(|(_, lag)| *lag)?;
+        // Items that no command has pushed have no time.
+        let (next, _) = outbox.after(outbox.cursor(name)?.max(outbox.last_before(1))).next()?;
+        Some((name.into(), next.time_us))
     }
 
     fn schema(&self) -> Arc<Schema> {

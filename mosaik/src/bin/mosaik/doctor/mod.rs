@@ -3,6 +3,7 @@
 mod machine;
 mod peers;
 mod results;
+mod services;
 mod settings;
 mod size;
 mod time;

@@ -40,6 +40,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
     all.chain(super::time::check(observer, survey))
         .chain(super::size::check(&checks.overview.groups))
+        .chain(super::services::check(&checks.overview.groups))
         .chain(checks.risks())
         .collect()
 }
@@ -61,6 +62,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .chain(checks.upgrades())
         .chain(super::time::check(observer, survey))
         .chain(super::size::check(&checks.overview.groups))
+        .chain(super::services::check(&checks.overview.groups))
         .chain(checks.risks())
         .collect()
 }

@@ -1,4 +1,4 @@
-//! Lists the states that are near their limit, or slow to clone, and the subscribers that have lost items.
+//! Lists the states that are near their limit, or slow to clone.
 
 use mosaik::inspect::GroupOverview;
 
@@ -40,16 +40,6 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
                 }
             };
             findings.push(Finding::warning(CHECK, text, advice));
-        }
-        for outbox in group.services.iter().flat_map(|it| &it.outboxes) {
-            for (subscriber, lag) in outbox.lags.iter().filter(|(_, lag)| *lag > outbox.len) {
-                let text = format!(
-                    "{name} has trimmed {} items that the subscriber {subscriber:?} has not done",
-                    lag - outbox.len
-                );
-                let advice = "start it, raise `keep`, or move or remove it with `mosaik cursors`";
-                findings.push(Finding::warning(CHECK, text, advice));
-            }
         }
         if let Some(ms) = state.slow_clone_ms {
             let text = format!("each clone of the state of {name} delays its commands by {ms} ms");
