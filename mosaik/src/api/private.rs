@@ -74,7 +74,7 @@ pub mod functions {
 
 /// For `#[group_state]`.
 pub mod groups {
-    pub use crate::groups::typed::*;
+    pub use crate::groups::handles::typed::*;
 }
 #[cfg(feature = "faults")]
 pub use crate::test_hooks::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};

@@ -25,93 +25,73 @@
 
 #![allow(clippy::type_complexity, reason = "futures say in full what they resolve to")]
 
-mod cell;
-mod changes;
-mod client;
-mod collection;
-mod command;
-mod config;
-mod define;
-mod element;
-mod encodings;
-mod error;
-mod events;
-mod extend;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-mod handle;
-mod locks;
-mod map;
-mod once;
-mod operate;
-mod queue;
-#[cfg(any(test, feature = "fuzzing"))]
-mod raw_command;
-mod renew;
-mod scratch;
-mod set;
-mod slot;
+mod handles;
+mod kinds;
 mod store;
 mod table;
 #[cfg(test)]
 mod testing;
-mod topic;
-mod trie;
-mod value;
-mod vec;
-mod version;
-mod when;
-mod wire;
-mod work;
-mod writing;
+mod types;
 
 #[doc(hidden)]
 pub use self::{
-    collection::{
-        Collection, Field, Replicated, ReplicatedStruct, Snapshot, StateOf, StructDeclaration,
-        field, is_strict,
+    handles::{
+        collection::{
+            Field, Replicated, ReplicatedStruct, Snapshot, StructDeclaration, field, is_strict,
+        },
+        handle::{Handle, online},
     },
-    handle::{Handle, online},
-    store::{MigratedFields, Part, StoreRole},
+    store::{
+        MigratedFields, Part, StoreRole,
+        collection::{Collection, StateOf},
+    },
 };
 
 #[expect(deprecated)]
-pub use self::config::SyncConfig;
+pub use self::store::config::SyncConfig;
+pub(crate) use self::{handles::collection::collection_formats, kinds::names::roles_of};
 pub use self::{
-    cell::{Cell, CellChange, CellCommand, CellReader, CellState, CellTx, CellWriter},
-    changes::{Change, Changes, Lagged},
-    client::{CollectionClient, ConnectStruct, Writes},
-    command::Command,
-    config::CollectionConfig,
-    define::{
-        CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef, ReaderOf,
-        WriterDef, WriterOf,
+    handles::{
+        changes::{Change, Changes, Lagged},
+        client::{CollectionClient, ConnectStruct, Writes},
+        define::{
+            CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef,
+            ReaderOf, WriterDef, WriterOf,
+        },
+        extend::Extending,
     },
-    error::Error,
-    events::{CollectionEvent, CollectionEvents},
-    extend::Extending,
-    locks::{LockChange, LockCommand, LockError, LockGuard, LockState, LockTx, Locks},
-    map::{
-        Map, MapChange, MapCommand, MapEntry, MapIter, MapKeys, MapReader, MapState, MapTx,
-        MapValues, MapWriter,
+    kinds::{
+        cell::{Cell, CellChange, CellCommand, CellReader, CellState, CellTx, CellWriter},
+        locks::{LockChange, LockCommand, LockError, LockGuard, LockState, LockTx, Locks},
+        map::{
+            Map, MapChange, MapCommand, MapEntry, MapIter, MapKeys, MapReader, MapState, MapTx,
+            MapValues, MapWriter,
+        },
+        once::{Once, OnceChange, OnceCommand, OnceReader, OnceState, OnceTx, OnceWriter},
+        queue::{
+            BoundedPriorityQueue, PriorityQueue, PriorityQueueReader, PriorityQueueWriter,
+            QueueChange, QueueCommand, QueueIter, QueueRange, QueueState, QueueTx,
+            UnboundedPriorityQueue,
+        },
+        set::{Set, SetChange, SetCommand, SetIter, SetReader, SetState, SetTx, SetWriter},
+        topic::{Topic, TopicChange, TopicCommand, TopicState, TopicTx},
+        vec::{Vec, VecChange, VecCommand, VecIter, VecReader, VecState, VecTx, VecWriter},
+        work::{
+            Job, JobOptions, WorkChange, WorkCommand, WorkCounts, WorkQueue, WorkQueueReader,
+            WorkQueueWriter, WorkState, WorkTx,
+        },
     },
-    once::{Once, OnceChange, OnceCommand, OnceReader, OnceState, OnceTx, OnceWriter},
-    queue::{
-        BoundedPriorityQueue, PriorityQueue, PriorityQueueReader, PriorityQueueWriter, QueueChange,
-        QueueCommand, QueueIter, QueueRange, QueueState, QueueTx, UnboundedPriorityQueue,
+    store::{
+        Abort, Transaction, TxCore, TxError, config::CollectionConfig, when::When, writing::Writing,
     },
-    set::{Set, SetChange, SetCommand, SetIter, SetReader, SetState, SetTx, SetWriter},
-    store::{Abort, Transaction, TxCore, TxError},
-    topic::{Topic, TopicChange, TopicCommand, TopicState, TopicTx},
-    value::{Key, OrderedKey, Value},
-    vec::{Vec, VecChange, VecCommand, VecIter, VecReader, VecState, VecTx, VecWriter},
-    version::Version,
-    when::When,
-    work::{
-        Job, JobOptions, WorkChange, WorkCommand, WorkCounts, WorkQueue, WorkQueueReader,
-        WorkQueueWriter, WorkState, WorkTx,
+    types::{
+        command::Command,
+        error::Error,
+        events::{CollectionEvent, CollectionEvents},
+        value::{Key, OrderedKey, Value},
+        version::Version,
     },
-    writing::Writing,
 };
-pub(crate) use self::{collection::collection_formats, encodings::roles_of};
 pub use crate::id::UniqueId as StoreId;

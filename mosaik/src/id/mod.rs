@@ -14,7 +14,7 @@ use std::{
     ops::Deref,
 };
 
-use crate::{system::random::Random, util::fmt::Short, util::hex::array_from_hex};
+use crate::util::{fmt::Short, hex::array_from_hex};
 
 /// A 32-byte blake3 digest that names something: a network, a stream, a tag, an application's own
 /// thing.
@@ -140,7 +140,7 @@ impl UniqueId {
 
     /// 32 bytes from the operating system's randomness.
     pub fn random() -> Self {
-        Self::from_bytes(Random::from_system().bytes())
+        Self::from_bytes(rand::random())
     }
 
     /// An id that follows from this one and `info`: `blake3(self ‖ info)`.

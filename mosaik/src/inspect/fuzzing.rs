@@ -12,7 +12,9 @@ use super::{
     report::ReportExtension,
 };
 use crate::{
-    groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter, content::RowWrite},
+    groups::{
+        EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter, member::content::RowWrite,
+    },
     id::UniqueId,
     schema::{
         self, checked_schema_of,

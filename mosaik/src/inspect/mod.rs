@@ -30,8 +30,9 @@ mod types;
 
 use std::sync::Arc;
 
-pub(crate) use self::server::InspectParts;
 use self::server::InspectServer;
+
+pub(crate) use self::server::InspectParts;
 pub use self::{
     client::{
         BackupProgress, BackupStage, CollectionUpdate, CollectionView, EntryChange, EntryQuery,
@@ -51,9 +52,9 @@ pub use self::{
 pub use crate::{
     functions::report::{CallerReport, HandlerReport},
     groups::{
-        content::FieldReport,
-        outbox::{CursorChange, CursorReport, OutboxReport},
-        report::{MemberHealthReport, MemberReport, ServiceDelay, ServicesReport},
+        handles::report::{MemberHealthReport, MemberReport, ServiceDelay, ServicesReport},
+        member::content::FieldReport,
+        services::outbox::{CursorChange, CursorReport, OutboxReport},
     },
     schema::{
         DynamicValue, Schema, ShapeError,

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     groups::{
         EncodedChange, EncodedField, GroupChange, GroupKey, KeyProof, Offset, RowFilter,
-        clients::CallTypes, outbox::OutboxBatch,
+        handles::untyped::CallTypes, services::outbox::OutboxBatch,
     },
     id::{GroupId, PeerId, StreamId, UniqueId},
     schema::{self, Schema, declaration::SchemaChoice},
@@ -116,7 +116,7 @@ pub(super) enum GroupOperation {
     Backup { is_local: bool },
     /// Uploads a backup, and ends with `Done`.
     Restore,
-    /// Uploads a [`RowWrite`](crate::groups::content::RowWrite), and ends with `Written`.
+    /// Uploads a [`RowWrite`](crate::groups::member::content::RowWrite), and ends with `Written`.
     Write,
     /// Ends with `Done` when the group has switched to the member's types.
     Upgrade,

@@ -12,7 +12,9 @@ use super::{
     OutboxReport, ProducerReport, ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
-    groups::{ResultsReport, StateReport, TimeReport, UpgradeStatus, report::ServiceDelay},
+    groups::{
+        ResultsReport, StateReport, TimeReport, UpgradeStatus, handles::report::ServiceDelay,
+    },
     id::{GroupId, PeerId},
     schema,
 };

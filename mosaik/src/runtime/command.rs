@@ -24,8 +24,8 @@ use super::{
 };
 
 pub use crate::groups::{
-    backup::offline::{StorageCheck, StoredGroup},
-    majority::majority,
+    commands::backup::offline::{StorageCheck, StoredGroup},
+    types::majority::majority,
 };
 use crate::{
     Network,

@@ -2,8 +2,21 @@
 
 use std::borrow::Cow;
 
-/// The modules of this crate's serializable types that have moved, each with its released path.
-const MOVED: [(&str, &str); 3] = [
+/// The modules of this crate's serializable types that have moved, each with its released path. They are
+/// replaced in this order.
+const MOVED: &[(&str, &str)] = &[
+    ("mosaik::collections::kinds::", "mosaik::collections::"),
+    ("mosaik::collections::types::", "mosaik::collections::"),
+    ("mosaik::groups::replica::outbox::Offset", "mosaik::groups::outbox::value::Offset"),
+    ("mosaik::groups::replica::outbox::Outbox<", "mosaik::groups::outbox::value::Outbox<"),
+    ("mosaik::groups::types::config::Upgrade", "mosaik::groups::format::switch::Upgrade"),
+    ("mosaik::groups::commands::", "mosaik::groups::"),
+    ("mosaik::groups::handles::", "mosaik::groups::"),
+    ("mosaik::groups::health::", "mosaik::groups::"),
+    ("mosaik::groups::member::", "mosaik::groups::"),
+    ("mosaik::groups::replica::", "mosaik::groups::"),
+    ("mosaik::groups::services::", "mosaik::groups::"),
+    ("mosaik::groups::types::", "mosaik::groups::"),
     ("mosaik::discovery::credential::", "mosaik::ticket::"),
     ("mosaik::schema::declaration::", "mosaik::declaration::"),
     ("mosaik::schema::sealed::", "mosaik::sealed::"),
@@ -43,6 +56,14 @@ mod tests {
             functions::ErrorText => "functions::error::ErrorText",
             functions::Streamed<u8> => "functions::protocol::Streamed<u8>",
             groups::Cursor => "groups::index::Cursor",
+            collections::MapCommand<u8, u8> => "collections::map::command::MapCommand<u8, u8>",
+            crate::inspect::MemberReport => "groups::report::MemberReport",
+            crate::inspect::FieldReport => "groups::content::FieldReport",
+            crate::inspect::OutboxReport => "groups::outbox::source::OutboxReport",
+            groups::LeaveReason => "groups::event::LeaveReason",
+            groups::Outbox<groups::Offset> => "groups::outbox::value::Outbox<mosaik::groups::outbox::value::Offset>",
+            groups::Upgrade => "groups::format::switch::Upgrade",
+            groups::UpgradeStatus => "groups::format::member::UpgradeStatus",
             groups::FencingToken => "groups::group::operate::FencingToken",
             schema::Encoded<u8> => "schema::encoded::Encoded<u8>",
             schema::Schema => "schema::shape::Schema",

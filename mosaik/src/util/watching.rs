@@ -58,6 +58,23 @@ impl<T> Stream for Watching<T> {
     }
 }
 
+/// Reads a channel without the right to write it. Unlike a receiver, it costs nothing to create.
+pub(crate) struct WatchReader<'a, T>(&'a watch::Sender<T>);
+
+impl<'a, T> WatchReader<'a, T> {
+    pub(crate) fn new(channel: &'a watch::Sender<T>) -> Self {
+        Self(channel)
+    }
+
+    pub(crate) fn borrow(self) -> watch::Ref<'a, T> {
+        self.0.borrow()
+    }
+
+    pub(crate) fn subscribe(self) -> watch::Receiver<T> {
+        self.0.subscribe()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;

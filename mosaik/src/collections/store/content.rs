@@ -13,16 +13,13 @@ use super::{
     spec::FieldSpec,
 };
 use crate::{
-    collections::wire::CommandReader,
-    collections::wire::{put_bytes, put_number},
-    groups::MemberState,
+    collections::types::wire::{CommandReader, put_bytes, put_number},
     groups::{
-        ChangeCursor, CollectionContent, EncodedField, FieldReport, Index, RowFilter,
-        content::{GrowthCheck, RowCommand, RowWrite},
+        ChangeCursor, CollectionContent, EncodedField, FieldReport, Index, MemberState, RowFilter,
+        member::content::{GrowthCheck, RowCommand, RowWrite},
     },
     id::GroupId,
-    schema::sealed,
-    schema::{declaration::Declarations, evolution::Fidelity},
+    schema::{declaration::Declarations, evolution::Fidelity, sealed},
 };
 
 /// The size from which an entry that does not fit is passed over, in bytes.

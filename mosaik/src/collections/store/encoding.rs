@@ -4,8 +4,8 @@ use bytes::{BufMut, BytesMut};
 
 use super::spec::FieldKind;
 use crate::{
-    collections::wire::{CommandReader, Malformed, put_bytes},
-    groups::{SNAPSHOT_LIMIT, format::ConvertResult},
+    collections::types::wire::{CommandReader, Malformed, put_bytes},
+    groups::{SNAPSHOT_LIMIT, replica::format::ConvertResult},
     schema::{
         DecodeError,
         evolution::{Conversion, ConvertError, Fidelity},
@@ -45,7 +45,10 @@ impl EncodingPart {
 }
 
 /// The encodings of a kind of collection, whatever its element types.
-pub(crate) struct KindEncoding {
+/// An opcode that they do not list carries no element that members decode.
+#[allow(missing_debug_implementations, reason = "it consists of functions")]
+pub struct KindEncoding {
+    pub(crate) name: &'static str,
     /// The role of each element type, in the order of its schemas. [`VALUE`] is the last.
     pub(crate) roles: &'static [&'static str],
     /// Describes the arguments after an opcode.
@@ -58,7 +61,7 @@ pub(crate) struct KindEncoding {
     pub(crate) entries: EncodingParts,
     pub(crate) state: EncodingParts,
     pub(crate) empty_state: &'static [u8],
-    /// The kind with [`Opaque`](crate::collections::element::Opaque) elements; `None` if its commands
+    /// The kind with [`Opaque`](crate::collections::store::element::Opaque) elements; `None` if its commands
     /// cannot be applied without the code of the element types.
     pub(crate) opaque: Option<FieldKind>,
 }

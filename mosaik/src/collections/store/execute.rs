@@ -9,9 +9,10 @@ use super::{
     member::{Store, StoreOwner},
     port::{self, Port},
     transaction::{self, DONE, RecordedStep},
+    writing::Writing,
 };
 use crate::{
-    collections::{command::Command, version::Version, writing::Writing},
+    collections::types::{command::Command, version::Version},
     groups::{Kind, OnceKey},
     schema::{EncodeError, Sent, check_sent},
 };

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use imbl::{OrdMap, OrdSet};
 
 use crate::{
-    collections::wire::{CommandReader, Malformed, put_number},
+    collections::types::wire::{CommandReader, Malformed, put_number},
     id::PeerId,
 };
 

@@ -14,10 +14,10 @@ use super::{
     wire::{EXPIRE, GONE},
 };
 use crate::{
-    collections::wire::put_number,
+    collections::types::wire::put_number,
     groups::{
         CallOutcome, MemberState,
-        timers::{RETRY_PAUSE, Schedule},
+        services::timers::{RETRY_PAUSE, Schedule},
     },
 };
 

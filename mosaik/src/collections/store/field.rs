@@ -20,7 +20,7 @@ use super::{
     state_writer::StateWriter,
 };
 use crate::{
-    collections::wire::{CommandReader, Malformed},
+    collections::types::wire::{CommandReader, Malformed},
     groups::Index,
     id::PeerId,
     schema::DecodeError,

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::encoding::FieldTranslator;
 use crate::{
-    groups::format::FormatRefusal,
+    groups::replica::format::FormatRefusal,
     schema::{
         self, DecodeError,
         evolution::{ConvertError, Fidelity},

@@ -9,10 +9,10 @@ use super::{
     values::StoreValues,
 };
 use crate::{
-    collections::encodings::encoding_of,
+    collections::kinds::names::encoding_of,
     groups::{
         MachineFormat,
-        format::{DeclaredFormats, Format, FormatPart, RoleIncompatibility, Translation},
+        replica::format::{DeclaredFormats, Format, FormatPart, RoleIncompatibility, Translation},
     },
     id::{Digest, UniqueId},
     schema::evolution::{Incompatibility, ReadLimit, ReadLimitKind},
@@ -34,6 +34,10 @@ pub(super) fn fingerprint(fields: &[FieldSpec]) -> UniqueId {
 
 /// Declares the format of a store, with one part for each field.
 pub(crate) fn declared_formats(version: u32, fields: &[FieldSpec]) -> DeclaredFormats {
+    debug_assert!(
+        fields.iter().all(|it| encoding_of(&(it.kind.name)()).is_some()),
+        "`KINDS` lists every kind"
+    );
     let part = |it: &FieldSpec| FormatPart::new(it.name, &(it.kind.name)(), &(it.kind.schemas)());
     let machine = MachineFormat::new(version, fingerprint(fields), None);
     let own = Arc::new(Format::new(machine, fields.iter().map(part)));
@@ -46,7 +50,7 @@ pub(crate) fn declared_formats(version: u32, fields: &[FieldSpec]) -> DeclaredFo
     }
 }
 
-/// The [`Translate`](crate::groups::format::Translate) of stores. It matches the fields by name.
+/// The [`Translate`](crate::groups::replica::format::Translate) of stores. It matches the fields by name.
 fn translate_store(reader: &Format, writer: &Format) -> Result<Translation, RoleIncompatibility> {
     let mut unmatched: BTreeMap<_, _> =
         reader.parts.iter().enumerate().map(|(at, it)| (&it.name, at)).collect();

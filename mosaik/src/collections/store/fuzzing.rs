@@ -17,19 +17,16 @@ use super::{
 };
 use crate::{
     collections::{
-        cell::CellKind,
-        fuzzing::{CommandSamples, Tree, origin},
-        map::MapKind,
-        once::OnceKind,
-        queue::QueueKind,
-        raw_command::RawCommand,
-        set::SetKind,
-        vec::VecKind,
-        wire::put_number,
+        fuzzing::{CommandSamples, Tree, origin, raw_command::RawCommand},
+        kinds::{
+            cell::CellKind, map::MapKind, once::OnceKind, queue::QueueKind, set::SetKind,
+            vec::VecKind,
+        },
+        types::wire::put_number,
     },
     groups::{
         ApplyContext, Cursor, EncodedRun, ErasedMachine, Index, MachineResponse, RunBuilder,
-        SessionId, Term, format::ValueCheck,
+        SessionId, Term, replica::format::ValueCheck,
     },
     id::{GroupId, NetworkId},
     system::tasks::Tasks,

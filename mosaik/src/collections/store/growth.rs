@@ -11,7 +11,7 @@ use super::{
     transaction::{IS_TRANSLATED, take_step},
     wire::{OF_SUBSCRIBER, TRANSACTION},
 };
-use crate::collections::wire::{CommandReader, Malformed};
+use crate::collections::types::wire::{CommandReader, Malformed};
 
 type FieldStates = Box<[Arc<dyn FieldState>]>;
 

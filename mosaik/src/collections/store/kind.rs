@@ -9,14 +9,15 @@ use std::{
 use bytes::BytesMut;
 
 use super::{
+    KindEncoding,
     expiry::{ExpiryIndex, ExpiryTrigger},
     jobs::WorkCounts,
     rows::{Columns, RowChange, RowInput, RowSink},
     state_writer::StateWriter,
 };
 use crate::{
-    collections::wire::{CommandReader, Malformed},
-    groups::{Keep, MemberState, clients::ClientAccess, content::RowCommand},
+    collections::types::wire::{CommandReader, Malformed},
+    groups::{Keep, MemberState, member::content::RowCommand, services::clients::ClientAccess},
     id::PeerId,
     schema::{DecodeError, Schema},
 };
@@ -24,7 +25,6 @@ use crate::{
 /// A kind of collection with its element types.
 ///
 /// The state depends only on the log: [`Self::step`] must do the same on every member.
-/// `collections/encodings.rs` lists each place where one of its encodings holds a value.
 pub trait CollectionKind: Sized + 'static {
     /// The contents: a plain value that is cheap to clone.
     type State: Clone + Default + Send + Sync + 'static;
@@ -48,7 +48,12 @@ pub trait CollectionKind: Sized + 'static {
     const IS_LIMITED: bool = true;
 
     /// Returns the name of the kind, which is part of the group id.
-    fn name() -> Cow<'static, str>;
+    fn name() -> Cow<'static, str> {
+        Self::encoding().name.into()
+    }
+
+    /// Returns each place where one of its encodings holds a value.
+    fn encoding() -> &'static KindEncoding;
 
     /// Returns the wire schemas of the element types.
     fn schemas() -> Vec<Arc<Schema>>;

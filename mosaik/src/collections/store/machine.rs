@@ -24,14 +24,14 @@ use super::{
     wire::{ADOPT, EXPIRE, GONE, OF_SUBSCRIBER, RELEASE, RENEW, TRANSACTION, take_field_state},
 };
 use crate::{
-    collections::{
+    collections::types::{
         command::RETURN_PREVIOUS,
         wire::{CommandReader, Malformed, put_bytes, put_number},
     },
     groups::{
         ApplyContext, CallsReader, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
         MachinePanic, MachineResponse, Reply, ResponseSink,
-        format::{FormatBinding, FormatRefusal, Translation},
+        replica::format::{FormatBinding, FormatRefusal, Translation},
     },
     id::{Digest, PeerId},
     schema::{
@@ -422,7 +422,7 @@ pub(super) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
 mod tests {
     use super::*;
     use crate::collections::{
-        map::MapKind,
+        kinds::map::MapKind,
         store::field::{FieldState, TypedFieldState},
         table::op,
         testing::{apply_command, words},

@@ -12,10 +12,10 @@ use std::{
 
 use tokio_util::sync::DropGuard;
 
-use super::{root::PublishedStore, translator::StoreTranslator};
+use super::{root::PublishedStore, translator::StoreTranslator, when::When};
 use crate::{
-    collections::{events::CollectionEvents, when::When},
-    groups::{Keep, MemberState, clients::ClientHandle},
+    collections::types::events::CollectionEvents,
+    groups::{GroupCaller, Keep, MemberState, services::clients::ClientHandle},
     id::GroupId,
     schema::sealed,
     util::sync::Mutex,
@@ -23,13 +23,25 @@ use crate::{
 
 /// Ends a store's member or client when it is dropped.
 pub(super) enum StoreOwner {
-    Member { _leave: DropGuard },
+    Member { member: Arc<MemberState>, _leave: DropGuard },
     Client(Arc<ClientHandle>),
+}
+
+impl StoreOwner {
+    /// Returns the group's time in microseconds since 1970; on a client, that of its own clock.
+    pub(super) fn now_us(&self) -> u64 {
+        match self {
+            Self::Member { member, .. } => member.now_us(),
+            Self::Client(client) => {
+                client.connection.core.discovery().date().timestamp_micros().try_into().unwrap_or(0)
+            }
+        }
+    }
 }
 
 /// A member, shared by all handles of a collection on this node. Or a client, whose state stays empty.
 pub(crate) struct Store {
-    pub(super) core: Arc<MemberState>,
+    pub(super) core: Arc<GroupCaller>,
     pub(super) published: Arc<PublishedStore>,
     pub(super) when: When,
     /// The number of fields.
@@ -52,8 +64,17 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn core(&self) -> &Arc<MemberState> {
+    pub(crate) fn core(&self) -> &Arc<GroupCaller> {
         &self.core
+    }
+
+    pub(crate) fn member(&self) -> &Arc<MemberState> {
+        match &self.owner {
+            StoreOwner::Member { member, .. } => member,
+            StoreOwner::Client(_) => {
+                unreachable!("the handle of a client has no method of a member")
+            }
+        }
     }
 
     pub(crate) fn published(&self) -> &Arc<PublishedStore> {
@@ -107,7 +128,7 @@ impl Store {
     }
 
     pub(crate) fn events(&self) -> CollectionEvents {
-        CollectionEvents::new(self.core.events())
+        CollectionEvents::new(self.member().events())
     }
 
     /// Runs `run` in the group's trust zone, to encode for or decode from other members.
@@ -122,7 +143,7 @@ impl Store {
 
 impl AsRef<Arc<MemberState>> for Store {
     fn as_ref(&self) -> &Arc<MemberState> {
-        &self.core
+        self.member()
     }
 }
 

@@ -11,7 +11,9 @@ use super::{
     spec::{FieldKind, FieldSpec},
 };
 use crate::{
-    groups::{EarlierVersion, ErasedMachine, FrozenMachine, Index, format::DeclaredFormats},
+    groups::{
+        EarlierVersion, ErasedMachine, FrozenMachine, Index, replica::format::DeclaredFormats,
+    },
     schema::sealed::{self, ZoneLabel},
     system::tasks::Tasks,
 };

@@ -12,11 +12,14 @@
 //!   `transacting`.
 //!
 //! `format`, `encoding`, `translator`, `values` and `field_formats` let members with different versions of the
-//! element types share a store; `groups/format/protocol.md` describes how.
+//! element types share a store; `groups/replica/format/protocol.md` describes how.
 
 mod change_buffer;
+pub(crate) mod collection;
+pub(crate) mod config;
 mod conflict;
 mod content;
+pub(crate) mod element;
 mod encoding;
 mod execute;
 mod expiry;
@@ -48,7 +51,9 @@ mod transaction;
 mod translator;
 mod tx;
 mod values;
+pub(crate) mod when;
 mod wire;
+pub(crate) mod writing;
 
 pub(crate) use self::{
     change_buffer::MAX_EVENTS,

@@ -8,6 +8,7 @@ use std::{
 };
 
 use super::{
+    config::CollectionConfig,
     content::StoreRows,
     expiry::Owner,
     expiry_task::ExpiryTask,
@@ -18,18 +19,20 @@ use super::{
     meter::StoreMeter,
     migration::StoreMigration,
     spec::{FieldKind, FieldSpec},
+    when::When,
 };
 use crate::{
-    collections::{config::CollectionConfig, when::When},
     groups::{
-        FailureCause, GroupConfig, GroupKey, GroupProfile, Groups, LeadershipPreference,
-        MachineFactory, NewMemberParts, Quorum, Title, format::DeclaredFormats,
+        FailureCause, GroupCaller, GroupConfig, GroupKey, GroupProfile, Groups,
+        LeadershipPreference, MachineFactory, NewMemberParts, Quorum, Title,
+        member::meter::ServiceMeters, replica::format::DeclaredFormats,
+        services::timers::run_on_leader,
     },
-    groups::{MemberState, timers::run_on_leader},
     id::UniqueId,
     network::Network,
     schema::sealed::ZoneLabel,
     system::tasks::Tasks,
+    telemetry::Metered,
 };
 
 const KEY_CONTEXT: &str = "mosaik 2026 collection";
@@ -212,7 +215,7 @@ impl Store {
                 "this node has opened it before with another `keep`; give its readers the same".to_owned(),
             ),
             Ok(store) if store.core.config().formats.become_writer() => {
-                store.core.enlist();
+                store.member().enlist();
                 return store;
             }
             Ok(_) => FailureCause::Declaration(
@@ -236,8 +239,13 @@ impl Store {
         tasks: Tasks,
     ) -> (Self, MachineFactory) {
         let NewMemberParts { core, leave, clients } = parts;
-        let store =
-            Self::new(spec, options, life, core.clone(), StoreOwner::Member { _leave: leave });
+        let store = Self::new(
+            spec,
+            options,
+            life,
+            core.caller(),
+            StoreOwner::Member { member: core.clone(), _leave: leave },
+        );
         let (kinds, published) = (spec.field_kinds(), store.published.clone());
         let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
         let visible = published.clone();
@@ -256,7 +264,8 @@ impl Store {
         };
         run_on_leader(&core, "collections.keeper", move || expiry_task.clone());
         let group = *core.config().group_id();
-        core.set_content(Arc::new(StoreMeter::new(group, published.clone(), spec.fields)));
+        let meter = StoreMeter::new(group, published.clone(), spec.fields);
+        core.service::<ServiceMeters>().add(move |_, sample| Metered::sample(&meter, sample));
         core.set_collection(Arc::new(StoreRows {
             fields: spec.fields.to_vec(),
             published: published.clone(),
@@ -277,14 +286,14 @@ impl Store {
         spec: &StoreSpec<'_>,
         options: &CollectionConfig,
         life: u64,
-        core: Arc<MemberState>,
+        core: Arc<GroupCaller>,
         owner: StoreOwner,
     ) -> Self {
         let published = Arc::new(FieldKind::publish(&spec.field_kinds()));
         let (when, fields) = (When::new(core.clone(), published.clone()), spec.fields.len() as u64);
         // Start from the current time, so that numbers exceed those of an earlier handle on this
         // node.
-        let next_assignment = AtomicU64::new(core.now_us());
+        let next_assignment = AtomicU64::new(owner.now_us());
         let has_taken = spec.fields.iter().map(|_| Default::default()).collect();
         let shared = spec.fields.iter().map(|_| Default::default()).collect();
         Self {

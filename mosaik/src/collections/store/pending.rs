@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use super::member::Store;
 use crate::{
-    collections::{error::Error, version::Version},
+    collections::types::{error::Error, version::Version},
     groups::{
-        CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind, MAX_COMMAND_BYTES,
-        MemberState, Reply,
+        CallAbort, CallOutcome, EncodedCall, GroupCaller, Index, InvalidCall, Kind,
+        MAX_COMMAND_BYTES, Reply,
     },
     schema::EncodeError,
 };
@@ -21,7 +21,7 @@ pub(crate) type EncodedWrite = Result<Bytes, EncodeError>;
 /// A call that has timed out but is still pending. Dropping it discards the response and does not
 /// cancel the call.
 pub(crate) struct PendingCall {
-    core: Arc<MemberState>,
+    core: Arc<GroupCaller>,
     id: u64,
     is_kept: bool,
 }
@@ -40,7 +40,7 @@ pub(crate) enum StoreCallError {
 /// Submits a call now and waits for its response up to the write timeout. Does not keep the
 /// collection open.
 pub(crate) fn submit(
-    core: &Arc<MemberState>,
+    core: &Arc<GroupCaller>,
     command: EncodedWrite,
 ) -> impl Future<Output = Result<Reply, StoreCallError>> + Send + Sync + 'static + use<> {
     let encoded = command.map_err(|error| Error::Encoding((), error));
@@ -93,7 +93,7 @@ pub(super) fn refused<T>(invalid: InvalidCall, value: T) -> Error<T> {
 }
 
 /// Returns the error of a call that has no response.
-pub(super) fn error_of<T>(core: &MemberState, outcome: CallOutcome, value: T) -> Error<T> {
+pub(super) fn error_of<T>(core: &GroupCaller, outcome: CallOutcome, value: T) -> Error<T> {
     match outcome {
         CallOutcome::Offline => Error::Offline(value),
         CallOutcome::Timeout => Error::Timeout(value),
@@ -112,7 +112,7 @@ pub(super) fn error_of<T>(core: &MemberState, outcome: CallOutcome, value: T) ->
 }
 
 fn response_of(
-    core: Arc<MemberState>,
+    core: Arc<GroupCaller>,
     resolved: Result<(u64, CallOutcome), CallAbort>,
 ) -> Result<Reply, StoreCallError> {
     let failed = |error| Err(StoreCallError::Failed(error));
@@ -133,7 +133,7 @@ fn response_of(
 }
 
 impl PendingCall {
-    pub(super) fn new(core: Arc<MemberState>, id: u64) -> Self {
+    pub(super) fn new(core: Arc<GroupCaller>, id: u64) -> Self {
         Self { core, id, is_kept: true }
     }
 

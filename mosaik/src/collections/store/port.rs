@@ -14,15 +14,15 @@ use super::{
     kind::CollectionKind,
     member::Store,
     pending::{EncodedWrite, PendingCall, error_of, refused},
+    writing::{WriteOutcome, Writing},
 };
 use crate::{
-    collections::{
+    collections::types::{
         command::{Command, RETURN_PREVIOUS},
         error::Error,
         value::Value,
         version::Version,
         wire::put_number,
-        writing::{WriteOutcome, Writing},
     },
     groups::{
         CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, OnceKey, Reply,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::collections::wire::Malformed;
+use crate::collections::types::wire::Malformed;
 
 /// The reason that a command was not applied. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@
 use bytes::{BufMut, BytesMut};
 
 use super::{field::WorkingField, kind::CommandOrigin, refusal::WriteRefusal};
-use crate::collections::wire::{CommandReader, put_number};
+use crate::collections::types::wire::{CommandReader, put_number};
 
 /// The run of a write.
 pub(super) enum Execution<'a> {

@@ -6,8 +6,8 @@ use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    collections::command::{Command, RETURN_PREVIOUS},
-    groups::content::RowCommand,
+    collections::types::command::{Command, RETURN_PREVIOUS},
+    groups::member::content::RowCommand,
     schema::{self, Schema},
 };
 

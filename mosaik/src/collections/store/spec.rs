@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{
+    KindEncoding,
     change_buffer::{ChangeBuffer, ChangeLookup},
     field::{DoubleBufferedField, FieldState, TypedFieldState, WorkingField},
     kind::{CollectionKind, FieldServices},
@@ -14,7 +15,7 @@ use super::{
     rows::{Columns, RowChange, RowInput},
 };
 use crate::{
-    groups::{ChangeCursor, EncodedChange, Index, content::RowCommand},
+    groups::{ChangeCursor, EncodedChange, Index, member::content::RowCommand},
     schema::Schema,
 };
 
@@ -39,6 +40,7 @@ impl FieldSpec {
 pub(crate) struct FieldKind {
     pub(super) name: fn() -> Cow<'static, str>,
     pub(super) kind: fn() -> TypeId,
+    pub(super) encoding: fn() -> &'static KindEncoding,
     pub(super) methods: &'static [&'static str],
     pub(super) is_strict: bool,
     pub(super) start: fn(FieldServices<'_>, &Arc<PublishedStore>),
@@ -54,6 +56,7 @@ impl FieldKind {
     pub(crate) const fn of<K: CollectionKind>() -> Self {
         Self {
             name: K::name,
+            encoding: K::encoding,
             kind: TypeId::of::<K>,
             methods: K::METHODS,
             is_strict: K::IS_STRICT,

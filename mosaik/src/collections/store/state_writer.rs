@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-use crate::{collections::slot::StoredEncoding, util::rope::RopeBuilder};
+use crate::{collections::types::slot::StoredEncoding, util::rope::RopeBuilder};
 
 /// The length from which a snapshot shares an entry's encoding, which costs about half as many bytes.
 const SHARED_BYTES: usize = 128;

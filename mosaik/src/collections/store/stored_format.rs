@@ -14,7 +14,7 @@ use super::{
 };
 use crate::groups::{
     Index,
-    format::{FormatBinding, FormatRefusal},
+    replica::format::{FormatBinding, FormatRefusal},
 };
 
 #[derive(Clone, Default)]

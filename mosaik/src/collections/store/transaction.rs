@@ -18,7 +18,7 @@ use super::{
     wire::TRANSACTION,
 };
 use crate::{
-    collections::wire::{CommandReader, Malformed, put_bytes, put_number},
+    collections::types::wire::{CommandReader, Malformed, put_bytes, put_number},
     schema::evolution::Fidelity,
 };
 

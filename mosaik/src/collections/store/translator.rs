@@ -10,8 +10,8 @@ use super::{
     wire::{ADOPT, TRANSACTION, take_field_state},
 };
 use crate::{
-    collections::wire::{CommandReader, Malformed, put_bytes, put_number},
-    groups::format::{ConvertResult, Translation, Translator},
+    collections::types::wire::{CommandReader, Malformed, put_bytes, put_number},
+    groups::replica::format::{ConvertResult, Translation, Translator},
     schema::evolution::{ConvertError, Fidelity, ReadLimit, ReadLimitKind},
 };
 

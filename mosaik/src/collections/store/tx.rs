@@ -19,11 +19,12 @@ use super::{
     translator::StoreTranslator,
 };
 use crate::{
-    collections::{
+    collections::types::{
         command::{Command, RETURN_PREVIOUS},
         error::Error as WriteError,
         wire::CommandReader,
     },
+    functions::ErrorText,
     groups::NotYet,
     schema::{
         self, EncodeError, Sent, check_sent,
@@ -355,7 +356,7 @@ impl Store {
         let root = self.published.root();
         let at = CommandOrigin {
             index: root.version().0 + 1,
-            time_us: self.core.now_us(),
+            time_us: self.owner.now_us(),
             caller: self.core.local(),
         };
         let tx = TxCore::new(root, at, self.life, self.core.config().zone);
@@ -372,3 +373,9 @@ impl Store {
 
 #[cfg(test)]
 mod tests;
+
+impl From<TxError> for ErrorText {
+    fn from(error: TxError) -> Self {
+        Self::of(&error)
+    }
+}

@@ -10,11 +10,8 @@ use super::{
     wire::{TRANSACTION, take_field_state},
 };
 use crate::{
-    collections::{
-        encodings::encoding_of,
-        wire::{CommandReader, Malformed},
-    },
-    groups::format::ValueCheck,
+    collections::types::wire::{CommandReader, Malformed},
+    groups::replica::format::ValueCheck,
     schema::{DynamicValue, Schema},
     util::fmt::shown,
 };
@@ -40,14 +37,12 @@ impl From<Malformed> for ElementRefusal {
 
 impl StoreValues {
     pub(super) fn new(fields: &[FieldSpec]) -> Self {
-        let field = |FieldSpec { name, kind }: &FieldSpec| {
-            Some(FieldValues {
-                name,
-                encoding: encoding_of(&(kind.name)())?,
-                schemas: (kind.schemas)(),
-            })
+        let field = |FieldSpec { name, kind }: &FieldSpec| FieldValues {
+            name,
+            encoding: (kind.encoding)(),
+            schemas: (kind.schemas)(),
         };
-        Self(fields.iter().map(field).collect::<Option<_>>().unwrap_or_default())
+        Self(fields.iter().map(field).collect())
     }
 
     fn check_command(&self, mut input: CommandReader<'_>) -> CheckResult {

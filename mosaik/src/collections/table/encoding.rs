@@ -3,11 +3,16 @@
 use super::{EntryTable, TableEntry, TableEvent, keep};
 use crate::{
     collections::{
-        element::{decode_key, decode_value},
-        slot::Keyed,
-        store::{CommandContext, EntryExpiry, StateWriter, take_owner},
-        value::{Key, Value},
-        wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
+        store::{
+            CommandContext, EntryExpiry, StateWriter,
+            element::{decode_key, decode_value},
+            take_owner,
+        },
+        types::{
+            slot::Keyed,
+            value::{Key, Value},
+            wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
+        },
     },
     id::PeerId,
     schema::DecodeError,

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::hidden::HiddenEntries;
 use crate::collections::{
-    element,
-    slot::{self, Keyed, StoredEncoding},
-    store::{EntryExpiry, ExpiryTrigger, MAX_EVENTS, RowChange},
-    value::{Key, Value},
-    wire::Malformed,
+    store::{EntryExpiry, ExpiryTrigger, MAX_EVENTS, RowChange, element},
+    types::{
+        slot::{self, Keyed, StoredEncoding},
+        value::{Key, Value},
+        wire::Malformed,
+    },
 };
 
 /// A decoded entry and its original encoding.

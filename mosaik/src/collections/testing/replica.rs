@@ -6,12 +6,16 @@ use bytes::BytesMut;
 use serde::de::DeserializeOwned;
 
 use super::super::{
-    changes::ChangeSource,
     fuzzing,
     store::{CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
-    wire::{CommandReader, Malformed},
 };
-use crate::schema;
+use crate::{
+    collections::{
+        handles::changes::ChangeSource,
+        types::wire::{CommandReader, Malformed},
+    },
+    schema,
+};
 
 /// The state of one member.
 pub(in crate::collections) struct CollectionReplica<K: CollectionKind> {

@@ -12,26 +12,16 @@ use serde::{Deserialize, Serialize};
 
 use super::history::{DiskMark, StartHistory};
 use crate::{
-    groups::member::{IncarnationId, MemberId},
-    id::{GroupId, UniqueId},
+    groups::{
+        replica::format::description::MachineFormat,
+        types::ids::{IncarnationId, MemberId},
+    },
+    id::GroupId,
     schema,
 };
 
 /// An upper bound on the encoded size of an entry, without its content.
 const ENTRY_OVERHEAD: u64 = 32;
-
-/// The version of a state machine, and the fingerprint of its state, commands and responses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MachineFormat {
-    pub(crate) version: u32,
-    pub(crate) schema: UniqueId,
-}
-
-impl MachineFormat {
-    pub(crate) fn new(version: u32, messages: UniqueId, state: Option<UniqueId>) -> Self {
-        Self { version, schema: state.map_or(messages, |state| messages.derive(state)) }
-    }
-}
 
 /// A log entry. Its kind and content are those of an append on the wire.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

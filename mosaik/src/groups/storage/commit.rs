@@ -5,13 +5,16 @@ use std::{any::Any, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
 use super::{
-    StorageError,
     change::{GroupChange, size_of_all},
     folder::StoreFolder,
     monitor::DiskMonitor,
     writer::DiskWriter,
 };
-use crate::system::{disk::Disk, tasks::Tasks};
+use crate::{
+    groups::types::error::storage::StorageError,
+    system::{disk::Disk, tasks::Tasks},
+};
+
 #[cfg(any(test, feature = "faults"))]
 use crate::test_hooks::faults::{Fault, is_present};
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    StorageError, StoredChange,
+    StoredChange,
     folder::{StoreFolder, number_of},
     names::{NAME, TYPES},
     refusal::REFUSED,
@@ -15,6 +15,7 @@ use super::{
     snapshots::SNAPSHOT,
     wal::{SEGMENT, WalContent, head::HEAD_FILES},
 };
+use crate::groups::types::error::storage::StorageError;
 
 /// The extension of a folder with the files of a damaged store.
 pub(super) const DAMAGED: &str = "damaged";

@@ -6,8 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::StorageError;
-use crate::{id::GroupId, system::disk::Disk};
+use crate::{groups::types::error::storage::StorageError, id::GroupId, system::disk::Disk};
 
 /// The name of the store's folder in the data directory.
 pub(crate) const FOLDER: &str = "groups";

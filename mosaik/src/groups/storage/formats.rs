@@ -6,12 +6,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    DiskStore, MachineFormat, StorageError,
+    DiskStore,
     change::StoredMembers,
     folder::{StoreFolder, number_of},
 };
 use crate::{
-    groups::{format::Format, member::MemberId},
+    groups::{
+        replica::format::{Format, description::MachineFormat},
+        types::{error::storage::StorageError, ids::MemberId},
+    },
     id::{Digest, GroupId},
     schema,
 };
@@ -20,7 +23,7 @@ const FORMAT: &str = "format";
 
 #[derive(Default, Serialize, Deserialize)]
 struct FormatFile {
-    /// See [`FormatClaim::awaited_voters`](crate::groups::format::FormatClaim::awaited_voters).
+    /// See [`FormatClaim::awaited_voters`](crate::groups::replica::format::FormatClaim::awaited_voters).
     awaited_voters: u8,
     /// The member's latest formats, oldest first.
     formats: Vec<Format>,

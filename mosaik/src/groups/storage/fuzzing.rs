@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    MachineFormat, StoredChange, StoredEntry, StoredMember,
+    StoredChange, StoredEntry, StoredMember,
     change::{StoredMembers, decode_batch},
     names::StoredTypes,
     wal::{
@@ -12,6 +12,7 @@ use super::{
     },
 };
 use crate::{
+    groups::replica::format::description::MachineFormat,
     id::{GroupId, PeerId, UniqueId},
     schema::{self, declaration::Declarations},
     test_hooks::decoder::Decoder,

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::StoredMember;
-use crate::{groups::member::MemberId, id::PeerId};
+use crate::{groups::types::ids::MemberId, id::PeerId};
 
 /// The most starts that a member remembers, and the most members whose marks it keeps. Beyond it the
 /// oldest is forgotten, and proves nothing any more.

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    DiskMark, DiskStore, StorageError, StoredChange, StoredEntry, StoredMember,
+    DiskMark, DiskStore, StoredChange, StoredEntry, StoredMember,
     change::StoredSnapshot,
     commit::OnDurable,
     store::{QUEUED_BYTES, notification},
 };
 use crate::{
-    groups::member::MemberId,
+    groups::types::{error::storage::StorageError, ids::MemberId},
     id::GroupId,
     util::{rope::Rope, sync::Mutex},
 };

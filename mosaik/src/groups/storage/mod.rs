@@ -6,7 +6,6 @@
 mod change;
 mod commit;
 mod damage;
-mod error;
 mod folder;
 mod formats;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -24,14 +23,12 @@ mod salvage;
 mod snapshots;
 mod store;
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;
 mod wal;
 mod writer;
 
-pub(super) use self::error::AS_STORED;
-pub use self::error::StorageError;
 pub(crate) use self::{
-    change::{MachineFormat, StoredChange, StoredEntry, StoredMember},
+    change::{StoredChange, StoredEntry, StoredMember},
     history::{DiskMark, Testimony},
     member::{MemberDisk, StoredLog},
     store::{DirectoryLock, DiskStore},

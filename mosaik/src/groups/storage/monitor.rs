@@ -7,8 +7,9 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::StorageError;
-use crate::{system::disk::SYNCED_AT_ONCE, util::sync::Mutex};
+use crate::{
+    groups::types::error::storage::StorageError, system::disk::SYNCED_AT_ONCE, util::sync::Mutex,
+};
 
 /// The interval at which a slow write is timed. Counting these, instead of reading the clock, leaves
 /// out the time for which the process was stopped.

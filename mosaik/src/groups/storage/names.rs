@@ -6,11 +6,12 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use super::{
-    DiskStore, MachineFormat, StorageError,
+    DiskStore,
     change::StoredMembers,
     folder::{StoreFolder, number_of},
 };
 use crate::{
+    groups::{replica::format::description::MachineFormat, types::error::storage::StorageError},
     id::GroupId,
     schema::{self, declaration::TypeReport},
 };

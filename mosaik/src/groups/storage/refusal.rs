@@ -5,8 +5,8 @@
 
 use std::path::PathBuf;
 
-use super::{DiskStore, StorageError, change::StoredMembers, folder::StoreFolder};
-use crate::groups::member::MemberId;
+use super::{DiskStore, change::StoredMembers, folder::StoreFolder};
+use crate::groups::types::{error::storage::StorageError, ids::MemberId};
 
 pub(super) const REFUSED: &str = "refused";
 

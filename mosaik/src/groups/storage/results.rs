@@ -5,11 +5,14 @@ use std::path::PathBuf;
 use bytes::Bytes;
 
 use super::{
-    DiskStore, StorageError,
+    DiskStore,
     change::{StoredMembers, StoredSnapshot},
     folder::{StoreFolder, is_absent},
 };
-use crate::{groups::member::MemberId, util::rope::RopeBuilder};
+use crate::{
+    groups::types::{error::storage::StorageError, ids::MemberId},
+    util::rope::RopeBuilder,
+};
 
 /// Has the number of its snapshot, and is written before the log names that.
 pub(super) const PROVENANCE: &str = "build";

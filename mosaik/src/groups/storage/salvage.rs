@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{
-    MachineFormat, StorageError, StoredChange, StoredMember,
+    StoredChange, StoredMember,
     change::{GroupChange, StoredMembers},
     damage::{self, DAMAGED},
     folder::{StoreFolder, number_of},
@@ -14,7 +14,10 @@ use super::{
     reserve::reserve_of,
     wal::WalContent,
 };
-use crate::id::{GroupId, PeerId};
+use crate::{
+    groups::{replica::format::description::MachineFormat, types::error::storage::StorageError},
+    id::{GroupId, PeerId},
+};
 
 /// The content of a store.
 #[derive(Debug)]

@@ -10,7 +10,6 @@ use blake3::hazmat::{self, ChainingValue, HasherExt, Mode};
 use bytes::Bytes;
 
 use super::{
-    StorageError,
     change::{StoredMembers, StoredSnapshot},
     disk_step,
     folder::{StoreFolder, is_absent},
@@ -18,6 +17,7 @@ use super::{
     results::PROVENANCE,
 };
 use crate::{
+    groups::types::error::storage::StorageError,
     system::disk::{Disk, TEMPORARY, is_unreadable},
     util::rope::Rope,
 };

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{
-    StorageError, StoredChange, StoredMember,
+    StoredChange, StoredMember,
     commit::{GroupCommit, OnDurable, Submission},
     damage::{self, LOST},
     folder::{FOLDER, StoreFolder, number_of},
@@ -24,6 +24,7 @@ use super::{
     writer::{DiskWriter, DurableMembers},
 };
 use crate::{
+    groups::types::error::storage::StorageError,
     id::{GroupId, PeerId},
     system::{disk::Disk, random::Random, tasks::Tasks},
     util::sync::Mutex,

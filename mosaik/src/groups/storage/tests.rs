@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tempfile::{TempDir, tempdir};
 
 use super::{
-    DiskStore, StorageError, StoredChange, StoredLog, StoredMember, Testimony,
+    DiskStore, StoredChange, StoredLog, StoredMember, Testimony,
     change::{StoredMembers, StoredSnapshot},
     damage,
     folder::StoreFolder,
@@ -25,6 +25,7 @@ use super::{
     writer::DiskWriter,
 };
 use crate::{
+    groups::types::error::storage::StorageError,
     id::GroupId,
     system::{
         disk::{Disk, SECTOR, block_on_real},

@@ -7,7 +7,6 @@ use std::{mem, path::PathBuf, sync::Arc};
 use bytes::BytesMut;
 
 use super::{
-    StorageError,
     change::{GroupChange, MemberSlot, StoredChange, StoredMembers, size_of_all},
     damage,
     folder::StoreFolder,
@@ -15,7 +14,7 @@ use super::{
     names, refusal, snapshots,
     wal::{Wal, WalContent},
 };
-use crate::{id::PeerId, schema, util::sync::Mutex};
+use crate::{groups::types::error::storage::StorageError, id::PeerId, schema, util::sync::Mutex};
 
 /// The members as they are on disk: a change shows here only once it is synced.
 pub(super) type DurableMembers = Arc<Mutex<StoredMembers>>;

@@ -1,12 +1,12 @@
 //! Whole members on the simulated network.
 
 mod founders;
-pub(super) mod logged;
+pub(crate) mod logged;
 mod redundancy;
-pub(super) mod seen;
+pub(crate) mod seen;
 mod start;
 mod stopping;
-pub(super) mod sum;
+pub(crate) mod sum;
 
 use std::time::Duration;
 

@@ -11,12 +11,15 @@ use super::{
 };
 use crate::{
     groups::{
-        formation::{Formation, wanted_voters},
-        group::LeaderStatus,
-        health::Unready,
-        outage::Outage,
-        raft::{RaftView, Role},
-        results::{CLOSED, ResultsState},
+        consensus::{
+            formation::{Formation, wanted_voters},
+            raft::{RaftView, Role},
+        },
+        health::{outage::Outage, status::Unready},
+        member::{
+            caller::LeaderStatus,
+            results::{CLOSED, ResultsState},
+        },
     },
     id::PeerId,
     lifecycle::STARTUP_LIMIT,

@@ -14,11 +14,12 @@ use tokio::time::Instant;
 use super::{WorkerTaskReport, context::WorkerContext};
 use crate::{
     groups::{
-        autopilot::{Action, Autopilot, AutopilotView, Reason},
-        event::MembershipReason,
-        member::MemberId,
-        raft::{ChangeError, MembershipConfig, RaftNode, RaftView, Role},
-        slow_members::SlowMemberWatch,
+        consensus::{
+            autopilot::{Action, Autopilot, AutopilotView, Reason},
+            raft::{ChangeError, MembershipConfig, RaftNode, RaftView, Role},
+        },
+        health::{event::MembershipReason, slow_members::SlowMemberWatch},
+        types::ids::MemberId,
     },
     id::PeerId,
 };
@@ -305,7 +306,7 @@ impl From<Reason> for MembershipReason {
 mod tests {
     use super::*;
     use crate::groups::{
-        autopilot::Settings,
+        consensus::autopilot::Settings,
         worker::samples::{member, membership},
     };
 

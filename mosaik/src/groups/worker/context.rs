@@ -4,20 +4,19 @@ use std::{fmt::Display, sync::Arc};
 
 use tokio::sync::mpsc;
 
-use super::{
-    ReplicaFactory, WorkerTaskReport,
-    messages::{WorkerNotice, encode},
-};
+use super::{ReplicaFactory, WorkerTaskReport};
 use crate::{
     discovery::Discovery,
     groups::{
-        bonds::GroupBonds,
-        config::GroupConfig,
-        format::Format,
-        group::MemberState,
-        member::MemberId,
-        raft::RaftNode,
-        state::{Control, LogPayload},
+        commands::{notices::WorkerNotice, requests::encode},
+        consensus::{bonds::GroupBonds, raft::RaftNode},
+        member::state::MemberState,
+        replica::{
+            config::GroupConfig,
+            format::Format,
+            state::{Control, LogPayload},
+        },
+        types::ids::MemberId,
     },
     system::random::Random,
 };

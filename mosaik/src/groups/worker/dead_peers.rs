@@ -7,12 +7,17 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{
-    WorkerTaskReport,
-    context::WorkerContext,
-    messages::{DeadPeerStartTimes, WorkerNotice, encode},
+use super::{WorkerTaskReport, context::WorkerContext};
+use crate::{
+    groups::{
+        commands::{
+            notices::{DeadPeerStartTimes, WorkerNotice},
+            requests::encode,
+        },
+        consensus::bonds::BondHandle,
+    },
+    id::PeerId,
 };
-use crate::{groups::bonds::BondHandle, id::PeerId};
 
 /// The interval between two checks of the same missing peers.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 
-use crate::groups::{error::Error, index::Term, majority::majority, member::MemberId};
+use crate::groups::types::{error::Error, ids::MemberId, index::Term, majority::majority};
 
 /// The number of leases for which a departure waits without contact to a quorum: a few elections.
 const PATIENCE: u32 = 3;

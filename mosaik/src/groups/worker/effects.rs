@@ -12,18 +12,26 @@ use super::{
     departure::MemberDeparture,
     handover::{contest_summary, initial_snapshot, report_merge, spawn_handover},
     incarnation::ActiveIncarnation,
-    messages::{WorkerNotice, encode, encode_status},
     node::{LogStart, NodeStart},
     results::{ResultsKeeper, awaits_other_state, report_recomputed},
     spec, upgrades,
 };
 use crate::groups::{
-    event::GroupEvent,
-    formation::{DiscardReason, Effect, FormationEvent, Input, LogRetention, Stage},
-    member::{IncarnationId, MemberId},
-    pacing,
-    raft::{RaftNode, Timing},
-    storage::{StorageError, StoredLog},
+    commands::{
+        notices::{WorkerNotice, encode_status},
+        requests::encode,
+    },
+    consensus::{
+        formation::{DiscardReason, Effect, FormationEvent, Input, LogRetention, Stage},
+        pacing,
+        raft::{RaftNode, Timing},
+    },
+    health::event::GroupEvent,
+    storage::StoredLog,
+    types::{
+        error::storage::StorageError,
+        ids::{IncarnationId, MemberId},
+    },
 };
 
 impl Worker {

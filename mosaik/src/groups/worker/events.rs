@@ -9,16 +9,21 @@ use super::{
     dead_peers::{self, PROBE_INTERVAL},
     handover::{HandoverEffect, HandoverResult, report_merge},
     incarnation::ActiveIncarnation,
-    messages::{DeadPeerStartTimes, StatusWithFormats, WorkerNotice, decode, encode},
     spec,
 };
 use crate::{
     discovery::{Catalog, PeerDelta, SignedPeerEntry},
     groups::{
         GroupEvent, LeaveReason, MemberState, StorageError,
-        bonds::{BondEvent, BondHandle, Mismatch},
-        formation::{DiscardReason, FormationStatus, Input, Message},
-        member::MemberId,
+        commands::{
+            notices::{DeadPeerStartTimes, StatusWithFormats, WorkerNotice},
+            requests::{decode, encode},
+        },
+        consensus::{
+            bonds::{BondEvent, BondHandle, Mismatch},
+            formation::{DiscardReason, FormationStatus, Input, Message},
+        },
+        types::ids::MemberId,
     },
     id::PeerId,
     lifecycle::STARTUP_LIMIT,

@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::{sync::oneshot, time::Instant};
 
-use super::messages::WorkerNotice;
 use crate::{
     groups::{
-        autopilot::Reason,
-        error::Error,
-        member::{IncarnationId, MemberId},
-        raft::RaftView,
+        commands::notices::WorkerNotice,
+        consensus::{autopilot::Reason, raft::RaftView},
+        types::{
+            error::Error,
+            ids::{IncarnationId, MemberId},
+        },
     },
     id::PeerId,
 };

@@ -2,15 +2,24 @@
 
 use bytes::Bytes;
 
-use super::messages::{MemberRequest, StatusWithFormats, WorkerNotice, decode, encode};
 use crate::{
     groups::{
-        formation::{FormationStatus, FoundingQuorum, Message, Stage},
-        index::{Index, Term},
-        member::{IncarnationId, MemberId},
-        raft::Timing,
-        results::{Build, CheckpointId, ReplicaDigest, ResultsClaim, ResultsEntry, StateSource},
-        state::{LogPayload, SessionId},
+        commands::{
+            notices::{StatusWithFormats, WorkerNotice},
+            requests::{MemberRequest, decode, encode},
+        },
+        consensus::{
+            formation::{FormationStatus, FoundingQuorum, Message, Stage},
+            raft::Timing,
+        },
+        member::results::{
+            Build, CheckpointId, ReplicaDigest, ResultsClaim, ResultsEntry, StateSource,
+        },
+        replica::{encoding::session_id::SessionId, state::LogPayload},
+        types::{
+            ids::{IncarnationId, MemberId},
+            index::{Index, Term},
+        },
     },
     id::Digest,
     test_hooks::decoder::Decoder,

@@ -7,25 +7,31 @@ use std::{collections::VecDeque, sync::Arc};
 use tokio::sync::OnceCell;
 
 use super::{
-    ReplicaFactory, WorkerTaskReport,
-    applier::ReplicaApplier,
-    context::WorkerContext,
-    incarnation::ActiveIncarnation,
-    messages::{MemberRequest, decode, encode},
+    ReplicaFactory, WorkerTaskReport, context::WorkerContext, incarnation::ActiveIncarnation,
     peers::KnownPeers,
 };
 use crate::{
     groups::{
         GroupEvent, LeaveReason,
-        bonds::BondHandle,
-        format::{DeclaredFormats, Format},
-        formation::{DiscardReason, HandoverOutcome, Input},
-        group::MemberState,
-        index::Cursor,
-        member::{IncarnationId, MemberId},
-        raft::{InitialSnapshot, transmission_limit},
-        replay::{Handover, HandoverTerms, HistorySummary, ReplayBatch, RetainedLog},
-        state::FrozenReplica,
+        commands::{
+            applier::ReplicaApplier,
+            requests::{MemberRequest, decode, encode},
+        },
+        consensus::{
+            bonds::BondHandle,
+            formation::{DiscardReason, HandoverOutcome, Input},
+            raft::{InitialSnapshot, transmission_limit},
+        },
+        member::state::MemberState,
+        replica::{
+            format::{DeclaredFormats, Format},
+            replay::{Handover, HandoverTerms, HistorySummary, ReplayBatch},
+            state::{FrozenReplica, retained::RetainedLog},
+        },
+        types::{
+            ids::{IncarnationId, MemberId},
+            index::Cursor,
+        },
     },
     id::PeerId,
 };
@@ -283,7 +289,7 @@ impl RetainedState {
                 .ok()
                 .flatten()
                 .map_or(state.clone(), |it| Arc::new(state.translated(&it)));
-            let plan = Handover::plan(&state, &theirs, terms);
+            let plan = Handover::plan(state.retained(), &theirs, terms);
             HandoverAttempt::new(plan, &theirs, terms.has_lost && !terms.replays)
         };
         let Some(mut attempt) = core.tasks().blocking("groups.handover", plan).await? else {
@@ -355,7 +361,7 @@ impl From<DiscardReason> for LeaveReason {
 mod tests {
     use super::{HandoverEffect::*, *};
     use crate::groups::{
-        index::{Index, Term},
+        types::index::{Index, Term},
         worker::samples::incarnation,
     };
 

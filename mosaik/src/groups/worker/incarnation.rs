@@ -8,7 +8,6 @@ use tokio::{
 };
 
 use super::{
-    applier::{IncarnationFlags, SessionOwners},
     context::WorkerContext,
     lag::{LagWatch, catch_up},
     opening::LocalInitialState,
@@ -17,10 +16,13 @@ use super::{
 use crate::{
     groups::{
         GroupEvent, MemberState,
-        formation::{FormationProposal, FormationView, LoggedMembership},
-        member::{IncarnationId, MemberId},
-        raft::{MembershipConfig, RaftNode, RaftView, Role},
-        state::Control,
+        commands::applier::{IncarnationFlags, SessionOwners},
+        consensus::{
+            formation::{FormationProposal, FormationView, LoggedMembership},
+            raft::{MembershipConfig, RaftNode, RaftView, Role},
+        },
+        replica::state::Control,
+        types::ids::{IncarnationId, MemberId},
     },
     id::PeerId,
     system::random::Random,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::RETRY_PAUSE;
-use crate::groups::raft::{RaftNode, Role};
+use crate::groups::consensus::raft::{RaftNode, Role};
 
 /// The most commands by which a member that is online may be behind for longer than a lease.
 const MAX_LAG: u64 = 1000;

@@ -21,12 +21,16 @@ use super::{
 use crate::{
     discovery::credential::Verdict,
     groups::{
-        autopilot::{Action, AutopilotView, Member, VotingPreference},
-        error::Error,
-        event::{GroupEvent, MembershipReason},
-        formation::Input,
-        member::MemberId,
-        raft::{MembershipConfig, RaftNode, Role},
+        consensus::{
+            autopilot::{Action, AutopilotView, Member, VotingPreference},
+            formation::Input,
+            raft::{MembershipConfig, RaftNode, Role},
+        },
+        health::{
+            event::{GroupEvent, MembershipReason},
+            redundancy::BlockedVoters,
+        },
+        types::{error::Error, ids::MemberId},
     },
     id::PeerId,
     system::clock::to_delta,
@@ -232,7 +236,9 @@ impl Worker {
                 EvictionEffect::Report(peer, reason) => {
                     self.cx.core.emit(GroupEvent::VoterBarred(peer, reason.into()))
                 }
-                EvictionEffect::Publish(blocked) => self.cx.core.blocked.store(blocked.into()),
+                EvictionEffect::Publish(blocked) => {
+                    self.cx.core.service::<BlockedVoters>().0.store(blocked.into())
+                }
                 EvictionEffect::CloseBond(member) => self.close_bond(&member),
                 EvictionEffect::Redial(peer) => self.cx.bonds.nudge(&peer),
                 EvictionEffect::Resolve => self.resolve_evictions(),

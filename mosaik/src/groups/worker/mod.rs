@@ -13,10 +13,8 @@
 //! | `operations.rs` | requests through the group's handle, and the member's departure |
 //!
 //! `supervisor.rs` starts and restarts the worker. Commands do not pass through it, but through
-//! `proposer.rs`, the leader's `service.rs`, and `applier.rs`.
+//! `commands/`.
 
-mod acceptance;
-mod applier;
 mod availability;
 mod changes;
 mod context;
@@ -29,27 +27,19 @@ mod evictions;
 pub(crate) mod fuzzing;
 mod handover;
 mod incarnation;
-mod key_limits;
 mod lag;
 mod members;
-mod messages;
 mod node;
 mod opening;
 mod operations;
 mod outages;
 mod peers;
 mod persistence;
-mod proposer;
-mod reads;
 mod refusals;
-mod reports;
-mod request_error;
 mod results;
 mod rollback;
 #[cfg(test)]
 mod samples;
-mod savepoints;
-mod service;
 mod sessions;
 mod spec;
 mod supervisor;
@@ -66,18 +56,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::{
-    acceptance::accept_run,
-    applier::ReplicaApplier,
-    key_limits::{find_earlier_release, prepare_for_keys},
-    proposer::{expire_calls, log_backup_part, request_time_reset},
-    reads::{ReadBarrier, catch_up},
-    request_error::GroupRequestError,
-    results::verify_state,
-    service::{UncommittedLimit, parse_run},
-    spec::agreement,
-    supervisor::{WorkerParts, WorkerSuccession, announce, run, serve},
-};
 use self::{
     availability::Availability,
     changes::{MembershipChangeResult, MembershipChanges},
@@ -88,7 +66,6 @@ use self::{
     evictions::Evictions,
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
-    messages::DeadPeerStartTimes,
     node::LocalRaft,
     outages::OutageReporter,
     peers::KnownPeers,
@@ -100,19 +77,29 @@ use self::{
     upgrades::{UpgradeStep, Upgrades},
 };
 use super::{
-    autopilot::{Autopilot, AutopilotView},
-    bonds::BondEvent,
-    error::Error,
-    formation::{DiscardReason, Formation, Input},
-    grid::TickGrid,
-    group::OperationRequest,
-    member::MemberId,
-    outage::Outage,
-    pacing::PACED_GROUPS,
-    state::ReplicaFactory,
-    storage::StorageError,
+    commands::notices::DeadPeerStartTimes,
+    consensus::{
+        autopilot::{Autopilot, AutopilotView},
+        bonds::BondEvent,
+        formation::{DiscardReason, Formation, Input},
+        grid::TickGrid,
+        pacing::PACED_GROUPS,
+    },
+    health::outage::Outage,
+    member::state::OperationRequest,
+    replica::state::ReplicaFactory,
+    types::{
+        error::{Error, storage::StorageError},
+        ids::MemberId,
+    },
 };
-use crate::discovery::PeerDeltas;
+use crate::{discovery::PeerDeltas, groups::commands::notices::encode_status};
+
+pub(crate) use self::{
+    persistence::stored_format,
+    spec::agreement,
+    supervisor::{WorkerParts, WorkerSuccession, announce, run, serve},
+};
 
 /// The most task reports queued for the worker; further senders wait.
 const MAX_REPORTS: usize = 8;
@@ -257,7 +244,7 @@ impl Worker {
                 continue;
             }
             if self.upgrades.take_change(&self.cx, &self.peers) {
-                let status = messages::encode_status(&self.cx.core, self.formation.status());
+                let status = encode_status(&self.cx.core, self.formation.status());
                 self.cx.bonds.publish_status(status);
             }
             let outage = self.report_outage();
@@ -290,9 +277,7 @@ impl Worker {
             self.ticks.within(pause);
         }
         if self.results.take_change(&self.cx) {
-            self.cx
-                .bonds
-                .publish_status(messages::encode_status(&self.cx.core, self.formation.status()));
+            self.cx.bonds.publish_status(encode_status(&self.cx.core, self.formation.status()));
             self.publish_status();
         }
     }

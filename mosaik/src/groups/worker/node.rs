@@ -5,17 +5,20 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    applier::{IncarnationFlags, ReplicaApplier, ReplicaApplierChannels, SessionOwners},
-    context::WorkerContext,
-    incarnation::ActiveIncarnation,
-    opening::LocalInitialState,
-    results::{ResultsTracker, spawn_hashing},
-    spec,
+    context::WorkerContext, incarnation::ActiveIncarnation, opening::LocalInitialState,
+    results::spawn_hashing, spec,
 };
 use crate::groups::{
-    member::{IncarnationId, MemberId},
-    raft::{InitialSnapshot, NodeParts, RaftNode, Timing},
-    storage::{MemberDisk, StorageError, StoredLog},
+    commands::{
+        applier::{IncarnationFlags, ReplicaApplier, ReplicaApplierChannels, SessionOwners},
+        tracker::ResultsTracker,
+    },
+    consensus::raft::{InitialSnapshot, NodeParts, RaftNode, Timing},
+    storage::{MemberDisk, StoredLog},
+    types::{
+        error::storage::StorageError,
+        ids::{IncarnationId, MemberId},
+    },
 };
 
 /// The way in which the log of a Raft node begins.
@@ -127,7 +130,7 @@ impl LocalRaft {
             stored,
             initial: log_start.take_snapshot(),
             seed: u64::from_le_bytes(cx.random.bytes()),
-            logged: cx.core.logged_watch().clone(),
+            logged: cx.core.logged_writer(),
             tasks: cx.core.tasks().child(),
         });
         let node = started.await.map_err(|error| StorageError::Machine(error.0))?;

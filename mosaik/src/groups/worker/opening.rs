@@ -11,9 +11,11 @@ use tokio::sync::Semaphore;
 use super::context::WorkerContext;
 use crate::groups::{
     MemberState,
-    machine::FrozenMachine,
-    raft::RaftNode,
-    state::{Control, LogPayload, StartState},
+    consensus::raft::RaftNode,
+    replica::{
+        machine::FrozenMachine,
+        state::{Control, LogPayload, StartState},
+    },
 };
 
 /// The initial state that this member logs if it opens the group.

@@ -13,21 +13,27 @@ use super::{
     context::WorkerContext,
     departure::{DepartingRole, DepartureView, MemberDeparture},
     incarnation::ActiveIncarnation,
-    messages::{MemberRequest, encode, encode_status},
     results::{needs_handover, snapshot_at_stop},
     spec,
     ticks::OPENING,
 };
 use crate::{
     groups::{
-        autopilot::VotingPreference,
-        error::Error,
-        format::HoldReason,
-        formation::{Input, RECOVERY, Stage},
-        group::{LeaderStatus, Operation, OperationRequest},
-        majority::majority,
-        member::MemberId,
-        raft::{ChangeError, RaftNode, Role},
+        commands::{
+            notices::encode_status,
+            requests::{MemberRequest, encode},
+        },
+        consensus::{
+            autopilot::VotingPreference,
+            formation::{Input, RECOVERY, Stage},
+            raft::{ChangeError, RaftNode, Role},
+        },
+        member::{
+            caller::LeaderStatus,
+            state::{Operation, OperationRequest},
+        },
+        replica::format::HoldReason,
+        types::{error::Error, ids::MemberId, majority::majority},
     },
     schema::declaration::{Declarations, SchemaChoice},
 };

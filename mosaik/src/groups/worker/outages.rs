@@ -6,11 +6,12 @@ use tokio::time::Instant;
 
 use super::{context::WorkerContext, peers::KnownPeers, spec};
 use crate::groups::{
-    config::MAX_MEMBERS,
-    formation::{FormationStatus, FoundingQuorum, Stage},
-    majority::majority,
-    outage::{Outage, OutageWatch},
-    redundancy::{RedundancyChange, RedundancyWatch},
+    consensus::formation::{FormationStatus, FoundingQuorum, Stage},
+    health::{
+        outage::{Outage, OutageWatch},
+        redundancy::{RedundancyChange, RedundancyWatch},
+    },
+    types::{config::MAX_MEMBERS, majority::majority},
 };
 
 /// Reports each outage, and each loss of redundancy, once.
@@ -131,7 +132,7 @@ pub(super) fn quorum_lost(left: usize, voters: usize) -> Option<Outage> {
 mod tests {
     use super::*;
     use crate::groups::{
-        formation::NO_CAPACITY,
+        consensus::formation::NO_CAPACITY,
         worker::samples::{incarnation, peer, status},
     };
 

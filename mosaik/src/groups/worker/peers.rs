@@ -7,12 +7,14 @@ use tokio::time::Instant;
 use super::refusals::PeerRefusals;
 use crate::{
     groups::{
-        autopilot::VotingPreference,
-        bonds::Mismatch,
-        format::FormatClaim,
-        formation::{FormationStatus, NO_CAPACITY},
-        member::{IncarnationId, MemberId},
-        results::ResultsClaim,
+        consensus::{
+            autopilot::VotingPreference,
+            bonds::Mismatch,
+            formation::{FormationStatus, NO_CAPACITY},
+        },
+        member::results::ResultsClaim,
+        replica::format::FormatClaim,
+        types::ids::{IncarnationId, MemberId},
     },
     id::PeerId,
 };

@@ -4,25 +4,25 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{
-    context::WorkerContext,
-    messages::{WorkerNotice, encode},
-    node::LogStart,
-    rollback, spec,
-};
-use crate::groups::{
-    MachineFormat, MemberState,
-    bonds::BondHandle,
-    format::Format,
-    formation::{Formation, Input},
-    member::{IncarnationId, MemberId},
-    raft::{RaftNode, Timing, stored_voters},
-    state::logged_format,
-    storage::{
-        DiskMark, DiskStore, MemberDisk, StorageError, StoredChange, StoredLog, StoredMember,
+use super::{context::WorkerContext, node::LogStart, rollback, spec};
+use crate::{
+    groups::{
+        MachineFormat, MemberState,
+        commands::{notices::WorkerNotice, requests::encode},
+        consensus::{
+            bonds::BondHandle,
+            formation::{Formation, Input},
+            raft::{RaftNode, Timing, stored_voters},
+        },
+        replica::{config::GroupConfig, format::Format, state::logged_format},
+        storage::{DiskMark, DiskStore, MemberDisk, StoredChange, StoredLog, StoredMember},
+        types::{
+            error::storage::StorageError,
+            ids::{IncarnationId, MemberId},
+        },
     },
+    id::GroupId,
 };
-use crate::id::GroupId;
 
 /// A change of a member's files. Each is synced before the next begins, so their order decides which
 /// log a member resumes after a crash.
@@ -121,7 +121,7 @@ impl Persistence {
         });
         let Some((member, incarnation, timing)) = stored.flatten() else { return };
         // It was checked when the group was joined, unless the log has been set aside.
-        let base = config.stored_format(store).ok().flatten();
+        let base = stored_format(config, store).ok().flatten();
         if let Some((binding, base)) =
             base.and_then(|it| Some((config.formats.bind(&it).ok()?, it)))
         {
@@ -143,7 +143,7 @@ impl Persistence {
         cx: &WorkerContext,
     ) -> Result<Option<(StoredLog, Timing)>, StorageError> {
         let Some(store) = self.store.clone() else { return Ok(None) };
-        let base = cx.config().stored_format(&store)?;
+        let base = stored_format(cx.config(), &store)?;
         let Some(stored) = self.execute(cx, [DiskEffect::Open(None)]).await? else {
             return Ok(None);
         };
@@ -308,10 +308,28 @@ fn decode_timing(stored: Option<[Duration; 3]>, configured: Timing) -> Timing {
     Timing { heartbeat, election_min, election_max }
 }
 
+/// Returns the format in which the member's log on this disk begins, if it has one. It blocks.
+pub(crate) fn stored_format(
+    config: &GroupConfig,
+    store: &DiskStore,
+) -> Result<Option<Arc<Format>>, StorageError> {
+    let stored = store.read(&config.id, |it| it.last_index().map(|_| (it.id, it.machine)));
+    let Some((member, machine)) = stored.flatten() else { return Ok(None) };
+    if let Some(latest) = store.latest_format(member).filter(|it| it.machine != machine) {
+        config.check_format(latest.machine, Some(latest), || None)?;
+    }
+    let format = store.format_of(member, machine);
+    let checked = config.check_format(machine, format, || store.types_of(&config.id, machine));
+    // A member names the format of its snapshot only once it is online.
+    let switched = || logged_format(&store.snapshot_of(&config.id)?);
+    let held = |refusal| switched().filter(|it| config.formats.bind(it).is_ok()).ok_or(refusal);
+    checked.or_else(held).map(Some)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{DiskEffect::*, *};
-    use crate::groups::worker::{messages::decode, samples::stored_member};
+    use crate::groups::{commands::requests::decode, worker::samples::stored_member};
 
     #[test]
     fn retained_log_is_reserved_before_a_join_and_dropped_after_any_other_start() {

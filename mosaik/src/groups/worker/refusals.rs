@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     groups::{
-        bonds::Mismatch,
-        config::{GroupConfig, Storage},
-        formation::{FormationStatus, QuorumStatus, Stage, Veto},
-        member::IncarnationId,
+        consensus::{
+            bonds::Mismatch,
+            formation::{FormationStatus, QuorumStatus, Stage, Veto},
+        },
+        replica::config::GroupConfig,
+        types::{config::Storage, ids::IncarnationId},
     },
     id::PeerId,
 };

@@ -9,9 +9,9 @@ use super::WorkerTaskReport;
 use crate::{
     groups::{
         MemberState,
-        bonds::DiskWitness,
-        member::MemberId,
+        consensus::bonds::DiskWitness,
         storage::{DiskStore, StoredMember, Testimony},
+        types::ids::MemberId,
     },
     id::PeerId,
 };

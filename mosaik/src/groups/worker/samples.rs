@@ -6,10 +6,13 @@ use iroh::SecretKey;
 
 use crate::{
     groups::{
-        formation::{FormationStatus, Stage},
-        member::{IncarnationId, MemberId},
-        raft::MembershipConfig,
-        storage::{MachineFormat, StoredMember},
+        consensus::{
+            formation::{FormationStatus, Stage},
+            raft::MembershipConfig,
+        },
+        replica::format::description::MachineFormat,
+        storage::StoredMember,
+        types::ids::{IncarnationId, MemberId},
     },
     id::{PeerId, UniqueId},
 };

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::{context::WorkerContext, incarnation::ActiveIncarnation};
 use crate::{
     groups::{
-        member::IncarnationId,
-        state::{Control, SessionId},
+        replica::{encoding::session_id::SessionId, state::Control},
+        types::ids::IncarnationId,
     },
     id::PeerId,
 };

@@ -8,13 +8,18 @@ use futures::FutureExt;
 use crate::{
     discovery::{Discovery, credential::Verdict},
     groups::{
-        autopilot,
-        bonds::{Agreement, BondTicketCheck, GroupSpec, RequestHandler},
-        config::{GroupConfig, Quorum, Storage},
-        formation,
-        group::MemberState,
-        machine::LeadershipPreference,
-        raft::{RaftLimits, Timing},
+        consensus::{
+            autopilot,
+            bonds::{Agreement, BondTicketCheck, GroupSpec, RequestHandler},
+            formation,
+            raft::{RaftLimits, Timing},
+        },
+        member::state::MemberState,
+        replica::config::GroupConfig,
+        types::{
+            config::{Quorum, Storage},
+            preference::LeadershipPreference,
+        },
     },
     id::PeerId,
     system::clock::{Clock, to_delta},

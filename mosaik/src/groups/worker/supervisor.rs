@@ -11,21 +11,26 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     GroupWorkerInputs, MAX_REPORTS, RETRY_PAUSE, ReplicaFactory, Worker, WorkerExit,
-    context::WorkerContext, messages, node::LocalRaft, persistence::Persistence,
-    proposer::Proposer, rollback::RollbackGuard, service, sessions::ClientSessions, spec,
+    WorkerTaskReport, context::WorkerContext, node::LocalRaft, persistence::Persistence,
+    rollback::RollbackGuard, sessions::ClientSessions, spec,
 };
 use crate::{
     discovery::Discovery,
     groups::{
         OperateError,
-        bonds::BondRegistry,
-        formation::{Formation, Input},
-        grid::TickGrid,
-        group::{MemberState, OperationRequest},
-        health::{FailureCause, Unready},
-        member::MemberId,
-        meter::Meter,
+        commands::{notices::encode_status, proposer::Proposer, service},
+        consensus::{
+            bonds::BondRegistry,
+            formation::{Formation, Input},
+            grid::TickGrid,
+        },
+        health::status::{FailureCause, Unready},
+        member::{
+            meter::Meter,
+            state::{MemberState, OperationRequest},
+        },
         storage::DiskStore,
+        types::ids::MemberId,
     },
     system::{clock::Clock, random::Random, tasks::panic_text},
     telemetry::Meters,
@@ -65,9 +70,11 @@ pub(crate) struct WorkerSuccession {
     pub(crate) gone: CancellationToken,
 }
 
-/// Runs `serve` after the node's previous member of the group has ended, and then ends this one.
+/// Runs `serve` after the node's previous member of the group has ended, and then ends this one. `relay` runs
+/// beside the proposer.
 pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
     mut parts: WorkerParts,
+    relay: impl Future<Output = ()> + Send + 'static,
     serve: impl FnOnce(WorkerParts) -> F,
 ) {
     let core = parts.core.clone();
@@ -80,7 +87,7 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
             announce(&core);
         }
         let proposer = Proposer { core: core.clone() };
-        core.tasks().spawn("groups.proposer", proposer.run());
+        core.tasks().spawn("groups.proposer", proposer.run(relay));
         serve(parts).await
     };
     let served = AssertUnwindSafe(Box::pin(served)).catch_unwind();
@@ -205,11 +212,16 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
     let WorkerParts { core, discovery, store, .. } = parts;
     let persistence = Persistence::new(store.clone(), core.config().group_id());
     let formation = new_formation(parts, &persistence).await;
-    let status = messages::encode_status(core, formation.status());
+    let status = encode_status(core, formation.status());
     let (reports, received_reports) = mpsc::channel(MAX_REPORTS);
     let raft = LocalRaft::default();
     let (bonds, events) = loop {
-        let handler = service::handler(core.clone(), raft.subscribe_sessions(), reports.clone());
+        let worker = reports.clone();
+        let on_leave = move |member| {
+            let worker = worker.clone();
+            async move { worker.send(WorkerTaskReport::Leaving(member)).await.ok() }.boxed()
+        };
+        let handler = service::handler(core.clone(), raft.subscribe_sessions(), Box::new(on_leave));
         let mut spec =
             spec::bonds(core, discovery, formation.me().session(), status.clone(), handler);
         if let Some(store) = store.clone() {

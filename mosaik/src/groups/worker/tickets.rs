@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::{
     discovery::credential::Verdict,
-    groups::{majority::is_majority, member::MemberId},
+    groups::types::{ids::MemberId, majority::is_majority},
     id::PeerId,
 };
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::groups::grid::TickGrid;
+use crate::groups::consensus::grid::TickGrid;
 
 /// The tick interval of a group that is not quiet. At each tick the leader checks the membership,
 /// and each member updates its status.

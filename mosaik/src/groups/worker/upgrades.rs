@@ -13,16 +13,15 @@ use super::{
 use crate::{
     groups::{
         MemberState, Storage,
-        error::Error,
-        format::{
-            Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView, UpgradeHold,
+        consensus::{formation::FormationStatus, raft::RaftNode},
+        replica::{
+            format::{
+                Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView,
+                UpgradeHold,
+            },
+            state::{Control, LogPayload, RestoreError, retained::apply_log},
         },
-        formation::FormationStatus,
-        index::Term,
-        member::IncarnationId,
-        raft::RaftNode,
-        replay::apply_log,
-        state::{Control, LogPayload, RestoreError},
+        types::{error::Error, ids::IncarnationId, index::Term},
     },
     id::PeerId,
     transport::CloseReason,

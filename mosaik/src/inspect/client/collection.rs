@@ -3,13 +3,17 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use futures::{StreamExt, stream, stream::BoxStream};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use serde::Serialize;
 
 use super::Result;
 use crate::{
-    groups::KeyProof,
-    groups::{EncodedChange, EncodedField, GroupKey, RowFilter, content::RowWrite},
+    groups::{
+        EncodedChange, EncodedField, GroupKey, KeyProof, RowFilter, member::content::RowWrite,
+    },
     id::{GroupId, PeerId, UniqueId},
     inspect::{
         FieldReport, InspectError, InspectRefusal, Inspector,

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt, stream, stream::BoxStream};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 
 use super::{Result, bounded};
 use crate::{
     groups::{
         GroupKey, Offset, OnceKey,
-        clients::{MethodTypes, UntypedClient},
+        handles::untyped::{MethodTypes, UntypedClient},
     },
     id::{GroupId, PeerId},
     inspect::{

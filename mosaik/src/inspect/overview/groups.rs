@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::{UpgradeOverview, by_name};
 use crate::{
     discovery::Catalog,
-    groups::{ResultsReport, majority::majority},
+    groups::{ResultsReport, types::majority::majority},
     id::{GroupId, PeerId},
     inspect::{MemberReport, ServicesReport, Survey},
 };

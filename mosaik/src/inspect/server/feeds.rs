@@ -9,6 +9,7 @@ use super::{Feed, InspectServer, access::OperatorAccess};
 use crate::{
     groups::{
         ChangeCursor, CollectionContent, EncodedChange, Index, MemberState, Offset, RowFilter,
+        services::outbox::Outboxes,
     },
     id::{PeerId, StreamId},
     inspect::{
@@ -38,7 +39,8 @@ pub(super) fn tap_outbox(
     if member.config().zone.is_some() {
         return Err(InspectRefusal::InTrustZone);
     }
-    let outbox = member.outboxes().into_iter().find(|outbox| outbox.name() == name);
+    let outbox =
+        member.service::<Outboxes>().all().into_iter().find(|outbox| outbox.name() == name);
     let outbox = outbox.ok_or(InspectRefusal::NotFound)?;
     let first = InspectResponse::Tapped(Some(Box::new((*outbox.schema()).clone())));
     let batches = stream::unfold((outbox, after), |(outbox, after)| async move {

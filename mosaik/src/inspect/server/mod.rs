@@ -25,7 +25,7 @@ use super::{
 use crate::{
     discovery::Discovery,
     functions::Functions,
-    groups::{Groups, clients::CallTypes},
+    groups::{Groups, handles::untyped::CallTypes},
     id::PeerId,
     schema::declaration::{Declarations, SchemaChoice},
     streams::Streams,
@@ -208,7 +208,7 @@ impl InspectServer {
                 let (member, _) = self.open_member(operator, &group, &proof)?;
                 let (name, by) = (&member.config().title.name, operator.fmt_short());
                 tracing::info!("{name}: the operator {by} requests {change}");
-                let changed = member.change(change).await;
+                let changed = member.operate(change.into()).await;
                 changed.map_err(|error| InspectRefusal::Failed(error.to_string()))?;
                 InspectResponse::Done
             }

@@ -14,7 +14,13 @@ use super::Feed;
 use crate::{
     groups::{
         BackupError, CallAbort, CallOutcome, Consistency, EncodedCall, Kind, MAX_COMMAND_BYTES,
-        MemberState, OperateError, Operation, STATE_IS_FULL, content::RowWrite, time,
+        MemberState, OperateError, Operation, STATE_IS_FULL,
+        commands::{
+            backup::{self, encode_backup},
+            time_reset,
+        },
+        member::content::RowWrite,
+        services::outbox::Outboxes,
     },
     id::PeerId,
     inspect::{
@@ -122,7 +128,8 @@ pub(super) async fn cursors(
         );
     }
     let outbox = member
-        .outboxes()
+        .service::<Outboxes>()
+        .all()
         .into_iter()
         .find(|it| it.name() == outbox)
         .ok_or(InspectRefusal::NotFound)?;
@@ -130,13 +137,13 @@ pub(super) async fn cursors(
 }
 
 async fn reset_time(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {
-    time::reset(&member, None).await.map_err(failed)?;
+    time_reset::reset(&member, None).await.map_err(failed)?;
     Ok(once(InspectResponse::Done))
 }
 
 async fn backup(member: Arc<MemberState>, is_local: bool) -> Result<Feed, InspectRefusal> {
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
-    let (index, parts) = member.encode_backup(consistency).await.map_err(failed)?;
+    let (index, parts) = encode_backup(&member, consistency).await.map_err(failed)?;
     let bytes = parts.iter().map(|part| part.len() as u64).sum();
     let chunks = parts.into_iter().flat_map(|mut part: Bytes| {
         let next = move || (!part.is_empty()).then(|| part.split_to(CHUNK_BYTES.min(part.len())));
@@ -151,7 +158,7 @@ async fn restore(
     progress: watch::Sender<RestoreProgress>,
 ) -> Result<Feed, InspectRefusal> {
     let publish = |bytes, total| _ = progress.send_replace(Some((bytes as u64, total as u64)));
-    member.restore(upload, publish).await.map_err(failed)?;
+    backup::restore(&member, upload, publish).await.map_err(failed)?;
     let last = InspectResponse::Working(*progress.borrow());
     Ok(stream::iter([last, InspectResponse::Done]).boxed())
 }

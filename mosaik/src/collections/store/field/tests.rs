@@ -3,7 +3,7 @@ use proptest::{collection::vec, prelude::*};
 use super::*;
 use crate::collections::{
     fuzzing::origin,
-    map::{MapKind, MapState},
+    kinds::map::{MapKind, MapState},
     store::FieldKind,
     table::op,
     testing::{apply_command, trigger, words},

@@ -8,27 +8,22 @@ use serde::{Deserialize, Serialize};
 use super::{Member, calls, command};
 use crate::{
     collections::{
-        cell::CellKind,
         fuzzing::{CommandSamples, Tree},
-        locks::LockKind,
-        map::MapKind,
-        once::OnceKind,
-        queue::QueueKind,
-        set::SetKind,
+        kinds::{
+            cell::CellKind, locks::LockKind, map::MapKind, once::OnceKind, queue::QueueKind,
+            set::SetKind, topic::TopicKind, vec::VecKind, work::WorkKind,
+        },
         store::{
             CollectionKind, FieldKind, FieldSpec,
             format::declared_formats,
             transaction::{self, RecordedStep, digest},
             wire::TRANSACTION,
         },
-        topic::TopicKind,
-        vec::VecKind,
-        wire::CommandReader,
-        work::WorkKind,
+        types::wire::CommandReader,
     },
     groups::{
         ErasedMachine, Index, MachineResponse,
-        format::{DeclaredFormats, Format, FormatBinding},
+        replica::format::{DeclaredFormats, Format, FormatBinding},
     },
     schema::evolution::Fidelity::{Lossless, Lossy},
     test_hooks::decoder::Decoder,

@@ -279,7 +279,7 @@ proptest! {
 #[test]
 fn responses_of_one_call_are_limited_in_size() {
     use crate::{
-        collections::{raw_command::words, table::op},
+        collections::{fuzzing::raw_command::words, table::op},
         groups::{RunBuilder, SessionId},
     };
     let kinds = [FieldKind::of::<<Map<u8, String> as Collection>::Kind>()];

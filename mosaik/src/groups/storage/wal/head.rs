@@ -5,7 +5,7 @@ use std::path::Path;
 use bytes::{Buf, BufMut};
 
 use super::batch::checksum;
-use crate::{groups::storage::StorageError, id::PeerId};
+use crate::{groups::types::error::storage::StorageError, id::PeerId};
 
 /// The version of the disk format: of all files, and of the entries and snapshots in them.
 pub(super) const VERSION: u32 = 5;

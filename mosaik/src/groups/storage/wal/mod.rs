@@ -3,26 +3,28 @@
 //! A position counts the bytes that were ever written. A segment is named by the position of its
 //! first byte, so a missing or shortened one leaves a gap.
 
-pub(super) mod batch;
-pub(super) mod head;
+pub(crate) mod batch;
+pub(crate) mod head;
 mod read;
 
 use std::{collections::VecDeque, io, path::PathBuf};
 
 use bytes::{BufMut, BytesMut};
 
-pub(super) use self::read::WalContent;
 use self::{
     batch::{HEADER_BYTES, MARK},
     head::{HEAD_FILES, VERSION, WalHead},
 };
-use super::{StorageError, disk_step, folder::StoreFolder};
-#[cfg(any(test, feature = "faults"))]
-use crate::test_hooks::faults::{Fault, is_present};
+use super::{disk_step, folder::StoreFolder};
 use crate::{
+    groups::types::error::storage::StorageError,
     id::PeerId,
     system::disk::{Disk, DiskFile},
 };
+
+pub(super) use self::read::WalContent;
+#[cfg(any(test, feature = "faults"))]
+use crate::test_hooks::faults::{Fault, is_present};
 
 pub(super) const SEGMENT: &str = "log";
 

@@ -8,14 +8,19 @@ use super::{
     head::{HEAD_FILES, WalHead},
     segment_bytes,
 };
-use crate::groups::storage::{
-    StorageError,
-    change::{GroupChange, decode_batch},
-    folder::{StoreFolder, is_absent},
-    parallel,
-    snapshots::SNAPSHOT,
+use crate::{
+    groups::{
+        storage::{
+            change::{GroupChange, decode_batch},
+            folder::{StoreFolder, is_absent},
+            parallel,
+            snapshots::SNAPSHOT,
+        },
+        types::error::storage::StorageError,
+    },
+    system::disk::{SECTOR, is_unreadable},
 };
-use crate::system::disk::{SECTOR, is_unreadable};
+
 #[cfg(any(test, feature = "faults"))]
 use crate::test_hooks::faults::{Fault, is_present};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::{
     ResultsInputs,
@@ -12,27 +12,22 @@ use super::{
 };
 use crate::{
     groups::{
-        BackupError, MemberState,
-        event::GroupEvent,
-        index::{Index, Term},
-        member::{IncarnationId, MemberId},
-        results::{
+        MemberState,
+        commands::notices::{WorkerNotice, notify_leader},
+        health::event::GroupEvent,
+        member::results::{
             CheckpointId, DeferredComparison, DigestTable, ReplicaDigest, ResultsEntry,
-            ResultsState, UNSUITABLE_DIGEST, agreed_digest,
+            UNSUITABLE_DIGEST, agreed_digest,
         },
-        state::Control,
-        worker::{
-            context::WorkerContext,
-            incarnation::ActiveIncarnation,
-            messages::{WorkerNotice, encode},
-            upgrades,
+        replica::state::Control,
+        types::{
+            ids::{IncarnationId, MemberId},
+            index::Term,
         },
+        worker::{context::WorkerContext, incarnation::ActiveIncarnation, upgrades},
     },
     id::PeerId,
 };
-
-/// The longest wait for the checkpoint that an unconfirmed member's backup needs.
-const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
@@ -244,52 +239,6 @@ impl Checkpoints {
             }
         }
     }
-}
-
-/// Returns true if the notice is on its way.
-pub(super) fn notify_leader(core: &MemberState, notice: &WorkerNotice) -> bool {
-    let leader = core.node().and_then(|node| node.current_view().leader);
-    let bond = leader.and_then(|leader| core.bond_with(&leader));
-    bond.is_some_and(|bond| bond.send(encode(notice)).is_ok())
-}
-
-/// On an unconfirmed member: waits for a checkpoint that shows its state at `index` to be the group's.
-/// `replacements` is their number from before that state was read.
-pub(crate) async fn verify_state(
-    core: &MemberState,
-    index: Index,
-    replacements: u64,
-) -> Result<(), BackupError> {
-    let incarnation = core.node().ok_or(BackupError::Offline)?.incarnation();
-    if !notify_leader(core, &WorkerNotice::Compare { incarnation }) {
-        return Err(BackupError::Offline);
-    }
-    let differs = |it: &ResultsState| {
-        it.confirmation.differs_at().is_some() || it.confirmation.replacements() != replacements
-    };
-    let mut states = core.results().subscribe();
-    let decided = states.wait_for(|it| differs(it) || it.confirmation.matched() >= index);
-    match timeout(VERIFY_TIMEOUT, decided).await {
-        Ok(Ok(state)) if !differs(&state) => Ok(()),
-        _ => Err(BackupError::State(
-            "this member's state is not confirmed; make the backup on the leader".into(),
-        )),
-    }
-}
-
-/// Reports that the state has more than the agreed format holds. `excess` names that part.
-pub(crate) fn report_excess(core: &MemberState, index: Index, excess: &str) {
-    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
-    let text = format!(
-        "has used {excess} before the switch, and differs from members \
-         without it; change that only where `ctx.upgraded()` is true"
-    );
-    tracing::error!(%group, %index, "{name} {text}");
-    core.results().update(|it| {
-        it.findings.first.get_or_insert_with(|| format!("{name} {text}"));
-        it.findings.excess = Some(text);
-    });
-    core.emit(GroupEvent::Diverged { peer: core.local(), index });
 }
 
 pub(super) fn report_unsuitable_digest(core: &MemberState) {

@@ -7,29 +7,18 @@ use std::{
 
 use tokio::{sync::mpsc, time::Instant};
 
-use super::checkpoints::{report_excess, report_unsuitable_digest};
+use super::checkpoints::report_unsuitable_digest;
 use crate::{
     groups::{
-        member::MemberId,
-        results::{OwnCheckpoint, ReplicaDigest},
-        state::{FrozenReplica, Replica},
+        commands::{reports::report_excess, tracker::QueuedCheckpoint},
+        health::size::StateSize,
+        member::results::{OwnCheckpoint, ReplicaDigest},
+        replica::state::{FrozenReplica, Replica},
+        types::ids::MemberId,
         worker::{WorkerTaskReport, context::WorkerContext},
     },
     schema::EncodeError,
-    util::sync::Mutex,
 };
-
-/// A state that waits for its digest.
-pub(crate) struct FrozenCheckpoint {
-    pub(super) own: OwnCheckpoint,
-    pub(super) replica: FrozenReplica,
-    /// The digest that the stored log names, if this checkpoint tests the replay at a start.
-    pub(super) stored: Option<ReplicaDigest>,
-    pub(super) clone_time: Arc<OnceLock<Duration>>,
-}
-
-/// `None` once the task has begun with it.
-pub(super) type QueuedCheckpoint = Mutex<Option<FrozenCheckpoint>>;
 
 #[derive(Debug)]
 pub(crate) struct HashedCheckpoint {
@@ -79,7 +68,7 @@ pub(in crate::groups::worker) fn spawn_hashing(
                 if member.collection().is_none()
                     && let Ok(state) = frozen.replica.machine().encode()
                 {
-                    member.counts().size.set_bytes(member.config(), state.len() as u64);
+                    member.service::<StateSize>().set_bytes(member.config(), state.len() as u64);
                 }
                 let hash_time = started.elapsed();
                 match (&digest, stored) {

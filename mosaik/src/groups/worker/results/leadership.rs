@@ -9,9 +9,13 @@ use tokio::time::Instant;
 
 use super::{ResultsInputs, checkpoints::Checkpoints, report_recomputed};
 use crate::groups::{
-    index::{Index, Term},
-    member::MemberId,
-    results::{Build, CLOSED, LeaderClaim, ResultsEntry, StateSource, Succession, SuccessionView},
+    member::results::{
+        Build, CLOSED, LeaderClaim, ResultsEntry, StateSource, Succession, SuccessionView,
+    },
+    types::{
+        ids::MemberId,
+        index::{Index, Term},
+    },
     worker::ticks::{OPENING, TICK},
 };
 

@@ -11,26 +11,21 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{
-    ResultsInputs,
-    checkpoints::{Checkpoints, notify_leader},
-    hashing::digest_of,
-};
+use super::{ResultsInputs, checkpoints::Checkpoints, hashing::digest_of};
 use crate::{
     groups::{
         Consistency, GroupEvent, MemberState,
-        index::Term,
-        member::MemberId,
-        raft::{CommitHold, FreshSnapshot, RaftNode, SnapshotPurpose},
-        results::{CheckpointId, ResultsEntry},
-        storage::DiskStore,
-        worker::{
-            ReplicaApplier,
-            context::WorkerContext,
-            incarnation::ActiveIncarnation,
-            messages::{WorkerNotice, encode},
-            ticks::TICK,
+        commands::{
+            applier::ReplicaApplier,
+            backup::encode_backup,
+            notices::{WorkerNotice, notify_leader},
+            requests::encode,
         },
+        consensus::raft::{CommitHold, FreshSnapshot, RaftNode, SnapshotPurpose},
+        member::results::{CheckpointId, ResultsEntry},
+        storage::DiskStore,
+        types::{ids::MemberId, index::Term},
+        worker::{context::WorkerContext, incarnation::ActiveIncarnation, ticks::TICK},
     },
     util::backoff::Backoff,
 };
@@ -153,7 +148,7 @@ impl StateLoad {
         let mut kept = String::new();
         // A state that cannot be encoded must still be cured.
         if let Some(store) = store
-            && let Ok((_, parts)) = core.encode_backup(Consistency::Weak).await
+            && let Ok((_, parts)) = encode_backup(core, Consistency::Weak).await
         {
             let path = store.keep_backup(node.me(), parts).await.map_err(|it| it.to_string())?;
             kept = format!("; its own is kept in {}", path.display());

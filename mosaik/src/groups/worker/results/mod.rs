@@ -1,4 +1,4 @@
-//! Acts on what `groups/results` decides; its `protocol.md` has the rules.
+//! Acts on what `groups/member/results` decides; its `protocol.md` has the rules.
 
 mod checkpoints;
 mod hashing;
@@ -6,7 +6,6 @@ mod leadership;
 mod loading;
 mod schedule;
 mod stop;
-mod tracker;
 
 use std::time::Duration;
 
@@ -15,17 +14,10 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-pub(crate) use self::checkpoints::verify_state;
 use self::{
     checkpoints::Checkpoints,
     leadership::Leadership,
     loading::{StateLoader, StateSenders},
-};
-pub(super) use self::{
-    checkpoints::report_excess,
-    hashing::{HashedCheckpoint, spawn_hashing},
-    stop::snapshot_at_stop,
-    tracker::ResultsTracker,
 };
 use super::{
     changes::MembershipChanges, context::WorkerContext, incarnation::ActiveIncarnation,
@@ -33,14 +25,19 @@ use super::{
 };
 use crate::groups::{
     Error, GroupEvent, Index, LeadershipPreference, MemberState,
-    autopilot::VotingPreference,
-    member::MemberId,
-    results::{
+    consensus::autopilot::VotingPreference,
+    member::results::{
         NOT_DETERMINISTIC, PeerResults, ResultsClaim, ResultsEntry, ResultsState, SuccessionView,
         VoterResults,
     },
-    state::MAX_RESPONSES,
+    replica::state::MAX_RESPONSES,
     storage::DiskStore,
+    types::ids::MemberId,
+};
+
+pub(super) use self::{
+    hashing::{HashedCheckpoint, spawn_hashing},
+    stop::snapshot_at_stop,
 };
 
 /// The most log entries that a voter may lack when a handover to it begins.

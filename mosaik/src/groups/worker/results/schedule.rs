@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::groups::index::Index;
+use crate::groups::types::index::Index;
 
 /// The shortest time between two checkpoints that are due whatever they cost.
 const EVERY: Duration = Duration::from_secs(10);

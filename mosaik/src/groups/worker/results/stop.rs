@@ -3,9 +3,10 @@
 use tokio::time::{timeout, timeout_at};
 
 use crate::groups::{
-    raft::{FreshSnapshot, RaftNode, Role, SnapshotPurpose},
+    commands::applier::ReplicaApplier,
+    consensus::raft::{FreshSnapshot, RaftNode, Role, SnapshotPurpose},
     storage::DiskStore,
-    worker::{ReplicaApplier, context::WorkerContext},
+    worker::context::WorkerContext,
 };
 
 /// Stores the state of a member that stops, or warns that it could not.

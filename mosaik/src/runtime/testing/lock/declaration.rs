@@ -8,9 +8,9 @@ use crate::{
     functions::Response,
     groups::{
         StateMachine,
-        format::{DeclaredFormats, FormatPart},
+        handles::typed::GroupStateStruct,
         machine_formats,
-        typed::GroupStateStruct,
+        replica::format::{DeclaredFormats, FormatPart},
     },
     id::UniqueId,
     schema::{Datum, Payload, Schema, checked_schema_of},

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use crate::{
     groups::{
         MachineFormat,
-        format::{Format, FormatPart},
+        replica::format::{Format, FormatPart},
     },
     id::UniqueId,
     schema::evolution::{Layout, read_layout, write_layout},

@@ -7,7 +7,7 @@ use super::{
     entry::{LockEntry, QUERY_ROLES},
 };
 use crate::{
-    groups::{JoinError, format::DeclaredFormats},
+    groups::{JoinError, replica::format::DeclaredFormats},
     schema::evolution::{Layout, ReadLimitKind},
 };
 

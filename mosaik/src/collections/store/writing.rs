@@ -1,0 +1,120 @@
+//! The futures of writes, which can be awaited again after a timeout.
+
+use std::{
+    future::poll_fn,
+    panic::{RefUnwindSafe, UnwindSafe},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use futures::FutureExt;
+
+use super::{ConflictBackoff, ConflictPause, Store};
+use crate::collections::types::{error::Error, version::Version};
+
+/// The outcome of a write and, after a timeout, the rest of the wait.
+pub(super) type WriteOutcome<R, T> = (Result<R, Error<T>>, Option<Writing<R, T>>);
+
+/// The future of a write that has been submitted. It gives `R`, or returns `T` in its error.
+///
+/// After [`Error::Timeout`] the write may still be applied, so a new one could repeat its effect.
+/// Await the same future again instead: the write is applied only once.
+///
+/// ```
+/// use mosaik::collections::{Error, Vec, Version};
+///
+/// async fn append(lines: &Vec<String>, line: String) -> Result<Version, Error<String>> {
+///     let mut write = lines.push_back(line);
+///     loop {
+///         match (&mut write).await {
+///             Err(Error::Timeout(_)) => eprintln!("no response yet"),
+///             outcome => return outcome,
+///         }
+///     }
+/// }
+/// ```
+///
+/// Dropping it discards the response, and does not cancel the write.
+///
+/// # Panics
+/// If it is awaited again after any other outcome.
+#[derive(derive_more::Debug)]
+#[must_use = "the outcome of the write is known only if it is awaited"]
+#[debug("Writing {{ .. }}")]
+pub struct Writing<R, T>(Pin<Box<dyn Future<Output = WriteOutcome<R, T>> + Send + Sync>>);
+
+impl<R: 'static, T: 'static> Writing<R, T> {
+    pub(crate) fn new(
+        future: impl Future<Output = WriteOutcome<R, T>> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Box::pin(future))
+    }
+
+    /// Returns a write that needs no log entry.
+    pub(crate) fn ready(outcome: Result<R, Error<T>>) -> Self
+    where
+        R: Send + Sync,
+        T: Send + Sync,
+    {
+        Self::new(async move { (outcome, None) })
+    }
+
+    pub(crate) fn map<S: 'static>(self, map: fn(R) -> S) -> Writing<S, T> {
+        Writing::new(async move {
+            let (outcome, rest) = self.0.await;
+            (outcome.map(map), rest.map(|rest| rest.map(map)))
+        })
+    }
+}
+
+impl<R, T> Future for Writing<R, T> {
+    type Output = Result<R, Error<T>>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let (outcome, rest) = ready!(self.0.as_mut().poll(cx));
+        if let Some(rest) = rest {
+            *self = rest;
+        }
+        Poll::Ready(outcome)
+    }
+}
+
+// A panic in a poll leaves no state that another poll could see half changed.
+impl<R, T> UnwindSafe for Writing<R, T> {}
+impl<R, T> RefUnwindSafe for Writing<R, T> {}
+
+/// Repeats an exchange until it succeeds. `attempt` submits one, and returns the value that it
+/// writes; `first` is one that was submitted already. Like a [`Writing`], the future can be awaited
+/// again after a timeout.
+pub(crate) fn update<V, T>(
+    store: Arc<Store>,
+    first: Option<(V, Writing<Version, T>)>,
+    attempt: impl Fn() -> (V, Writing<Version, T>),
+) -> impl Future<Output = Result<(Version, V), Error<T>>> + Unpin {
+    let (mut sent, mut backoff, mut pause) = (first, None, None::<ConflictPause>);
+    // Boxed, so that it is `Unpin` whatever the closure holds.
+    Box::pin(poll_fn(move |cx| {
+        loop {
+            if let Some(running) = &mut pause {
+                ready!(running.poll_unpin(cx));
+                pause = None;
+            }
+            let backoff = backoff.get_or_insert_with(ConflictBackoff::new);
+            let (value, mut write) = sent.take().unwrap_or_else(&attempt);
+            let waiting = match write.poll_unpin(cx) {
+                Poll::Pending => Poll::Pending,
+                Poll::Ready(Err(error @ Error::Timeout(_))) => Poll::Ready(Err(error)),
+                Poll::Ready(Err(Error::Mismatch(key))) => {
+                    pause = Some(backoff.after_conflict(&store).ok_or(Error::Conflict(key))?);
+                    continue;
+                }
+                Poll::Ready(outcome) => {
+                    return Poll::Ready(outcome.map(|version| (version, value)));
+                }
+            };
+            sent = Some((value, write));
+            return waiting;
+        }
+    }))
+}

@@ -1,0 +1,565 @@
+//! Applies the log to the replica, and delivers the outcomes to the waiting calls.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use tokio::{sync::watch, time::Instant};
+
+use super::{reports::report_excess, savepoints::SavepointSchedule, tracker::ResultsTracker};
+use crate::{
+    groups::{
+        consensus::raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
+        health::{
+            event::GroupEvent,
+            size::{KeyMonitor, StateSize},
+        },
+        member::{
+            calls::{ClientOutcomes, PanicBreaker},
+            results::ResultsState,
+            state::MemberState,
+        },
+        replica::{
+            encoding::session_id::SessionId,
+            format::{FormatBinding, LogFormats, Translation},
+            machine::MachinePanic,
+            replay::Lineage,
+            state::{
+                self, ApplyOutcome, ApplyOutcomeKind, LogPayload, Replica, RestoreError, Step,
+            },
+        },
+        types::{
+            ids::{IncarnationId, MemberId},
+            index::{Cursor, Index, Term},
+        },
+    },
+    id::{Digest, PeerId},
+    system::random::Random,
+    util::rope::Rope,
+};
+
+/// The state of the incarnation according to the applied log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct IncarnationFlags {
+    pub(crate) open: bool,
+    pub(crate) dissolved: bool,
+    pub(crate) yielded_to: Option<IncarnationId>,
+    /// The last command that was undecodable or panicked.
+    pub(crate) refused: Index,
+    /// The digest of the state that the group began with.
+    pub(crate) began: Option<Digest>,
+    /// The state waits for its migration.
+    pub(crate) outdated: bool,
+    /// True once the group's handles read this replica.
+    pub(crate) is_revealed: bool,
+    pub(crate) lineage: Lineage,
+}
+
+impl IncarnationFlags {
+    pub(crate) fn takes_commands(&self) -> bool {
+        self.open && self.is_revealed && !self.dissolved && self.yielded_to.is_none()
+    }
+}
+
+/// Applies committed log entries to the replica and reports each result.
+pub(crate) struct ReplicaApplier {
+    replica: Replica,
+    me: MemberId,
+    /// False until the log has added this member: it is then at least as far as its earlier replica.
+    is_revealed: bool,
+    core: Arc<MemberState>,
+    random: Random,
+    /// The client session of this node's calls.
+    session: SessionId,
+    channels: ReplicaApplierChannels,
+    out: Vec<ApplyOutcome>,
+    /// The agreed format that was published last.
+    binding: Option<Arc<FormatBinding>>,
+    /// `None` outside of Raft, where no states are compared.
+    tracker: Option<ResultsTracker>,
+    /// True if the last responses to this node's calls were left to the leader.
+    has_withheld: bool,
+    savepoints: SavepointSchedule,
+}
+
+/// The channels on which the applier reports to the worker.
+pub(crate) struct ReplicaApplierChannels {
+    pub(crate) flags: watch::Sender<IncarnationFlags>,
+    pub(crate) sessions: watch::Sender<SessionOwners>,
+}
+
+/// The open client sessions, and the peer that owns each.
+pub(crate) type SessionOwners = BTreeMap<SessionId, PeerId>;
+
+impl ReplicaApplier {
+    /// `replica` has applied nothing yet.
+    pub(crate) fn new(
+        mut replica: Replica,
+        me: MemberId,
+        core: Arc<MemberState>,
+        random: Random,
+        channels: ReplicaApplierChannels,
+        tracker: Option<ResultsTracker>,
+    ) -> Self {
+        let session = core.session();
+        replica.report_to(session);
+        replica.trace_as(*core.tasks().ids());
+        Self {
+            replica,
+            me,
+            is_revealed: false,
+            core,
+            random,
+            session,
+            channels,
+            out: Vec::new(),
+            binding: None,
+            tracker,
+            has_withheld: false,
+            savepoints: SavepointSchedule::default(),
+        }
+    }
+
+    /// Creates an applier that reports to no worker, and whose owner reveals it.
+    pub(crate) fn outside_raft(replica: Replica, core: Arc<MemberState>) -> Self {
+        let (flags, sessions) = Default::default();
+        let channels = ReplicaApplierChannels { flags, sessions };
+        core.results().begin(Default::default());
+        let (me, random) = (MemberId::new(&core.local(), 0), core.random().clone());
+        Self::new(replica, me, core, random, channels, None)
+    }
+
+    pub(crate) fn flags(&self) -> IncarnationFlags {
+        *self.channels.flags.borrow()
+    }
+
+    pub(crate) fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// Shows the replica to the group's handles.
+    pub(crate) fn reveal(&mut self) {
+        self.is_revealed = true;
+        self.replica.reveal();
+        self.core.results().update(|state| state.shows_unconfirmed = false);
+        let applied = self.replica.applied();
+        // Reports the earlier state as reverted, without showing a lower index.
+        self.core.update_applied(|known| known.set(Cursor::zero()) | known.set(applied));
+        self.publish_state();
+    }
+
+    /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
+    fn publish_state(&mut self) {
+        self.replica.publish();
+        let status = *self.core.leader_status().borrow();
+        let leads_in =
+            |term: &Term| status.term == *term && status.leader == Some(self.core.local());
+        let followed = Some(self.replica.applied().term()).filter(|term| !leads_in(term));
+        // A reset takes no index, but moves the deadlines of timers.
+        let is_reset = self.core.clock().ahead_us() != self.replica.log_time().ahead_us;
+        self.core.clock().on_applied(
+            self.replica.log_time(),
+            followed,
+            status.is_serving && self.is_revealed,
+        );
+        self.core.counts().set_sessions(self.replica.session_count());
+        if let Some(keys) = self.replica.key_usage() {
+            self.core.formats().set_has_services();
+            if keys.limits().is_some() {
+                self.core.formats().set_has_hashed_keys();
+            }
+            self.core.service::<KeyMonitor>().set_usage(self.core.config(), keys);
+        }
+        if self.is_revealed {
+            self.publish_format();
+            self.core.set_origin(self.replica.origin());
+            let applied = self.replica.applied();
+            self.core.update_applied(|known| known.set(applied) || is_reset);
+            self.deliver_outcomes();
+            if self.replica.take_report_signal() {
+                super::reports::emit(&self.core, self.replica.history());
+            }
+        }
+        // While the replica is hidden, calls get their responses when they are sent again.
+        self.out.clear();
+        let flags = IncarnationFlags {
+            open: self.replica.is_open(),
+            dissolved: self.replica.is_dissolved(),
+            yielded_to: self.replica.yielded_to(),
+            refused: self.replica.refused(),
+            began: self.replica.start_digest(),
+            outdated: self.replica.is_outdated(),
+            is_revealed: self.is_revealed,
+            lineage: self.replica.history().lineage(),
+        };
+        self.channels.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
+    }
+
+    /// Publishes a state in which the commands that follow `after` were applied again.
+    fn on_rebuilt(&mut self, after: Index, skipped: Vec<MachinePanic>) {
+        if let Some(tracker) = &self.tracker {
+            tracker.on_rebuilt(after, self.replica.index());
+        }
+        self.publish_state();
+        let group = self.core.config().group_id().fmt_short();
+        for MachinePanic { index, message } in skipped {
+            tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
+            self.core.emit(GroupEvent::Skipped { index });
+        }
+    }
+
+    /// Passes a new agreed format to the node's calls and its worker.
+    fn publish_format(&mut self) {
+        let (binding, generation) = self.replica.binding();
+        if self.binding.as_ref().is_some_and(|known| Arc::ptr_eq(known, binding)) {
+            return;
+        }
+        let (formats, agreed) = (self.core.formats(), &binding.agreed);
+        let before = self.binding.replace(binding.clone());
+        // Without a switch, the log does not name its format.
+        let base = formats.log().filter(|_| generation > 0).map_or(agreed.clone(), |log| log.base);
+        let is_same = before.as_ref().is_some_and(|it| it.agreed.id() == agreed.id());
+        // A rebuild binds the same format again. The calls that it answers must not be sent again.
+        if !is_same || formats.log().is_none_or(|log| log.generation != generation) {
+            self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));
+        }
+        formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
+        // A switch takes no index, but may change the state, and so a timer's deadline.
+        self.core.update_applied(|_| true);
+        if is_same {
+            return;
+        }
+        let (config, index) = (self.core.config(), self.replica.index());
+        let (group, name, own) = (config.id.fmt_short(), &config.title.name, &config.formats.own);
+        if binding.is_partial {
+            tracing::info!(%group, "{name} works in {agreed}, of which this reader's {own} shows a part");
+        } else if !formats.is_upgraded() {
+            tracing::info!(%group, "{name} works in {agreed} until it switches to this node's {own}");
+        } else if before.is_some() {
+            formats.set_awaited_voters(0);
+            tracing::info!(%group, %index, "{name} has switched to {agreed}");
+            self.core.emit(GroupEvent::Upgraded { version: agreed.version() });
+        }
+    }
+
+    /// Returns the error that stops the Raft node. One of the types also ends the member.
+    fn fail(&self, error: &RestoreError, text: String) -> StateError {
+        if error.is_of_types() {
+            self.core.formats().set_refusal(error.to_string());
+        }
+        StateError(text)
+    }
+
+    /// Returns the way from the format of the response at this index to the node's own, if there is one.
+    fn translation_at(&self, index: Index) -> Option<Option<Translation>> {
+        let (declared, (binding, _)) = (&self.core.config().formats, self.replica.binding());
+        match self.replica.format_at(index)? {
+            format if Arc::ptr_eq(format, &binding.agreed) => Some(binding.up.clone()),
+            format => declared.translation(&declared.own, format).ok(),
+        }
+    }
+
+    /// Publishes the open client sessions. Among log entries, only controls and replays change them.
+    fn publish_sessions(&self) {
+        let callers: SessionOwners =
+            self.replica.sessions().map(|(id, session)| (id, session.peer)).collect();
+        self.channels.sessions.send_if_modified(|known| {
+            let changed = *known != callers;
+            *known = callers;
+            changed
+        });
+    }
+
+    fn deliver_outcomes(&mut self) {
+        if self.out.is_empty() {
+            return;
+        }
+        let session = self.session;
+        self.core
+            .service::<ClientOutcomes>()
+            .deliver(&self.out, |index| self.replica.format_at(index));
+        let opened = |outcome: &ApplyOutcome| {
+            outcome.session == session && outcome.kind == ApplyOutcomeKind::Opened
+        };
+        if self.out.iter().any(opened) && self.core.queue().session() != Some(session) {
+            self.core.queue().open(session);
+        }
+        self.withhold_responses();
+        let last = self.replica.index();
+        let mut out = std::mem::take(&mut self.out);
+        let outcomes = out.drain(..).filter(|outcome| outcome.session == session);
+        let lost = self.core.queue().update(|calls, notifications| {
+            let mut lost = None;
+            for mut outcome in outcomes {
+                if outcome.kind == ApplyOutcomeKind::UnknownSession {
+                    lost = Some(lost.unwrap_or(0) + calls.lose(notifications));
+                } else if lost.is_none() {
+                    let index = outcome.index;
+                    calls.translate_outcome(&mut outcome, || self.translation_at(index));
+                    calls.resolve(outcome, last, notifications);
+                }
+            }
+            lost
+        });
+        self.out = out;
+        if let Some(fed) = lost {
+            self.begin_session(fed);
+        }
+    }
+
+    /// Leaves the responses to this node's calls to the leader while they may be wrong.
+    fn withhold_responses(&mut self) {
+        let results = self.core.results();
+        if results.is_exact() {
+            // Calls complete in order, so those that still wait for the leader go first.
+            if std::mem::take(&mut self.has_withheld) {
+                let later = std::mem::take(&mut self.out);
+                self.replica.recall(self.session, &mut self.out);
+                self.out.extend(later);
+            }
+            return;
+        }
+        use ApplyOutcomeKind::{Executed, Forgotten, Repeated};
+        let is_response = |it: &mut ApplyOutcome| {
+            it.session == self.session && matches!(it.kind, Executed(_) | Repeated(_) | Forgotten)
+        };
+        if self.out.extract_if(.., is_response).count() > 0
+            && let Some(session) = self.replica.session(self.session)
+        {
+            self.has_withheld = true;
+            results.relay.withheld.send_replace(Some((self.session, session.next - 1)));
+        }
+    }
+
+    /// Returns the kept outcomes of a peer's session; `None` if they may be wrong.
+    pub(crate) fn recall(&self, session: SessionId, owner: PeerId) -> Option<Vec<ApplyOutcome>> {
+        self.replica
+            .session(session)
+            .filter(|it| it.peer == owner && self.core.results().is_exact())?;
+        let mut outcomes = Vec::new();
+        self.replica.recall(session, &mut outcomes);
+        Some(outcomes)
+    }
+
+    /// Completes this node's calls with recalled outcomes.
+    pub(crate) fn complete(&self, outcomes: Vec<ApplyOutcome>) {
+        self.core.queue().update(|calls, notifications| {
+            let session = calls.session();
+            for mut outcome in outcomes.into_iter().filter(|it| Some(it.session) == session) {
+                let index = outcome.index;
+                calls.translate_outcome(&mut outcome, || self.translation_at(index));
+                calls.resolve(outcome, self.replica.index(), notifications);
+            }
+        });
+    }
+
+    /// Begins a new client session after the group has ended this node's previous one.
+    fn begin_session(&mut self, fed: usize) {
+        let group = self.core.config().group_id();
+        if fed > 0 {
+            tracing::error!(group = %group.fmt_short(), fed, "the group has ended this node's client session; fed commands are lost");
+        } else {
+            tracing::debug!(group = %group.fmt_short(), "the group has ended this node's client session");
+        }
+        self.session = SessionId(u64::from_le_bytes(self.random.bytes()));
+        self.core.set_session(self.session);
+        self.replica.report_to(self.session);
+        // Wakes the proposer to request the session, for which unsent calls wait.
+        self.core.queue().rewind();
+    }
+}
+
+impl ReplicatedState for ReplicaApplier {
+    fn prepare(&mut self, payload: &LogPayload) -> bool {
+        if !self.replica.needs_savepoint(payload, self.savepoints.is_stale()) {
+            return false;
+        }
+        let is_quick = self.replica.has_savepoint() && self.savepoints.is_quick();
+        if is_quick {
+            self.save();
+        }
+        !is_quick
+    }
+
+    fn save(&mut self) {
+        let started = Instant::now();
+        let previous = self.replica.save();
+        let time = started.elapsed();
+        self.savepoints.on_saved(time);
+        self.core
+            .service::<StateSize>()
+            .set_clone_time(self.core.config(), self.savepoints.clone_time());
+        if let Some(tracker) = &mut self.tracker {
+            tracker.on_cloned(time);
+        }
+        if !self.savepoints.is_quick() {
+            self.core.tasks().drop_elsewhere(previous);
+        }
+    }
+
+    fn rewind(&mut self, panicked: &MachinePanic) -> Result<bool, StateError> {
+        if !self.replica.has_savepoint() {
+            return Ok(false);
+        }
+        let on_panic = |session, command: &[u8]| {
+            let source = (session, command.first().copied().unwrap_or_default());
+            self.core.service::<PanicBreaker>().on_panic(
+                source,
+                self.savepoints.clone_time(),
+                Instant::now(),
+            );
+        };
+        let discard = |torn| self.core.tasks().drop_elsewhere(torn);
+        let rewound = self.replica.rewind(panicked.clone(), &mut self.out, on_panic, discard);
+        let (after, skipped) = rewound.map_err(|error| StateError(error.to_string()))?;
+        self.on_rebuilt(after, skipped);
+        Ok(true)
+    }
+
+    fn apply(&mut self, term: Term, payload: &LogPayload) -> Step {
+        let started = Instant::now();
+        let step = match &mut self.tracker {
+            Some(tracker) => tracker.apply(&mut self.replica, term, payload, &mut self.out),
+            None => self.replica.apply(term, payload, &mut self.out),
+        };
+        self.savepoints.on_applied(started.elapsed());
+        if matches!(step, Step::Rebuild(_)) && payload.is_timer() {
+            self.core.counts().count_timer_panic();
+        }
+        drop(self.replica.take_checkpoint());
+        if payload.is_control() || payload.is_replay() {
+            self.publish_sessions();
+        }
+        step
+    }
+
+    fn publish(&mut self) {
+        self.publish_state();
+    }
+
+    fn freeze(&self) -> Box<dyn SnapshotSource> {
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsSessions)
+        {
+            return Box::new(ReplicaSnapshotEncoder(
+                self.replica.freeze().without_sessions(),
+                self.core.clone(),
+            ));
+        }
+        Box::new(ReplicaSnapshotEncoder(self.replica.freeze(), self.core.clone()))
+    }
+
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
+        self.core.counts().snapshot_begun();
+        let knew_start = self.replica.start_digest().is_some();
+        let restored = self.replica.restore(bytes, &mut self.out);
+        restored.map_err(|error| self.fail(&error, error.to_string()))?;
+        if let Some(tracker) = &mut self.tracker {
+            tracker.on_restored(&self.replica);
+        }
+        let (binding, generation) = self.replica.binding();
+        // Digests of other types cannot be compared.
+        if !knew_start
+            && generation == 0
+            && binding.up.is_none()
+            && let Some((began, own)) = self.replica.start_digest().zip(self.replica.own_start())
+            && state::StartState::of(&*own).is_ok_and(|own| own.digest() != began)
+        {
+            self.core.emit(GroupEvent::StartReplaced);
+        }
+        self.publish_sessions();
+        self.publish_state();
+        Ok(())
+    }
+
+    fn rebuild(
+        &mut self,
+        panicked: MachinePanic,
+        snapshot: Option<&[u8]>,
+        entries: &[(Term, LogPayload)],
+    ) -> Result<(), StateError> {
+        let rebuilt = self.replica.rebuild(panicked, snapshot, entries, &mut self.out);
+        let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
+        let count: u64 = entries.iter().map(|(_, payload)| payload.indices()).sum();
+        self.on_rebuilt(Index(self.replica.index().0.saturating_sub(count)), skipped);
+        Ok(())
+    }
+
+    fn begin(&mut self) -> Result<(), StateError> {
+        let is_another = self.replica.begin().map_err(|error| {
+            self.fail(&error, format!("a state in the log is refused: {error}"))
+        })?;
+        if let Some(excess) = self.replica.take_excess() {
+            report_excess(&self.core, self.replica.index(), &excess);
+        }
+        if is_another {
+            let group = self.core.config().group_id();
+            tracing::info!(group = %group.fmt_short(), "the group's initial state replaces this member's own");
+            self.core.emit(GroupEvent::StartReplaced);
+        }
+        Ok(())
+    }
+
+    fn set_members(&mut self, members: &MembershipConfig) {
+        if self.is_revealed || !members.contains(&self.me) {
+            return;
+        }
+        self.out.clear();
+        let (queue, session) = (self.core.queue(), self.session);
+        let continues = self.replica.session(session).is_some_and(|it| it.next >= queue.lowest());
+        if queue.session() == Some(session) && !continues {
+            self.out.push(ApplyOutcome::new(
+                session,
+                0,
+                Index::zero(),
+                ApplyOutcomeKind::UnknownSession,
+            ));
+        }
+        self.reveal();
+    }
+
+    fn snapshot_spacing(&self) -> u64 {
+        // A command or a KiB then pays for the encoding of 16 keys at most.
+        self.replica.key_usage().map_or(0, |keys| keys.count as u64 / 16)
+    }
+
+    fn defers_snapshot(&self) -> bool {
+        self.replica.is_beginning() || self.core.results().read(ResultsState::keeps_log)
+    }
+
+    fn provenance(&self) -> bytes::Bytes {
+        self.tracker.as_ref().map(ResultsTracker::provenance).unwrap_or_default()
+    }
+
+    fn index(&self) -> Index {
+        self.replica.index()
+    }
+}
+
+struct ReplicaSnapshotEncoder(state::FrozenReplica, Arc<MemberState>);
+
+impl SnapshotSource for ReplicaSnapshotEncoder {
+    fn encode(self: Box<Self>) -> Result<Rope, StateError> {
+        let (snapshot, bytes) =
+            self.0.encode_measured().map_err(|error| StateError(error.to_string()))?;
+        self.1.service::<StateSize>().set_bytes(self.1.config(), bytes as u64);
+        Ok(snapshot)
+    }
+
+    fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
+        let (core, format) = (self.1.clone(), self.0.format().clone());
+        // A collection keeps the bytes that it has decoded.
+        let factory = core.replica_factory.get().filter(|_| !core.config().is_collection());
+        let snapshot = self.encode().and_then(|snapshot| {
+            let Some(factory) = factory else { return Ok(snapshot) };
+            let trial = state::without_hashed_keys(snapshot.to_bytes());
+            match factory().with_base(format).restore(&trial, &mut Vec::new()) {
+                Ok(()) => Ok(snapshot),
+                Err(RestoreError::Unreadable(error)) => Err(error),
+                Err(RestoreError::Machine(error)) => Err(error.to_string()),
+                Err(error) => Err(error.to_string()),
+            }
+            .map_err(|error| StateError(format!("the state cannot be read back: {error}")))
+        });
+        core.health().set_snapshot_error(snapshot.as_ref().err().map(ToString::to_string));
+        snapshot
+    }
+}

@@ -1,0 +1,212 @@
+//! The format of a backup, as `docs/formats.md` describes it.
+
+use std::{io::ErrorKind, sync::Arc};
+
+use bytes::{Buf, BufMut, Bytes};
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+use crate::{
+    groups::{
+        replica::{
+            format::{Format, description::MachineFormat},
+            state::LogPayload,
+        },
+        types::{
+            config::MAX_TRANSFER_BYTES,
+            error::backup::BackupError,
+            index::{Index, Term},
+        },
+    },
+    id::UniqueId,
+};
+
+const MAGIC: &[u8; 8] = b"mosaikBK";
+/// The latest format version.
+const VERSION: u32 = 3;
+const HEADER_BYTES: usize = 64;
+
+/// The bytes that are hashed between two yields to the runtime.
+const HASHED_AT_ONCE: usize = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct BackupFile {
+    pub(super) machine: MachineFormat,
+    /// Version 3 has it before the body, with the kind of the content.
+    pub(super) format: Option<Arc<Format>>,
+    pub(super) content: BackupContent,
+    pub(super) body: Bytes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BackupContent {
+    /// As in version 1: the machine's own encoding of its state, after the command of this index.
+    State(Index),
+    /// As in version 2: a snapshot and the entries after it. It comes from a program without the
+    /// machine's code, or from a group with keys of calls, timers or deadlines, which need the snapshot.
+    Log,
+}
+
+type LogEntries = Vec<(Term, LogPayload)>;
+
+impl BackupFile {
+    /// Returns the header, the body and the checksum.
+    pub(super) async fn encode(&self) -> [Bytes; 3] {
+        let (kind, index) = match self.content {
+            BackupContent::State(index) => (1, index),
+            BackupContent::Log => (2, Index::zero()),
+        };
+        let format = self.format.as_ref().filter(|it| !it.parts.is_empty()).map(|it| it.encode());
+        let prefix = format.map_or_else(Vec::new, |format| {
+            [&[kind][..], &(format.len() as u32).to_le_bytes(), &format].concat()
+        });
+        let mut header = MAGIC.to_vec();
+        header.put_u32_le(if prefix.is_empty() { kind.into() } else { VERSION });
+        header.put_u32_le(self.machine.version);
+        header.put_slice(self.machine.schema.as_bytes());
+        header.put_u64_le(index.0);
+        header.put_u64_le((prefix.len() + self.body.len()) as u64);
+        header.put_slice(&prefix);
+        let checksum = checksum(&header, &self.body).await;
+        [header.into(), self.body.clone(), checksum.to_vec().into()]
+    }
+
+    /// Returns the body for [`BackupContent::Log`].
+    pub(super) fn encode_log(snapshot: Option<&[u8]>, entries: &[(Term, LogPayload)]) -> Bytes {
+        let mut body = Vec::new();
+        let entries = entries.iter().map(|(term, entry)| (term.0, &entry.0[..]));
+        for (term, part) in [(0, snapshot.unwrap_or_default())].into_iter().chain(entries) {
+            body.put_u64_le(term);
+            body.put_u64_le(part.len() as u64);
+            body.put_slice(part);
+        }
+        body.into()
+    }
+
+    pub(super) fn decode_log(mut body: Bytes) -> Option<(Option<Bytes>, LogEntries)> {
+        let next = |body: &mut Bytes| {
+            let (term, length) = (body.try_get_u64_le().ok()?, body.try_get_u64_le().ok()?);
+            let length = usize::try_from(length).ok().filter(|length| *length <= body.len())?;
+            Some((Term(term), body.split_to(length)))
+        };
+        let (snapshot, mut entries) = (next(&mut body)?.1, Vec::new());
+        while !body.is_empty() {
+            entries.push(next(&mut body).map(|(term, content)| (term, LogPayload(content)))?);
+        }
+        Some((Some(snapshot).filter(|it| !it.is_empty()), entries))
+    }
+
+    pub(super) async fn read(
+        mut reader: impl AsyncRead + Unpin,
+        limit: u64,
+    ) -> Result<Self, BackupError> {
+        let header: [u8; HEADER_BYTES] = read_array(&mut reader).await?;
+        let mut fields = header
+            .strip_prefix(MAGIC)
+            .ok_or(BackupError::Damaged("it is not a backup of mosaik"))?;
+        let (found, version, mut schema) = (fields.get_u32_le(), fields.get_u32_le(), [0; 32]);
+        if !(1..=VERSION).contains(&found) {
+            return Err(BackupError::FormatVersion { found, supported: VERSION });
+        }
+        fields.copy_to_slice(&mut schema);
+        let (index, length) = (Index(fields.get_u64_le()), fields.get_u64_le());
+        if length > MAX_TRANSFER_BYTES {
+            return Err(BackupError::Damaged("it claims more than 2 TiB"));
+        }
+        check_size(length, limit)?;
+        let mut state = Vec::new();
+        (&mut reader).take(length).read_to_end(&mut state).await?;
+        if read_array(&mut reader).await? != checksum(&header, &state).await {
+            return Err(BackupError::Damaged("its checksum is wrong"));
+        }
+        let machine = MachineFormat { version, schema: UniqueId::from_bytes(schema) };
+        let (mut body, mut kind, mut format) = (Bytes::from(state), found, None);
+        if found == VERSION {
+            let prefix = take_format(&mut body).filter(|(_, format)| format.machine == machine);
+            let prefix = prefix.ok_or(BackupError::Damaged("its types are malformed"))?;
+            (kind, format) = (prefix.0.into(), Some(prefix.1));
+        }
+        let content = if kind == 1 { BackupContent::State(index) } else { BackupContent::Log };
+        Ok(Self { machine, format, content, body })
+    }
+}
+
+pub(super) fn check_size(bytes: u64, limit: u64) -> Result<(), BackupError> {
+    let advice = || {
+        format!("the backup has {bytes} bytes, and this member takes {limit}; raise `state_limit`")
+    };
+    (bytes <= limit).then_some(()).ok_or_else(|| BackupError::State(advice()))
+}
+
+fn take_format(body: &mut Bytes) -> Option<(u8, Arc<Format>)> {
+    let (kind, length) = (body.try_get_u8().ok()?, body.try_get_u32_le().ok()? as usize);
+    let format = Format::decode(body.get(..length)?).filter(|_| matches!(kind, 1 | 2))?;
+    body.advance(length);
+    Some((kind, format))
+}
+
+async fn read_array<const N: usize>(
+    mut reader: impl AsyncRead + Unpin,
+) -> Result<[u8; N], BackupError> {
+    let mut bytes = [0; N];
+    match reader.read_exact(&mut bytes).await {
+        Ok(_) => Ok(bytes),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+            Err(BackupError::Damaged("it is cut off"))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn checksum(header: &[u8], state: &[u8]) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(header);
+    for chunk in state.chunks(HASHED_AT_ONCE) {
+        hasher.update(chunk);
+        tokio::task::yield_now().await;
+    }
+    hasher.finalize().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_is_decoded_only_at_the_end_of_an_entry() {
+        let entries = vec![(Term(3), LogPayload("entry".into()))];
+        for snapshot in [None, Some(Bytes::from("snapshot"))] {
+            let body = BackupFile::encode_log(snapshot.as_deref(), &entries);
+            let decoded: Vec<_> = (0..=body.len())
+                .filter_map(|end| BackupFile::decode_log(body.slice(..end)))
+                .collect();
+            assert_eq!(decoded, [(snapshot.clone(), Vec::new()), (snapshot, entries.clone())]);
+        }
+    }
+
+    #[tokio::test]
+    async fn any_changed_or_missing_byte_is_refused() {
+        let machine = MachineFormat { version: 3, schema: "schema".into() };
+        let file = BackupFile {
+            format: None,
+            machine,
+            content: BackupContent::State(Index(9)),
+            body: "the state".into(),
+        };
+        let bytes = file.encode().await.concat();
+        assert_eq!(BackupFile::read(&bytes[..], MAX_TRANSFER_BYTES).await.unwrap(), file);
+        for at in 0..bytes.len() {
+            assert!(matches!(
+                BackupFile::read(&bytes[..at], MAX_TRANSFER_BYTES).await,
+                Err(BackupError::Damaged(_))
+            ));
+            let mut changed = bytes.clone();
+            changed[at] ^= 2;
+            match BackupFile::read(&changed[..], MAX_TRANSFER_BYTES).await {
+                Err(BackupError::FormatVersion { supported: VERSION, .. }) => {
+                    assert!((8..12).contains(&at))
+                }
+                other => assert!(matches!(other, Err(BackupError::Damaged(_))), "byte {at}"),
+            }
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Backs up the state of a running group, and restores it into a new one through the log.
+
+mod file;
+#[cfg(feature = "cli")]
+pub(crate) mod offline;
+mod verify;
+
+use std::{fmt::Display, sync::Arc};
+
+use bytes::Bytes;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+    time::timeout,
+};
+
+use self::{
+    file::{BackupContent, BackupFile, check_size},
+    verify::verify_state,
+};
+use super::{
+    key_limits::find_earlier_release, proposer::log_backup_part, reads::catch_up,
+    time_reset::continue_from,
+};
+use crate::groups::{
+    Consistency, Index, MemberState, OperateError,
+    consensus::raft::{RaftNode, transmission_limit},
+    replica::{
+        format::{Format, LogFormats},
+        state::{self, LogTime, Replica, ServiceState, StartState, retained::apply_log},
+    },
+    types::error::backup::BackupError,
+};
+
+pub(crate) async fn write(
+    core: &Arc<MemberState>,
+    mut writer: impl AsyncWrite + Unpin,
+    consistency: Consistency,
+) -> Result<Index, BackupError> {
+    let (index, parts) = encode_backup(core, consistency).await?;
+    for part in parts {
+        writer.write_all(&part).await?;
+    }
+    writer.flush().await?;
+    Ok(index)
+}
+
+/// Returns the index of a new backup, and its bytes in three parts.
+pub(crate) async fn encode_backup(
+    core: &Arc<MemberState>,
+    consistency: Consistency,
+) -> Result<(Index, [Bytes; 3]), BackupError> {
+    if core.config().zone.is_some() {
+        return Err(BackupError::InTrustZone);
+    }
+    let was_exact = core.results().is_exact();
+    let replacements = core.results().read(|it| it.confirmation.replacements());
+    let encoded = async {
+        if consistency != Consistency::Strong
+            && let Some(frozen) = core.reader().freeze().await
+        {
+            let encoded =
+                core.tasks().blocking("groups.backup", || frozen.encode().map(|it| it.to_bytes()));
+            return encoded.await.ok_or(BackupError::Offline);
+        }
+        node_with(core, consistency).await?.encode_state().await.ok_or(BackupError::Offline)
+    };
+    let snapshot =
+        core.tasks().until_cancelled(encoded).await.ok_or(BackupError::GroupTerminated)??;
+    let snapshot = snapshot
+        .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))?;
+    let (index, version, state, has_services) =
+        state::machine_state(&snapshot).map_err(|error| BackupError::State(error.to_string()))?;
+    if consistency == Consistency::Strong && !(was_exact && core.results().is_exact()) {
+        verify_state(core, index, replacements).await?;
+    }
+    // Without a quorum, the state may still wait for its migration.
+    let base = core.formats().log().map(|log| log.base);
+    let format = format_of(core, &snapshot, version, base).ok_or(BackupError::Offline)?;
+    // A local backup rescues what there is.
+    if consistency == Consistency::Strong && !core.config().is_collection() {
+        let (declared, format, state) =
+            (core.config().formats.clone(), format.clone(), state.clone());
+        let check = move || declared.check_state(&declared.bind(&format).ok()?, &state).err();
+        if let Some(error) = core.tasks().blocking("groups.backup", check).await.flatten() {
+            return Err(unreadable(error));
+        }
+    }
+    // Deadlines and offsets need the time that the snapshot holds.
+    let has_times =
+        core.config().has_outbox || core.collection().is_some_and(|it| it.has_deadlines());
+    let (content, body) = match has_services || has_times {
+        true => (BackupContent::Log, BackupFile::encode_log(Some(&snapshot), &[])),
+        false => (BackupContent::State(index), state),
+    };
+    let machine = format.machine;
+    Ok((index, BackupFile { machine, format: Some(format), content, body }.encode().await))
+}
+
+/// Returns the format of a snapshot of this version, in a log that begins in `base`.
+fn format_of(
+    core: &MemberState,
+    snapshot: &[u8],
+    version: u32,
+    base: Option<Arc<Format>>,
+) -> Option<Arc<Format>> {
+    let mut unlogged = base.into_iter().chain(core.config().formats.all().cloned());
+    state::logged_format(snapshot).or_else(|| unlogged.find(|it| it.version() == version))
+}
+
+/// Returns a backup's state in the agreed format, and its time. It runs the user's code, and may block.
+fn convert(
+    core: &MemberState,
+    BackupFile { content, body, .. }: BackupFile,
+    mut format: Arc<Format>,
+    LogFormats { binding: to, generation, .. }: &LogFormats,
+) -> Result<(StartState, LogTime), BackupError> {
+    let replica =
+        || Ok::<_, BackupError>(core.replica_factory.get().ok_or(BackupError::GroupTerminated)?());
+    let (index, state, mut services, time) = match content {
+        BackupContent::State(index) => (index, body, ServiceState::default(), LogTime::default()),
+        BackupContent::Log => {
+            let applied = state_after(replica()?.with_base(format), body)?;
+            let state = applied.machine().encode().map_err(|error| log_error(&error))?;
+            format = applied.format().clone();
+            (applied.applied().index(), state, applied.services(), applied.log_time())
+        }
+    };
+    let declared = &core.config().formats;
+    if format.id() != to.agreed.id() {
+        services.keys.switch(&format, &to.agreed, declared);
+    }
+    let own = declared.own.id();
+    let state = if declared.own.has_hook && to.agreed.id() == own && format.id() != own {
+        replica()?.upgrade_state(&format, &state).map_err(|error| error.to_string())
+    } else {
+        let from = declared.bind(&format).expect("the format has been checked or applied");
+        declared.convert_state(state, &from, to)
+    };
+    let state = state.map_err(BackupError::State)?;
+    check_size(state.len() as u64, core.config().consensus().transfer_limit())?;
+    declared.check_state(to, &state).map_err(unreadable)?;
+    Ok((StartState::of_backup((index, state, services), to.agreed.version(), *generation), time))
+}
+
+/// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
+pub(crate) async fn restore(
+    core: &Arc<MemberState>,
+    reader: impl AsyncRead + Unpin,
+    progress: impl Fn(usize, usize),
+) -> Result<(), BackupError> {
+    let file = BackupFile::read(reader, core.config().consensus().transfer_limit()).await?;
+    let format = core.config().check_format(file.machine, file.format.clone(), || None)?;
+    let node = core.tasks().until_cancelled(node_with(core, Consistency::Strong)).await;
+    let node = node.ok_or(BackupError::GroupTerminated)??;
+    let (log, member) = (core.formats().log().ok_or(BackupError::Offline)?, core.clone());
+    let prepared =
+        core.tasks().blocking("groups.restore", move || convert(&member, file, format, &log));
+    let (backup, time) = prepared.await.ok_or(BackupError::GroupTerminated)??;
+    let restored =
+        core.tasks().until_cancelled(replicate(core, &node, &backup, time, progress)).await;
+    restored.ok_or(BackupError::GroupTerminated)?
+}
+
+async fn replicate(
+    core: &Arc<MemberState>,
+    node: &RaftNode,
+    backup: &StartState,
+    time: LogTime,
+    progress: impl Fn(usize, usize),
+) -> Result<(), BackupError> {
+    if !core.origin().is_new() {
+        return Err(BackupError::NotNew);
+    }
+    if backup.has_hashed_keys() {
+        if let Some(peer) = find_earlier_release(core, node, false).await {
+            let advice = "the backup's keys of `once` need this release of mosaik on all members and readers";
+            return Err(BackupError::State(format!(
+                "{advice}; upgrade or start {}",
+                peer.fmt_short()
+            )));
+        }
+        core.formats().set_has_hashed_keys();
+    }
+    if backup.has_services() {
+        core.formats().use_services().map_err(|it| BackupError::State(it.to_string()))?;
+    }
+    continue_from(core, time).await.map_err(|error| match error {
+        OperateError::Unsuitable(..) => {
+            BackupError::State(format!("the backup's time was reset, and {error}"))
+        }
+        _ => BackupError::Offline,
+    })?;
+    let applied = async {
+        let (mut last, mut sent) = (Index::zero(), 0);
+        for part in backup.parts() {
+            sent += part.len();
+            match log_backup_part(core, node, part).await {
+                Ok(index) => last = index,
+                Err(error) => {
+                    tracing::info!(group = %core.config().id.fmt_short(), %error, "a restore is interrupted");
+                    return None;
+                }
+            }
+            progress(sent.min(backup.size()), backup.size());
+        }
+        core.applied_watch()
+            .subscribe()
+            .wait_for(|applied| applied.end().index() >= last)
+            .await
+            .ok()
+            .map(drop)
+    };
+    let (mut seen, term) = (core.leader_status().subscribe(), node.current_view().term);
+    tokio::select! {
+        _ = timeout(core.limit() + transmission_limit(backup.size()), applied) => {}
+        _ = seen.wait_for(|seen| !seen.online || seen.term > term) => {}
+    }
+    match core.origin() {
+        origin if origin.restored == Some(backup.digest()) => Ok(()),
+        origin if origin.is_new() => Err(BackupError::Interrupted),
+        _ => Err(BackupError::NotNew),
+    }
+}
+
+/// Returns the Raft node once it has a state: if `Strong`, with all commands acknowledged so far.
+async fn node_with(
+    core: &Arc<MemberState>,
+    consistency: Consistency,
+) -> Result<Arc<RaftNode>, BackupError> {
+    let found = async {
+        if consistency == Consistency::Strong {
+            let barrier = catch_up(core).await?;
+            return core.node().filter(|node| barrier.covers(core, node.applied().cursor.index()));
+        }
+        let applied = || core.node().filter(|node| node.applied().entry.is_some());
+        core.leader_status().subscribe().wait_for(|_| applied().is_some()).await.ok()?;
+        applied()
+    };
+    let found = timeout(core.config().consensus().query_timeout, found);
+    found.await.ok().flatten().ok_or(BackupError::Offline)
+}
+
+/// Applies the log of a backup.
+fn state_after(replica: Replica, log: Bytes) -> Result<state::FrozenReplica, BackupError> {
+    let malformed = BackupError::Damaged("its log is malformed");
+    let (snapshot, entries) = BackupFile::decode_log(log).ok_or(malformed)?;
+    apply_log(replica, snapshot.as_deref(), &entries).map_err(|error| log_error(&error))
+}
+
+fn unreadable(error: String) -> BackupError {
+    BackupError::State(format!("this program's types cannot read the state: {error}"))
+}
+
+fn log_error(error: &dyn Display) -> BackupError {
+    BackupError::State(format!("its log cannot be applied: {error}"))
+}

@@ -1,0 +1,16 @@
+//! The way of a command: from `proposer.rs` through the leader's `service.rs` and the log to `applier.rs`.
+
+pub(crate) mod acceptance;
+pub(crate) mod applier;
+pub(crate) mod backup;
+pub(crate) mod key_limits;
+pub(crate) mod notices;
+pub(crate) mod proposer;
+pub(crate) mod reads;
+pub(crate) mod reports;
+pub(crate) mod request_error;
+pub(crate) mod requests;
+mod savepoints;
+pub(crate) mod service;
+pub(crate) mod time_reset;
+pub(crate) mod tracker;

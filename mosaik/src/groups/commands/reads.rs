@@ -1,0 +1,51 @@
+//! Linearizable reads on any member.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::sleep;
+
+use crate::groups::{
+    member::state::MemberState,
+    types::{ids::MemberId, index::Index},
+};
+
+/// The pause before a retry, if the leader was unknown or not ready.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// The member id and the applied index with which this node caught up for a read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadBarrier {
+    member: MemberId,
+    applied: Index,
+}
+
+impl ReadBarrier {
+    /// Returns true if the state at `index` may serve the read: it is recent enough, and the member
+    /// id is unchanged. Call it while the state cannot change; a member that restarts drops its
+    /// Raft node before it replaces its state.
+    pub(crate) fn covers(&self, core: &MemberState, index: Index) -> bool {
+        index >= self.applied && core.node().is_some_and(|node| node.me() == self.member)
+    }
+}
+
+/// Waits until this member has applied every command that was answered on any node before this
+/// call. Retries until a leader responds; returns `None` if the group has ended on this node.
+pub(crate) async fn catch_up(core: &Arc<MemberState>) -> Option<ReadBarrier> {
+    let ended = core.tasks().token().clone();
+    let caught_up = async {
+        loop {
+            if core.leader_status().borrow().online
+                && let Some(node) = core.node()
+                && let Some(point) = node.read_index().await
+                && let Ok(cursor) = node.wait_applied(point).await
+            {
+                return ReadBarrier { member: node.me(), applied: cursor.index() };
+            }
+            if core.node().is_none() {
+                core.reader().require_raft();
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    ended.run_until_cancelled(caught_up).await
+}

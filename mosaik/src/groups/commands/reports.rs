@@ -1,0 +1,69 @@
+//! Emits the reports of replays, each once on a member, and those of a state beyond the agreed format.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    groups::{
+        ChangedCommand, DroppedCalls, GroupEvent,
+        member::state::MemberState,
+        replica::replay::{CallHistory, REPORT_LIFE_US, ReplayReport, ReportId},
+        types::index::Index,
+    },
+    util::sync::Mutex,
+};
+
+#[derive(Default)]
+struct EmittedReports(Mutex<BTreeSet<ReportId>>);
+
+/// Emits the history's new reports as one event.
+pub(crate) fn emit(core: &MemberState, history: &CallHistory) {
+    let ReplayReport { same, mut changed, dropped, .. } = match take_new(core, history) {
+        report if report.is_empty() => return,
+        report => report,
+    };
+    #[cfg(any(test, feature = "faults"))]
+    if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::HidesChanges) {
+        changed.clear();
+    }
+    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    tracing::info!(%group, same, changed = changed.len(), "{name}: the commands of another half were replayed");
+    for ChangedCommand { caller, index, method, zone, .. } in &mut changed {
+        *zone = core.config().zone;
+        let caller = caller.fmt_short();
+        tracing::warn!(%group, %caller, %index, %method, "{name}: a replayed command has another response now");
+    }
+    for DroppedCalls { caller, calls, reason } in &dropped {
+        let caller = caller.fmt_short();
+        tracing::warn!(%group, %caller, calls, %reason, "{name}: calls could not be replayed");
+    }
+    core.emit(GroupEvent::Replayed { same, changed, dropped });
+}
+
+fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {
+    // An idle group never drops its reports, since its time stands still.
+    let oldest_us = core.now_us().saturating_sub(REPORT_LIFE_US);
+    let mut reported = core.service::<EmittedReports>().0.lock();
+    reported.retain(|id| id.time_us >= oldest_us);
+    let mut sum = ReplayReport::default();
+    for report in
+        history.reports().filter(|it| it.id.time_us >= oldest_us && reported.insert(it.id))
+    {
+        sum.add(report);
+    }
+    sum
+}
+
+/// Reports that the state has more than the agreed format holds. `excess` names that part.
+pub(crate) fn report_excess(core: &MemberState, index: Index, excess: &str) {
+    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    let text = format!(
+        "has used {excess} before the switch, and differs from members \
+         without it; change that only where `ctx.upgraded()` is true"
+    );
+    tracing::error!(%group, %index, "{name} {text}");
+    core.results().update(|it| {
+        it.findings.first.get_or_insert_with(|| format!("{name} {text}"));
+        it.findings.excess = Some(text);
+    });
+    core.emit(GroupEvent::Diverged { peer: core.local(), index });
+}

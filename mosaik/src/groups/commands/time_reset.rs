@@ -1,0 +1,142 @@
+//! Sets a group's date back to its members' clocks.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{
+    request_error::GroupRequestError,
+    requests::{MemberRequest, decode_response, encode},
+};
+use crate::{
+    groups::{
+        MemberState, OperateError,
+        consensus::raft::RaftNode,
+        member::time::{estimate::MAX_SLEWED, micros},
+        replica::state::{Control, LogPayload, LogTime},
+    },
+    id::PeerId,
+};
+
+/// The leader's response to a reset.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum ResetResponse {
+    /// The date has gone back by this many microseconds.
+    Done(u64),
+    /// This member would skip the entry.
+    EarlierRelease(PeerId),
+    /// This member may be of an earlier release.
+    Disconnected(PeerId),
+}
+
+/// Has the leader set the date back to the clocks, and returns the difference. With a `backup`, it continues
+/// the time of that instead.
+pub(crate) async fn reset(
+    core: &MemberState,
+    backup: Option<LogTime>,
+) -> Result<Duration, OperateError> {
+    let request = async {
+        if let Some(peer) = earlier_release(core) {
+            return Ok(ResetResponse::EarlierRelease(peer));
+        }
+        core.leader_status()
+            .subscribe()
+            .wait_for(|it| it.online)
+            .await
+            .or(Err(GroupRequestError::STOPPED))?;
+        request_time_reset(core, &*core.node().ok_or(GroupRequestError::NOT_SERVING)?, backup).await
+    };
+    match core.tasks().until_cancelled(timeout(core.limit(), request)).await {
+        Some(Ok(Ok(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
+        Some(Ok(Ok(ResetResponse::EarlierRelease(peer)))) => Err(OperateError::Unsuitable(
+            peer,
+            "it runs an earlier release of mosaik; upgrade it first",
+        )),
+        Some(Ok(Ok(ResetResponse::Disconnected(peer)))) => {
+            Err(OperateError::Unsuitable(peer, "it is not connected; start or replace it first"))
+        }
+        Some(Ok(Err(error))) => {
+            tracing::info!(group = %core.config().id.fmt_short(), %error, "a reset of the time has failed");
+            Err(OperateError::Timeout)
+        }
+        Some(Err(_)) => Err(OperateError::Timeout),
+        None => Err(OperateError::GroupTerminated),
+    }
+}
+
+/// Before a restore: continues the time of a backup if that is ahead, so that its leases and keys end.
+/// Its date stays, since it may be the clocks that are behind.
+pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result<(), OperateError> {
+    let now_us = core.now_us();
+    let date_us = now_us.saturating_sub(core.clock().ahead_us());
+    let time_us = backup.time_us.max(date_us.saturating_add(backup.ahead_us));
+    let is_ahead = time_us.saturating_sub(now_us) > micros(MAX_SLEWED);
+    // The time of an earlier release would stand still.
+    if is_ahead && (backup.ahead_us > 0 || earlier_release(core).is_none()) {
+        reset(core, Some(LogTime { time_us, ..backup })).await?;
+    }
+    Ok(())
+}
+
+/// Fails if this member does not lead, or loses the lead.
+pub(crate) async fn reset_as_leader(
+    core: &MemberState,
+    node: &RaftNode,
+    backup: Option<LogTime>,
+) -> Result<ResetResponse, GroupRequestError> {
+    // Read first, so that a concurrent reset cannot count twice.
+    let ahead_us = core.clock().ahead_us();
+    let (time, clocks) = core.clock().read(core);
+    let clocks = clocks.ok_or(GroupRequestError::Unavailable("too few clocks are known"))?;
+    let by_us = micros(time.saturating_sub(clocks.nearest(time)));
+    let next = match backup {
+        Some(backup) => backup,
+        None if by_us <= micros(MAX_SLEWED) => return Ok(ResetResponse::Done(0)),
+        None => LogTime { time_us: micros(time), ahead_us: ahead_us.saturating_add(by_us) },
+    };
+    if next.ahead_us > 0
+        && let Some(refusal) = refusal(core, node)
+    {
+        return Ok(refusal);
+    }
+    let control = Control::SetAhead { ahead_us: next.ahead_us };
+    node.propose(LogPayload::control(next.time_us, &control)).await?.committed().await?;
+    if backup.is_none() {
+        let config = core.config();
+        tracing::info!(group = %config.id.fmt_short(), seconds = by_us / 1_000_000, "{} has set its time back", config.title.name);
+    }
+    Ok(ResetResponse::Done(by_us))
+}
+
+fn refusal(core: &MemberState, node: &RaftNode) -> Option<ResetResponse> {
+    let missing = absent_voter(core, node).map(ResetResponse::Disconnected);
+    missing.or_else(|| earlier_release(core).map(ResetResponse::EarlierRelease))
+}
+
+/// Returns a member whose release sends no clock. It knows neither resets nor the limit of a state.
+pub(crate) fn earlier_release(core: &MemberState) -> Option<PeerId> {
+    let bonds = core.bonds().borrow();
+    bonds.iter().find(|it| it.bond.clock().is_none()).map(|it| it.bond.peer())
+}
+
+/// Returns a voter without a bond, whose release is therefore unknown.
+pub(crate) fn absent_voter(core: &MemberState, node: &RaftNode) -> Option<PeerId> {
+    let voters = node.current_view().members.voters.clone();
+    voters.iter().find(|it| **it != node.me() && core.bond_with(it).is_none())?.peer()
+}
+
+pub(crate) async fn request_time_reset(
+    core: &MemberState,
+    node: &RaftNode,
+    backup: Option<LogTime>,
+) -> Result<ResetResponse, GroupRequestError> {
+    let leader = node.current_view().leader.ok_or(GroupRequestError::NO_LEADER)?;
+    if leader == node.me() {
+        return reset_as_leader(core, node, backup).await;
+    }
+    let request = encode(&(node.incarnation(), MemberRequest::ResetTime { backup }));
+    let bond = core.bond_with(&leader).ok_or(GroupRequestError::NO_LEADER)?;
+    Ok(decode_response(&bond.request(request, core.limit()).await?)
+        .ok_or(GroupRequestError::BAD_RESPONSE)??)
+}

@@ -1,0 +1,166 @@
+//! The part of the apply task that keeps the member's confirmation in step with its replica.
+
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use crate::{
+    groups::{
+        MemberState,
+        consensus::raft::stored_items,
+        member::results::{CheckpointId, OwnCheckpoint, Provenance, ReplicaDigest, ResultsEntry},
+        replica::state::{ApplyOutcome, FrozenReplica, LogPayload, Replica, Step},
+        storage::StoredLog,
+        types::{
+            ids::MemberId,
+            index::{Index, Term},
+        },
+    },
+    schema,
+    util::sync::Mutex,
+};
+
+pub(crate) struct ResultsTracker {
+    core: Arc<MemberState>,
+    me: MemberId,
+    checkpoints: mpsc::Sender<Arc<QueuedCheckpoint>>,
+    /// The checkpoint that a later one replaces while it waits in the queue.
+    replaceable: Weak<QueuedCheckpoint>,
+    /// True until the member's own stored snapshot is restored.
+    resumes: bool,
+    /// The last checkpoint whose digest the stored log names. The replay skips those before it.
+    awaited: Option<(CheckpointId, ReplicaDigest)>,
+    /// Takes the time of the clone for the first commands after a checkpoint.
+    clone_time: Option<Arc<OnceLock<Duration>>>,
+}
+
+impl ResultsTracker {
+    pub(crate) fn new(
+        core: Arc<MemberState>,
+        me: MemberId,
+        stored: Option<&StoredLog>,
+        checkpoints: mpsc::Sender<Arc<QueuedCheckpoint>>,
+    ) -> Self {
+        let provenance = stored.and_then(|it| schema::decode_prefix(&it.provenance).ok());
+        core.results().begin(provenance.unwrap_or_default());
+        let has_stopped_in_order = stored.is_some_and(|it| it.has_stopped_in_order);
+        core.results().update(|it| it.confirmation.has_stopped_in_order = has_stopped_in_order);
+        let entries = stored.map(|it| stored_items(&it.member)).unwrap_or_default();
+        let awaited = entries.iter().rev().find_map(|(_, entry)| match ResultsEntry::of(entry)? {
+            ResultsEntry::Agreed(id, digest) => Some((id, digest)),
+            _ => None,
+        });
+        let resumes = stored.is_some_and(|it| it.snapshot.is_some());
+        Self { core, me, checkpoints, replaceable: Weak::new(), resumes, awaited, clone_time: None }
+    }
+
+    /// See [`Replica::apply`].
+    pub(crate) fn apply(
+        &mut self,
+        replica: &mut Replica,
+        term: Term,
+        payload: &LogPayload,
+        out: &mut Vec<ApplyOutcome>,
+    ) -> Step {
+        if let indices @ 1.. = payload.indices() {
+            self.core.results().on_commands(replica.index() + indices);
+            self.clone_time = None;
+            return replica.apply(term, payload, out);
+        }
+        let step = replica.apply(term, payload, out);
+        if let Some(frozen) = replica.take_checkpoint() {
+            let id = CheckpointId { index: replica.index(), term, time_us: payload.time_us() };
+            let stored = self.awaited.take_if(|(it, _)| *it == id).map(|(_, digest)| digest);
+            self.awaited.take_if(|(it, _)| it.index < id.index || it.term < term);
+            if self.awaited.is_none() {
+                self.hash(id, frozen, stored);
+            }
+        }
+        let results = self.core.results();
+        match ResultsEntry::of(payload).filter(|_| step == Step::Done) {
+            Some(ResultsEntry::Agreed(id, digest)) => {
+                self.awaited.take_if(|(it, _)| *it == id);
+                results.update(|it| it.confirmation.on_agreed(id, digest));
+            }
+            Some(ResultsEntry::Lead { number, build, source })
+                if results.update(|it| it.confirmation.on_lead(number, build, source, self.me)) =>
+            {
+                return Step::Replace;
+            }
+            _ => {}
+        }
+        step
+    }
+
+    pub(crate) fn on_restored(&mut self, replica: &Replica) {
+        let index = replica.index();
+        if std::mem::take(&mut self.resumes) {
+            return self.core.results().update(|it| it.confirmation.on_resumed(index));
+        }
+        self.awaited = None;
+        let nonce = self.core.results().update(|it| {
+            let exact_until = it.peers.leader.and_then(|leader| leader.exact_until);
+            it.confirmation.on_installed(index, it.peers.leading, exact_until);
+            it.load_nonce.take()
+        });
+        if let Some(nonce) = nonce {
+            self.hash(CheckpointId::of_load(index, nonce), replica.freeze(), None);
+        }
+    }
+
+    pub(crate) fn on_cloned(&mut self, time: Duration) {
+        if let Some(clone_time) = self.clone_time.take() {
+            clone_time.get_or_init(|| time);
+        }
+    }
+
+    /// Records that a rebuild has applied these commands again.
+    pub(crate) fn on_rebuilt(&self, after: Index, last: Index) {
+        self.core.results().update(|it| it.confirmation.on_repeated(after, last));
+    }
+
+    /// Queues a state for the digest task. If that is busy, the earlier checkpoint is skipped, since
+    /// none may follow this one.
+    fn hash(&mut self, id: CheckpointId, replica: FrozenReplica, stored: Option<ReplicaDigest>) {
+        let results = self.core.results();
+        let own = results.read(|it| it.confirmation.reach(id));
+        let clone_time = self.clone_time.insert(Arc::default()).clone();
+        let frozen = FrozenCheckpoint { own, replica, stored, clone_time };
+        if let Some(queued) = self.replaceable.upgrade()
+            && let Some(waiting) = &mut *queued.lock()
+        {
+            *waiting = frozen;
+        } else if let Ok(permit) = self.checkpoints.try_reserve() {
+            results.update(|it| it.hashing += 1);
+            let queued = Arc::new(QueuedCheckpoint::new(Some(frozen)));
+            self.replaceable = Arc::downgrade(&queued);
+            permit.send(queued);
+        }
+        if stored.is_some() || id.is_of_load() {
+            self.replaceable = Weak::new();
+        }
+    }
+
+    /// Returns no bytes if there is nothing to store.
+    pub(crate) fn provenance(&self) -> Bytes {
+        let provenance = self.core.results().read(|it| it.confirmation.provenance());
+        let encoded = (provenance != Provenance::default()).then(|| schema::encode(&provenance));
+        encoded.and_then(Result::ok).unwrap_or_default()
+    }
+}
+
+/// A state that waits for its digest.
+pub(crate) struct FrozenCheckpoint {
+    pub(crate) own: OwnCheckpoint,
+    pub(crate) replica: FrozenReplica,
+    /// The digest that the stored log names, if this checkpoint tests the replay at a start.
+    pub(crate) stored: Option<ReplicaDigest>,
+    pub(crate) clone_time: Arc<OnceLock<Duration>>,
+}
+
+/// `None` once the task has begun with it.
+pub(crate) type QueuedCheckpoint = Mutex<Option<FrozenCheckpoint>>;

@@ -1,0 +1,373 @@
+//! The rules by which a leader chooses the next membership change.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use super::{
+    action::{Action, Reason},
+    health::{self, Health},
+    settings::Settings,
+    view::{AutopilotView, VotingPreference},
+};
+use crate::groups::{
+    consensus::formation::wanted_voters,
+    types::{
+        config::{MAX_MEMBERS, MAX_OBSERVERS},
+        ids::MemberId,
+        majority::is_majority,
+    },
+};
+
+/// Plans a leader's membership changes, one at a time.
+#[derive(Debug)]
+pub(crate) struct Autopilot {
+    settings: Settings,
+    health: Health,
+    deferred_removals: BTreeMap<MemberId, Reason>,
+    needed: BTreeSet<MemberId>,
+    transferred: Option<Instant>,
+    /// The end of the log when this leader first saw the incarnation open. A learner must reach it
+    /// before it votes, or it could mistake the incarnation for a founding and leave it.
+    opened_by: Option<u64>,
+}
+
+impl Autopilot {
+    pub(crate) fn new(settings: Settings) -> Self {
+        let (health, deferred_removals, needed) =
+            (Health::default(), BTreeMap::new(), BTreeSet::new());
+        Self { settings, health, deferred_removals, needed, transferred: None, opened_by: None }
+    }
+
+    /// See [`Settings::fresh`].
+    pub(crate) fn set_fresh(&mut self, fresh: Duration) {
+        self.settings.fresh = fresh;
+    }
+
+    /// Resets the per-leadership state. Call it when this node becomes leader.
+    pub(crate) fn begin(&mut self) {
+        self.health.begin();
+        self.deferred_removals.clear();
+        self.needed.clear();
+        self.transferred = None;
+        self.opened_by = None;
+    }
+
+    /// Returns the voters that are due for removal, and stay only because `Strict(n)` needs n
+    /// voters. The others form a quorum, so the bonds to these may be closed. The first learners to
+    /// catch up replace them.
+    pub(crate) fn deferred_removals(&self) -> &BTreeMap<MemberId, Reason> {
+        &self.deferred_removals
+    }
+
+    /// Returns true if the voter is due for removal, but there is no quorum without it.
+    pub(crate) fn is_needed(&self, member: &MemberId) -> bool {
+        self.needed.contains(member)
+    }
+
+    /// Returns true if [`Autopilot::plan`] must be called periodically (a few times a second), and
+    /// not only when the view changes.
+    pub(crate) fn wants_ticks(view: &AutopilotView) -> bool {
+        let others = view.voters.union(&view.learners).any(|member| *member != view.me);
+        others || view.joint || !view.joining.is_empty()
+    }
+
+    /// Returns true if no change becomes due as long as all members stay healthy.
+    pub(crate) fn is_stable(&self, view: &AutopilotView, now: Instant) -> bool {
+        let spares = view.learners.iter().filter(|it| !health::is_observer(view, it)).count();
+        let is_willing =
+            |it: &MemberId| health::state(view, it).preference == VotingPreference::Normal;
+        !view.changing
+            && !view.joint
+            && self.add_learner(view).is_none()
+            && view.voters.union(&view.learners).all(|it| self.is_good(view, it, now))
+            && view.voters.len()
+                == wanted_voters(view.voters.len() + spares, self.settings.max_voters)
+            && (is_willing(&view.me) || !view.voters.iter().any(is_willing))
+    }
+
+    /// Returns the next action, at most one. Call it again only after that action has completed or
+    /// failed.
+    pub(crate) fn plan(&mut self, view: &AutopilotView, now: Instant) -> Vec<Action> {
+        self.health.observe(&self.settings, view, now);
+        if view.open {
+            self.opened_by.get_or_insert(view.log_end);
+        }
+        if view.yielded {
+            self.deferred_removals.clear();
+            self.needed.clear();
+            return Vec::new();
+        }
+        // `deferred_removals` and `needed` keep their values until the change is committed.
+        if view.changing {
+            return Vec::new();
+        }
+        if view.joint {
+            return vec![Action::FinishJoint { reason: Reason::Unfinished }];
+        }
+        if !view.open {
+            return self
+                .add_learner(view)
+                .or_else(|| self.promote(view, now))
+                .into_iter()
+                .collect();
+        }
+        self.defer_removals(view, now);
+        let action = self
+            .step_down(view, now)
+            .or_else(|| self.remove_voter(view, now))
+            .or_else(|| self.remove_learners(view, now))
+            .or_else(|| self.promote(view, now))
+            .or_else(|| self.add_learner(view))
+            .or_else(|| self.even_out(view, now))
+            .or_else(|| self.prefer(view, now));
+        action.into_iter().collect()
+    }
+
+    fn cause(&self, view: &AutopilotView, member: &MemberId, now: Instant) -> Option<Reason> {
+        self.health.cause(&self.settings, view, member, now)
+    }
+
+    /// Returns true if the member is healthy, caught up and not due for removal.
+    fn is_good(&self, view: &AutopilotView, member: &MemberId, now: Instant) -> bool {
+        health::is_fresh(&self.settings, view, member)
+            && health::is_caught_up(&self.settings, view, member)
+            && self.cause(view, member, now).is_none()
+    }
+
+    /// Returns the learners that could vote at once, reluctant ones last.
+    fn spares(&self, view: &AutopilotView, now: Instant) -> Vec<MemberId> {
+        let mut spares: Vec<MemberId> = view
+            .learners
+            .iter()
+            .filter(|it| self.is_good(view, it, now) && !health::is_observer(view, it))
+            .filter(|it| health::state(view, it).matched >= self.opened_by)
+            .copied()
+            .collect();
+        spares.sort_by_key(|it| {
+            (health::state(view, it).preference != VotingPreference::Normal, *it)
+        });
+        spares
+    }
+
+    /// Returns true if there is a healthy quorum both before and after the change to `voters`.
+    fn is_safe(&self, view: &AutopilotView, voters: &BTreeSet<MemberId>, now: Instant) -> bool {
+        let responds = |it: &MemberId| {
+            health::is_fresh(&self.settings, view, it) && !health::has_restarted(view, it)
+        };
+        // The leader counts until it has transferred leadership, even if it is due for removal, and a
+        // member that leaves waits for its own removal.
+        let stays = |it: &MemberId| {
+            let cause = self.cause(view, it, now);
+            responds(it) && (*it == view.me || cause.is_none_or(|it| it == Reason::Leaving))
+        };
+        is_majority(&view.voters, responds) && is_majority(voters, stays)
+    }
+
+    fn is_enough(&self, voters: usize) -> bool {
+        voters >= self.settings.strict.unwrap_or(1)
+    }
+
+    /// Transfers leadership if the leader is due for removal. If it is the only voter, promotes a
+    /// learner first.
+    fn step_down(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        let reason = self.cause(view, &view.me, now)?;
+        if let Some(to) = self.successor(view, now, |_| true) {
+            return self.transfer(to, reason, now, self.settings.fresh);
+        }
+        if view.voters.len() > 1 {
+            return None;
+        }
+        let spare = self.spares(view, now).first().copied()?;
+        let mut voters = view.voters.clone();
+        voters.insert(spare);
+        Some(Action::SetVoters { voters, retain: true, subjects: BTreeSet::from([spare]), reason })
+    }
+
+    fn successor(
+        &self,
+        view: &AutopilotView,
+        now: Instant,
+        fits: impl Fn(VotingPreference) -> bool,
+    ) -> Option<MemberId> {
+        view.voters
+            .iter()
+            .filter(|it| **it != view.me && self.is_good(view, it, now))
+            .filter(|it| fits(health::state(view, it).preference))
+            .max_by_key(|it| {
+                let state = health::state(view, it);
+                (!state.is_unconfirmed, state.preference == VotingPreference::Normal, state.matched)
+            })
+            .copied()
+    }
+
+    fn transfer(
+        &mut self,
+        to: MemberId,
+        reason: Reason,
+        now: Instant,
+        pause: std::time::Duration,
+    ) -> Option<Action> {
+        if self.transferred.is_some_and(|at| now.duration_since(at) < pause) {
+            return None;
+        }
+        self.transferred = Some(now);
+        Some(Action::Transfer { to, reason })
+    }
+
+    /// Returns the other voters that are due for removal, the most certain reason first. Each comes
+    /// with the resulting voter set, in which a caught-up learner, if any, replaces it.
+    fn due(
+        &self,
+        view: &AutopilotView,
+        now: Instant,
+    ) -> Vec<(Reason, MemberId, BTreeSet<MemberId>)> {
+        let spare = self.spares(view, now).first().copied();
+        let others = view.voters.iter().filter(|it| **it != view.me);
+        let mut due: Vec<_> = others
+            .filter_map(|it| {
+                let reason = self.cause(view, it, now)?;
+                let rest = view.voters.iter().filter(|voter| *voter != it).copied();
+                Some((reason, *it, rest.chain(spare).collect()))
+            })
+            .collect();
+        due.sort_unstable();
+        due
+    }
+
+    /// Recomputes `deferred_removals` and `needed`: the voters that are due for removal but must stay for now.
+    fn defer_removals(&mut self, view: &AutopilotView, now: Instant) {
+        let mut deferred_removals = BTreeMap::new();
+        let mut needed = BTreeSet::new();
+        // A leader that is itself due for removal cannot be counted on, so its successor decides.
+        let due = match self.cause(view, &view.me, now) {
+            None => self.due(view, now),
+            Some(_) => Vec::new(),
+        };
+        for (reason, member, voters) in due {
+            let enough = self.is_enough(voters.len());
+            let rest = if enough { &voters } else { &view.voters };
+            match self.is_safe(view, rest, now) {
+                true if enough => {}
+                true => {
+                    deferred_removals.insert(member, reason);
+                }
+                false => {
+                    needed.insert(member);
+                }
+            }
+        }
+        (self.deferred_removals, self.needed) = (deferred_removals, needed);
+    }
+
+    /// Removes or replaces the first voter that is due for removal and can safely go.
+    fn remove_voter(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        let possible = |(reason, _, voters): &(Reason, MemberId, BTreeSet<MemberId>)| {
+            let kept = self.settings.replace_after.is_some() && *reason == Reason::Silent;
+            let replaced = voters.len() == view.voters.len();
+            self.is_enough(voters.len()) && (!kept || replaced) && self.is_safe(view, voters, now)
+        };
+        let (reason, member, voters) = self.due(view, now).into_iter().find(possible)?;
+        if counts(reason) {
+            self.health.evicted(member, now);
+        }
+        let subjects = BTreeSet::from([member]);
+        Some(Action::SetVoters { voters, retain: false, subjects, reason })
+    }
+
+    fn remove_learners(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        let due: Vec<(Reason, MemberId)> =
+            view.learners.iter().filter_map(|it| Some((self.cause(view, it, now)?, *it))).collect();
+        let reason = due.iter().map(|(reason, _)| *reason).min()?;
+        let members: BTreeSet<MemberId> =
+            due.iter().filter(|(other, _)| *other == reason).map(|(_, it)| *it).collect();
+        // Removing a learner that never received an entry does not count as an eviction.
+        let was_here = |it: &&MemberId| health::state(view, it).matched.is_some();
+        if counts(reason) {
+            members.iter().filter(was_here).for_each(|it| self.health.evicted(*it, now));
+        }
+        Some(Action::RemoveLearners { members, reason })
+    }
+
+    /// Adds a node that asked to join and is within the limit of its kind, observers last.
+    fn add_learner(&self, view: &AutopilotView) -> Option<Action> {
+        if view.joining.is_empty() {
+            return None;
+        }
+        // A learner without a bond has no known preference, and must not keep a voter out.
+        let may_vote = |it: &&MemberId| {
+            !health::is_observer(view, it) && view.alive.values().any(|bonded| bonded == *it)
+        };
+        let members = view.voters.len() + view.learners.iter().filter(may_vote).count();
+        let observers = view.voters.len() + view.learners.len() - members;
+        let has_capacity = |it: &&MemberId| match health::is_observer(view, it) {
+            true => observers < MAX_OBSERVERS,
+            false => members < MAX_MEMBERS,
+        };
+        let fits = |it: &&MemberId| {
+            let state = health::state(view, it);
+            let is_excluded = state.evict || state.expired || state.leaving;
+            let member = view.voters.contains(it) || view.learners.contains(it);
+            !is_excluded && !member && !health::has_restarted(view, it)
+        };
+        let admissible = view.joining.iter().filter(fits).filter(has_capacity);
+        let member = *admissible.min_by_key(|it| health::is_observer(view, it))?;
+        Some(Action::AddLearner { member, reason: Reason::JoinRequested })
+    }
+
+    /// Promotes stable learners in one change, up to the target number of voters. During founding,
+    /// a learner only needs to be healthy and caught up.
+    fn promote(&self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        let stable: Vec<MemberId> = self
+            .spares(view, now)
+            .into_iter()
+            .filter(|it| !view.open || self.health.is_stable(&self.settings, it, now))
+            .collect();
+        let wanted = wanted_voters(view.voters.len() + stable.len(), self.settings.max_voters);
+        let missing = wanted.checked_sub(view.voters.len()).filter(|missing| *missing > 0)?;
+        let subjects: BTreeSet<MemberId> = stable.into_iter().take(missing).collect();
+        let voters: BTreeSet<MemberId> = view.voters.union(&subjects).copied().collect();
+        // A strict group that was recovered grows from one voter.
+        ((view.open || self.is_enough(wanted)) && self.is_safe(view, &voters, now))
+            .then_some(Action::SetVoters { voters, retain: true, subjects, reason: Reason::Stable })
+    }
+
+    /// Demotes one voter if there are more than the target number: four voters tolerate no more
+    /// failures than three.
+    fn even_out(&self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        let wanted = wanted_voters(view.voters.len(), self.settings.max_voters);
+        let fewer = view.voters.len().saturating_sub(1);
+        if wanted >= view.voters.len() || !self.is_enough(fewer) {
+            return None;
+        }
+        let least = view.voters.iter().filter(|it| **it != view.me).min_by_key(|it| {
+            let state = health::state(view, it);
+            (state.preference == VotingPreference::Normal, state.matched, **it)
+        });
+        let least = *least?;
+        let mut voters = view.voters.clone();
+        voters.remove(&least);
+        self.is_safe(view, &voters, now).then_some(Action::SetVoters {
+            voters,
+            retain: true,
+            subjects: BTreeSet::from([least]),
+            reason: Reason::Even,
+        })
+    }
+
+    fn prefer(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        if health::state(view, &view.me).preference == VotingPreference::Normal {
+            return None;
+        }
+        let to = self.successor(view, now, |preference| preference == VotingPreference::Normal)?;
+        self.transfer(to, Reason::Reluctant, now, self.settings.transfer_every)
+    }
+}
+
+/// Returns true if a removal for this reason doubles the peer's stabilization time.
+fn counts(reason: Reason) -> bool {
+    matches!(reason, Reason::Silent | Reason::Restarted | Reason::Evicted)
+}

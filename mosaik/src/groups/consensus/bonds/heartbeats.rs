@@ -1,0 +1,296 @@
+//! The heartbeat that all groups of two nodes share.
+//!
+//! One task for each heartbeat interval in use lists the groups that this node leads, and sends each
+//! peer one request. While nothing changes and every lease is fresh, the request carries only the
+//! number of the list, and each side advances one [`LeaseStamp`]: neither bytes nor time then depend
+//! on the number of groups. Otherwise both sides look at each group in each interval.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{
+    peer::SharedPeerState, protocol::encode, raft_handler::RaftHandler, registry::BondRegistryState,
+};
+use crate::{
+    groups::{
+        consensus::raft::{Heartbeat, LeaseStamp},
+        types::ids::MemberId,
+    },
+    id::PeerId,
+    transport::{
+        CloseReason, Exchange, Link, ReceiveLimits, RecvStream, SendStream, StreamKind,
+        decode_message,
+    },
+    util::sync::Mutex,
+};
+
+/// The limits of a request, sized for a heartbeat for each bond of two nodes. A larger or slower
+/// request is refused.
+const LIMITS: ReceiveLimits = ReceiveLimits { bytes: 128 * 1024, time: Duration::from_secs(5) };
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct HeartbeatRequest {
+    /// The number of the list; it changes whenever the list does.
+    pub(super) list: u64,
+    /// The heartbeats by the receiver's numbers for the bonds; empty to repeat the list.
+    pub(super) heartbeats: Vec<(u64, Heartbeat)>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct HeartbeatResponse {
+    /// The length of the list at the receiver. If it differs, the sender sends the list again.
+    pub(super) count: usize,
+    /// The bonds whose members do not follow the sender in that term.
+    pub(super) refused: BTreeSet<u64>,
+    /// The sender's clock, in milliseconds since 1970; `None` from an earlier release.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) clock_ms: Option<u64>,
+}
+
+/// The list of heartbeats for one peer.
+struct HeartbeatRound {
+    link: Link,
+    peer: Arc<SharedPeerState>,
+    heartbeats: Vec<(u64, Heartbeat)>,
+    /// For each heartbeat, the leader and its follower.
+    members: Vec<(Arc<dyn RaftHandler>, MemberId)>,
+    list: u64,
+    /// The time at which the last answered request was sent.
+    stamp: LeaseStamp,
+    /// The refusals that the groups have been told of; `None` before the first response.
+    refused: Mutex<Option<BTreeSet<u64>>>,
+}
+
+/// The conditions under which the groups need not be looked at again.
+struct QuietState {
+    changes: u64,
+    stamps: Vec<LeaseStamp>,
+    /// The shortest lease of the groups.
+    lease: Duration,
+}
+
+impl QuietState {
+    fn new(shared: &BondRegistryState) -> Self {
+        Self { changes: shared.changes(), stamps: Vec::new(), lease: Duration::MAX }
+    }
+
+    fn with(mut self, stamps: Vec<LeaseStamp>, lease: Duration) -> Self {
+        for stamp in stamps {
+            if !self.stamps.contains(&stamp) {
+                self.stamps.push(stamp);
+            }
+        }
+        Self { lease: self.lease.min(lease), ..self }
+    }
+
+    fn holds(&self, shared: &BondRegistryState) -> bool {
+        self.changes == shared.changes()
+            && self.stamps.iter().all(|stamp| stamp.get().elapsed() < self.lease)
+    }
+}
+
+/// A peer's list of heartbeats.
+pub(super) struct ReceivedList {
+    number: u64,
+    stamp: LeaseStamp,
+    /// Present if all its groups have accepted it, with their count.
+    accepted: Mutex<Option<(QuietState, usize)>>,
+}
+
+/// Sends the heartbeats of all groups that have this interval, until there is no such group.
+pub(super) async fn run(shared: Arc<BondRegistryState>, interval: Duration) {
+    let mut rounds: BTreeMap<PeerId, Arc<HeartbeatRound>> = BTreeMap::new();
+    let mut quiet: Option<QuietState> = None;
+    loop {
+        let now = Instant::now();
+        if !quiet.as_ref().is_some_and(|quiet| quiet.holds(&shared)) {
+            let Some((current, state)) = collect(&shared, interval, now) else { return };
+            let keep = |(peer, round): (PeerId, HeartbeatRound)| {
+                let same = rounds.remove(&peer).filter(|last| last.is_same(&round));
+                (peer, same.unwrap_or_else(|| Arc::new(round)))
+            };
+            (rounds, quiet) = (current.into_iter().map(keep).collect(), state);
+        }
+        for (peer, round) in &rounds {
+            let (round, registry, is_quiet) = (round.clone(), shared.clone(), quiet.is_some());
+            shared.tasks.for_peer(peer).spawn("groups.heartbeat", async move {
+                // A failed heartbeat counts as unacknowledged.
+                let _ = timeout(
+                    LIMITS.time.max(interval * 4),
+                    pin!(round.send(&registry, now, is_quiet)),
+                )
+                .await;
+            });
+        }
+        sleep_until(now + interval).await;
+    }
+}
+
+fn collect(
+    shared: &BondRegistryState,
+    interval: Duration,
+    now: Instant,
+) -> Option<(BTreeMap<PeerId, HeartbeatRound>, Option<QuietState>)> {
+    let (mut rounds, mut quiet) = (BTreeMap::new(), Some(QuietState::new(shared)));
+    for (group, served) in shared.groups_with(interval)? {
+        served.tick(now, &mut |member, heartbeat| {
+            let Some(state) = group.state_of(&member) else { return };
+            let round = rounds.entry(state.peer()).or_insert_with(|| HeartbeatRound {
+                link: state.link.clone(),
+                peer: state.shared.clone(),
+                heartbeats: Vec::new(),
+                members: Vec::new(),
+                list: shared.next_number(),
+                stamp: LeaseStamp::new(now),
+                refused: Mutex::default(),
+            });
+            round.heartbeats.push((state.their_number, heartbeat));
+            round.members.push((served.clone(), member));
+        });
+        quiet = quiet
+            .and_then(|quiet| Some(quiet.with(served.stamps()?, served.timing().election_max)));
+    }
+    Some((rounds, quiet))
+}
+
+impl HeartbeatRound {
+    fn is_same(&self, other: &Self) -> bool {
+        let mut pairs = self.members.iter().zip(&other.members);
+        self.heartbeats == other.heartbeats
+            && !self.link.is_closed()
+            && pairs.all(|(a, b)| Arc::ptr_eq(&a.0, &b.0) && a.1 == b.1)
+    }
+
+    /// While the node `is_quiet`, the groups are told only of a response that differs from the last.
+    async fn send(&self, shared: &BondRegistryState, sent: Instant, is_quiet: bool) -> Option<()> {
+        let is_known = self.refused.lock().is_some();
+        let mut response = self.exchange(!is_known).await?;
+        if response.count != self.heartbeats.len() {
+            response = self.exchange(true).await?;
+        }
+        self.peer.record_response(response.clock_ms, sent);
+        let mut refused = self.refused.lock();
+        let is_news = refused.as_ref() != Some(&response.refused);
+        let record_response = |accepted: Option<&LeaseStamp>| {
+            for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
+                if response.refused.contains(bond) == accepted.is_none() {
+                    leader.on_heartbeat_response(*member, *heartbeat, accepted);
+                }
+            }
+        };
+        // A later response has overtaken this one.
+        if sent < self.stamp.get() {
+            return None;
+        }
+        // Refusals first: the stamp must not renew their leases.
+        if is_news || !is_quiet {
+            record_response(None);
+        }
+        self.stamp.advance(sent);
+        if is_news || !is_quiet {
+            record_response(Some(&self.stamp));
+        }
+        if is_news {
+            shared.count_change();
+        }
+        *refused = Some(response.refused);
+        Some(())
+    }
+
+    async fn exchange(&self, with_list: bool) -> Option<HeartbeatResponse> {
+        let heartbeats = if with_list { self.heartbeats.clone() } else { Vec::new() };
+        let request = encode(&HeartbeatRequest { list: self.list, heartbeats });
+        let response = self.link.short_request(StreamKind::Heartbeat, None, request).await;
+        let response = response
+            .map_err(|it| it.to_string())
+            .and_then(|it| decode_message(&it).map_err(|it| it.to_string()));
+        let peer = self.link.peer();
+        response
+            .inspect_err(
+                |error| tracing::debug!(peer = %peer.fmt_short(), error, "a heartbeat has failed"),
+            )
+            .ok()
+    }
+}
+
+/// Serves one heartbeat of a peer.
+pub(super) async fn serve(
+    shared: Weak<BondRegistryState>,
+    link: Link,
+    send: SendStream,
+    recv: RecvStream,
+) {
+    let peer = link.peer();
+    let mut exchange = Exchange::new(StreamKind::Heartbeat, link, (send, recv));
+    let response = async {
+        let request = decode_message(&exchange.receive_within(LIMITS).await.ok()??).ok()?;
+        Some(encode(&accept(&*shared.upgrade()?, peer, request)))
+    };
+    let response = response.await.ok_or(CloseReason::ProtocolViolation);
+    // If the response is lost, the peer counts the heartbeat as unacknowledged.
+    let _ = exchange.respond(response, Instant::now() + LIMITS.time).await;
+}
+
+fn accept(
+    shared: &BondRegistryState,
+    peer: PeerId,
+    request: HeartbeatRequest,
+) -> HeartbeatResponse {
+    let (mut refused, bonds) = (BTreeSet::new(), (peer, 0)..=(peer, u64::MAX));
+    let (mut quiet, is_repeated) = (QuietState::new(shared), request.heartbeats.is_empty());
+    let mut numbers = shared.numbers.lock();
+    let mut lists = numbers.range(bonds.clone()).filter_map(|(_, known)| known.heartbeat.as_ref());
+    let list = match lists.find(|(list, _)| list.number == request.list) {
+        Some((list, _)) => list.clone(),
+        None => Arc::new(ReceivedList {
+            number: request.list,
+            stamp: LeaseStamp::new(Instant::now()),
+            accepted: Mutex::default(),
+        }),
+    };
+    if let Some((quiet, count)) = &*list.accepted.lock()
+        && is_repeated
+        && quiet.holds(shared)
+    {
+        list.stamp.advance(Instant::now());
+        return HeartbeatResponse { count: *count, refused, clock_ms: Some(shared.clock_ms()) };
+    }
+    for (bond, heartbeat) in request.heartbeats {
+        match numbers.get_mut(&(peer, bond)) {
+            Some(known) => known.heartbeat = Some((list.clone(), heartbeat)),
+            None => drop(refused.insert(bond)),
+        }
+    }
+    let listed = numbers.range(bonds).filter_map(|((_, bond), known)| {
+        let (_, heartbeat) = known.heartbeat.as_ref().filter(|(of, _)| Arc::ptr_eq(of, &list))?;
+        Some((*bond, known.group.upgrade(), *heartbeat))
+    });
+    let listed: Vec<_> = listed.collect();
+    // A group that is dropped below takes this lock.
+    drop(numbers);
+    let count = refused.len() + listed.len();
+    for (bond, group, heartbeat) in listed {
+        let follower = group.and_then(|group| Some((group.served()?, group.member_of(&peer)?)));
+        match follower.filter(|(node, from)| node.accept_heartbeat(*from, heartbeat, &list.stamp)) {
+            // Shorter than the lease: no promise can end between the check and the renewal.
+            Some((node, _)) => {
+                quiet = quiet.with(vec![list.stamp.clone()], node.timing().election_min)
+            }
+            None => drop(refused.insert(bond)),
+        }
+    }
+    list.stamp.advance(Instant::now());
+    *list.accepted.lock() = refused.is_empty().then_some((quiet, count));
+    if !is_repeated {
+        // It may have taken groups from another list.
+        shared.count_change();
+    }
+    HeartbeatResponse { count, refused, clock_ms: Some(shared.clock_ms()) }
+}

@@ -1,0 +1,90 @@
+//! The configuration of a formation.
+
+use std::time::Duration;
+
+use crate::groups::{consensus::raft::Timing, types::majority::majority};
+
+/// The configuration of a formation. The worker lengthens most of the default timeouts for groups
+/// with a long leader lease.
+#[derive(Clone, Debug)]
+pub(crate) struct Config {
+    /// `Strict(n)`; `None` is elastic.
+    pub(crate) strict: Option<usize>,
+    pub(crate) max_voters: usize,
+    /// The most nodes that can take part in founding a strict group, if that is configured.
+    pub(crate) expected_founders: Option<usize>,
+    /// True if this node only reads.
+    pub(crate) observer: bool,
+    /// True if this node prefers not to vote.
+    pub(crate) reluctant: bool,
+    /// True if members keep their logs on disk.
+    pub(crate) is_on_disk: bool,
+    /// True from the loss of this node's stored log until it is a member again. It founds nothing
+    /// meanwhile: that log may have been the last copy.
+    pub(crate) has_lost_log: bool,
+    /// The Raft timing of an incarnation that this node founds.
+    pub(crate) timing: Timing,
+    /// The longest wait for other candidates to bond before this node may found without them.
+    pub(crate) bootstrap_delay: Duration,
+    /// The time at which the formation is created, in microseconds since 1970.
+    pub(crate) date_us: u64,
+    /// The founding delay that this node adds for each idle candidate with a smaller `PeerId`.
+    pub(crate) stagger: Duration,
+    /// The longest time that a founder waits for more voters than it needs.
+    pub(crate) gather_for: Duration,
+    /// The time without a leader after which a node leaves and becomes idle again. Applies while
+    /// its log is empty, or while the founding has too few voters to have opened.
+    pub(crate) abandon_after: Duration,
+    /// The time after which a leader dissolves an incarnation that has not opened, so that the
+    /// group is founded again.
+    pub(crate) dissolve_after: Duration,
+    /// The interval at which requests and proposals are repeated.
+    pub(crate) retry: Duration,
+    /// The time without a quorum after which an elastic group reforms. A loser waits equally long for
+    /// its winner, and an observer for a voter before it leaves for a new founding.
+    pub(crate) reform_after: Duration,
+    /// True if the commands of a rival are replayed.
+    pub(crate) replays: bool,
+}
+
+impl Config {
+    pub(crate) fn new(strict: Option<usize>, max_voters: usize) -> Self {
+        Self {
+            strict,
+            max_voters: max_voters.max(1),
+            expected_founders: None,
+            observer: false,
+            reluctant: false,
+            is_on_disk: false,
+            has_lost_log: false,
+            timing: Timing::default(),
+            bootstrap_delay: Duration::from_secs(1),
+            date_us: 0,
+            stagger: Duration::from_millis(500),
+            gather_for: Duration::from_secs(1),
+            abandon_after: Duration::from_secs(5),
+            dissolve_after: Duration::from_secs(10),
+            retry: Duration::from_secs(1),
+            replays: false,
+            reform_after: Duration::from_secs(15),
+        }
+    }
+
+    /// Returns the number of nodes that must take part in a founding: the n of `Strict(n)`, or a
+    /// majority of the expected founders if that is more.
+    pub(crate) fn founders_needed(&self) -> usize {
+        self.strict.map_or(1, |n| n.max(majority(self.expected_founders.unwrap_or(0))))
+    }
+
+    /// Returns [`wanted_voters`] for the configured `max_voters`.
+    pub(crate) fn voters_of(&self, members: usize) -> usize {
+        wanted_voters(members, self.max_voters)
+    }
+}
+
+/// Returns the target number of voters among `members`: at most `max_voters`, and odd if it is
+/// three or more.
+pub(crate) fn wanted_voters(members: usize, max_voters: usize) -> usize {
+    let most = members.min(max_voters);
+    if most < 3 { most } else { most - (most + 1) % 2 }
+}

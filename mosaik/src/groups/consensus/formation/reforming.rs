@@ -1,0 +1,147 @@
+//! A member without a quorum: goes on from the longest reachable log, or leaves for those who have.
+
+use std::{cmp::Reverse, time::Duration};
+
+use tokio::time::Instant;
+
+use super::{
+    core::Formation,
+    effect::DiscardReason,
+    input::FormationView,
+    message::Message,
+    phase::{MemberPhase, PartingPhase, QuorumLoss},
+    retention::NextStep,
+    status::{FormationStatus, LogPosition, QuorumStatus, Stage},
+};
+use crate::{groups::types::ids::IncarnationId, id::PeerId};
+
+/// The time for which a request to recover holds.
+pub(crate) const RECOVERY: Duration = Duration::from_secs(30);
+
+impl Formation {
+    /// Returns true if this node holds a log that [`Input::Recover`](super::Input::Recover) applies to.
+    pub(crate) fn is_recoverable(&self) -> bool {
+        self.quorum_status() != QuorumStatus::Intact
+    }
+
+    pub(super) fn recover(&mut self) {
+        self.recovers_until = Some(self.now + RECOVERY);
+        let Some(incarnation) = self.incarnation() else { return };
+        let members: Vec<PeerId> =
+            self.bonded_members(incarnation).map(|(peer, _)| *peer).collect();
+        members.into_iter().for_each(|peer| self.send(peer, Message::Recover { incarnation }));
+    }
+
+    pub(super) fn is_recovering(&self) -> bool {
+        self.recovers_until.is_some_and(|until| self.now < until)
+    }
+
+    pub(super) fn may_reform(&self) -> bool {
+        !self.config.observer && self.has_ticket && (!self.veto.own_state || self.is_recovering())
+    }
+
+    /// Returns the end of the log that this member would reform from.
+    pub(super) fn candidacy(&self, view: &FormationView) -> Option<LogPosition> {
+        let is_own = self.retention.is_none() && self.has_opened(view);
+        let own = LogPosition { term: view.last_term, index: view.log_end.unwrap_or(0) };
+        self.may_reform().then(|| if is_own { own } else { LogPosition::default() })
+    }
+
+    pub(super) fn has_opened(&self, view: &FormationView) -> bool {
+        // A member may not know yet that `Open` is committed; a command proves it.
+        view.open || view.logged > 0 && (self.config.is_on_disk || self.config.strict.is_none())
+    }
+
+    /// Returns true if the time has come, and otherwise requests a tick for it.
+    pub(super) fn is_due(&mut self, at: Instant) -> bool {
+        if self.now < at {
+            self.wake_at(at);
+        }
+        self.now >= at
+    }
+
+    /// Returns the bonded members of an incarnation.
+    fn bonded_members(
+        &self,
+        incarnation: IncarnationId,
+    ) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
+        let is_member = move |it: &FormationStatus| {
+            it.stage == Stage::Member && it.incarnation == Some(incarnation)
+        };
+        self.peers.bonded().filter(move |(_, status)| is_member(status))
+    }
+
+    /// Returns the open incarnation that a member of `ours` may leave for without a contest.
+    pub(super) fn successor(&self, ours: IncarnationId) -> Option<IncarnationId> {
+        let leaders = self.peers.bonded().map(|(_, status)| status).filter(|it| it.leads_open());
+        let rivals = leaders.filter(|it| it.incarnation != Some(ours));
+        let best = rivals.max_by_key(|it| (it.lineage.contains(ours), it.index))?;
+        best.incarnation.filter(|_| self.config.strict.is_none() || best.lineage.contains(ours))
+    }
+
+    /// Applies the rules for a lost quorum.
+    pub(super) fn reform(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+    ) -> Option<PartingPhase> {
+        let ours = state.incarnation;
+        if !view.is_stranded {
+            (state.quorum_loss, self.recovers_until) = (None, None);
+            return None;
+        }
+        if self.veto.reforming && !self.is_recovering() {
+            state.quorum_loss = None;
+            return None;
+        }
+        let loss = self.update_loss(state.quorum_loss, view);
+        state.quorum_loss = Some(loss);
+        // A quorum that a bonded member still reaches is not lost.
+        if self.bonded_members(ours).any(|(_, status)| status.quorum == QuorumStatus::Intact) {
+            return None;
+        }
+        let is_minority = loss.electable_since.is_none();
+        if let Some(successor) =
+            self.successor(ours).filter(|_| is_minority && self.has_opened(view))
+        {
+            let is_due = self.is_due(loss.since + self.config.gather_for);
+            let next = NextStep::Join { target: successor, has_lost: false };
+            return is_due.then(|| self.retain(view, DiscardReason::Reforming, next));
+        }
+        // The quorum was lost a lease before this member could notice.
+        let delay = self.config.reform_after.saturating_sub(self.timing.election_max);
+        let due = loss.electable_since.unwrap_or(loss.since) + delay;
+        let is_due =
+            is_minority && self.is_recovering() || self.config.strict.is_none() && self.is_due(due);
+        if !is_due || !self.may_reform() || loss.is_deferring || !self.is_due(loss.defers_until) {
+            return None;
+        }
+        Some(self.retain(view, DiscardReason::Reforming, NextStep::Reform))
+    }
+
+    fn update_loss(&self, before: Option<QuorumLoss>, view: &FormationView) -> QuorumLoss {
+        let (ours, now) = (view.incarnation, self.now);
+        let new = QuorumLoss {
+            since: now,
+            electable_since: None,
+            is_deferring: false,
+            defers_until: now,
+        };
+        let mut loss = before.unwrap_or(new);
+        let is_absent = |voter: &_| {
+            *voter != self.me && !self.bonded_members(ours).any(|(_, it)| it.member == *voter)
+        };
+        loss.electable_since =
+            (!view.membership.is_lost(is_absent)).then(|| loss.electable_since.unwrap_or(now));
+        let own = (self.candidacy(view), Reverse(self.peer));
+        let is_ahead = |(peer, status): (&PeerId, &FormationStatus)| match status.quorum {
+            QuorumStatus::Lost(log) => (log, Reverse(*peer)) > own,
+            _ => false,
+        };
+        let defers = self.bonded_members(ours).any(is_ahead) || self.peers.any_reforming();
+        if std::mem::replace(&mut loss.is_deferring, defers) {
+            loss.defers_until = now + self.config.gather_for;
+        }
+        loss
+    }
+}

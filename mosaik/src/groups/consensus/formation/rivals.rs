@@ -1,0 +1,300 @@
+//! Contests between incarnations of one group: when two meet, one yields.
+
+use std::{cmp::Ordering, collections::BTreeSet};
+
+use rand::RngExt;
+
+use super::{
+    core::Formation,
+    effect::{DiscardReason, FormationEvent, FormationProposal},
+    input::FormationView,
+    message::{ContestScore, IncarnationEnd, Message},
+    phase::{Challenge, MemberPhase, PartingPhase},
+    retention::NextStep,
+};
+use crate::{
+    groups::{replica::replay::HistorySummary, types::ids::IncarnationId},
+    id::PeerId,
+};
+
+/// The most rivals reported with `RivalFound` per incarnation. Further ones are not reported.
+const MAX_REPORTED_RIVALS: usize = 64;
+
+/// The end of a chain of yields.
+enum Winner {
+    /// An open incarnation whose leader is bonded.
+    Alive(IncarnationId),
+    /// The chain runs into a cycle. Holds the smallest id in the chain.
+    Cycle(IncarnationId),
+    /// An incarnation with no bonded leader that accepts commands, and no known yield.
+    Unseen,
+}
+
+impl Formation {
+    /// Returns the winner if this incarnation has yielded.
+    pub(super) fn yield_winner(
+        &self,
+        state: &MemberPhase,
+        view: &FormationView,
+    ) -> Option<IncarnationId> {
+        let reported = state.reported_winner.filter(|_| self.is_leaderless(state, view));
+        // A `Yield` that names its own incarnation is a withdrawal.
+        view.yielded_to.filter(|winner| *winner != state.incarnation).or(reported)
+    }
+
+    pub(super) fn is_leaderless(&self, state: &MemberPhase, view: &FormationView) -> bool {
+        !view.leading && self.peers.leader_of(state.incarnation).is_none()
+    }
+
+    /// Applies the rules for rivals: follows a yield, holds a contest, or leaves if stuck.
+    pub(super) fn rivalry(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+    ) -> Option<PartingPhase> {
+        if let Some(winner) = self.yield_winner(state, view) {
+            return self.follow(state, view, winner);
+        }
+        state.winner_wait_since = None;
+        if view.yielded_to.is_some() {
+            self.ended.remove(state.incarnation);
+        }
+        let rivals: Vec<(PeerId, IncarnationId)> = self
+            .peers
+            .bonded()
+            .filter(|(_, status)| status.leads_open())
+            .filter_map(|(peer, status)| Some((*peer, status.incarnation?)))
+            .filter(|(_, incarnation)| *incarnation != state.incarnation)
+            .collect();
+        if rivals.is_empty() {
+            state.stuck_since = None;
+            state.challenge = None;
+            return None;
+        }
+        if view.leading && view.open {
+            state.stuck_since = None;
+            self.contest(state, view, &rivals);
+            return None;
+        }
+        self.leave_if_stuck(state, view)
+    }
+
+    /// Challenges the rivals with a larger incarnation id, one at a time, chosen at random.
+    fn contest(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+        rivals: &[(PeerId, IncarnationId)],
+    ) {
+        let ours = state.incarnation;
+        for (_, theirs) in rivals {
+            if state.reported_rivals.len() < MAX_REPORTED_RIVALS
+                && state.reported_rivals.insert(*theirs)
+            {
+                self.event(FormationEvent::RivalFound { ours, theirs: *theirs });
+            }
+        }
+        if self.is_yielding(state) {
+            return;
+        }
+        let larger: Vec<_> = rivals.iter().filter(|(_, theirs)| ours < *theirs).collect();
+        if larger.is_empty() {
+            return;
+        }
+        if let Some(challenge) = &state.challenge {
+            let waits = larger.iter().any(|(_, theirs)| *theirs == challenge.rival);
+            if waits && self.now < challenge.again_at {
+                self.wake_at(challenge.again_at);
+                return;
+            }
+        }
+        let (peer, rival) = *larger[self.rng.random_range(0..larger.len())];
+        let Some(history) = self.contest_history() else { return };
+        let nonce = self.nonce();
+        let challenger = score(state, view);
+        self.send(peer, Message::Challenge { nonce, challenger, challenged: rival, history });
+        let again_at = self.now + self.config.retry;
+        state.challenge = Some(Challenge { nonce, rival, again_at });
+        self.wake_at(again_at);
+    }
+
+    fn contest_history(&self) -> Option<Box<HistorySummary>> {
+        if self.config.replays { self.history.clone() } else { Some(Box::default()) }
+    }
+
+    /// Returns true if a `Yield` was proposed and may still be committed.
+    fn is_yielding(&mut self, state: &MemberPhase) -> bool {
+        let Some((FormationProposal::Yield { winner }, at)) = state.proposed else { return false };
+        if winner == state.incarnation {
+            return false;
+        }
+        let until = at + self.config.dissolve_after;
+        if self.now < until {
+            self.wake_at(until);
+        }
+        self.now < until
+    }
+
+    /// Handles a `Challenge`: yields if the challenger's score beats the current local one, and
+    /// responds with `Prevail` otherwise.
+    pub(super) fn challenged(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+        from: PeerId,
+        nonce: u64,
+        (challenger, theirs): (ContestScore, &HistorySummary),
+    ) {
+        let able = view.leading && view.open && self.yield_winner(state, view).is_none();
+        if !able || self.is_yielding(state) || challenger.incarnation == state.incarnation {
+            return;
+        }
+        let winner = score(state, view);
+        let Some(ours) = self.contest_history() else { return };
+        let types = self.rival_types.get(&challenger.incarnation).unwrap_or(&Some(Ordering::Equal));
+        // No call is replayed across a migration.
+        let has_lost = match types.filter(|_| self.config.replays) {
+            Some(types) => challenger.outlasts(theirs, &winner, &ours, types),
+            None => challenger.beats(&winner),
+        };
+        if has_lost {
+            self.propose_once(state, FormationProposal::Yield { winner: challenger.incarnation });
+        } else {
+            let loser = challenger.incarnation;
+            self.send(from, Message::Prevail { nonce, winner, loser });
+        }
+    }
+
+    /// Handles a `Prevail`: yields if it is the response to the pending challenge.
+    pub(super) fn lost_contest(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+        nonce: u64,
+        winner: ContestScore,
+    ) {
+        let is_expected = state.challenge.as_ref().is_some_and(|challenge| {
+            challenge.nonce == nonce
+                && challenge.rival == winner.incarnation
+                && self.now < challenge.again_at
+        });
+        let able = view.leading && view.open && self.yield_winner(state, view).is_none();
+        if is_expected && able && !self.is_yielding(state) {
+            state.challenge = None;
+            self.propose_once(state, FormationProposal::Yield { winner: winner.incarnation });
+        }
+    }
+
+    /// Keeps the log after a yield until a winner is seen alive, then leaves. The leader withdraws
+    /// the yield if the winner stays unseen, or to break a cycle.
+    fn follow(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+        winner: IncarnationId,
+    ) -> Option<PartingPhase> {
+        let ours = state.incarnation;
+        let seen = *state.winner_wait_since.get_or_insert(self.now);
+        let take_back = FormationProposal::Yield { winner: ours };
+        match self.end_of_chain(ours, winner) {
+            Winner::Alive(kept) => {
+                // The leader leaves last, because the followers learn of the yield from it.
+                let mut members = view
+                    .membership
+                    .voters()
+                    .into_iter()
+                    .chain(view.membership.learners.iter().copied());
+                let has_followers = members.any(|it| it != self.me && !self.peers.is_dead(&it));
+                if view.leading && has_followers && self.now < seen + self.config.retry {
+                    self.wake_at(seen + self.config.retry);
+                    return None;
+                }
+                self.ended.insert(ours, IncarnationEnd::Yielded(winner));
+                // A member that has not applied the yield may lack calls that the others can replay.
+                let has_lost = view.yielded_to == Some(winner) || !self.config.replays;
+                let next = NextStep::Join { target: kept, has_lost };
+                Some(self.retain(view, DiscardReason::Yielded { winner: kept }, next))
+            }
+            Winner::Cycle(smallest) if smallest == ours && view.leading => {
+                self.propose_once(state, take_back);
+                None
+            }
+            Winner::Cycle(_) | Winner::Unseen => {
+                let until = seen + self.config.reform_after;
+                if view.leading && self.now >= until {
+                    let proposed = state.proposed.map(|(proposal, _)| proposal);
+                    if proposed != Some(take_back) {
+                        self.event(FormationEvent::YieldWithdrawn { incarnation: ours });
+                    }
+                    self.propose_once(state, take_back);
+                } else if view.leading {
+                    self.wake_at(until);
+                }
+                None
+            }
+        }
+    }
+
+    fn end_of_chain(&self, ours: IncarnationId, winner: IncarnationId) -> Winner {
+        let mut passed = BTreeSet::from([ours]);
+        let mut at = winner;
+        while passed.insert(at) {
+            let alive = self.peers.leader_of(at).is_some_and(|(_, status)| status.leads_open());
+            if alive {
+                return Winner::Alive(at);
+            }
+            let reported = self.peers.bonded().find_map(|(_, status)| {
+                status.yielded_to.filter(|_| status.incarnation == Some(at))
+            });
+            let remembered = match self.ended.get(at).or_else(|| self.yields.get(at)) {
+                Some(IncarnationEnd::Yielded(next)) => Some(next),
+                _ => None,
+            };
+            match reported.or(remembered) {
+                Some(next) => at = next,
+                None => return Winner::Unseen,
+            }
+        }
+        passed.first().map_or(Winner::Unseen, |smallest| Winner::Cycle(*smallest))
+    }
+
+    /// Leaves for an open rival if this incarnation cannot make progress.
+    fn leave_if_stuck(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+    ) -> Option<PartingPhase> {
+        let ours = state.incarnation;
+        let kept = self.peers.best_to_join().map(|(_, incarnation)| incarnation)?;
+        let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
+        // A voter on disk may hold the last copy, and the rival may be empty: an operator decides.
+        let is_kept = self.config.is_on_disk
+            && view.logged > 0
+            && view.membership.voters().contains(&self.me);
+        if lost && kept != ours && !is_kept && self.successor(ours).is_none() {
+            // Without a quorum, not even `Yield` can be committed.
+            self.event(FormationEvent::Merged { kept, merged: ours, dropped: view.applied });
+            return Some(self.discard(ours, DiscardReason::Yielded { winner: kept }));
+        }
+        // An elastic founding that has not opened here and holds no command is safe to leave.
+        let empty = !view.open && view.logged == 0 && self.config.strict.is_none();
+        if !empty || !self.is_leaderless(state, view) {
+            state.stuck_since = None;
+            return None;
+        }
+        let until = *state.stuck_since.get_or_insert(self.now) + self.config.dissolve_after;
+        if self.now >= until {
+            return Some(self.abandon(ours, view.log_end, DiscardReason::NoLeader));
+        }
+        self.wake_at(until);
+        None
+    }
+}
+
+fn score(state: &MemberPhase, view: &FormationView) -> ContestScore {
+    ContestScore {
+        incarnation: state.incarnation,
+        index: view.logged,
+        voters: u16::try_from(view.membership.voters().len()).unwrap_or(u16::MAX),
+    }
+}

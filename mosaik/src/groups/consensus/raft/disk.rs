@@ -1,0 +1,121 @@
+//! Translates between Raft's types and those of the disk store.
+
+use openraft::EntryPayload;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::{
+    RaftServeError,
+    append::{decode_payload, encode_payload},
+    log::RaftLog,
+    messages::{WireEntryId, WireMembership, decode, encode},
+    snapshot::{LatestSnapshot, RaftSnapshot, SnapshotBody},
+    type_config::{Entry, SnapshotMeta, StoredMembership, Vote, entry_id, term_of},
+};
+use crate::groups::{
+    storage::{StoredEntry, StoredLog, StoredMember},
+    types::{error::storage::StorageError, index::Index, log_end::LogEndTracker},
+};
+
+/// The stored description of a snapshot; part of the disk format.
+#[derive(Serialize, Deserialize)]
+struct StoredSnapshotMeta {
+    last: WireEntryId,
+    membership_at: Option<WireEntryId>,
+    membership: WireMembership,
+    /// The index of the last command.
+    index: Index,
+}
+
+pub(super) fn stored_entry(entry: &Entry) -> StoredEntry {
+    let (kind, content) = encode_payload(&entry.payload);
+    StoredEntry { term: term_of(&entry.log_id).0, index: entry.log_id.index, kind, content }
+}
+
+/// Returns the number of voters in a stored member's last membership.
+pub(crate) fn stored_voters(member: &StoredMember) -> usize {
+    let logged = member.entries.iter().rev().find_map(|entry| {
+        match decode_payload(entry.kind, entry.content.clone()) {
+            Ok(EntryPayload::Membership(membership)) => Some(membership),
+            _ => None,
+        }
+    });
+    let membership = logged.or_else(|| {
+        let meta: StoredSnapshotMeta = decode(&member.snapshot.as_ref()?.meta).ok()?;
+        meta.membership.try_into().ok()
+    });
+    membership.map_or(0, |membership| membership.voter_ids().count())
+}
+
+/// Returns the entries that a stored member's replica would apply after its snapshot.
+pub(crate) fn stored_items(
+    member: &StoredMember,
+) -> Vec<(crate::groups::Term, crate::groups::replica::state::LogPayload)> {
+    let item = |entry: &StoredEntry| match decode_payload(entry.kind, entry.content.clone()) {
+        Ok(EntryPayload::Normal(logged)) => Some((crate::groups::Term(entry.term), logged.item)),
+        _ => None,
+    };
+    member.entries.iter().filter_map(item).collect()
+}
+
+/// Returns the log and the snapshot that a member has stored, or empty ones for a member in memory.
+pub(super) fn load(
+    stored: Option<StoredLog>,
+    page_bytes: usize,
+    logged: watch::Sender<LogEndTracker>,
+) -> Result<(RaftLog, LatestSnapshot), RaftServeError> {
+    let (mut log, latest) = (RaftLog::new(page_bytes, logged), LatestSnapshot::default());
+    let Some(StoredLog { disk, member, snapshot, .. }) = stored else { return Ok((log, latest)) };
+    let mut purged = None;
+    if let Some((stored, bytes)) = member.snapshot.zip(snapshot) {
+        let StoredSnapshotMeta { last, membership_at, membership, index } = decode(&stored.meta)?;
+        let last_membership =
+            StoredMembership::new(membership_at.map(Into::into), membership.try_into()?);
+        let meta = SnapshotMeta { last_log_id: Some(last.into()), last_membership };
+        latest.offer(RaftSnapshot {
+            meta,
+            snapshot: SnapshotBody { bytes: bytes.into(), hash: stored.hash, index },
+        });
+        purged = Some((last.into(), index));
+    }
+    let entry = |StoredEntry { term, index, kind, content }| {
+        Ok(Entry { log_id: entry_id(term, index), payload: decode_payload(kind, content)? })
+    };
+    let entries = member.entries.into_iter().map(entry).collect::<Result<_, RaftServeError>>()?;
+    // Never a committed vote: a former leader would serve reads from its stale commit index.
+    let vote = member.vote.map(|(term, candidate)| Vote::new(term, candidate));
+    #[cfg(any(test, feature = "faults"))]
+    let vote = vote.filter(|_| {
+        !crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsVotes)
+    });
+    log.resume(Some(disk), vote, purged, entries, member.committed);
+    Ok((log, latest))
+}
+
+pub(super) fn stored_meta(
+    snapshot: &RaftSnapshot,
+    last: super::type_config::EntryId,
+) -> bytes::Bytes {
+    let membership = &snapshot.meta.last_membership;
+    encode(&StoredSnapshotMeta {
+        last: last.into(),
+        membership_at: membership.log_id().map(Into::into),
+        membership: membership.membership().into(),
+        index: snapshot.snapshot.index,
+    })
+}
+
+impl RaftLog {
+    /// Stores a snapshot if the log is on disk. That also purges the log there.
+    pub(super) async fn save_snapshot(
+        &self,
+        snapshot: &RaftSnapshot,
+        provenance: bytes::Bytes,
+    ) -> Result<(), StorageError> {
+        let RaftSnapshot { meta, snapshot: body } = snapshot;
+        let (Some(disk), Some(last)) = (self.disk(), meta.last_log_id) else { return Ok(()) };
+        let meta = stored_meta(snapshot, last);
+        Box::pin(disk.save_snapshot(last.index, meta, body.hash, body.bytes.clone(), provenance))
+            .await
+    }
+}

@@ -1,0 +1,100 @@
+//! The retention of log entries that a snapshot covers.
+//!
+//! A leader keeps them for members that lag. A member whose link is faster than the writes misses
+//! fewer bytes during the transfer of a snapshot than the snapshot has, so keeping that many more
+//! lets it catch up. Beyond that, a new snapshot is the shorter way.
+
+use std::sync::atomic::Ordering;
+
+use super::{RaftLog, RaftLogState, content_len};
+use crate::groups::consensus::raft::{limits::RaftLimits, type_config::EntryId};
+
+/// The most memory for those further entries, in snapshots: small ones are mostly overhead.
+const MAX_EXTRA_SNAPSHOTS: usize = 4;
+
+/// The purge that a snapshot allows. Each field is the index of the first entry to keep.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups::consensus::raft) struct PurgePlan {
+    /// Applies if no member needs earlier entries.
+    pub(in crate::groups::consensus::raft) target: u64,
+    /// The limit for a member that does not respond.
+    pub(in crate::groups::consensus::raft) for_silent: u64,
+    /// The limit for a member that responds.
+    pub(in crate::groups::consensus::raft) for_responsive: u64,
+}
+
+impl RaftLog {
+    /// Returns the last index to purge so that the remaining entries up to and including `end` take
+    /// at most `keep_bytes`, or `None` if they already do.
+    pub(in crate::groups::consensus::raft) fn surplus(
+        &self,
+        end: u64,
+        keep_bytes: usize,
+    ) -> Option<u64> {
+        let inner = self.inner.lock();
+        let kept = inner.offset(end)?;
+        let mut sum = 0;
+        let first_kept = inner.entries.iter().take(kept + 1).rposition(|slot| {
+            sum += slot.size();
+            sum > keep_bytes
+        })?;
+        Some(inner.entries.get(first_kept)?.entry.log_id.index)
+    }
+
+    /// Plans the purge after a snapshot of `length` bytes that ends at index `last`. The lag limits
+    /// count back from the previous plan's target, since a member may get a snapshot just before
+    /// the next one is made. If the state `is_replaced`, no entry is kept for new members, which may
+    /// not hold the format of those.
+    pub(in crate::groups::consensus::raft) fn plan_purge(
+        &self,
+        last: u64,
+        length: usize,
+        limits: &RaftLimits,
+        is_replaced: bool,
+    ) -> Option<PurgePlan> {
+        let upto = self.surplus(last, limits.keep_bytes).max(last.checked_sub(limits.keep_entries));
+        let target = if is_replaced { last } else { upto? } + 1;
+        let mut inner = self.inner.lock();
+        let previous = std::mem::replace(&mut inner.purge_target, target);
+        let [for_silent, for_responsive] =
+            [0, length].map(|extra| inner.first_within(previous, extra, limits));
+        let for_silent = if is_replaced { target } else { for_silent };
+        Some(PurgePlan { target, for_silent, for_responsive })
+    }
+
+    /// Returns the index of the first entry that is still kept for lagging members.
+    pub(in crate::groups::consensus::raft) fn first_kept(&self) -> u64 {
+        self.given_up.load(Ordering::Relaxed)
+    }
+
+    /// Gives up the entries before `first`. Returns true if some of them were kept until now.
+    pub(in crate::groups::consensus::raft) fn give_up_before(&self, first: u64) -> bool {
+        self.given_up.fetch_max(first, Ordering::Relaxed) < first
+    }
+
+    /// Returns true if the entries after `matched` are no longer kept for a lagging member.
+    pub(in crate::groups::consensus::raft) fn has_given_up(
+        &self,
+        matched: Option<EntryId>,
+    ) -> bool {
+        matched.map_or(0, |id| id.index.saturating_add(1)) < self.first_kept()
+    }
+}
+
+impl RaftLogState {
+    /// Returns the first index from which the entries before `end` are within the lag limits, apart
+    /// from `extra` bytes of content.
+    fn first_within(&self, end: u64, mut extra: usize, limits: &RaftLimits) -> u64 {
+        let (mut entries, mut bytes) = (0, 0);
+        let beyond = self.entries.range(..self.clamped(end)).rfind(|slot| {
+            if extra > 0 {
+                let cost = content_len(&slot.entry).max(slot.size() / MAX_EXTRA_SNAPSHOTS);
+                extra = extra.saturating_sub(cost);
+                return false;
+            }
+            (entries, bytes) = (entries + 1, bytes + slot.size());
+            entries > limits.lag_entries || bytes > limits.lag_bytes
+        });
+        beyond.map_or(0, |slot| slot.entry.log_id.index + 1)
+    }
+}

@@ -1,0 +1,397 @@
+//! Openraft's state machine: applies committed entries to the replicated state, in order.
+
+use std::{
+    io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
+
+use futures::{Stream, TryStreamExt};
+use openraft::{
+    EntryPayload, OptionalSend,
+    storage::{ApplyResponder, EntryResponder, RaftStateMachine},
+};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
+
+use super::{
+    limits::RaftLimits,
+    log::{RaftLog, content_len},
+    replicated::{ReplicatedState, StateError},
+    snapshot::{Builder, Draft, LatestSnapshot, RaftSnapshot, SnapshotBody},
+    stall::ApplyCounter,
+    type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, term_of},
+    view::AppliedPosition,
+};
+use crate::{
+    groups::{
+        replica::{
+            machine::MachinePanic,
+            state::{LogPayload, Step},
+        },
+        types::index::Cursor,
+    },
+    system::tasks::Tasks,
+    util::sync::Mutex,
+};
+
+/// After this many commands, the applying task publishes its results and yields.
+const COMMANDS_AT_ONCE: u64 = 4096;
+/// The task also publishes and yields after this many bytes, or after `TIME_AT_ONCE`.
+const BYTES_AT_ONCE: usize = 1024 * 1024;
+const TIME_AT_ONCE: Duration = Duration::from_millis(10);
+
+/// A snapshot is due when panics have taken this long since the last.
+const MAX_REWIND_TIME: Duration = Duration::from_secs(5);
+
+pub(super) struct Machine {
+    /// `None` while a blocking thread replaces the state, and after a failed rebuild.
+    replicated: Option<Box<dyn ReplicatedState>>,
+    last: Option<EntryId>,
+    membership: StoredMembership,
+    log: RaftLog,
+    current: LatestSnapshot,
+    /// The last entry of the newest snapshot that openraft knows.
+    announced: Option<EntryId>,
+    /// A snapshot that replaces the state once its last entry is applied.
+    replacement: Option<Box<RaftSnapshot>>,
+    since: SinceSnapshot,
+    limits: RaftLimits,
+    tasks: Tasks,
+    outlets: ApplyChannels,
+}
+
+/// The channels on which the state machine reports progress, snapshot drafts and failure.
+#[derive(Clone)]
+pub(super) struct ApplyChannels {
+    pub(super) applied: watch::Sender<AppliedPosition>,
+    /// Has capacity 1: one snapshot is made at a time.
+    pub(super) drafts: mpsc::Sender<Box<Draft>>,
+    pub(super) failed: watch::Sender<Option<String>>,
+    pub(super) calls: ApplyCounter,
+}
+
+/// The amount of log applied since the last snapshot began.
+#[derive(Default)]
+struct SinceSnapshot {
+    commands: u64,
+    /// Includes entries without commands, since a log may hold nothing else.
+    entries: u64,
+    bytes: usize,
+    is_replaced: bool,
+    /// The time spent on panics and on the clones after them, which a restart would spend again.
+    rewind_time: Duration,
+    is_rewound: bool,
+}
+
+impl SinceSnapshot {
+    fn add(&mut self, entry: &Entry) {
+        if let EntryPayload::Normal(logged) = &entry.payload {
+            self.commands += u64::from(logged.item.commands());
+        }
+        self.entries += 1;
+        self.bytes = self.bytes.saturating_add(content_len(entry));
+    }
+
+    /// `last_len` returns the size of the previous snapshot.
+    fn is_due(&self, limits: &RaftLimits, last_len: impl FnOnce() -> usize) -> bool {
+        let is_long = self.commands.max(self.entries) >= limits.snapshot_every
+            || self.bytes >= limits.snapshot_bytes;
+        self.is_replaced
+            || self.rewind_time >= MAX_REWIND_TIME
+            || is_long && !(limits.spaces_snapshots && self.bytes < last_len() / 2)
+    }
+}
+
+impl Machine {
+    pub(super) fn new(
+        replicated: Box<dyn ReplicatedState>,
+        log: RaftLog,
+        current: LatestSnapshot,
+        limits: RaftLimits,
+        tasks: Tasks,
+        outlets: ApplyChannels,
+    ) -> Self {
+        Self {
+            replicated: Some(replicated),
+            last: None,
+            membership: StoredMembership::default(),
+            log,
+            current,
+            announced: None,
+            replacement: None,
+            since: SinceSnapshot::default(),
+            limits,
+            tasks,
+            outlets,
+        }
+    }
+
+    fn set_membership(&mut self, membership: StoredMembership) -> io::Result<()> {
+        self.replicated()?.set_members(&(&membership).into());
+        self.membership = membership;
+        Ok(())
+    }
+
+    pub(super) fn replicated(&mut self) -> io::Result<&mut dyn ReplicatedState> {
+        Ok(&mut **self.replicated.as_mut().ok_or_else(state_is_gone)?)
+    }
+
+    async fn apply_item(&mut self, id: EntryId, item: &LogPayload) -> io::Result<()> {
+        let term = term_of(&id);
+        let replicated = self.replicated.as_mut().ok_or_else(state_is_gone)?;
+        let apply = AssertUnwindSafe(|| replicated.apply(term, item));
+        match self.outlets.calls.count(|| catch_unwind(apply)) {
+            Ok(Step::Done) => Ok(()),
+            Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id).await,
+            Ok(Step::Begin) => self.replace_blocking("raft-begin", |state| state.begin()).await,
+            Ok(Step::Replace) => {
+                self.since.is_replaced = true;
+                self.replace_blocking("raft-replace", |state| state.begin()).await
+            }
+            Err(_) => Err(self.fail("the replicated state panicked")),
+        }
+    }
+
+    /// Rebuilds the state from its savepoint, or from the last snapshot and the log after it.
+    async fn rebuild(&mut self, panicked: MachinePanic, last: EntryId) -> io::Result<()> {
+        let first = panicked.clone();
+        let started = Instant::now();
+        if self.replace_blocking("raft-rewind", move |state| state.rewind(&first)).await? {
+            self.since.rewind_time += started.elapsed();
+            self.since.is_rewound = true;
+            return Ok(());
+        }
+        // The log first: it is purged only after a newer snapshot is in place.
+        let entries = self.log.read(0, last.index + 1, usize::MAX);
+        let snapshot = self.current.get();
+        let covered = snapshot.as_ref().and_then(|kept| kept.meta.last_log_id);
+        let item = |entry: Entry| match entry.payload {
+            EntryPayload::Normal(logged) if Some(entry.log_id) > covered => {
+                Some((term_of(&entry.log_id), logged.item))
+            }
+            _ => None,
+        };
+        let items: Vec<_> = entries.into_iter().filter_map(item).collect();
+        let bytes = snapshot.map(|kept| kept.snapshot.bytes);
+        self.replace_blocking("raft-rebuild", move |state| {
+            state.rebuild(panicked, bytes.map(|it| it.to_bytes()).as_deref(), &items)
+        })
+        .await
+    }
+
+    /// Reports a fatal failure, and returns the error that stops openraft.
+    fn fail(&self, why: &str) -> io::Error {
+        self.outlets.failed.send_replace(Some(why.to_owned()));
+        io::Error::other(why.to_owned())
+    }
+
+    fn publish(&self) {
+        let (Some(last), Some(replicated)) = (self.last, &self.replicated) else { return };
+        let cursor = Cursor(term_of(&last), replicated.index());
+        self.outlets.applied.send_replace(AppliedPosition { entry: Some(last.index), cursor });
+    }
+
+    fn snapshot_if_due(&mut self) {
+        let last_len = || self.current.get().map_or(0, |last| last.snapshot.bytes.len());
+        let spacing = self.replicated.as_ref().map_or(0, |state| state.snapshot_spacing());
+        let limits = RaftLimits {
+            snapshot_every: self.limits.snapshot_every.max(spacing),
+            snapshot_bytes: self.limits.snapshot_bytes.max(spacing as usize * 1024),
+            ..self.limits
+        };
+        if self.since.is_due(&limits, last_len) {
+            self.begin_snapshot();
+        }
+    }
+
+    /// Freezes the state and queues it for a snapshot, unless one is already queued.
+    pub(super) fn begin_snapshot(&mut self) {
+        let replicated = self.replicated.as_ref();
+        if replicated.is_some_and(|state| state.defers_snapshot()) || self.last.is_none() {
+            return;
+        }
+        let Ok(permit) = self.outlets.drafts.try_reserve() else { return };
+        if let Some(draft) = self.draft() {
+            permit.send(Box::new(draft));
+            self.since = SinceSnapshot::default();
+        }
+    }
+
+    pub(super) fn draft(&self) -> Option<Draft> {
+        let replicated = self.replicated.as_ref()?;
+        let meta =
+            SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() };
+        let is_replaced = self.since.is_replaced;
+        Some(Draft {
+            meta,
+            index: replicated.index(),
+            is_replaced,
+            provenance: replicated.provenance(),
+            state: Mutex::new(replicated.freeze()),
+        })
+    }
+
+    /// Keeps a snapshot until its last entry is applied, unless that has happened.
+    pub(super) fn replace_later(&mut self, snapshot: RaftSnapshot) {
+        if self.last < snapshot.meta.last_log_id {
+            self.replacement = Some(Box::new(snapshot));
+        }
+    }
+
+    async fn restore(&mut self, snapshot: RaftSnapshot) -> io::Result<()> {
+        let bytes = snapshot.snapshot.bytes.clone();
+        self.replace_blocking("raft-restore", move |state| state.restore(&bytes.to_bytes()))
+            .await?;
+        self.last = snapshot.meta.last_log_id;
+        self.set_membership(snapshot.meta.last_membership.clone())?;
+        let provenance = self.replicated()?.provenance();
+        let saved = self.log.save_snapshot(&snapshot, provenance).await;
+        saved.map_err(|error| self.fail(&error.to_string()))?;
+        self.current.offer(snapshot);
+        self.publish();
+        Ok(())
+    }
+
+    /// Runs `replace` on the state, on a blocking thread.
+    async fn replace_blocking<T: Send + 'static>(
+        &mut self,
+        name: &'static str,
+        replace: impl FnOnce(&mut dyn ReplicatedState) -> Result<T, StateError> + Send + 'static,
+    ) -> io::Result<T> {
+        let mut replicated = self.replicated.take().ok_or_else(state_is_gone)?;
+        let work = move || {
+            let replaced = catch_unwind(AssertUnwindSafe(|| replace(&mut *replicated)))
+                .unwrap_or_else(|_| Err(StateError("the replicated state panicked".into())));
+            // After an error the state is dropped here: its readers may block the runtime until then.
+            replaced.map(|output| (replicated, output))
+        };
+        match self.tasks.blocking(name, work).await {
+            Some(replaced) => {
+                let (replicated, output) = replaced.map_err(|error| self.fail(&error.0))?;
+                self.replicated = Some(replicated);
+                Ok(output)
+            }
+            None => Err(self.fail("the state was not read")),
+        }
+    }
+}
+
+fn state_is_gone() -> io::Error {
+    io::Error::other("the state is gone")
+}
+
+impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = SnapshotBody;
+    type SnapshotBuilder = Builder;
+
+    async fn applied_state(&mut self) -> Result<(Option<EntryId>, StoredMembership), io::Error> {
+        Ok((self.last, self.membership.clone()))
+    }
+
+    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    where
+        S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
+    {
+        let (mut commands, mut bytes, mut begun) = (0, 0, Instant::now());
+        // The proposals that wait for these entries.
+        let mut responders = Vec::new();
+        while let Some((entry, responder)) = entries.try_next().await? {
+            self.since.add(&entry);
+            bytes += content_len(&entry);
+            match entry.payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Normal(logged) => {
+                    commands += u64::from(logged.item.commands());
+                    if self.replicated()?.prepare(&logged.item) {
+                        self.answer(&mut responders)?;
+                        let save = |state: &mut dyn ReplicatedState| {
+                            state.save();
+                            Ok(())
+                        };
+                        let started = Instant::now();
+                        self.replace_blocking("raft-save", save).await?;
+                        if std::mem::take(&mut self.since.is_rewound) {
+                            self.since.rewind_time += started.elapsed();
+                        }
+                    }
+                    if let Err(error) = self.apply_item(entry.log_id, &logged.item).await {
+                        self.answer(&mut responders)?;
+                        return Err(error);
+                    }
+                }
+                EntryPayload::Membership(membership) => {
+                    self.set_membership(StoredMembership::new(Some(entry.log_id), membership))?;
+                }
+            }
+            self.last = Some(entry.log_id);
+            responders.extend(responder);
+            if let Some(snapshot) = self.replacement.take_if(|it| it.meta.last_log_id == self.last)
+            {
+                // The results so far must be published as those of the replaced state.
+                self.answer(&mut responders)?;
+                Box::pin(self.restore(*snapshot)).await?;
+            }
+            let is_much = commands >= COMMANDS_AT_ONCE || bytes >= BYTES_AT_ONCE;
+            if is_much || begun.elapsed() >= TIME_AT_ONCE {
+                self.answer(&mut responders)?;
+                tokio::task::yield_now().await;
+                (commands, bytes, begun) = (0, 0, Instant::now());
+            }
+        }
+        self.answer(&mut responders)?;
+        self.snapshot_if_due();
+        Ok(())
+    }
+
+    /// Hands openraft the snapshot that the maintenance task has made. Openraft forces a new one only
+    /// when it opens a storage that has lost its snapshot.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        if force {
+            return Some(self.get_snapshot_builder().await);
+        }
+        let snapshot = self.current.get()?;
+        if snapshot.meta.last_log_id <= self.announced {
+            return None;
+        }
+        self.announced = snapshot.meta.last_log_id;
+        Some(Builder::Ready(Box::new(snapshot)))
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        let (current, tasks) = (self.current.clone(), self.tasks.clone());
+        Builder::Draft { draft: self.draft().map(Box::new), current, tasks }
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        snapshot: SnapshotBody,
+    ) -> Result<(), io::Error> {
+        self.since = SinceSnapshot::default();
+        self.announced = self.announced.max(meta.last_log_id);
+        self.replacement = None;
+        self.restore(RaftSnapshot { meta: meta.clone(), snapshot }).await
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot>, io::Error> {
+        Ok(self.current.get())
+    }
+}
+
+impl Machine {
+    /// Publishes the applied entries, and only then completes their proposals.
+    fn answer(&mut self, responders: &mut Vec<ApplyResponder<Types>>) -> io::Result<()> {
+        let replicated = self.replicated()?;
+        if catch_unwind(AssertUnwindSafe(|| replicated.publish())).is_err() {
+            return Err(self.fail("the replicated state panicked"));
+        }
+        self.publish();
+        for responder in responders.drain(..) {
+            responder.send(());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,276 @@
+//! The maintenance task of a Raft node: publishes its view, starts elections, makes snapshots, purges
+//! the log, and detects when openraft stops or the state machine stalls.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::{BoxFuture, OptionFuture};
+use openraft::async_runtime::WatchReceiver;
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, sleep_until, timeout},
+};
+
+use super::{
+    contact::Contact,
+    limits::{RaftLimits, Timing},
+    log::{PurgePlan, RaftLog},
+    node::Raft,
+    shutdown::RaftShutdown,
+    snapshot::{Draft, LatestSnapshot, RaftSnapshot, SnapshotPurpose},
+    stall::StallDetector,
+    type_config::EntryId,
+    view::{AppliedPosition, RaftView, Role},
+    wire::Wire,
+};
+use crate::{
+    groups::types::{ids::MemberId, log_end::LogEndTracker},
+    system::{random::Random, tasks::Tasks},
+};
+
+/// The longest wait for openraft to register a snapshot, which queues behind entries to apply.
+/// After it, the purge is left to the next snapshot.
+const SNAPSHOT_KNOWN: Duration = Duration::from_secs(10);
+/// The interval at which a purge is tried again while a member needs the entries.
+const PURGE_RETRY: Duration = Duration::from_secs(1);
+
+/// The time at which a member stands for election.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ElectionPlan {
+    Never,
+    /// At this time, if the leader stays silent.
+    At(Instant),
+    /// At once, and then whenever openraft's timer expires.
+    Due,
+    /// Whenever openraft's timer expires.
+    Retry,
+}
+
+pub(super) struct MaintenanceTask {
+    pub(super) me: MemberId,
+    pub(super) raft: Raft,
+    pub(super) log: RaftLog,
+    pub(super) current: LatestSnapshot,
+    pub(super) limits: RaftLimits,
+    pub(super) timing: Timing,
+    pub(super) contact: Arc<Contact>,
+    pub(super) wire: Arc<dyn Wire>,
+    /// The number of election timeouts that this member waits before it stands for election.
+    pub(super) election_factor: u32,
+    pub(super) random: Random,
+    pub(super) view: watch::Sender<RaftView>,
+    pub(super) applied: watch::Receiver<AppliedPosition>,
+    pub(super) failed: watch::Sender<Option<String>>,
+    pub(super) tasks: Tasks,
+    pub(super) ending: RaftShutdown,
+}
+
+impl MaintenanceTask {
+    pub(super) async fn run(
+        self,
+        mut drafts: mpsc::Receiver<Box<Draft>>,
+        mut appended: watch::Receiver<LogEndTracker>,
+        mut stall: StallDetector,
+    ) {
+        let token = self.tasks.token().clone();
+        let mut metrics = self.raft.server_metrics();
+        let mut snapshotting: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
+        let mut delayed_purge: Option<(PurgePlan, Instant)> = None;
+        let mut busy = false;
+        let (mut election_delay, mut plan) = (self.draw_election_delay(), ElectionPlan::Never);
+        loop {
+            let before = std::mem::replace(&mut plan, self.plan_election(election_delay));
+            self.raft
+                .runtime_config()
+                .tick(matches!(plan, ElectionPlan::Due | ElectionPlan::Retry));
+            if plan == ElectionPlan::Due && before != plan {
+                // Openraft's timer would wait a whole election timeout beyond the lease. This fails
+                // only when the core has stopped, which the metrics branch detects.
+                let _ = Box::pin(self.raft.trigger().elect(true)).await;
+            }
+            let due = if let ElectionPlan::At(due) = plan { Some(due) } else { None };
+            tokio::select! {
+                () = token.cancelled() => break,
+                changed = metrics.changed() => {
+                    if changed.is_err() {
+                        // A requested shutdown is not a failure.
+                        if !token.is_cancelled() {
+                            self.fail("the consensus core has stopped");
+                        }
+                        break;
+                    }
+                    self.publish();
+                    election_delay = self.draw_election_delay();
+                }
+                () = self.contact.changed.notified() => {
+                    self.publish();
+                    if self.contact.has_refusals(&self.view.borrow()) {
+                        // It fails only when the core has stopped, which the metrics branch
+                        // detects.
+                        let _ = Box::pin(self.raft.trigger().heartbeat()).await;
+                    }
+                }
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+                Ok(()) = appended.changed(), if stall.due().is_none() => self.check_stall(&mut stall),
+                Some(()) = OptionFuture::from(stall.due().map(sleep_until)) => self.check_stall(&mut stall),
+                Some(draft) = drafts.recv(), if !busy => {
+                    snapshotting = Some(Box::pin(self.take_snapshot(*draft)) as BoxFuture<'_, _>).into();
+                    busy = true;
+                }
+                Some(plan) = &mut snapshotting, if busy => {
+                    snapshotting = None.into();
+                    busy = false;
+                    delayed_purge = plan.map(|plan| (plan, Instant::now())).or(delayed_purge);
+                }
+                Some(plan) = purge_due(delayed_purge) => {
+                    delayed_purge = Box::pin(self.purge(plan)).await;
+                }
+            }
+        }
+        drop(snapshotting);
+        Box::pin(self.ending.end(&self.raft)).await;
+        self.view.send_modify(|view| view.role = Role::Stopped);
+        self.wire.view_changed();
+    }
+
+    fn check_stall(&self, stall: &mut StallDetector) {
+        let has_unapplied = self.applied.borrow().entry < self.log.last_entry();
+        let is_stalled = stall.check(has_unapplied, Instant::now());
+        if self.contact.set_stalled(is_stalled) {
+            if is_stalled {
+                let limit = self.timing.stall_limit();
+                tracing::error!(
+                    ?limit,
+                    "`apply` has not returned, and the member is offline until it does; \
+                    move slow or blocking work out of the state machine and of `read`"
+                );
+            }
+            self.publish();
+        }
+    }
+
+    /// Draws the time without contact to the leader after which this member stands for election.
+    fn draw_election_delay(&self) -> Duration {
+        self.timing.election_delay(self.election_factor, self.random.below(1000) as f64 / 1000.0)
+    }
+
+    fn plan_election(&self, election_delay: Duration) -> ElectionPlan {
+        let view = self.view.borrow();
+        match view.role {
+            Role::Leader | Role::Stopped => ElectionPlan::Never,
+            _ if view.is_stalled => ElectionPlan::Never,
+            Role::Candidate => ElectionPlan::Retry,
+            _ if view.members.is_quorum(|voter| *voter == self.me) => ElectionPlan::Retry,
+            _ if view.is_healthy => ElectionPlan::Never,
+            _ => match self.contact.end_promise_after(election_delay) {
+                // Without a leader an election is under way, which this member must not overrule.
+                Ok(()) if view.leader.is_none() => ElectionPlan::Retry,
+                Ok(()) => ElectionPlan::Due,
+                Err(due) => ElectionPlan::At(due),
+            },
+        }
+    }
+
+    /// Records the cause of a failure, unless the state machine has recorded one.
+    fn fail(&self, why: &str) {
+        self.failed.send_if_modified(|failed| {
+            let first = failed.is_none();
+            failed.get_or_insert_with(|| why.to_owned());
+            first
+        });
+    }
+
+    pub(super) fn publish(&self) {
+        let metrics = self.raft.server_metrics();
+        let mut view = RaftView::new(&metrics.borrow_watched(), &self.view.borrow());
+        view.is_stalled = self.contact.is_stalled();
+        view.is_healthy = self.contact.is_healthy(&view, Instant::now());
+        self.contact.forget_former_members(&view);
+        if *self.view.borrow() != view {
+            self.view.send_replace(view);
+            self.wire.view_changed();
+        }
+    }
+
+    async fn take_snapshot(&self, draft: Draft) -> Option<PurgePlan> {
+        let is_replaced = draft.is_replaced;
+        let provenance = draft.provenance.clone();
+        let encoded = self
+            .tasks
+            .blocking("raft-snapshot", || draft.encode(SnapshotPurpose::Compaction))
+            .await;
+        let snapshot = match encoded {
+            Some(Ok(snapshot)) => snapshot,
+            Some(Err(error)) => {
+                tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
+                return None;
+            }
+            None => return None,
+        };
+        let (length, limit) = (snapshot.snapshot.bytes.len() as u64, self.limits.sent_snapshot);
+        if length > limit {
+            tracing::error!(
+                length,
+                limit,
+                "a group's state is too large to be sent: nobody new can be taken in, and no \
+                 member that falls behind can catch up; raise `state_limit` on the members that are to receive it"
+            );
+        }
+        let last = snapshot.meta.last_log_id?;
+        match self.log.save_snapshot(&snapshot, provenance).await {
+            Ok(()) => self.announce(snapshot, last, is_replaced).await,
+            Err(_) if self.tasks.token().is_cancelled() => None,
+            Err(error) => {
+                tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
+                None
+            }
+        }
+    }
+
+    /// Passes a snapshot to openraft, and returns the purge that it allows.
+    async fn announce(
+        &self,
+        snapshot: RaftSnapshot,
+        last: EntryId,
+        is_replaced: bool,
+    ) -> Option<PurgePlan> {
+        let length = snapshot.snapshot.bytes.len();
+        self.current.offer(snapshot);
+        self.raft.trigger().snapshot().await.ok()?;
+        let mut known = self.raft.watch_snapshot_progress();
+        timeout(SNAPSHOT_KNOWN, known.wait_until_ge(&Some(last))).await.ok()?.ok()?;
+        self.log.plan_purge(last.index, length, &self.limits, is_replaced)
+    }
+
+    /// Purges as much of the plan as no member needs. Returns the time to try again for the rest.
+    async fn purge(&self, plan: PurgePlan) -> Option<(PurgePlan, Instant)> {
+        let first = self.first_needed(&plan).unwrap_or(u64::MAX).min(plan.target);
+        if self.log.give_up_before(first) {
+            self.raft.trigger().purge_log(first - 1).await.ok()?;
+        }
+        (first < plan.target).then(|| (plan, Instant::now() + PURGE_RETRY))
+    }
+
+    /// At a leader: returns the first entry that a member needs within the limits of the plan.
+    fn first_needed(&self, plan: &PurgePlan) -> Option<u64> {
+        let (view, kept) = (self.view.borrow(), self.log.first_kept());
+        let others = view.members.iter().filter(|it| view.role == Role::Leader && **it != self.me);
+        let needed = others.filter_map(|member| {
+            let follower = self.contact.follower(view.term.0, member);
+            let next = follower.matched.max(follower.snapshot).map_or(kept, |index| index + 1);
+            let responds =
+                follower.responded.is_some_and(|at| at.elapsed() < self.limits.snapshot_progress);
+            let limit = if responds { plan.for_responsive } else { plan.for_silent };
+            (next >= limit.max(kept)).then_some(next)
+        });
+        needed.min()
+    }
+}
+
+/// Waits until a purge is due. Returns `None` at once if there is none.
+async fn purge_due(purge: Option<(PurgePlan, Instant)>) -> Option<PurgePlan> {
+    let (plan, at) = purge?;
+    if at > Instant::now() {
+        sleep_until(at).await;
+    }
+    Some(plan)
+}

@@ -1,0 +1,94 @@
+//! The interface between a Raft node and the state that it replicates.
+
+use bytes::Bytes;
+
+use super::view::MembershipConfig;
+use crate::{
+    groups::{
+        replica::{
+            machine::MachinePanic,
+            state::{LogPayload, Step},
+        },
+        types::index::{Index, Term},
+    },
+    util::rope::Rope,
+};
+
+/// The state that the log is applied to, in the order of the log, by one task.
+pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
+    /// Precedes [`Self::apply`]. Returns true if [`Self::save`] must run in between.
+    fn prepare(&mut self, _item: &LogPayload) -> bool {
+        false
+    }
+
+    /// Makes a savepoint. Runs on a blocking thread.
+    fn save(&mut self) {}
+
+    /// Like [`Self::rebuild`], from a savepoint. Returns false if there is none.
+    fn rewind(&mut self, _panicked: &MachinePanic) -> Result<bool, StateError> {
+        Ok(false)
+    }
+
+    /// Applies an item.
+    fn apply(&mut self, term: Term, item: &LogPayload) -> Step;
+
+    /// Publishes the changes and outcomes of the entries applied since the last call.
+    fn publish(&mut self);
+
+    /// Returns the last published state. Must be cheap, since it runs between two entries.
+    fn freeze(&self) -> Box<dyn SnapshotSource>;
+
+    /// Replaces the state with an encoded snapshot.
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError>;
+
+    /// Recovers from the panic of a [`Step::Rebuild`]: restores the snapshot, or the start value,
+    /// and applies `items`, the last of which has panicked.
+    fn rebuild(
+        &mut self,
+        panicked: MachinePanic,
+        snapshot: Option<&[u8]>,
+        items: &[(Term, LogPayload)],
+    ) -> Result<(), StateError>;
+
+    /// Replaces the state after [`Step::Begin`] or [`Step::Replace`]. Runs on a blocking thread.
+    fn begin(&mut self) -> Result<(), StateError> {
+        Ok(())
+    }
+
+    /// Returns the least number of commands, or of KiB of log, between two snapshots.
+    fn snapshot_spacing(&self) -> u64 {
+        0
+    }
+
+    /// Returns true while no snapshot may be made.
+    fn defers_snapshot(&self) -> bool {
+        false
+    }
+
+    /// Returns the bytes that are stored beside a snapshot of the current state, and not sent with it.
+    fn provenance(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    /// Receives the voters and learners of each applied membership.
+    fn set_members(&mut self, _: &MembershipConfig) {}
+
+    /// Returns the index of the last applied command.
+    fn index(&self) -> Index;
+}
+
+/// An immutable copy of the replicated state.
+pub(crate) trait SnapshotSource: Send {
+    /// Encodes the state as a snapshot. Runs on a blocking thread.
+    fn encode(self: Box<Self>) -> Result<Rope, StateError>;
+
+    /// Like `encode`, for a snapshot that replaces the log. It fails unless that can be restored.
+    fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
+        self.encode()
+    }
+}
+
+/// A state could not be encoded, restored or rebuilt.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct StateError(pub(crate) String);

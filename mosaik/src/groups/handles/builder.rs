@@ -1,0 +1,498 @@
+//! The builder that configures and joins a group.
+
+use std::{any::TypeId, borrow::Cow, sync::Arc};
+
+use super::group::Group;
+use crate::{
+    groups::{
+        Client, Groups,
+        health::status::FailureCause,
+        replica::{
+            config::{GroupConfig, GroupProfile, Title},
+            format::{DeclaredFormats, Format},
+            machine::{NoOp, StateMachine, machine_formats},
+        },
+        services::clients::ClientHandle,
+        types::{
+            config::{
+                ConsensusConfig, ConsensusConfigBuilderError, DEFAULT_MAX_VOTERS,
+                DEFAULT_SNAPSHOT_EVERY, OnRivals, Quorum, Storage, Upgrade,
+            },
+            key::GroupKey,
+            preference::LeadershipPreference,
+        },
+    },
+    id::{GroupId, UniqueId},
+    schema::{checked_schema_of, schema_of},
+    tickets::{self, TicketValidator, ZoneRef},
+};
+
+/// The upper limit of `max_voters`, since each command waits for a majority of the voters. Beyond
+/// it, joining fails with [`JoinError::MaxVoters`].
+const MOST_VOTERS: usize = 31;
+
+/// Collects the options for joining a group. Created by [`Groups::with_key`].
+///
+/// ```
+/// # async fn example(network: mosaik::Network) {
+/// use mosaik::groups::{GroupKey, Quorum};
+///
+/// // Nothing but a leader: no state, no commands.
+/// let group = network.groups().with_key(GroupKey::from_secret("who leads"));
+/// let group = group.with_quorum(Quorum::Strict(3)).join();
+/// let leader = group.when().leader_elected().await;
+/// # }
+/// ```
+#[derive(derive_more::Debug)]
+#[debug("GroupBuilder {{ key: {key:?}, quorum: {:?}, .. }}", options.quorum.unwrap_or_default())]
+#[must_use = "a builder does nothing until `join` is called"]
+pub struct GroupBuilder<'g, M = ()> {
+    groups: &'g Groups,
+    key: GroupKey,
+    options: GroupOptions,
+    machine: M,
+}
+
+#[derive(Clone)]
+struct GroupOptions {
+    consensus: ConsensusConfig,
+    quorum: Option<Quorum>,
+    on_rivals: OnRivals,
+    storage: Option<Storage>,
+    max_voters: usize,
+    expected_founders: Option<usize>,
+    snapshot_every: u64,
+    validators: Vec<Arc<dyn TicketValidator>>,
+    client_validators: Vec<Arc<dyn TicketValidator>>,
+    zone: Option<ZoneRef>,
+    holds_readiness: bool,
+    upgrade: Option<Upgrade>,
+}
+
+/// An error from joining a group. Nothing was started.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum JoinError {
+    /// The strict quorum is even or zero, so two halves could each have enough founders.
+    #[error("the quorum of a strict group is an odd number of founders, not {0}")]
+    EvenQuorum(usize),
+    /// The strict quorum is larger than `max_voters`.
+    #[error("{founders} founders cannot all vote where at most {max_voters} do; raise max_voters")]
+    TooManyFounders {
+        /// The requested quorum.
+        founders: usize,
+        /// The maximum number of voters.
+        max_voters: usize,
+    },
+    /// `max_voters` is not between 1 and 31.
+    #[error("max_voters must be between 1 and 31, not {0}")]
+    MaxVoters(usize),
+    /// `expected_founders` does not fit the other settings. The text says what it requires.
+    #[error("expected_founders {0}")]
+    ExpectedFounders(&'static str),
+    /// The consensus timing is invalid. It was set without the builder, which validates it.
+    #[error("the times of consensus: {0}")]
+    Consensus(#[from] ConsensusConfigBuilderError),
+    /// This node has already joined the group with a different value of a setting that all members
+    /// must agree on.
+    #[error("this node is in the group already, with another {field}: {running}, not {asked}")]
+    ConfigMismatch {
+        /// The setting's name, as in
+        /// [`GroupEvent::ConfigMismatch`](crate::groups::GroupEvent::ConfigMismatch).
+        field: &'static str,
+        /// The value that the running member uses.
+        running: String,
+        /// The value requested by this call.
+        asked: String,
+    },
+    /// This node is in the group already, with a state machine of another type and the same name.
+    #[error("this node is in group {0} already, with another type of state machine")]
+    TypeMismatch(GroupId),
+    /// The node's peer record is too full to announce the group.
+    #[error("the group cannot be announced: {0}")]
+    NotAnnounced(String),
+    /// The network has shut down.
+    #[error("the network is gone")]
+    NetworkGone,
+    /// A command, response or state type does not decode to the value that was encoded. The text
+    /// names the type and the fix.
+    #[error("{0}")]
+    Unreadable(String),
+    /// A migration does not lead to a higher `version`.
+    #[error(
+        "a migration must lead to a higher version: raise `version` above that of the previous machine"
+    )]
+    Migration,
+    /// The state machine has an outbox, and the group is elastic.
+    #[error(
+        "an outbox needs a strict group, since a replay would renumber its items: set a strict quorum"
+    )]
+    ElasticOutbox,
+    /// The group cannot be kept on disk, or its stored state does not fit the state machine.
+    #[error(transparent)]
+    Storage(#[from] crate::groups::StorageError),
+}
+
+impl From<JoinError> for FailureCause {
+    fn from(error: JoinError) -> Self {
+        match error {
+            JoinError::Storage(error) => Self::Storage(error),
+            JoinError::NetworkGone => Self::Stopped,
+            error => Self::Declaration(error.to_string()),
+        }
+    }
+}
+
+impl<'g> GroupBuilder<'g> {
+    pub(crate) fn new(groups: &'g Groups, key: GroupKey) -> Self {
+        let options = GroupOptions {
+            consensus: ConsensusConfig::default(),
+            quorum: None,
+            on_rivals: OnRivals::default(),
+            storage: None,
+            max_voters: DEFAULT_MAX_VOTERS,
+            expected_founders: None,
+            snapshot_every: DEFAULT_SNAPSHOT_EVERY,
+            validators: Vec::new(),
+            client_validators: Vec::new(),
+            zone: None,
+            holds_readiness: true,
+            upgrade: None,
+        };
+        Self { groups, key, options, machine: () }
+    }
+
+    /// Sets the replicated state machine and its initial state. The founder's initial state wins: a
+    /// member that joined with a different one adopts it and emits
+    /// [`GroupEvent::StartReplaced`](crate::groups::GroupEvent::StartReplaced).
+    pub fn with_state_machine<SM: StateMachine>(self, machine: SM) -> GroupBuilder<'g, SM> {
+        let Self { groups, key, options, .. } = self;
+        GroupBuilder { groups, key, options, machine }
+    }
+
+    /// Returns a client for a machine of which there is no value. `schema` is `None` for the default one.
+    /// With `ticketed`, the client lacks the key of that group.
+    pub(crate) fn connect<M: StateMachine>(
+        self,
+        signature: UniqueId,
+        version: u32,
+        schema: Option<UniqueId>,
+        ticketed: Option<GroupId>,
+    ) -> Client<M> {
+        let schema =
+            schema.unwrap_or_else(|| schema_of::<(M::Command, M::Response)>().fingerprint());
+        let groups = self.groups;
+        // A client stores nothing.
+        let builder = self.with_storage(Storage::Memory);
+        let config =
+            builder.into_config::<M>(signature, version, schema, LeadershipPreference::Normal);
+        let key = ticketed.is_none().then_some(config.key);
+        Client::new(groups.client(GroupConfig { id: ticketed.unwrap_or(config.id), ..config }, key))
+    }
+
+    /// Starts a client of a group whose types this program lacks. Its calls are in this format.
+    pub(super) fn connect_untyped(self, id: GroupId, format: Arc<Format>) -> Arc<ClientHandle> {
+        let (groups, none) = (self.groups, UniqueId::zero());
+        let config = self.into_config::<NoOp>(none, 0, none, LeadershipPreference::Normal);
+        let title = Title { name: format!("group {}", id.fmt_short()).into(), ..config.title };
+        let formats = Arc::new(DeclaredFormats { own: format, ..DeclaredFormats::unknown() });
+        groups.client(GroupConfig { id, title, formats, ..config }, Some(config.key))
+    }
+
+    fn into_config<M: StateMachine>(
+        self,
+        signature: UniqueId,
+        version: u32,
+        schema: UniqueId,
+        preference: LeadershipPreference,
+    ) -> GroupConfig {
+        let Self { groups, mut key, mut options, .. } = self;
+        let operator_key = key;
+        let zone = options.zone.or_else(M::__zone).map(|zone| groups.zones().enter(&zone));
+        if let Some(zone) = &zone {
+            key = key.in_zone(&zone.digest());
+            options.validators.extend(zone.validators());
+            if !options.client_validators.is_empty() {
+                options.client_validators.extend(zone.validators());
+            }
+        }
+        let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
+        let id = key.group_id(&signature);
+        GroupConfig {
+            title: Title {
+                name: format!("group {name}").into(),
+                intent: signature.intent_in(&name),
+                voters: "voters",
+            },
+            profile: GroupProfile {
+                kind: "group".into(),
+                operator_key,
+                columns: Arc::default(),
+                schemas: || {
+                    let command = ("command", checked_schema_of::<M::Command>());
+                    let response = ("response", checked_schema_of::<M::Response>());
+                    let state = M::__state_schema().map(|schema| ("state", schema));
+                    [command, response].into_iter().chain(state).collect()
+                },
+            },
+            id,
+            key,
+            consensus: options.consensus,
+            quorum: options.quorum.unwrap_or_default(),
+            on_rivals: options.on_rivals,
+            storage: groups.storage_of(options.storage, zone.is_some()),
+            max_voters: options.max_voters,
+            expected_founders: options.expected_founders,
+            snapshot_every: options.snapshot_every,
+            has_outbox: !M::__outboxes().is_empty(),
+            validators: options.validators,
+            client_validators: options.client_validators,
+            preference,
+            schema,
+            formats: Arc::new(machine_formats::<M>(version, schema)),
+            upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
+            holds_readiness: options.holds_readiness,
+            zone: zone.map(|zone| zone.label()),
+        }
+    }
+
+    /// Joins a group that only elects a leader.
+    ///
+    /// See [`GroupBuilder::join`] of a group with a state machine.
+    #[must_use]
+    pub fn join(self) -> Group<NoOp> {
+        self.with_state_machine(NoOp).join()
+    }
+
+    /// Like [`GroupBuilder::join`], but returns an error if the group cannot be joined.
+    ///
+    /// # Errors
+    /// See [`JoinError`].
+    pub fn try_join(self) -> Result<Group<NoOp>, JoinError> {
+        self.with_state_machine(NoOp).try_join()
+    }
+}
+
+impl<M> GroupBuilder<'_, M> {
+    /// Sets the consensus timing. Default: [`ConsensusConfig::default`].
+    pub const fn with_consensus_config(mut self, consensus: ConsensusConfig) -> Self {
+        self.options.consensus = consensus;
+        self
+    }
+
+    /// Sets the quorum mode, which must be the same on all members. Default: [`Quorum::Elastic`], which
+    /// can discard acknowledged commands. A state machine that relies on the default gets a warning.
+    pub fn with_quorum(mut self, quorum: Quorum) -> Self {
+        self.options.quorum = Some(quorum);
+        self
+    }
+
+    /// Sets the rule for two incarnations that discover each other. Default:
+    /// [`OnRivals::KeepWinner`].
+    pub fn on_rivals(mut self, rule: OnRivals) -> Self {
+        self.options.on_rivals = rule;
+        self
+    }
+
+    /// Sets the storage for the log and snapshots, which must be the same on all members. Default:
+    /// that of the [node](crate::network::NetworkBuilder::with_storage).
+    pub fn with_storage(mut self, storage: Storage) -> Self {
+        self.options.storage = Some(storage);
+        self
+    }
+
+    /// Sets the maximum number of voters, from 1 to 31. Default 5. With three or more, the number
+    /// of voters is kept odd. The other members are learners: they stay up to date and replace
+    /// voters that leave.
+    pub fn with_max_voters(mut self, voters: usize) -> Self {
+        self.options.max_voters = voters;
+        self
+    }
+
+    /// Sets the most nodes that can take part in founding a strict group, observers aside. It is
+    /// then founded by a majority of that many; more may join later. Without it, a `Strict(n)` group
+    /// is founded only among at most `2n - 1` nodes.
+    ///
+    /// From `n` to 64. Give all nodes the same value: only those that need the same majority found
+    /// together, and the others join afterwards.
+    pub const fn with_expected_founders(mut self, founders: usize) -> Self {
+        self.options.expected_founders = Some(founders);
+        self
+    }
+
+    /// Sets the number of commands after which a snapshot is taken and the log before it is
+    /// dropped. A snapshot is taken earlier if the log reaches 64 MiB, or this number of entries of
+    /// any kind. With an outbox, it waits until the log has half the size of the previous one. At least
+    /// 1; default 20,000.
+    pub fn snapshot_every(mut self, commands: u64) -> Self {
+        self.options.snapshot_every = commands.max(1);
+        self
+    }
+
+    /// Sets whether the node's [readiness](crate::network::Readiness) depends on this group. Default:
+    /// true.
+    pub const fn with_readiness(mut self, counts: bool) -> Self {
+        self.options.holds_readiness = counts;
+        self
+    }
+
+    /// Sets the moment at which the group switches to newer types. Default: that of the
+    /// [node](crate::groups::Config::upgrade).
+    pub const fn with_upgrade(mut self, upgrade: Upgrade) -> Self {
+        self.options.upgrade = Some(upgrade);
+        self
+    }
+
+    /// Admits only members with a ticket that this validator accepts. With several validators, a
+    /// member must pass each. All members must require the same validators in the same order. The
+    /// leader removes members whose tickets are no longer valid.
+    pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.options.validators.push(tickets::required(validator));
+        self
+    }
+
+    /// Admits [clients](Client) without the key, if they have a ticket that this validator accepts. With
+    /// several validators, they must pass each, and those of the group's trust zone.
+    pub fn admit_clients(mut self, validator: impl TicketValidator) -> Self {
+        self.options.client_validators.push(tickets::required(validator));
+        self
+    }
+
+    /// Puts the group into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of
+    /// a [defined](crate::Network::zones) one. The group is then separate from groups with the same
+    /// key outside the zone, and admits only members that pass the zone's validators.
+    pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
+        self.options.zone = Some(zone.into());
+        self
+    }
+}
+
+impl<M: StateMachine> GroupBuilder<'_, M> {
+    /// Joins the group, or founds it if it does not exist. Returns at once and continues in the
+    /// background.
+    ///
+    /// If this node is already in the group, returns another handle to the same member. The
+    /// settings that all members must agree on must then match. The others (timing, `max_voters`,
+    /// `snapshot_every`, the initial state) keep the values of the first join. A member that [is
+    /// leaving](Group::leave) is not reused: the node joins as a new member once the old one has
+    /// stopped.
+    ///
+    /// If the group cannot be joined, the error is logged and every call on the handle fails with
+    /// `GroupTerminated`, except [`Group::read`], which shows the initial state. [`Group::failure`]
+    /// has the cause, and the node is not ready while it holds the handle.
+    /// [`GroupBuilder::try_join`] returns the error instead.
+    #[must_use]
+    pub fn join(self) -> Group<M> {
+        let (groups, config, machine) = self.into_parts();
+        let checked = check(&config).and_then(|()| check_types::<M>(&config));
+        match checked.and_then(|()| groups.join(config.clone(), machine.clone())) {
+            Ok(group) => group,
+            Err(error) => {
+                let (group, name) = (config.id.fmt_short(), &config.title.name);
+                tracing::error!(%group, %error, "cannot join the {name}");
+                groups.ended(config, error.into(), machine)
+            }
+        }
+    }
+
+    /// Like [`GroupBuilder::join`], but returns an error if the group cannot be joined.
+    ///
+    /// # Errors
+    /// See [`JoinError`].
+    pub fn try_join(self) -> Result<Group<M>, JoinError> {
+        let (groups, config, machine) = self.into_parts();
+        check(&config)?;
+        check_types::<M>(&config)?;
+        groups.join(config, machine)
+    }
+
+    /// Returns a [client](Client) of the group instead of joining it. The state machine only names the
+    /// group and its types. Give the client the quorum, tickets and zone that the members have.
+    #[must_use]
+    pub fn client(self) -> Client<M> {
+        self.into_client(None)
+    }
+
+    /// Like [`client`](Self::client) for the group with this id, which must
+    /// [admit clients](Self::admit_clients) by their tickets. The builder's key is not used.
+    #[must_use]
+    pub fn client_by_ticket(self, group: GroupId) -> Client<M> {
+        self.into_client(Some(group))
+    }
+
+    fn into_client(self, ticketed: Option<GroupId>) -> Client<M> {
+        let Self { groups, key, options, machine } = self;
+        let builder = GroupBuilder { groups, key, options, machine: () };
+        builder.connect(machine.signature(), machine.version(), Some(machine.schema()), ticketed)
+    }
+
+    fn into_parts<'g>(self) -> (&'g Groups, GroupConfig, M)
+    where
+        Self: 'g,
+    {
+        let Self { groups, key, options, machine } = self;
+        let (signature, preference) = (machine.signature(), machine.leadership_preference());
+        let lacks_quorum = options.quorum.is_none()
+            && options.on_rivals == OnRivals::default()
+            && TypeId::of::<M>() != TypeId::of::<NoOp>();
+        let builder = GroupBuilder { groups, key, options, machine: () };
+        let config =
+            builder.into_config::<M>(signature, machine.version(), machine.schema(), preference);
+        if lacks_quorum && groups.0.default_quorums.lock().insert(TypeId::of::<M>()) {
+            tracing::warn!(group = %config.id.fmt_short(), "{} names no quorum, so it is elastic, and discards one side's acknowledged commands after a split; choose one with `with_quorum`", config.title.name);
+        }
+        (groups, config, machine)
+    }
+}
+
+pub(crate) fn check(config: &GroupConfig) -> Result<(), JoinError> {
+    config.consensus.check()?;
+    if !config.formats.has_rising_versions() {
+        return Err(JoinError::Migration);
+    }
+    let max_voters = config.max_voters;
+    if !(1..=MOST_VOTERS).contains(&max_voters) {
+        return Err(JoinError::MaxVoters(max_voters));
+    }
+    if let Some(expected) = config.expected_founders {
+        check_expected_founders(config, expected).map_err(JoinError::ExpectedFounders)?;
+    }
+    match config.quorum {
+        Quorum::Strict(founders) if founders % 2 == 0 => Err(JoinError::EvenQuorum(founders)),
+        Quorum::Strict(founders) if founders > max_voters => {
+            Err(JoinError::TooManyFounders { founders, max_voters })
+        }
+        Quorum::Strict(_) | Quorum::Elastic => Ok(()),
+    }
+}
+
+fn check_expected_founders(config: &GroupConfig, expected: usize) -> Result<(), &'static str> {
+    match config.quorum {
+        Quorum::Elastic => {
+            Err("needs a strict quorum: any number of nodes can found an elastic group")
+        }
+        Quorum::Strict(n)
+            if !(n..=crate::groups::types::config::MAX_MEMBERS).contains(&expected) =>
+        {
+            Err("must be at least the quorum, and at most 64")
+        }
+        Quorum::Strict(_) if expected > 1 && config.max_voters == 1 => {
+            Err("needs max_voters of at least 2")
+        }
+        Quorum::Strict(_) => Ok(()),
+    }
+}
+
+/// Checks that the command, response and state types decode to the values that were encoded, and that
+/// the quorum suits the machine.
+fn check_types<M: StateMachine>(config: &GroupConfig) -> Result<(), JoinError> {
+    if config.quorum == Quorum::Elastic && !M::__outboxes().is_empty() {
+        return Err(JoinError::ElasticOutbox);
+    }
+    let messages = [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>()];
+    match messages.into_iter().chain(M::__state_schema()).find_map(|it| it.fault().map(Into::into))
+    {
+        Some(fault) => Err(JoinError::Unreadable(fault)),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,155 @@
+//! The handle of a client of a state machine.
+
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
+
+use tokio::time::timeout;
+
+use super::group::{CommandSender, SyncFuture};
+use crate::{
+    functions::PeerCaller,
+    groups::{
+        CommandError, Committed, CommittedMany, GroupFailure, OnceKey, QueryError, StateMachine,
+        services::clients::{ClientConnection, ClientHandle, ReadError, protocol::QUERIES},
+    },
+    id::GroupId,
+    lifecycle::Wait,
+};
+
+type QueryCaller<M> = PeerCaller<<M as StateMachine>::Query, <M as StateMachine>::QueryResult, ()>;
+
+/// Calls a group without being a member: it holds no state, and finds the leader by itself. See the
+/// [guide](crate::guide::services#clients).
+///
+/// Cheap to clone. The clients of one group on one node share a session, so their commands are applied
+/// in call order. When the last one is dropped, their outstanding calls fail with `GroupTerminated`,
+/// unless the node has begun to stop: it then still sends them.
+pub struct Client<M: StateMachine> {
+    handle: Arc<ClientHandle>,
+    /// Created by the first query.
+    queries: Arc<OnceLock<QueryCaller<M>>>,
+}
+
+impl<M: StateMachine> Client<M> {
+    pub(crate) fn new(handle: Arc<ClientHandle>) -> Self {
+        Self { handle, queries: Arc::default() }
+    }
+
+    pub(crate) fn connection(&self) -> &Arc<ClientConnection> {
+        &self.handle.connection
+    }
+
+    pub(crate) fn handle(&self) -> &Arc<ClientHandle> {
+        &self.handle
+    }
+
+    fn sender(&self) -> CommandSender<M> {
+        CommandSender::new(self.connection().core.clone())
+    }
+
+    /// Returns the group id.
+    #[must_use]
+    pub fn id(&self) -> &GroupId {
+        self.connection().core.config().group_id()
+    }
+
+    /// Resolves when the client's latest attempt to reach the leader has succeeded. An idle client
+    /// does not notice that the leader is lost.
+    pub fn online(&self) -> Wait<(), GroupFailure> {
+        self.connection().core.online()
+    }
+
+    /// Like [`Group::execute`](crate::groups::Group::execute); it resolves once the leader has applied
+    /// the command.
+    ///
+    /// # Errors
+    /// See [`CommandError`].
+    pub fn execute(
+        &self,
+        command: M::Command,
+    ) -> impl Future<Output = Result<Committed<M::Response>, CommandError<M>>>
+    + Send
+    + Sync
+    + 'static
+    + use<M> {
+        self.sender().execute(command, None)
+    }
+
+    /// Like [`Group::execute_once`](crate::groups::Group::execute_once).
+    ///
+    /// # Errors
+    /// See [`CommandError`].
+    pub fn execute_once<K: Into<OnceKey>>(
+        &self,
+        key: K,
+        command: M::Command,
+    ) -> impl Future<Output = Result<Committed<M::Response>, CommandError<M>>>
+    + Send
+    + Sync
+    + 'static
+    + use<M, K> {
+        self.sender().execute(command, Some(&key.into()))
+    }
+
+    /// Like [`Group::execute_many`](crate::groups::Group::execute_many).
+    ///
+    /// # Errors
+    /// See [`CommandError`].
+    pub fn execute_many<I: IntoIterator<Item = M::Command>>(
+        &self,
+        commands: I,
+    ) -> impl Future<Output = Result<CommittedMany<M::Response>, CommandError<M>>>
+    + Send
+    + Sync
+    + 'static
+    + use<M, I> {
+        self.sender().execute_many(commands.into_iter().collect())
+    }
+
+    /// Runs a [strong](crate::groups::Consistency::Strong) query at a member. Cancel safe.
+    ///
+    /// # Errors
+    /// [`QueryError::Offline`] if no member has answered within `query_timeout`; for the rest see
+    /// [`QueryError`].
+    pub fn query(
+        &self,
+        query: M::Query,
+    ) -> impl Future<Output = Result<M::QueryResult, QueryError<M>>> + Send + Sync + 'static + use<M>
+    {
+        let (connection, queries) = (self.connection().clone(), self.queries.clone());
+        SyncFuture::new(async move {
+            let (caller, core) =
+                (queries.get_or_init(|| connection.caller(QUERIES)), &connection.core);
+            let limit = core.config().consensus().query_timeout;
+            let read = timeout(limit, connection.call(caller, &query, limit / 2));
+            match core.tasks().until_cancelled(read).await {
+                Some(Ok(Ok(result))) => Ok(result),
+                Some(Ok(Err(ReadError::Encoding(error)))) => {
+                    Err(QueryError::Encoding(query, error))
+                }
+                Some(Ok(Err(ReadError::Unanswerable(why)))) => {
+                    Err(QueryError::Unanswerable(query, why))
+                }
+                Some(Err(_)) => Err(match connection.health.misfit() {
+                    Some(why) => QueryError::Unanswerable(query, why),
+                    None => QueryError::Offline(query),
+                }),
+                None => Err(QueryError::GroupTerminated),
+            }
+        })
+    }
+}
+
+impl<M: StateMachine> Clone for Client<M> {
+    fn clone(&self) -> Self {
+        Self { handle: self.handle.clone(), queries: self.queries.clone() }
+    }
+}
+
+impl<M: StateMachine> fmt::Debug for Client<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Client({})", self.id().fmt_short())
+    }
+}

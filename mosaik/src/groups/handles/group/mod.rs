@@ -1,0 +1,149 @@
+//! The handle to a node's membership in a group.
+
+mod commands;
+mod operate;
+mod queries;
+mod sync;
+
+use std::{fmt, sync::Arc};
+
+use tokio::sync::broadcast;
+use tokio_util::sync::DropGuard;
+
+use crate::{
+    groups::{
+        consensus::bonds::Bonds,
+        health::event::GroupEvent,
+        member::{state::MemberState, typed::TypedMember, when::When},
+        replica::{config::GroupConfig, machine::StateMachine},
+        types::index::{Cursor, Index},
+    },
+    id::{GroupId, PeerId},
+    util::fmt::ShortFmtExt,
+};
+
+pub use self::operate::FencingToken;
+pub(crate) use self::{commands::CommandSender, sync::SyncFuture};
+
+/// A member of a consensus group: the handle by which a node takes part.
+///
+/// Cheap to clone; clones share the member. When the last one is dropped, a member in memory leaves
+/// the group. One on disk stops, and keeps its log and its vote for the next join.
+#[derive(derive_more::Debug)]
+#[debug("Group {{ id: \"{}\", leader: {:?}, committed: {}, .. }}", self.id().short(), self.leader(), self.committed())]
+pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);
+
+/// The value shared by all clones of a [`Group`]. Dropping it makes the member leave.
+pub(crate) struct MemberHandle<M: StateMachine> {
+    pub(crate) shared: Arc<TypedMember<M>>,
+    /// Tells the worker to leave.
+    pub(crate) _leave: DropGuard,
+}
+
+impl<M: StateMachine> AsRef<Arc<MemberState>> for MemberHandle<M> {
+    fn as_ref(&self) -> &Arc<MemberState> {
+        self.shared.core()
+    }
+}
+
+impl<M: StateMachine> Group<M> {
+    pub(crate) fn new(handle: Arc<MemberHandle<M>>) -> Self {
+        Self(handle)
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<TypedMember<M>> {
+        &self.0.shared
+    }
+
+    pub(crate) fn core(&self) -> &Arc<MemberState> {
+        self.0.shared.core()
+    }
+
+    /// Returns the group id, which derives from the key and the state machine's signature.
+    #[must_use]
+    pub fn id(&self) -> &GroupId {
+        self.core().config().group_id()
+    }
+
+    /// Returns the configuration that the group was joined with.
+    #[must_use]
+    pub fn config(&self) -> &GroupConfig {
+        self.core().config()
+    }
+
+    /// Returns the leader known to this member, which may be stale if it has lost contact.
+    #[must_use]
+    pub fn leader(&self) -> Option<PeerId> {
+        self.core().leader_status().borrow().leader
+    }
+
+    /// Returns true if this node is the leader, as far as it knows.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.leader() == Some(self.core().local())
+    }
+
+    /// The members that this node is connected with.
+    #[must_use]
+    pub fn bonds(&self) -> Bonds<M> {
+        Bonds::new(
+            self.core().bonds().subscribe(),
+            self.core().discovery().clone(),
+            self.core().tasks().token().clone(),
+        )
+    }
+
+    /// Returns the conditions of the group that can be awaited.
+    #[must_use]
+    pub fn when(&self) -> &When {
+        self.0.shared.when()
+    }
+
+    /// Returns the index of the last command that is committed and applied here; zero before the
+    /// first. Commands that were skipped after a panic count too.
+    #[must_use]
+    pub fn committed(&self) -> Index {
+        self.core().applied().index()
+    }
+
+    /// The position of the last command in this member's log, committed or not.
+    #[must_use]
+    pub fn log_position(&self) -> Cursor {
+        self.core().log_position()
+    }
+
+    /// Returns the error with which the group has ended on this node, if it has. [`Group::read`] then
+    /// shows the initial or an outdated state.
+    #[must_use]
+    pub fn failure(&self) -> Option<crate::groups::GroupFailure> {
+        self.core().failure()
+    }
+
+    /// Returns the reason why this member cannot use its disk, if there is one: it is then offline,
+    /// or the group has ended on this node.
+    #[must_use]
+    pub fn storage_error(&self) -> Option<crate::groups::StorageError> {
+        self.core().storage_error()
+    }
+
+    /// Subscribes to the group's events from now on.
+    ///
+    /// A receiver that falls more than 64 events behind loses the oldest and gets a `Lagged` error
+    /// with their number.
+    #[must_use]
+    pub fn events(&self) -> broadcast::Receiver<GroupEvent> {
+        self.core().events()
+    }
+}
+
+impl<M: StateMachine> Clone for Group<M> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<M: StateMachine> fmt::Display for Group<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Group({})", self.id().short())
+    }
+}

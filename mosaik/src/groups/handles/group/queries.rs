@@ -1,0 +1,125 @@
+//! Weak and linearizable reads of a group's state.
+
+use futures::stream;
+
+use super::{Group, sync::SyncFuture};
+use crate::{
+    groups::{
+        handles::error::QueryError, member::committed::QueryResultAt,
+        replica::machine::StateMachine, services::clients::query::strong,
+        types::config::Consistency,
+    },
+    util::watching::{Watching, changes},
+};
+
+/// The progress of a query when [`Group::query`] returns its future.
+enum QueryProgress<M: StateMachine> {
+    Done(Result<QueryResultAt<M>, QueryError<M>>),
+    /// A strong query, which runs once this member has caught up.
+    Waiting(M::Query, SyncFuture<Option<QueryResultAt<M>>>),
+}
+
+impl<M: StateMachine> Group<M> {
+    /// Runs a query on this member's state.
+    ///
+    /// With [`Consistency::Weak`] the query reads the local state when this method is called,
+    /// without contacting other members.
+    ///
+    /// With [`Consistency::Strong`] the result reflects every command that was acknowledged on any
+    /// member before the future was first polled: the leader confirms its leadership with a quorum,
+    /// and this member runs the query once it has caught up with the leader. Concurrent queries
+    /// share one confirmation. An [unconfirmed](crate::guide::upgrading) member lets the leader run it.
+    ///
+    /// Queries and commands exclude each other on a member. A query waits while up to 64 commands,
+    /// or one batch, are applied, and while the state is rebuilt after a command has panicked. A
+    /// query that itself calls the group through a handle may deadlock.
+    ///
+    /// Cancel safe: a query changes nothing.
+    ///
+    /// # Errors
+    /// - [`QueryError::Offline`] if the query is strong and, within `query_timeout`, no leader
+    ///   confirmed it or this member did not catch up.
+    /// - [`QueryError::GroupTerminated`] if the group has ended on this node, or was never joined.
+    pub fn query(
+        &self,
+        query: M::Query,
+        consistency: Consistency,
+    ) -> impl Future<Output = Result<QueryResultAt<M>, QueryError<M>>> + Send + Sync + 'static + use<M>
+    {
+        let shared = self.shared().clone();
+        let started = match consistency {
+            _ if shared.has_ended() => QueryProgress::Done(Err(QueryError::GroupTerminated)),
+            Consistency::Weak => QueryProgress::Done(Ok(shared.query(query))),
+            Consistency::Strong => {
+                let pending = strong(shared.clone(), query.clone());
+                QueryProgress::Waiting(query, SyncFuture::new(pending))
+            }
+        };
+        async move {
+            let (query, pending) = match started {
+                QueryProgress::Done(result) => return result,
+                QueryProgress::Waiting(query, pending) => (query, pending),
+            };
+            if let Some(result) = pending.await {
+                return Ok(result);
+            }
+            Err(match shared.has_ended() {
+                true => QueryError::GroupTerminated,
+                false => QueryError::Offline(query),
+            })
+        }
+    }
+
+    /// Reads this member's state, like a [`Consistency::Weak`] query. Once the group has ended on
+    /// this node it shows the last state; if the group was never joined, the initial state. After a
+    /// command has panicked, it blocks until the state is rebuilt.
+    ///
+    /// The closure should be quick, because this member applies no command while it runs. It must
+    /// not call `read` or [`query`](Group::query) on the group: pending commands would wait for the
+    /// outer call, and the inner call for them, which deadlocks.
+    pub fn read<R>(&self, read: impl FnOnce(&M) -> R) -> R {
+        self.shared().published().read(|state, _| read(state))
+    }
+
+    /// Returns a stream of the closure's results on this member's state: the current one, then each
+    /// new one. The closure runs when the stream is polled, under the rules of
+    /// [`read`](Group::read).
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> anyhow::Result<()> {
+    /// use mosaik::{Network, futures::StreamExt, groups::GroupKey};
+    ///
+    /// #[mosaik::group_state("docs.watched", quorum = 1)]
+    /// #[derive(Clone, Default)]
+    /// struct Counter(u64);
+    ///
+    /// #[mosaik::group_state]
+    /// impl Counter {
+    ///     pub fn add(&mut self, by: u64) {
+    ///         self.0 += by;
+    ///     }
+    /// }
+    ///
+    /// let network = Network::builder("watch-docs").offline().build().await?;
+    /// let counter = Counter::join(&network, GroupKey::from_secret("counters"));
+    /// let mut hundreds = counter.watch(|state| state.0 / 100);
+    /// assert_eq!(hundreds.next().await, Some(0));
+    /// counter.add(30).await?;
+    /// counter.add(250).await?;
+    /// assert_eq!(hundreds.next().await, Some(2));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn watch<T: Clone + PartialEq + Send + 'static>(
+        &self,
+        view: impl Fn(&M) -> T + Send + 'static,
+    ) -> Watching<T> {
+        let core = self.shared().core();
+        let applied = changes(core.applied_watch().subscribe());
+        // A new incarnation may have a different state at the same position.
+        let changes = stream::select(applied, changes(core.leader_status().subscribe()));
+        let (published, ended) = (self.shared().published().clone(), core.tasks().token().clone());
+        Watching::new(move || published.read(|state, _| view(state)), changes, ended)
+    }
+}

@@ -1,0 +1,165 @@
+//! The entry point to a node's groups.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{
+    builder::{self, GroupBuilder, JoinError},
+    group::Group,
+    registry::{GroupsParts, MachineFactory, NewMemberParts, Registry},
+    report::{MemberReport, report},
+};
+use crate::{
+    groups::{
+        health::status::FailureCause,
+        member::state::MemberState,
+        replica::{
+            config::GroupConfig,
+            machine::{CallRecorder, StateMachine},
+        },
+        services::clients,
+        types::{
+            config::{Config, Storage},
+            key::GroupKey,
+        },
+    },
+    id::{GroupId, PeerId},
+    lifecycle::Readiness,
+    schema::declaration::Declarations,
+    tickets::Zones,
+};
+
+/// The entry point for joining groups on a node. Cheap to clone.
+///
+/// It is handed out by the network.
+#[derive(Clone, Debug)]
+pub struct Groups(pub(crate) Arc<Registry>);
+
+impl Groups {
+    /// Starts accepting bonds from other members.
+    pub(crate) fn start(parts: GroupsParts) -> Self {
+        Self(Arc::new(Registry::start(parts)))
+    }
+
+    /// Returns a builder for joining the group with this key.
+    pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
+        GroupBuilder::new(self, key.into())
+    }
+
+    /// Returns the settings shared by all groups of this node.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        self.0.config()
+    }
+
+    /// Returns the storage that a group names, or else that of the node.
+    pub(crate) fn storage_of(&self, named: Option<Storage>, is_in_zone: bool) -> Storage {
+        if named.is_none() && is_in_zone && self.0.storage == Storage::Disk {
+            tracing::warn!(
+                "a group in a trust zone stays in memory, although the node's storage is the disk"
+            );
+            return Storage::Memory;
+        }
+        named.unwrap_or(self.0.storage)
+    }
+
+    /// The zones that groups can be in.
+    pub(crate) fn zones(&self) -> &Zones {
+        self.0.zones()
+    }
+
+    /// Makes all state machines record their calls. Returns false if one runs already, or a recorder
+    /// is set.
+    pub(crate) fn set_recorder(&self, recorder: CallRecorder) -> bool {
+        self.0.members().iter().all(|member| member.config().is_collection())
+            && self.0.recorder.set(recorder).is_ok()
+    }
+
+    pub(crate) fn recorder(&self) -> Option<CallRecorder> {
+        self.0.recorder.get().cloned()
+    }
+
+    pub(crate) fn readiness(&self) -> &Readiness {
+        &self.0.readiness
+    }
+
+    /// Runs the node's start-up to its end. `may_find_peers_late` is true if a node without peers after
+    /// its first second need not be alone.
+    pub(crate) async fn run_startup(&self, may_find_peers_late: bool) {
+        let expected = |has_opened_all| self.0.expected(has_opened_all, may_find_peers_late);
+        self.0.readiness.run_startup(expected).await;
+    }
+
+    /// Returns the known leader of each group that this node is in.
+    pub(crate) fn leaders(&self) -> BTreeMap<GroupId, PeerId> {
+        self.0.leaders()
+    }
+
+    /// Leaves all groups gracefully, and sends the clients' last calls.
+    /// A member gives up at [`Shutdown::leave_by`], unless its disk hangs.
+    pub(crate) async fn depart(&self) {
+        self.0.depart().await;
+    }
+
+    pub(crate) fn join<M: StateMachine>(
+        &self,
+        config: GroupConfig,
+        machine: M,
+    ) -> Result<Group<M>, JoinError> {
+        self.0.join(config, machine)
+    }
+
+    /// Joins with the handle and the state machine factory that `begin` creates.
+    pub(crate) fn join_with<H: AsRef<Arc<MemberState>> + Send + Sync + 'static>(
+        &self,
+        config: GroupConfig,
+        begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
+    ) -> Result<Arc<H>, JoinError> {
+        builder::check(&config)?;
+        self.0.join_with(config, begin)
+    }
+
+    /// Returns this node's client of a group. Without a key, it relies on its tickets.
+    pub(crate) fn client(
+        &self,
+        config: GroupConfig,
+        key: Option<GroupKey>,
+    ) -> Arc<clients::ClientHandle> {
+        self.0.client(config, key)
+    }
+
+    /// Creates a handle, by `begin`, to an already terminated member. Used when joining fails.
+    pub(crate) fn ended_with<H>(
+        &self,
+        config: GroupConfig,
+        cause: FailureCause,
+        begin: impl FnOnce(NewMemberParts) -> H,
+    ) -> Arc<H> {
+        Arc::new(self.0.ended_with(config, cause, begin))
+    }
+
+    pub(crate) fn ended<M: StateMachine>(
+        &self,
+        config: GroupConfig,
+        cause: FailureCause,
+        machine: M,
+    ) -> Group<M> {
+        self.0.ended(config, cause, machine)
+    }
+
+    pub(crate) fn member_reports(&self, declarations: &mut Declarations) -> Vec<MemberReport> {
+        let mut members = self.0.members();
+        members.sort_by_key(|member| member.config().id);
+        members.iter().map(|member| report(member, declarations)).collect()
+    }
+
+    pub(crate) fn client_outages(&self) -> BTreeMap<GroupId, String> {
+        let clients = self.0.clients();
+        let connections = clients.iter().map(|it| &it.connection);
+        connections.filter_map(|it| Some((it.core.config().id, it.health.outage()?))).collect()
+    }
+
+    /// Returns this node's member of a group, without keeping it in the group.
+    pub(crate) fn member(&self, group: &GroupId) -> Option<Arc<MemberState>> {
+        self.0.members().into_iter().find(|member| member.config().id == *group)
+    }
+}

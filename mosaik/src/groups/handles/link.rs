@@ -1,0 +1,106 @@
+//! The ways in which the handle of a `#[group_state]` reaches its group: as a member or as a client, and
+//! with or without a key.
+
+use std::{fmt, sync::Arc};
+
+use super::typed::{GroupStateImplBlock, GroupStateStruct};
+use crate::{
+    groups::{Client, Group, GroupCaller, GroupKey, OnceKey, StateMachine},
+    id::GroupId,
+    network::Network,
+};
+
+/// A [`Group`], a [`Client`], or either [with a key](WithKey). The handle that `#[group_state]` generates
+/// has the same methods over each.
+pub trait GroupLink: Clone + fmt::Debug + Send + Sync + 'static {
+    /// The group's state machine.
+    type Machine: StateMachine;
+
+    #[doc(hidden)]
+    fn __route(&self) -> (GroupRoute<Self::Machine>, Option<&OnceKey>);
+}
+
+#[doc(hidden)]
+#[derive(Clone, derive_more::Debug)]
+pub enum GroupRoute<M: StateMachine> {
+    #[debug("{_0:?}")]
+    Member(Group<M>),
+    #[debug("{_0:?}")]
+    Client(Client<M>),
+}
+
+impl<M: StateMachine> GroupRoute<M> {
+    pub(crate) fn core(&self) -> &Arc<GroupCaller> {
+        match self {
+            Self::Member(group) => group.core(),
+            Self::Client(client) => &client.connection().core,
+        }
+    }
+}
+
+/// A member or a client whose commands carry a [key](OnceKey). Created by `once`.
+#[derive(Clone, derive_more::Debug)]
+#[debug("WithKey({_0:?})")]
+pub struct WithKey<M: StateMachine>(GroupRoute<M>, OnceKey);
+
+impl<M: StateMachine> GroupLink for Group<M> {
+    type Machine = M;
+
+    fn __route(&self) -> (GroupRoute<M>, Option<&OnceKey>) {
+        (GroupRoute::Member(self.clone()), None)
+    }
+}
+
+impl<M: StateMachine> GroupLink for Client<M> {
+    type Machine = M;
+
+    fn __route(&self) -> (GroupRoute<M>, Option<&OnceKey>) {
+        (GroupRoute::Client(self.clone()), None)
+    }
+}
+
+impl<M: StateMachine> GroupLink for WithKey<M> {
+    type Machine = M;
+
+    fn __route(&self) -> (GroupRoute<M>, Option<&OnceKey>) {
+        (self.0.clone(), Some(&self.1))
+    }
+}
+
+impl<M: GroupStateImplBlock> Group<M> {
+    /// Returns a handle whose commands are applied once for this [key](OnceKey): a repetition, from any
+    /// node, gets the first response.
+    pub fn once(&self, key: impl Into<OnceKey>) -> M::HandleOver<WithKey<M>> {
+        M::__over(WithKey(self.__route().0, key.into()))
+    }
+}
+
+impl<M: GroupStateImplBlock> Client<M> {
+    /// Like [`Group::once`].
+    pub fn once(&self, key: impl Into<OnceKey>) -> M::HandleOver<WithKey<M>> {
+        M::__over(WithKey(self.__route().0, key.into()))
+    }
+}
+
+/// The handle that [`Connect::client`] returns.
+pub type ClientOf<M> = <M as GroupStateImplBlock>::HandleOver<Client<M>>;
+
+/// Creates the [clients](Client) of a `#[group_state]`. It is a trait so that a type's own `client` wins.
+pub trait Connect: GroupStateStruct + GroupStateImplBlock {
+    /// Returns a client that proves the group's key, and shows the tickets that members need.
+    #[must_use]
+    fn client(network: &Network, key: impl Into<GroupKey>) -> ClientOf<Self> {
+        let builder = Self::__declare(network.groups().with_key(key));
+        Self::__over(builder.connect(Self::ID, Self::VERSION, None, None))
+    }
+
+    /// Returns a client without the key, for a group that declares `clients = validator`. Members have
+    /// the id in [`Group::id`].
+    #[must_use]
+    fn client_by_ticket(network: &Network, group: GroupId) -> ClientOf<Self> {
+        let builder = Self::__declare(network.groups().with_key(group));
+        Self::__over(builder.connect(Self::ID, Self::VERSION, None, Some(group)))
+    }
+}
+
+impl<M: GroupStateStruct + GroupStateImplBlock> Connect for M {}

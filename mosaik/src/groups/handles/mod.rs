@@ -1,0 +1,15 @@
+//! The handles that users and operators hold, and the registry that starts their members and clients.
+
+pub(crate) mod builder;
+pub(crate) mod client;
+pub(crate) mod divergence;
+pub(crate) mod error;
+pub(crate) mod group;
+pub(crate) mod groups;
+pub(crate) mod link;
+mod namesakes;
+pub(crate) mod pending;
+pub(crate) mod registry;
+pub(crate) mod report;
+pub(crate) mod typed;
+pub(crate) mod untyped;

@@ -1,0 +1,66 @@
+//! Warns of a group that starts empty while the data directory holds one of the same name.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::sleep;
+
+use crate::{
+    groups::{MemberState, Storage, storage::DiskStore},
+    id::GroupId,
+};
+
+/// The time in which a program that uses one name with several keys opens the others.
+const OPENING: Duration = Duration::from_secs(1);
+
+/// Returns the task that looks for a namesake of a new member, and stores the member's own name and types.
+pub(crate) fn watch(core: Arc<MemberState>, store: DiskStore) -> impl Future<Output = ()> {
+    let is_stored = store.read(&core.config().id, |it| it.last_index()).flatten().is_some();
+    async move {
+        tokio::join!(store_name(&core, &store), async {
+            if !is_stored {
+                sleep(OPENING).await;
+                warn_of_namesake(&core, &store);
+            }
+        });
+    }
+}
+
+async fn store_name(core: &Arc<MemberState>, store: &DiskStore) {
+    let (config, name) = (core.config(), &core.config().title.name);
+    if config.storage == Storage::Disk {
+        // A reader that tails is online too, but stores nothing.
+        _ = core
+            .leader_status()
+            .subscribe()
+            .wait_for(|it| it.online && core.node().is_some())
+            .await;
+        let types = store.store_types(&config.id, (config.format(), config.types()));
+        // One after the other, since both are written through the same temporary file.
+        if let Err(error) = store.store_name(&config.id, name).await.and(types.await) {
+            tracing::warn!(%error, "the name of {name} cannot be stored");
+        }
+    }
+}
+
+fn warn_of_namesake(core: &MemberState, store: &DiskStore) {
+    let (config, me) = (core.config(), core.discovery().me());
+    // A title is a kind, a space and a name.
+    let name = |title: &str| title.split_once(' ').map(|(_, name)| name.to_owned());
+    let is_namesake = |group: &GroupId| match store.name_of(group) {
+        Some(title) => name(&title) == name(&config.title.name),
+        // Earlier releases stored no names. The types of a collection say little about it.
+        None => {
+            !config.is_collection() && store.read(group, |it| it.machine) == Some(config.format())
+        }
+    };
+    let mut closed = store.groups().into_iter().filter(|group| !me.groups().contains(group));
+    if let Some(stored) = closed.find(is_namesake) {
+        tracing::warn!(
+            group = %config.id.fmt_short(),
+            "{} starts empty, while the data directory holds one of that name under another key \
+            (group {}); to use that state, open it with its key, and as the same kind",
+            config.title.name,
+            stored.fmt_short(),
+        );
+    }
+}

@@ -1,0 +1,509 @@
+//! The groups that this node has joined. All handles to a group share one member.
+
+use std::{
+    any::{Any, TypeId},
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, OnceLock, Weak},
+};
+
+use futures::FutureExt;
+use tokio::sync::mpsc;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::Instrument;
+
+use super::{
+    builder::JoinError,
+    group::{Group, MemberHandle},
+    namesakes,
+};
+use crate::{
+    discovery::{Discovery, PeerEntry},
+    functions::Functions,
+    groups::{
+        GroupCaller, LeadershipPreference, Storage,
+        consensus::{
+            bonds::{BondRegistry, BondRegistryParts, Mismatch},
+            grid::TickGrid,
+        },
+        health::status::{FailureCause, MemberHealth, report_unreadable},
+        member::{
+            caller::GroupCallerParts,
+            results::MemberResults,
+            state::{MemberState, OperationRequest},
+            typed::TypedMember,
+        },
+        replica::{
+            config::GroupConfig,
+            machine::{CallRecorder, ErasedMachine, MachineHost, StateMachine},
+            state::Replica,
+        },
+        services::{
+            clients::{self, ClientAccess, ClientHandle, ClientHealth},
+            outbox, readers,
+            timers::{TimerSchedule, run_on_leader},
+        },
+        storage::{DiskStore, StoredMember},
+        types::{config::Config, error::storage::StorageError, key::GroupKey},
+        worker::{self, WorkerParts, WorkerSuccession},
+    },
+    id::{GroupId, NetworkId, PeerId, UniqueId},
+    lifecycle::{Readiness, Shutdown},
+    schema,
+    system::{clock::Clock, random::Random, spans, tasks::Tasks},
+    telemetry::Meters,
+    tickets::Zones,
+    transport::Transport,
+    util::sync::Mutex,
+};
+
+/// A type-erased member handle: a `MemberHandle<M>`, or the handle of a collection.
+type AnyHandle = dyn Any + Send + Sync;
+
+/// Creates a state machine in its initial state, for the next incarnation.
+pub(crate) type MachineFactory = Box<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>;
+
+/// The parts from which the handle of a new member is built.
+pub(crate) struct NewMemberParts {
+    pub(crate) core: Arc<MemberState>,
+    /// Makes the member leave when it is dropped with the handle.
+    pub(crate) leave: DropGuard,
+    /// `None` for a member that has ended already.
+    pub(crate) clients: Option<Arc<ClientAccess>>,
+}
+
+/// The registry's entry for a group, kept until its member has stopped, or after a failure until its
+/// last handle is dropped.
+struct JoinedGroup {
+    handle: Weak<AnyHandle>,
+    core: Weak<MemberState>,
+    /// Cancelled when the member has stopped and released all its resources.
+    gone: CancellationToken,
+}
+
+impl JoinedGroup {
+    /// Returns the handle, unless the member is leaving.
+    fn handle(&self) -> Option<(Arc<AnyHandle>, Arc<MemberState>)> {
+        let core = self.core.upgrade().filter(|core| !core.is_leaving())?;
+        Some((self.handle.upgrade()?, core))
+    }
+
+    fn is_kept(&self) -> bool {
+        !self.gone.is_cancelled() || self.core.upgrade().is_some_and(|it| it.failure().is_some())
+    }
+}
+
+#[derive(derive_more::Debug)]
+#[debug("Registry({} groups)", groups.lock().len())]
+pub(crate) struct Registry {
+    groups: Mutex<HashMap<GroupId, JoinedGroup>>,
+    /// By a digest of the settings in which clients must be equal to share a session.
+    clients: Mutex<HashMap<UniqueId, Weak<ClientHandle>>>,
+    functions: Functions,
+    bonds: BondRegistry,
+    discovery: Discovery,
+    tasks: Tasks,
+    clock: Clock,
+    grid: TickGrid,
+    random: Random,
+    config: Config,
+    build: Arc<str>,
+    /// Set if a test compares each command.
+    pub(crate) recorder: OnceLock<CallRecorder>,
+    /// The state machines that have been warned of the default quorum.
+    pub(super) default_quorums: Mutex<BTreeSet<TypeId>>,
+    pub(crate) storage: Storage,
+    store: Option<DiskStore>,
+    local: PeerId,
+    network_id: NetworkId,
+    telemetry: Meters,
+    zones: Zones,
+    pub(crate) readiness: Readiness,
+    shutdown: Shutdown,
+    /// Cancelled when the node leaves all groups.
+    leaving: CancellationToken,
+    /// Counts the members and clients that have not left yet.
+    members: tokio_util::task::TaskTracker,
+}
+
+impl Registry {
+    pub(crate) fn start(parts: GroupsParts) -> Self {
+        let GroupsParts { transport, discovery, tasks, clock, random, config, .. } = parts;
+        let (local, network_id, telemetry) = (parts.local, parts.network_id, parts.telemetry);
+        let zones = parts.zones;
+        let bonds = BondRegistry::start(BondRegistryParts {
+            transport,
+            tasks: tasks.clone(),
+            random: random.clone(),
+            clock: clock.clone(),
+            handshake_timeout: config.handshake_timeout,
+        });
+        Self {
+            groups: Mutex::default(),
+            clients: Mutex::default(),
+            functions: parts.functions,
+            bonds,
+            discovery,
+            tasks,
+            clock,
+            grid: TickGrid::new(),
+            random,
+            config,
+            build: parts.build,
+            recorder: OnceLock::new(),
+            default_quorums: Mutex::default(),
+            storage: parts.storage,
+            store: parts.store,
+            local,
+            network_id,
+            telemetry,
+            zones,
+            readiness: parts.readiness,
+            shutdown: parts.shutdown,
+            leaving: CancellationToken::new(),
+            members: tokio_util::task::TaskTracker::new(),
+        }
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    pub(super) fn zones(&self) -> &Zones {
+        &self.zones
+    }
+
+    /// Returns the known leader of each group that this node is in.
+    pub(crate) fn leaders(&self) -> BTreeMap<GroupId, PeerId> {
+        let groups = self.groups.lock();
+        let leader = |joined: &JoinedGroup| joined.core.upgrade()?.leader_status().borrow().leader;
+        groups.iter().filter_map(|(group, joined)| Some((*group, leader(joined)?))).collect()
+    }
+
+    /// Returns the members that are not leaving, and those that have failed.
+    pub(crate) fn members(&self) -> Vec<Arc<MemberState>> {
+        let members: Vec<_> =
+            self.groups.lock().values().map(|joined| joined.core.clone()).collect();
+        members
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|core| !core.is_leaving() || core.failure().is_some())
+            .collect()
+    }
+
+    pub(crate) fn clients(&self) -> Vec<Arc<ClientHandle>> {
+        self.clients.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Returns what a starting node probably still lacks, although all its groups are ready.
+    pub(crate) fn expected(
+        &self,
+        has_opened_all: bool,
+        may_find_peers_late: bool,
+    ) -> Option<&'static str> {
+        let opened: BTreeSet<GroupId> = self.groups.lock().keys().copied().collect();
+        let catalog = self.discovery.catalog();
+        let peers = || catalog.peers().filter(|peer| *peer.id() != self.local);
+        if may_find_peers_late && peers().next().is_none() {
+            return Some("it has found no peer yet");
+        }
+        if has_opened_all {
+            return None;
+        }
+        if self.store.iter().flat_map(DiskStore::groups).any(|group| !opened.contains(&group)) {
+            return Some("its disk holds groups that the program has not opened yet");
+        }
+        let has_opened_nothing = opened.is_empty() && self.clients.lock().is_empty();
+        // A peer with a group in common probably runs the same program.
+        let is_alike = |groups: &&BTreeSet<_>| has_opened_nothing || !groups.is_disjoint(&opened);
+        let mut groups = peers().map(PeerEntry::groups).filter(is_alike);
+        groups
+            .any(|groups| !groups.is_subset(&opened))
+            .then_some("its peers are in groups that the program has not opened yet")
+    }
+
+    pub(crate) async fn depart(&self) {
+        self.leaving.cancel();
+        self.members.close();
+        self.members.wait().await;
+    }
+
+    pub(crate) fn join<M: StateMachine>(
+        &self,
+        config: GroupConfig,
+        machine: M,
+    ) -> Result<Group<M>, JoinError> {
+        let handle = self.join_with(config, |NewMemberParts { core, leave, clients }| {
+            let start = Arc::new(machine);
+            let published = MachineHost::begin(start.clone()).published();
+            let state = published.clone();
+            let zone = core.config().zone;
+            let recorder = self.recorder.get();
+            let recorder =
+                recorder.map(|it| it.add_member(core.config().clone(), self.local, &self.build));
+            let factory: MachineFactory = Box::new(move || {
+                let host = MachineHost::again(start.clone(), state.clone());
+                Box::new(host.in_zone(zone).with_recorder(recorder.clone()))
+            });
+            let shared = Arc::new(TypedMember::new(core, published));
+            if let Some(access) = clients {
+                start_services(&shared, &access);
+            }
+            (MemberHandle { shared, _leave: leave }, factory)
+        })?;
+        Ok(Group::new(handle))
+    }
+
+    /// Returns the existing member's handle, or starts a member with the handle that `begin`
+    /// creates.
+    pub(super) fn join_with<H: AsRef<Arc<MemberState>> + Send + Sync + 'static>(
+        &self,
+        config: GroupConfig,
+        begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
+    ) -> Result<Arc<H>, JoinError> {
+        if self.leaving.is_cancelled() || self.tasks.token().is_cancelled() {
+            return Err(JoinError::NetworkGone);
+        }
+        self.check_storage(&config)?;
+        let id = config.id;
+        // A handle must not be dropped while the registry is locked.
+        let (existing, core) = {
+            let mut groups = self.groups.lock();
+            groups.retain(|_, joined| joined.is_kept());
+            match groups.get(&id).and_then(JoinedGroup::handle) {
+                Some(existing) => existing,
+                None => {
+                    let is_member = !config.is_reader()
+                        || config.storage == Storage::Disk && self.store_with_log(&id).is_some()
+                        || !readers::has_enough_members(&self.discovery, &id);
+                    if is_member {
+                        let announced = self.discovery.add_group(id);
+                        announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
+                    }
+                    let succession = WorkerSuccession {
+                        earlier: groups.get(&id).map(|earlier| earlier.gone.clone()),
+                        gone: CancellationToken::new(),
+                    };
+                    let gone = succession.gone.clone();
+                    let handle = self.begin(config, begin, succession, is_member);
+                    let erased: Arc<AnyHandle> = handle.clone();
+                    let core = Arc::downgrade((*handle).as_ref());
+                    groups.insert(id, JoinedGroup { handle: Arc::downgrade(&erased), core, gone });
+                    return Ok(handle);
+                }
+            }
+        };
+        let handle = existing.downcast::<H>().map_err(|_| JoinError::TypeMismatch(id))?;
+        match worker::agreement(core.config()).differs_from(&worker::agreement(&config)) {
+            None => Ok(handle),
+            Some(Mismatch { field, ours: running, theirs: asked, .. }) => {
+                Err(JoinError::ConfigMismatch { field, running, asked })
+            }
+        }
+    }
+
+    fn store_with_log(&self, group: &GroupId) -> Option<&DiskStore> {
+        let last = |store: &DiskStore| store.read(group, StoredMember::last_index).flatten();
+        self.store.as_ref().filter(|store| last(store).is_some())
+    }
+
+    fn check_storage(&self, config: &GroupConfig) -> Result<(), StorageError> {
+        let stored = self.store_with_log(&config.id);
+        // An observer never votes, so it may keep its copy in memory.
+        let needs_store = config.preference != LeadershipPreference::Observer;
+        match (config.storage, stored) {
+            (Storage::Disk, _) if config.zone.is_some() => Err(StorageError::InTrustZone),
+            (Storage::Disk, _) if needs_store && self.store.is_none() => {
+                Err(StorageError::NoDataDir)
+            }
+            (Storage::Disk, Some(store)) => worker::stored_format(config, store).map(drop),
+            (Storage::Memory, Some(_)) => {
+                tracing::warn!(
+                    "{} is opened in memory, without the state that the data directory holds \
+                    for it; open it on disk (--storage disk) to use that state",
+                    config.title.name
+                );
+                Ok(())
+            }
+            (_, None) => Ok(()),
+        }
+    }
+
+    fn new_member(
+        &self,
+        config: GroupConfig,
+        tasks: Tasks,
+    ) -> (Arc<MemberState>, mpsc::Receiver<OperationRequest>) {
+        let health = MemberHealth::new(&config, &self.readiness, self.telemetry.clone());
+        let results = MemberResults::new(self.build.clone(), &config, self.functions.clone());
+        let (core, operations) = MemberState::new(self.new_caller(config, tasks), health, results);
+        (Arc::new(core), operations)
+    }
+
+    fn new_caller(&self, config: GroupConfig, tasks: Tasks) -> Arc<GroupCaller> {
+        GroupCaller::new(GroupCallerParts {
+            config,
+            local: self.local,
+            discovery: self.discovery.clone(),
+            shutdown: self.shutdown.clone(),
+            random: self.random.clone(),
+            tasks,
+        })
+    }
+
+    /// `is_member` is false for a reader that begins by tailing a member.
+    fn begin<H>(
+        &self,
+        config: GroupConfig,
+        begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
+        succession: WorkerSuccession,
+        is_member: bool,
+    ) -> Arc<H> {
+        let leave = self.leaving.child_token();
+        let (network_id, tasks) = (self.network_id, self.tasks.for_group(&config.id));
+        let (core, operations) = self.new_member(config.clone(), tasks.child());
+        if let Some(store) = &self.store {
+            core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
+        }
+        let access = clients::serve(&core, &self.functions);
+        if config.is_collection() {
+            readers::serve_log(&core, &access);
+        }
+        let (clients, is_reader) = (Some(access), config.is_reader());
+        let begun =
+            NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard(), clients };
+        let (handle, make_machine) = begin(begun);
+        let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
+        let replica_factory = move || {
+            Replica::new(make_machine(), config.id, network_id)
+                .with_formats(config.formats.clone())
+                .with_replay(replay_limit, config.zone)
+        };
+        let parts = WorkerParts {
+            core: core.clone(),
+            replica_factory: core.replica_factory.get_or_init(|| Arc::new(replica_factory)).clone(),
+            store: self.store.clone().filter(|_| config.storage == Storage::Disk),
+            operations,
+            bonds: self.bonds.clone(),
+            discovery: self.discovery.clone(),
+            clock: self.clock.clone(),
+            grid: self.grid,
+            random: self.random.clone(),
+            telemetry: self.telemetry.clone(),
+            leave,
+            succession,
+        };
+        let functions = self.functions.clone();
+        let worker =
+            worker::run(parts, clients::relay_responses(core.clone()), move |mut parts| {
+                match is_reader {
+                    true => readers::serve(parts, functions, is_member).boxed(),
+                    false => async move { worker::serve(&mut parts).await }.boxed(),
+                }
+            });
+        // The span is made inside the task, so that it is no child of the caller's.
+        let (name, worker) = (config.title.name, Box::pin(worker));
+        let end_guard = core.end_on_drop();
+        let worker = async move {
+            let _end_guard = end_guard;
+            worker.instrument(spans::group(&name)).await;
+        };
+        let worker = self.members.track_future(worker);
+        tasks.spawn_uncancelled("groups.worker", worker);
+        Arc::new(handle)
+    }
+
+    /// Creates a handle to an already terminated member. Used when joining fails.
+    pub(crate) fn ended<M: StateMachine>(
+        &self,
+        config: GroupConfig,
+        cause: FailureCause,
+        machine: M,
+    ) -> Group<M> {
+        Group::new(Arc::new(self.ended_with(
+            config,
+            cause,
+            |NewMemberParts { core, leave, .. }| {
+                let shared =
+                    Arc::new(TypedMember::new(core, MachineHost::new(machine).published()));
+                MemberHandle { shared, _leave: leave }
+            },
+        )))
+    }
+
+    /// Like `ended`, for any type of handle.
+    pub(super) fn ended_with<H>(
+        &self,
+        config: GroupConfig,
+        cause: FailureCause,
+        begin: impl FnOnce(NewMemberParts) -> H,
+    ) -> H {
+        let (core, _) = self.new_member(config, self.tasks.child());
+        core.end(cause);
+        let gone = core.tasks().token().clone();
+        let failed = JoinedGroup { handle: Weak::<()>::new(), core: Arc::downgrade(&core), gone };
+        let mut groups = self.groups.lock();
+        groups.retain(|_, joined| joined.is_kept());
+        groups.entry(core.config().id).or_insert(failed);
+        drop(groups);
+        begin(NewMemberParts { core, leave: CancellationToken::new().drop_guard(), clients: None })
+    }
+
+    pub(crate) fn client(&self, config: GroupConfig, key: Option<GroupKey>) -> Arc<ClientHandle> {
+        let agreement =
+            schema::encode(&(worker::agreement(&config), config.formats.own.id(), key.is_some()));
+        let id = config.id.derive(agreement.unwrap_or_default());
+        let mut clients = self.clients.lock();
+        clients.retain(|_, client| client.strong_count() > 0);
+        clients.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let tasks = self.tasks.for_group(&config.id).child();
+            let readiness = config.holds_readiness.then(|| self.readiness.guard());
+            report_unreadable(&config);
+            let core = self.new_caller(config, tasks);
+            let health = ClientHealth::new(core.clone(), readiness);
+            self.telemetry.add(health.meter());
+            let flush =
+                self.members.track_future(clients::flush(core.clone(), self.leaving.clone()));
+            core.tasks().spawn("groups.flush", flush);
+            let client = Arc::new(clients::start(core, &self.functions, key, health));
+            clients.insert(id, Arc::downgrade(&client));
+            client
+        })
+    }
+}
+
+/// Serves a state machine's queries and outboxes, and runs its timers.
+fn start_services<M: StateMachine>(member: &Arc<TypedMember<M>>, access: &Arc<ClientAccess>) {
+    let (core, state) = (member.core().clone(), member.published().clone());
+    clients::serve_queries(access, member);
+    outbox::start(&core, &state, access);
+    if !M::__timers().is_empty() {
+        let new_schedule = move || TimerSchedule::new(core.clone(), state.clone());
+        run_on_leader(member.core(), "groups.timers", new_schedule);
+    }
+}
+
+/// The dependencies of [`Groups`].
+#[derive(Debug)]
+pub(crate) struct GroupsParts {
+    /// Must not be listening yet, because the bond handlers are still to be registered.
+    pub(crate) transport: Transport,
+    pub(crate) discovery: Discovery,
+    pub(crate) functions: Functions,
+    /// Cancelled before the connections are closed.
+    pub(crate) tasks: Tasks,
+    pub(crate) clock: Clock,
+    pub(crate) random: Random,
+    pub(crate) config: Config,
+    /// The id of the program's build.
+    pub(crate) build: Arc<str>,
+    /// The storage of groups that name none.
+    pub(crate) storage: Storage,
+    /// `None` without a data directory.
+    pub(crate) store: Option<DiskStore>,
+    pub(crate) local: PeerId,
+    pub(crate) network_id: NetworkId,
+    pub(crate) telemetry: Meters,
+    pub(crate) zones: Zones,
+    pub(crate) readiness: Readiness,
+    pub(crate) shutdown: Shutdown,
+}

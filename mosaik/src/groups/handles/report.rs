@@ -1,0 +1,252 @@
+//! A member's report to operators, and their access to the member.
+
+use std::{fmt, sync::Arc};
+
+use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    groups::{
+        ResultsReport, StateReport, TimeReport, UpgradeStatus,
+        health::{redundancy::BlockedVoters, size::KeyMonitor},
+        member::{
+            content::{CollectionContent, FieldReport},
+            meter::state_report,
+            state::{MemberState, Operation},
+        },
+        services::{
+            outbox::{OutboxReport, Outboxes},
+            timers::TimerDeadlines,
+        },
+        types::ids::MemberId,
+        worker::agreement,
+    },
+    id::PeerId,
+    schema::declaration::{Declaration, Declarations},
+};
+
+/// The declaration and the state of a member of a group or collection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberReport {
+    /// The group. The types of a state machine have the roles `command`, `response` and, for a
+    /// `#[group_state]`, `state`.
+    pub declaration: Declaration,
+    /// `group`, `struct` for a replicated struct, or the kind of a collection, such as `map`.
+    pub kind: String,
+    /// The fields of a replicated struct, or the one of a collection. A group has none.
+    pub fields: Vec<FieldReport>,
+    /// True if this member only reads.
+    pub is_observer: bool,
+    /// True if the group accepts this member's commands.
+    pub is_online: bool,
+    /// The leader that this member knows.
+    pub leader: Option<PeerId>,
+    /// The term of that leader.
+    pub term: u64,
+    /// The index of the last command that is applied here.
+    pub committed: u64,
+    /// The members that vote.
+    pub voters: Vec<PeerId>,
+    /// The other members.
+    pub learners: Vec<PeerId>,
+    /// On the leader: the number of log entries that each other member lacks.
+    pub lags: Vec<(PeerId, u64)>,
+    /// True if this member cannot use its disk. Its log says why.
+    pub has_storage_failed: bool,
+    /// Its health; `None` from a node of a release that does not report it.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub health: Option<MemberHealthReport>,
+    /// The version in which its group works; `None` while it is in no group, and from a node of a
+    /// release that does not report it.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub upgrade: Option<UpgradeStatus>,
+    /// Its services; `None` if none is in use.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub services: Option<ServicesReport>,
+    /// Its build, and how its state compares with the group's; `None` if the group has failed on it,
+    /// and from a node of a release that does not report it.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub results: Option<ResultsReport>,
+    /// On the leader: the clocks that are wrong, if any are.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub time: Option<TimeReport>,
+    /// The size of its state; `None` if the group has failed on it, and from a node of a release that
+    /// does not report it.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub state: Option<StateReport>,
+}
+
+/// The state of the [services](crate::guide::services) of a group, at one member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServicesReport {
+    /// The number of clients' requests that the member has served.
+    pub client_requests: u64,
+    /// The number of keys that the group keeps for `once`.
+    pub keys: u64,
+    /// On the leader: each timer with its next deadline, if it has one.
+    pub timers: Vec<(String, Option<DateTime<Utc>>)>,
+    /// The outboxes or topics.
+    pub outboxes: Vec<OutboxReport>,
+    /// The timers, and the last subscriber of each outbox, that are a minute or more behind; `None` if none is.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub delays: Option<Vec<ServiceDelay>>,
+}
+
+/// A timer or a named subscriber whose work is overdue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServiceDelay {
+    /// True for a timer.
+    pub is_timer: bool,
+    /// Its name.
+    pub name: String,
+    /// The age of its deadline, or of the oldest item that it has not done.
+    pub seconds: u64,
+}
+
+/// The health of a member, and of its group as the member sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberHealthReport {
+    /// The cause, if the group has failed on this node.
+    pub failure: Option<String>,
+    /// The reason why this member is not ready, if it is not.
+    pub unready: Option<String>,
+    /// True if that is because the members refuse it.
+    pub is_refused: bool,
+    /// The number of further voters that may fail before the group loses its quorum.
+    pub tolerated_failures: Option<usize>,
+    /// The voters that were evicted, and count as voters until other nodes replace them.
+    pub evicted: Vec<PeerId>,
+}
+
+impl MemberReport {
+    /// The options in which members that differ may refuse each other. See [`Self::requires_equal`].
+    pub const AGREED_OPTIONS: [&str; 5] = ["quorum", "storage", "tickets", "version", "schema"];
+
+    /// Returns true if any difference in this option keeps the member from the others. Version and
+    /// schema differ during an upgrade, so for them its [health](Self::health) has the verdict.
+    #[must_use]
+    pub fn requires_equal(&self, option: &str) -> bool {
+        let may_evolve = self.health.is_some() && matches!(option, "version" | "schema");
+        Self::AGREED_OPTIONS.contains(&option) && !may_evolve
+    }
+
+    /// Returns the cause if the group has failed on this node.
+    #[must_use]
+    pub fn failure(&self) -> Option<&str> {
+        self.health.as_ref()?.failure.as_deref()
+    }
+}
+
+/// An operator's request that changes a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum GroupChange {
+    StepDown,
+    Evict(PeerId),
+}
+
+impl From<GroupChange> for Operation {
+    fn from(change: GroupChange) -> Self {
+        match change {
+            GroupChange::StepDown => Self::StepDown,
+            GroupChange::Evict(peer) => Self::Evict(peer),
+        }
+    }
+}
+
+impl fmt::Display for GroupChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::StepDown => f.write_str("that the leader steps down"),
+            Self::Evict(peer) => write!(f, "the eviction of {}", peer.fmt_short()),
+        }
+    }
+}
+
+pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> MemberReport {
+    let (config, seen) = (core.config(), *core.leader_status().borrow());
+    let (profile, agreed) = (&config.profile, agreement(config));
+    let declaration = declarations
+        .declare((config.id, config.title.intent.as_deref()), config.zone, (profile.schemas)())
+        .options(
+            Declaration::UNREADABLE,
+            config.schemas().find_map(|it| Some(it.1.unreadable()?.text.clone())),
+        )
+        .options(Declaration::UNRESTORABLE, core.health().snapshot_error())
+        .option("quorum", agreed.quorum)
+        .option("storage", agreed.storage)
+        .options("tickets", config.validators.iter().map(|it| it.name()))
+        .option("version", agreed.machine_version)
+        .option("schema", agreed.schema.fmt_short())
+        .option("max_voters", config.max_voters)
+        .option("snapshot_every", config.snapshot_every);
+    let node = core.node();
+    let members = node.as_ref().map(|node| node.current_view().members.clone());
+    let members = members.unwrap_or_default();
+    let peers = |members: &mut dyn Iterator<Item = &MemberId>| {
+        members.filter_map(|member| core.peer_of(member)).collect()
+    };
+    let progress = node.iter().flat_map(|node| node.progress());
+    let fields = |content: &Arc<dyn CollectionContent>| content.fields(config.id, declarations);
+    MemberReport {
+        declaration,
+        kind: profile.kind.to_string(),
+        fields: core.collection().map(fields).unwrap_or_default(),
+        is_observer: core.is_observer(),
+        is_online: seen.online,
+        leader: seen.leader,
+        term: seen.term.0,
+        committed: core.applied().index().0,
+        voters: peers(&mut members.voters.iter()),
+        learners: peers(&mut members.learners.iter()),
+        lags: progress.filter_map(|it| Some((core.peer_of(&it.member)?, it.behind))).collect(),
+        has_storage_failed: core.storage_error().is_some(),
+        health: Some(MemberHealthReport {
+            failure: core.failure().map(|failure| failure.cause().to_string()),
+            unready: core.unready(),
+            is_refused: core.health().is_refused(),
+            tolerated_failures: core.tolerated_failures(),
+            evicted: peers(
+                &mut members.voters.intersection(&core.service::<BlockedVoters>().0.load()),
+            ),
+        }),
+        upgrade: core.formats().status(),
+        services: Some(services(core, seen.leader == Some(core.local())))
+            .filter(|it| *it != ServicesReport::default()),
+        results: core.failure().is_none().then(|| core.results().report()),
+        time: core.clock().report(core),
+        state: core.failure().is_none().then(|| state_report(core)),
+    }
+}
+
+fn services(core: &MemberState, leads: bool) -> ServicesReport {
+    let ahead_us = core.clock().ahead_us();
+    let date = |due_us: u64| {
+        DateTime::from_timestamp_micros(i64::try_from(due_us.saturating_sub(ahead_us)).ok()?)
+    };
+    let deadlines = core.service::<TimerDeadlines>().0.lock().clone();
+    let deadlines = deadlines.iter().map(|(name, due_us)| (*name, *due_us)).filter(|_| leads);
+    let timers =
+        deadlines.clone().filter_map(|(name, due_us)| Some((true, (name.into(), due_us?))));
+    let subscribers = core
+        .service::<Outboxes>()
+        .all()
+        .into_iter()
+        .filter_map(|it| Some((false, it.last_subscriber()?)));
+    let delays = timers.chain(subscribers).map(|(is_timer, (name, due_us))| ServiceDelay {
+        is_timer,
+        name,
+        seconds: core.now_us().saturating_sub(due_us) / 1_000_000,
+    });
+    let delays = Vec::from_iter(delays.filter(|it| it.seconds >= 60));
+    ServicesReport {
+        delays: Some(delays).filter(|it| !it.is_empty()),
+        client_requests: core.counts().client_requests(),
+        keys: core.service::<KeyMonitor>().usage().count as u64,
+        timers: deadlines.map(|(name, due_us)| (name.into(), due_us.and_then(date))).collect(),
+        outboxes: core.service::<Outboxes>().all().iter().map(|outbox| outbox.report()).collect(),
+    }
+}

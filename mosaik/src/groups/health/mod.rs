@@ -1,0 +1,8 @@
+//! The conditions of a member that operators learn of, as values that the worker feeds.
+
+pub(crate) mod event;
+pub(crate) mod outage;
+pub(crate) mod redundancy;
+pub(crate) mod size;
+pub(crate) mod slow_members;
+pub(crate) mod status;

@@ -1,0 +1,298 @@
+//! The state that any caller of a group needs, whether it is a member or a client.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    calls::{CallOutcome, EncodedCall, Kind, OnceKey, Queue, SubmittedCall},
+    reader::ReaderControl,
+};
+use crate::{
+    discovery::Discovery,
+    groups::{
+        FailureCause, GroupConfig, GroupFailure, LeadershipPreference,
+        replica::format::MemberFormats,
+        types::{
+            config::{MAX_COMMAND_BYTES, MAX_COMMANDS, Quorum},
+            error::OnceError,
+            index::Term,
+        },
+    },
+    id::PeerId,
+    lifecycle::{Shutdown, Wait},
+    schema::EncodeError,
+    system::{random::Random, tasks::Tasks},
+    trace::TraceContext,
+    util::watching::WatchReader,
+};
+
+/// A valid call that is queued or waits for capacity in the queue.
+pub(crate) enum StartedCall {
+    Queued(SubmittedCall),
+    Waiting(EncodedCall),
+}
+
+/// The reason why a call was refused before it was queued.
+pub(crate) enum InvalidCall {
+    Empty,
+    TooMany,
+    TooLarge(usize),
+    Encoding(EncodeError),
+    Once(OnceError),
+}
+
+/// The reason why a call ended without an outcome.
+pub(crate) enum CallAbort {
+    /// The queue stayed full until the timeout, so the call was not sent.
+    QueueFull,
+    /// The group has ended on this node.
+    Ended,
+}
+
+/// The arguments of [`GroupCaller::new`].
+pub(crate) struct GroupCallerParts {
+    pub(crate) config: GroupConfig,
+    pub(crate) local: PeerId,
+    pub(crate) discovery: Discovery,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) random: Random,
+    /// They end with the member or client.
+    pub(crate) tasks: Tasks,
+}
+
+/// A node's calls to one group, and its knowledge of the leader.
+#[derive(derive_more::Debug)]
+#[debug("GroupCaller({:?}, {:?})", config.group_id(), *leader_status.borrow())]
+pub(crate) struct GroupCaller {
+    config: GroupConfig,
+    formats: Arc<MemberFormats>,
+    local: PeerId,
+    discovery: Discovery,
+    queue: Arc<Queue>,
+    /// Written by a client's sender, or else through `MemberState::set_leader_status`.
+    pub(crate) leader_status: watch::Sender<LeaderStatus>,
+    pub(crate) reader: ReaderControl,
+    failure: OnceLock<GroupFailure>,
+    shutdown: Shutdown,
+    random: Random,
+    tasks: Tasks,
+}
+
+impl GroupCaller {
+    pub(crate) fn new(parts: GroupCallerParts) -> Arc<Self> {
+        let GroupCallerParts { config, local, discovery, shutdown, random, tasks } = parts;
+        Arc::new(Self {
+            formats: Arc::new(MemberFormats::new(config.formats.clone(), config.upgrade)),
+            reader: ReaderControl::new(config.preference == LeadershipPreference::Observer),
+            config,
+            local,
+            discovery,
+            queue: Arc::new(Queue::new()),
+            leader_status: watch::Sender::default(),
+            failure: OnceLock::new(),
+            shutdown,
+            random,
+            tasks,
+        })
+    }
+
+    pub(crate) fn config(&self) -> &GroupConfig {
+        &self.config
+    }
+
+    pub(crate) fn formats(&self) -> &Arc<MemberFormats> {
+        &self.formats
+    }
+
+    pub(crate) fn local(&self) -> PeerId {
+        self.local
+    }
+
+    pub(crate) fn discovery(&self) -> &Discovery {
+        &self.discovery
+    }
+
+    pub(crate) fn queue(&self) -> &Arc<Queue> {
+        &self.queue
+    }
+
+    pub(crate) fn tasks(&self) -> &Tasks {
+        &self.tasks
+    }
+
+    pub(crate) fn random(&self) -> &Random {
+        &self.random
+    }
+
+    /// Returns the node's shutdown.
+    pub(crate) fn shutdown(&self) -> &Shutdown {
+        &self.shutdown
+    }
+
+    /// Returns the reason why a member that has ended did so.
+    pub(crate) fn end_reason(&self) -> GroupFailure {
+        self.failure().unwrap_or_else(|| GroupFailure::new(&self.config, FailureCause::Stopped))
+    }
+
+    /// Returns the future of a condition of this member.
+    pub(crate) fn wait<T>(
+        self: &Arc<Self>,
+        condition: impl Future<Output = T> + Send + Sync + 'static,
+    ) -> Wait<T, GroupFailure> {
+        let core = self.clone();
+        Wait::new(condition, self.tasks.token().clone(), move || core.end_reason())
+    }
+
+    /// Returns the future of a condition of the leader's status.
+    pub(crate) fn wait_for_status<T: Send + 'static>(
+        self: &Arc<Self>,
+        find: impl Fn(&LeaderStatus) -> Option<T> + Send + Sync + 'static,
+    ) -> Wait<T, GroupFailure> {
+        let mut seen = self.leader_status().subscribe();
+        self.wait(async move {
+            loop {
+                if let Some(found) = find(&seen.borrow_and_update()) {
+                    return found;
+                }
+                if seen.changed().await.is_err() {
+                    std::future::pending::<()>().await;
+                }
+            }
+        })
+    }
+
+    pub(crate) fn online(self: &Arc<Self>) -> Wait<(), GroupFailure> {
+        self.wait_for_status(|seen| seen.online.then_some(()))
+    }
+
+    pub(crate) fn leader_status(&self) -> WatchReader<'_, LeaderStatus> {
+        WatchReader::new(&self.leader_status)
+    }
+
+    pub(crate) fn set_client_online(&self, is_online: bool) {
+        self.leader_status
+            .send_if_modified(|it| std::mem::replace(&mut it.online, is_online) != is_online);
+    }
+
+    /// Returns the error with which the member has ended, if it has.
+    pub(crate) fn failure(&self) -> Option<GroupFailure> {
+        self.failure.get().cloned()
+    }
+
+    pub(super) fn set_failure(&self, failure: &GroupFailure) {
+        self.failure.get_or_init(|| failure.clone());
+    }
+
+    /// Fails all calls from now on.
+    pub(crate) fn close(&self) {
+        self.queue.end();
+        self.leader_status.send_replace(LeaderStatus::default());
+    }
+
+    /// Checks a call against the limits and, if there is capacity, queues it at once, in call
+    /// order. The call takes the current trace context along.
+    pub(crate) fn submit(&self, call: EncodedCall, kind: Kind) -> Result<StartedCall, InvalidCall> {
+        if call.count() == 0 {
+            return Err(InvalidCall::Empty);
+        }
+        if call.count() > MAX_COMMANDS as u64 {
+            return Err(InvalidCall::TooMany);
+        }
+        if call.bytes() > MAX_COMMAND_BYTES {
+            return Err(InvalidCall::TooLarge(call.bytes()));
+        }
+        self.reader.require_raft();
+        let call = match TraceContext::current().and_then(|trace| trace.encode()) {
+            Some(trace) => call.with_trace(trace),
+            None => call,
+        };
+        Ok(match self.queue().submit(call, kind, self.limit()) {
+            Ok(submitted) => StartedCall::Queued(submitted),
+            Err(call) => StartedCall::Waiting(call),
+        })
+    }
+
+    /// Like [`Self::submit`], for a call that may have a key.
+    pub(crate) fn submit_once(
+        &self,
+        call: EncodedCall,
+        key: Option<&OnceKey>,
+        kind: Kind,
+    ) -> Result<StartedCall, InvalidCall> {
+        let Some(key) = key else { return self.submit(call, kind) };
+        let key = key.logged().map_err(InvalidCall::Encoding)?;
+        if self.config().quorum == Quorum::Elastic {
+            return Err(InvalidCall::Once(OnceError::Elastic));
+        }
+        self.submit(EncodedCall::Keyed(Box::new((call, key))), kind)
+    }
+
+    /// Executes one of the runtime's own commands, which may be repeated. See [`Self::outcome_within`].
+    pub(crate) async fn execute_encoded(
+        &self,
+        command: Bytes,
+        limit: Duration,
+    ) -> Option<CallOutcome> {
+        let started = self.submit(EncodedCall::One(command), Kind::Response).ok()?;
+        self.outcome_within(started, Kind::Response, limit).await.ok()
+    }
+
+    /// Waits for an outcome beyond the group's own timeout, for a caller that cannot repeat its call.
+    /// After `limit` it is discarded.
+    pub(crate) async fn outcome_within(
+        &self,
+        started: StartedCall,
+        kind: Kind,
+        limit: Duration,
+    ) -> Result<CallOutcome, CallAbort> {
+        let since = Instant::now();
+        let (id, mut outcome) = self.outcome_of(started, kind).await?;
+        while outcome == CallOutcome::Timeout && since.elapsed() < limit {
+            let Some(resumed) = self.queue().resume(id, kind, self.limit()) else { break };
+            (_, outcome) = resumed.outcome().await.ok_or(CallAbort::Ended)?;
+        }
+        self.queue().forget(id);
+        Ok(outcome)
+    }
+
+    /// Waits for the outcome of a call. Also returns the call's id, for resuming after a timeout.
+    pub(crate) async fn outcome_of(
+        &self,
+        started: StartedCall,
+        kind: Kind,
+    ) -> Result<(u64, CallOutcome), CallAbort> {
+        let submitted = match started {
+            StartedCall::Queued(submitted) => Some(submitted),
+            StartedCall::Waiting(call) => {
+                let submitted = self.queue().submit_later(call, kind, self.limit());
+                self.tasks().until_cancelled(submitted).await.ok_or(CallAbort::Ended)?
+            }
+        };
+        submitted.ok_or(CallAbort::QueueFull)?.outcome().await.ok_or(CallAbort::Ended)
+    }
+
+    /// Returns the timeout of a call.
+    pub(crate) fn limit(&self) -> Duration {
+        self.config().consensus().forward_timeout
+    }
+}
+
+/// The group's leader, term and availability, as this member knows them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LeaderStatus {
+    pub(crate) leader: Option<PeerId>,
+    pub(crate) term: Term,
+    /// The founding time of the incarnation, in milliseconds since 1970.
+    pub(crate) founded_ms: u64,
+    /// True if this member is part of a group that accepts commands, and knows its leader.
+    pub(crate) online: bool,
+    /// Like `online`, but also while the member runs an earlier version until a migration.
+    pub(crate) is_serving: bool,
+    /// True if it is online, and the agreed format is its own.
+    pub(crate) is_upgraded: bool,
+}

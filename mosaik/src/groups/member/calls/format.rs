@@ -1,0 +1,41 @@
+//! Fits this node's calls to the format that the group has agreed on.
+
+use std::borrow::Cow;
+
+use super::call::{CallOutcome, EncodedCall};
+use crate::groups::replica::format::{SERVICES, Translation};
+
+/// The format in which calls are sent.
+#[derive(Debug, Default)]
+pub(super) struct CallFormat {
+    pub(super) generation: u8,
+    /// The way from this node's own format to the agreed one.
+    pub(super) down: Option<Translation>,
+    /// For a client: the way back, by which a write that would erase a newer field is found.
+    pub(super) up: Option<Translation>,
+    /// True while a member of an earlier release is bonded, which cannot read a key.
+    pub(super) refuses_keys: bool,
+}
+
+impl CallFormat {
+    /// Returns the outcome of a call that cannot be sent.
+    pub(super) fn refusal(&self, call: &EncodedCall) -> Option<CallOutcome> {
+        let lacking = || call.translate(self.down.as_ref()?).err();
+        let not_yet = (self.refuses_keys && call.has_key()).then(|| SERVICES.into());
+        not_yet.or_else(lacking).map(CallOutcome::NotYet).or_else(|| self.outdated(call))
+    }
+
+    /// Returns a call as it is sent. One that has its sequence number keeps it: if a later format no
+    /// longer fits it, it is sent as undecodable.
+    pub(super) fn translate<'a>(&self, call: &'a EncodedCall) -> Cow<'a, EncodedCall> {
+        let Some(down) = &self.down else { return Cow::Borrowed(call) };
+        let translated = call.translate(down).ok().filter(|_| self.outdated(call).is_none());
+        Cow::Owned(translated.unwrap_or_else(|| call.undecodable()))
+    }
+
+    pub(super) fn outdated(&self, call: &EncodedCall) -> Option<CallOutcome> {
+        let up = self.up.as_ref()?;
+        let erased = call.commands().iter().find_map(|command| up.erased_by(command))?;
+        Some(CallOutcome::Outdated(format!("it lacks {erased}; run types that have it").into()))
+    }
+}

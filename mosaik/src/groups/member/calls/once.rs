@@ -1,0 +1,48 @@
+//! The key by which a group recognises a repeated command.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::{
+    groups::replica::encoding::key::CallKey,
+    schema::{self, EncodeError},
+};
+
+/// The default time for which a group keeps a key.
+const KEPT: Duration = Duration::from_secs(3600);
+
+/// Identifies a request, so that a strict group applies its command once, whichever node repeats it.
+///
+/// Any serde value converts to one, and values with the same encoding are the same key. All callers of a
+/// group share its keys. The group keeps each for an hour from its first use, unless
+/// [`keep_for`](Self::keep_for) says otherwise.
+#[derive(Clone, Debug)]
+pub struct OnceKey {
+    digest: Result<[u8; 16], EncodeError>,
+    kept: Duration,
+}
+
+impl OnceKey {
+    /// Sets the time for which the group keeps the key. After it, the command is applied again.
+    #[must_use]
+    pub fn keep_for(self, kept: Duration) -> Self {
+        Self { kept, ..self }
+    }
+
+    pub(crate) fn logged(&self) -> Result<CallKey, EncodeError> {
+        let keep_us = u64::try_from(self.kept.as_micros()).unwrap_or(u64::MAX);
+        Ok(CallKey { digest: self.digest.clone()?, keep_us })
+    }
+}
+
+impl<T: Serialize> From<T> for OnceKey {
+    fn from(key: T) -> Self {
+        let digest = schema::encode_for_digest(&key).map(|bytes| {
+            let mut digest = [0; 16];
+            blake3::Hasher::new().update(&bytes).finalize_xof().fill(&mut digest);
+            digest
+        });
+        Self { digest, kept: KEPT }
+    }
+}

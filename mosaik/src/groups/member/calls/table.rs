@@ -1,0 +1,585 @@
+//! Tracks the send order, deadlines and outcomes of this node's calls, without I/O.
+
+use std::{
+    borrow::Cow,
+    collections::{HashMap, VecDeque},
+};
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::{
+    RequestRefusal,
+    call::{Batch, CallOutcome, EncodedCall, Kind},
+    format::CallFormat,
+};
+use crate::groups::{
+    replica::{
+        encoding::{
+            response::MachineResponse, run::RunBuilder, session_id::SessionId,
+            verdict::KEPT_TOO_LONG,
+        },
+        format::Translation,
+        state::{ApplyOutcome, ApplyOutcomeKind},
+    },
+    types::{error::OnceError, index::Index},
+};
+
+#[derive(Debug)]
+struct OutstandingCall<W> {
+    id: u64,
+    call: EncodedCall,
+    /// The waiting caller; `None` once it has received an outcome or a timeout.
+    caller: Option<WaitingCaller<W>>,
+    /// True if the outcome must be kept for [`CallTable::resume`].
+    kept: bool,
+    /// True if the caller has stopped waiting and will not resume.
+    is_forgotten: bool,
+    /// True if the call was sent at least once, in this session or an earlier one.
+    was_sent: bool,
+    /// True if the caller has received `Appended`, and so expects the call to be applied.
+    was_fed: bool,
+    /// The index of its first command, if the current leader has appended it.
+    appended: Option<Index>,
+    /// The reason why the leader has refused it. It is then sent as undecodable, to use its sequence number up.
+    refusal: Option<RequestRefusal>,
+    /// The number of requests that have carried it.
+    requests: u8,
+}
+
+#[derive(Debug)]
+struct WaitingCaller<W> {
+    waiter: W,
+    kind: Kind,
+    until: Instant,
+}
+
+/// Outcomes to deliver, each with its waiter.
+pub(crate) type CallNotifications<W> = Vec<(W, CallOutcome)>;
+
+/// The outstanding calls of one node. `W` is the waiter to which an outcome is delivered.
+#[derive(Debug)]
+pub(crate) struct CallTable<W> {
+    next_id: u64,
+    /// The calls that have no sequence number in this session yet.
+    unsent: VecDeque<OutstandingCall<W>>,
+    /// The calls that were sent, with contiguous sequence numbers.
+    sent: VecDeque<OutstandingCall<W>>,
+    /// The sequence number of the first call in `sent`, or of the next call if `sent` is empty.
+    lowest: u64,
+    /// The number of calls in `sent` that were sent to the current leader.
+    given: usize,
+    /// The most calls in `sent`.
+    window: usize,
+    session: Option<SessionId>,
+    /// The total size of the calls in `unsent` and `sent`.
+    bytes: usize,
+    /// Deadlines with their call ids, in insertion order. May include answered calls.
+    deadlines: VecDeque<(Instant, u64)>,
+    /// The outcomes of timed-out calls, kept for [`CallTable::resume`].
+    kept_outcomes: HashMap<u64, CallOutcome>,
+    format: CallFormat,
+    /// The calls that [`CallTable::take`] has refused.
+    refused: CallNotifications<W>,
+}
+
+impl<W> Default for CallTable<W> {
+    fn default() -> Self {
+        Self {
+            next_id: 0,
+            unsent: VecDeque::new(),
+            sent: VecDeque::new(),
+            lowest: 1,
+            given: 0,
+            window: usize::MAX,
+            session: None,
+            bytes: 0,
+            deadlines: VecDeque::new(),
+            kept_outcomes: HashMap::new(),
+            format: CallFormat::default(),
+            refused: Vec::new(),
+        }
+    }
+}
+
+impl<W> OutstandingCall<W> {
+    /// Returns the index of the call's last command, if it is at or below the commit index `limit`.
+    fn committed(&self, limit: Index) -> Option<Index> {
+        let last = self.appended? + (self.call.count() - 1);
+        (last <= limit).then_some(last)
+    }
+
+    /// Adds the outcome to `notifications` if a caller waits, or to `kept` if one may resume.
+    fn complete(
+        self,
+        outcome: CallOutcome,
+        notifications: &mut CallNotifications<W>,
+        kept: &mut HashMap<u64, CallOutcome>,
+    ) {
+        let Some(WaitingCaller { waiter, kind, .. }) = self.caller else {
+            if self.kept {
+                kept.insert(self.id, outcome);
+            }
+            return;
+        };
+        let outcome = match (kind, outcome) {
+            (
+                Kind::Feed,
+                CallOutcome::Applied { index, .. }
+                | CallOutcome::Undecodable { index }
+                | CallOutcome::Lagging { index },
+            ) => CallOutcome::Appended { index },
+            (_, outcome) => outcome,
+        };
+        notifications.push((waiter, outcome));
+    }
+}
+
+impl<W> CallTable<W> {
+    /// Adds a call and returns its id.
+    pub(crate) fn push(&mut self, call: EncodedCall, kind: Kind, waiter: W, until: Instant) -> u64 {
+        let id = self.next_id;
+        self.next_id += 1;
+        self.bytes += call.bytes();
+        self.deadlines.push_back((until, id));
+        self.unsent.push_back(OutstandingCall {
+            id,
+            call,
+            caller: Some(WaitingCaller { waiter, kind, until }),
+            kept: false,
+            is_forgotten: false,
+            was_sent: false,
+            was_fed: false,
+            refusal: None,
+            requests: 0,
+            appended: None,
+        });
+        id
+    }
+
+    /// Returns the number of calls that were ever added.
+    pub(crate) fn pushed(&self) -> u64 {
+        self.next_id
+    }
+
+    /// Returns the number of outstanding calls.
+    pub(crate) fn len(&self) -> usize {
+        self.unsent.len() + self.sent.len()
+    }
+
+    /// Returns the total size of the outstanding calls.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        self.session
+    }
+
+    /// Switches to a session that the group has registered. Unanswered calls of the previous
+    /// session are sent again, because the state that held that session is gone.
+    pub(crate) fn open(&mut self, session: SessionId) {
+        self.close();
+        self.session = Some(session);
+    }
+
+    /// Ends the session because its replicated state is gone. Unanswered calls become unsent again.
+    pub(crate) fn close(&mut self) {
+        self.begin_numbers();
+        for held in std::mem::take(&mut self.sent).into_iter().rev() {
+            self.unsent.push_front(OutstandingCall { appended: None, ..held });
+        }
+    }
+
+    fn begin_numbers(&mut self) {
+        self.session = None;
+        (self.lowest, self.given) = (1, 0);
+    }
+
+    /// Completes all sent calls as `Lost`, because the group has forgotten the session but kept its
+    /// state. They may have been applied, so resending could apply them twice. Returns the number
+    /// of lost calls whose callers have already received `Appended`.
+    pub(crate) fn lose(&mut self, notifications: &mut CallNotifications<W>) -> usize {
+        self.begin_numbers();
+        let mut fed = 0;
+        for held in std::mem::take(&mut self.sent) {
+            self.bytes -= held.call.bytes();
+            fed += usize::from(held.was_fed);
+            held.complete(CallOutcome::Lost, notifications, &mut self.kept_outcomes);
+        }
+        fed
+    }
+
+    /// Like [`CallTable::lose`], but includes calls that were sent in earlier sessions. Used when
+    /// this node returns to an incarnation that may have applied them in a session that is now
+    /// unknown.
+    pub(crate) fn lose_all_sent(&mut self, notifications: &mut CallNotifications<W>) -> usize {
+        self.close();
+        let unsent = std::mem::take(&mut self.unsent);
+        let (sent, unsent) = unsent.into_iter().partition(|held| held.was_sent);
+        (self.sent, self.unsent) = (sent, unsent);
+        self.lose(notifications)
+    }
+
+    /// Ends the session, and completes all calls with `outcome`. None of them may have been applied.
+    pub(crate) fn refuse_all(
+        &mut self,
+        outcome: &CallOutcome,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        self.close();
+        self.bytes = 0;
+        for held in std::mem::take(&mut self.unsent) {
+            held.complete(outcome.clone(), notifications, &mut self.kept_outcomes);
+        }
+    }
+
+    /// Returns true if a call that was sent in this session is outstanding.
+    pub(crate) fn is_under_way(&self) -> bool {
+        !self.sent.is_empty()
+    }
+
+    /// Returns the lowest sequence number that is outstanding.
+    pub(crate) fn lowest(&self) -> u64 {
+        self.lowest
+    }
+
+    /// Returns true if there is a call to send.
+    pub(crate) fn has_work(&self) -> bool {
+        self.session.is_some() && (self.given < self.sent.len() || !self.unsent.is_empty())
+    }
+
+    /// Sets the format in which calls are sent, and sends the outstanding ones again.
+    pub(crate) fn set_format(&mut self, generation: u8, down: Option<Translation>) {
+        (self.format.generation, self.format.down) = (generation, down);
+        self.rewind();
+    }
+
+    /// Refuses the calls that may erase a field which this node's types lack.
+    pub(crate) fn protect_fields_of(&mut self, up: Option<Translation>) {
+        self.format.up = up;
+    }
+
+    pub(crate) fn set_window(&mut self, calls: usize) {
+        self.window = calls;
+    }
+
+    pub(crate) fn set_refuses_keys(&mut self, refuses: bool) {
+        self.format.refuses_keys = refuses;
+    }
+
+    /// Returns the commands of an outstanding call, in this node's own format.
+    fn commands(&self, number: u64) -> Option<&[Bytes]> {
+        Some(self.sent[self.position(number)?].call.commands())
+    }
+
+    /// Returns the outcomes of the calls that [`CallTable::take`] has refused.
+    pub(crate) fn take_refused(&mut self) -> CallNotifications<W> {
+        std::mem::take(&mut self.refused)
+    }
+
+    /// Returns the next batch for the leader: up to `max_calls` calls that fit into `max_bytes`.
+    /// The first call is included whatever its size.
+    pub(crate) fn take(&mut self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
+        let first = self.lowest + self.given as u64;
+        let session = self.session?;
+        let mut run =
+            RunBuilder::new(session, first, self.lowest).in_generation(self.format.generation);
+        let (mut calls, mut bytes) = (0, 0);
+        while calls < max_calls {
+            if self.given == self.sent.len() && (self.given >= self.window || !self.promote()) {
+                break;
+            }
+            let held = &self.sent[self.given];
+            let call = match held.refusal {
+                Some(_) => Cow::Owned(held.call.undecodable()),
+                None => self.format.translate(&held.call),
+            };
+            bytes += call.bytes();
+            if bytes > max_bytes && calls > 0 {
+                break;
+            }
+            call.add_to(&mut run);
+            self.sent[self.given].requests = held.requests.saturating_add(1);
+            calls += 1;
+            self.given += 1;
+        }
+        (calls > 0).then(|| Batch { session, first, calls, run: run.finish() })
+    }
+
+    /// Gives the next unsent call that fits the agreed format a sequence number. Returns false if
+    /// there is none.
+    fn promote(&mut self) -> bool {
+        while let Some(held) = self.unsent.pop_front() {
+            let Some(refusal) = self.format.refusal(&held.call) else {
+                self.sent.push_back(OutstandingCall { was_sent: true, ..held });
+                return true;
+            };
+            self.bytes -= held.call.bytes();
+            let outcome = if held.was_sent { CallOutcome::Lost } else { refusal };
+            held.complete(outcome, &mut self.refused, &mut self.kept_outcomes);
+        }
+        false
+    }
+
+    /// Marks all outstanding calls for resending to the current leader.
+    pub(crate) fn rewind(&mut self) {
+        self.given = 0;
+        // Entries that an earlier leader appended may be lost.
+        self.sent.iter_mut().for_each(|held| held.appended = None);
+    }
+
+    /// Resends from `expected`, the first sequence number that the group has not applied.
+    pub(crate) fn rewind_to(&mut self, expected: u64) {
+        let given = usize::try_from(expected.saturating_sub(self.lowest)).unwrap_or(usize::MAX);
+        self.given = self.given.min(given);
+    }
+
+    /// Records that the leader has appended the batch, with its first command at `index`.
+    pub(crate) fn appended(
+        &mut self,
+        batch: &Batch,
+        mut index: Index,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        if self.session != Some(batch.session) {
+            return;
+        }
+        for number in batch.first..batch.first.saturating_add(batch.calls) {
+            let Some(position) = self.position(number) else { continue };
+            let held = &mut self.sent[position];
+            held.appended = Some(index);
+            let is_feed =
+                |caller: &mut WaitingCaller<W>| caller.kind == Kind::Feed && held.refusal.is_none();
+            if let Some(caller) = held.caller.take_if(is_feed) {
+                held.was_fed = true;
+                notifications.push((caller.waiter, CallOutcome::Appended { index }));
+            }
+            index = index + held.call.count();
+        }
+    }
+
+    /// Records that the leader has refused the batch. Its calls fail with that reason, unless an earlier
+    /// request has applied them.
+    pub(crate) fn refuse(
+        &mut self,
+        batch: &Batch,
+        refusal: RequestRefusal,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        for number in batch.first..batch.first + batch.calls {
+            if let Some(at) = self.position(number).filter(|_| self.session == Some(batch.session))
+            {
+                let held = &mut self.sent[at];
+                held.refusal = Some(refusal);
+                if let Some(caller) = held.caller.take_if(|_| held.requests == 1) {
+                    notifications.push((
+                        caller.waiter,
+                        CallOutcome::Refused { index: Index::zero(), refusal },
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Acts on an outcome of this session. `last` is the index of the last applied command.
+    pub(crate) fn resolve(
+        &mut self,
+        ApplyOutcome { sequence, index, kind, .. }: ApplyOutcome,
+        last: Index,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        use ApplyOutcomeKind::*;
+        let refused = |error| CallOutcome::KeyRefused { index, error };
+        let resolved = match kind {
+            Executed(response) | Repeated(response) => match response {
+                MachineResponse::Applied(reply) => CallOutcome::Applied { index, reply },
+                MachineResponse::Unencodable => CallOutcome::Undecodable { index },
+                MachineResponse::Undecodable => self
+                    .position(sequence)
+                    .and_then(|at| match self.sent[at].refusal {
+                        Some(refusal) => Some(CallOutcome::Refused { index, refusal }),
+                        None => self.format.outdated(&self.sent[at].call),
+                    })
+                    .unwrap_or(CallOutcome::Rejected { index }),
+                MachineResponse::Panicked(it) if &*it == KEPT_TOO_LONG => {
+                    refused(OnceError::KeptTooLong)
+                }
+                MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
+                MachineResponse::KeyReused => refused(OnceError::KeyReused),
+                MachineResponse::KeysFull => refused(OnceError::Full),
+            },
+            Gap { expected } => return self.rewind_to(expected),
+            Forgotten => CallOutcome::Lagging { index: last },
+            // After `Closed` the incarnation has ended, and the calls are sent again in the next.
+            Closed | Opened | UnknownSession => return,
+        };
+        self.complete(sequence, resolved, notifications);
+    }
+
+    /// Converts a response to this node's own format. `up` returns `None` if there is no way to it.
+    pub(crate) fn translate_outcome(
+        &self,
+        outcome: &mut ApplyOutcome,
+        up: impl FnOnce() -> Option<Option<Translation>>,
+    ) {
+        let (ApplyOutcomeKind::Executed(response) | ApplyOutcomeKind::Repeated(response)) =
+            &mut outcome.kind
+        else {
+            return;
+        };
+        let MachineResponse::Applied(reply) = response else { return };
+        let translated = match up() {
+            Some(None) => return,
+            Some(Some(up)) => {
+                self.commands(outcome.sequence).and_then(|it| up.reply(it, reply.as_bytes()).ok())
+            }
+            None => None,
+        };
+        *response = translated.map_or(MachineResponse::Unencodable, MachineResponse::Applied);
+    }
+
+    /// Completes the call with this sequence number. Calls are applied in order, so earlier calls
+    /// that are still outstanding complete as `Lagging` at this call's index.
+    pub(crate) fn complete(
+        &mut self,
+        number: u64,
+        outcome: CallOutcome,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        let Some(position) = self.position(number) else { return };
+        let passed = match &outcome {
+            CallOutcome::Applied { index, .. }
+            | CallOutcome::Undecodable { index }
+            | CallOutcome::Rejected { index }
+            | CallOutcome::Appended { index }
+            | CallOutcome::Panicked { index, .. }
+            | CallOutcome::KeyRefused { index, .. }
+            | CallOutcome::Refused { index, .. }
+            | CallOutcome::Lagging { index } => *index,
+            CallOutcome::NotYet(_)
+            | CallOutcome::Outdated(_)
+            | CallOutcome::Offline
+            | CallOutcome::Timeout
+            | CallOutcome::Lost => Index::zero(),
+        };
+        self.lowest += position as u64;
+        self.given = self.given.saturating_sub(position);
+        for held in self.sent.drain(..position) {
+            self.bytes -= held.call.bytes();
+            held.complete(
+                CallOutcome::Lagging { index: passed },
+                notifications,
+                &mut self.kept_outcomes,
+            );
+        }
+        let Some(held) = self.sent.pop_front() else { return };
+        self.lowest += 1;
+        self.given = self.given.saturating_sub(1);
+        self.bytes -= held.call.bytes();
+        // Answered calls need no deadline.
+        while self.deadlines.front().is_some_and(|(_, id)| *id <= held.id) {
+            self.deadlines.pop_front();
+        }
+        held.complete(outcome, notifications, &mut self.kept_outcomes);
+    }
+
+    fn position(&self, number: u64) -> Option<usize> {
+        let position = usize::try_from(number.checked_sub(self.lowest)?).ok()?;
+        (position < self.sent.len()).then_some(position)
+    }
+
+    /// Times out the calls whose deadline has passed. Those that were never sent are removed; the
+    /// others may still be applied. `committed` is the commit index known to this node.
+    pub(crate) fn expire(
+        &mut self,
+        now: Instant,
+        committed: Index,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        while let Some((_, id)) = self.deadlines.front().copied().filter(|(until, _)| *until <= now)
+        {
+            self.deadlines.pop_front();
+            let is_over = |caller: &mut WaitingCaller<W>| caller.until <= now;
+            if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
+                let held = &mut self.sent[at];
+                let Some(caller) = held.caller.take_if(is_over) else { continue };
+                let committed = held.committed(committed).filter(|_| caller.kind != Kind::Response);
+                let lagging = committed.map(|index| CallOutcome::Lagging { index });
+                held.kept = lagging.is_none() && !held.is_forgotten;
+                notifications.push((caller.waiter, lagging.unwrap_or(CallOutcome::Timeout)));
+            } else if let Ok(at) = self.unsent.binary_search_by_key(&id, |held| held.id) {
+                let held = &mut self.unsent[at];
+                let Some(caller) = held.caller.take_if(is_over) else { continue };
+                if held.was_sent {
+                    held.kept = !held.is_forgotten;
+                    notifications.push((caller.waiter, CallOutcome::Timeout));
+                } else {
+                    self.bytes -= held.call.bytes();
+                    self.unsent.remove(at);
+                    notifications.push((caller.waiter, CallOutcome::Offline));
+                }
+            }
+        }
+    }
+
+    /// Returns the next deadline, if there is one.
+    pub(crate) fn next_expiry(&self) -> Option<Instant> {
+        self.deadlines.front().map(|(until, _)| *until)
+    }
+
+    /// Attaches `waiter` to a call that timed out. Returns the waiter in the error if the call
+    /// already has an outcome or is unknown.
+    pub(crate) fn resume(
+        &mut self,
+        id: u64,
+        kind: Kind,
+        waiter: W,
+        until: Instant,
+    ) -> Result<(), ResumeError<W>> {
+        if let Some(outcome) = self.kept_outcomes.remove(&id) {
+            return Err(ResumeError::Completed(waiter, outcome));
+        }
+        let Some(held) = self.find(id) else { return Err(ResumeError::Unknown(waiter)) };
+        held.caller = Some(WaitingCaller { waiter, kind, until });
+        held.kept = false;
+        held.is_forgotten = false;
+        self.deadlines.push_back((until, id));
+        Ok(())
+    }
+
+    /// Discards the outcome of a call, without cancelling it. An unsent call may still be sent
+    /// before its deadline.
+    pub(crate) fn forget(&mut self, id: u64) {
+        self.kept_outcomes.remove(&id);
+        if let Some(held) = self.find(id) {
+            held.is_forgotten = true;
+            held.kept = false;
+        }
+    }
+
+    fn find(&mut self, id: u64) -> Option<&mut OutstandingCall<W>> {
+        if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
+            return self.sent.get_mut(at);
+        }
+        let at = self.unsent.binary_search_by_key(&id, |held| held.id).ok()?;
+        self.unsent.get_mut(at)
+    }
+
+    /// Removes all calls and returns their waiters, when the group ends on this node.
+    pub(crate) fn drain(&mut self) -> Vec<W> {
+        let ended = std::mem::take(self);
+        self.next_id = ended.next_id;
+        let all = ended.sent.into_iter().chain(ended.unsent).filter_map(|held| held.caller);
+        all.map(|caller| caller.waiter).collect()
+    }
+}
+
+/// The reason for which [`CallTable::resume`] did not attach the waiter.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ResumeError<W> {
+    /// The call already has this outcome.
+    Completed(W, CallOutcome),
+    /// No call has this id.
+    Unknown(W),
+}

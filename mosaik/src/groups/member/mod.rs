@@ -1,0 +1,15 @@
+//! The state that the handles and tasks of a member or a client share.
+
+pub(crate) mod caller;
+pub(crate) mod calls;
+pub(crate) mod committed;
+pub(crate) mod content;
+pub(crate) mod meter;
+mod reader;
+pub(crate) mod results;
+pub(crate) mod served_readers;
+mod services;
+pub(crate) mod state;
+pub(crate) mod time;
+pub(crate) mod typed;
+pub(crate) mod when;

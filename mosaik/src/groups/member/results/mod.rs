@@ -1,0 +1,172 @@
+#![doc = include_str!("protocol.md")]
+
+mod confirmation;
+mod digests;
+mod messages;
+mod relay;
+mod report;
+mod succession;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::{
+    functions::Functions,
+    groups::replica::{config::GroupConfig, encoding::session_id::SessionId},
+};
+
+pub use self::report::ResultsReport;
+pub(crate) use self::{
+    confirmation::{Confirmation, DeferredComparison, OwnCheckpoint, Provenance},
+    digests::{DigestTable, agreed_digest},
+    messages::{
+        Build, CheckpointId, LeaderClaim, LeadingBuild, ReplicaDigest, ResultsClaim, ResultsEntry,
+        StateSource,
+    },
+    relay::LeaderRelay,
+    report::{CLOSED, Findings, NOT_DETERMINISTIC, UNSUITABLE_DIGEST},
+    succession::{Succession, SuccessionView, VoterResults},
+};
+
+/// Says whether a member may answer from its own state, and reaches the leader if it may not.
+pub(crate) struct MemberResults {
+    build_id: Arc<str>,
+    state: watch::Sender<ResultsState>,
+    pub(crate) relay: LeaderRelay,
+}
+
+/// The state that a member's apply task and its worker share.
+#[derive(Debug, Default)]
+pub(crate) struct ResultsState {
+    pub(crate) confirmation: Confirmation,
+    pub(crate) findings: Findings,
+    pub(crate) peers: PeerResults,
+    /// This member's claim as the leader.
+    pub(crate) leader: LeaderClaim,
+    /// The number of checkpoints that are being hashed.
+    pub(crate) hashing: usize,
+    /// Set while a load is under way whose digest is to be compared with the leader's.
+    pub(crate) load_nonce: Option<u64>,
+    /// True from the end of the replay at a start until the Raft node stops.
+    pub(crate) has_started: bool,
+    /// True once this replica has had a confirmed leader.
+    pub(crate) was_led: bool,
+    /// True while handles read the state of an earlier replica that was not confirmed.
+    pub(crate) shows_unconfirmed: bool,
+    /// True from the snapshot of an orderly stop on, which must cover all answers.
+    pub(crate) is_stopping: bool,
+}
+
+/// The claims of a member's peers, as far as its replica needs them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PeerResults {
+    pub(crate) leading: Option<LeadingBuild>,
+    pub(crate) leader: Option<ResultsClaim>,
+}
+
+impl ResultsState {
+    pub(crate) fn claim(&self) -> ResultsClaim {
+        let state = &self.confirmation;
+        ResultsClaim {
+            build: state.build(),
+            has_started: self.has_started,
+            leading: state.leading(),
+            exact_until: state.exact_until(),
+            is_exact: state.unconfirmed().is_none(),
+            differs: state.differs_at().is_some(),
+            has_stopped_in_order: state.has_stopped_in_order,
+            has_unsuitable_digest: state.has_unsuitable_digest,
+            leader: self.leader,
+        }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.leader.is_closed || self.peers.leader.is_some_and(|it| it.leader.is_closed)
+    }
+
+    /// Returns true while the log may be the only way to the acknowledged state, and must not be purged.
+    pub(crate) fn keeps_log(&self) -> bool {
+        self.confirmation.unconfirmed().is_some_and(|it| it.is_of_other_build)
+            && (!self.was_led || self.is_closed())
+    }
+}
+
+impl MemberResults {
+    pub(crate) fn new(build_id: Arc<str>, config: &GroupConfig, functions: Functions) -> Self {
+        let build = match config.is_collection() {
+            true => Build::default(),
+            false => {
+                Build { id: SessionId::derive(&&*build_id).0, version: config.format().version }
+            }
+        };
+        let confirmation = Confirmation::new(build, Provenance::default());
+        let state = watch::Sender::new(ResultsState { confirmation, ..ResultsState::default() });
+        Self { build_id, state, relay: LeaderRelay::new(functions) }
+    }
+
+    /// Begins to follow a new replica.
+    pub(crate) fn begin(&self, provenance: Provenance) {
+        self.update(|state| {
+            *state = ResultsState {
+                confirmation: Confirmation::new(state.confirmation.build(), provenance),
+                findings: std::mem::take(&mut state.findings),
+                shows_unconfirmed: state.shows_unconfirmed || !state.confirmation.is_confirmed(),
+                ..ResultsState::default()
+            };
+        });
+    }
+
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&ResultsState) -> R) -> R {
+        read(&self.state.borrow())
+    }
+
+    /// Changes the state. Watchers wake for a new claim, a matching checkpoint or a replaced state.
+    pub(crate) fn update<R>(&self, change: impl FnOnce(&mut ResultsState) -> R) -> R {
+        let mut output = None;
+        self.state.send_if_modified(|state| {
+            let watched = |it: &ResultsState| {
+                (it.claim(), it.confirmation.matched(), it.confirmation.replacements())
+            };
+            let before = watched(state);
+            output = Some(change(state));
+            before != watched(state)
+        });
+        output.expect("the closure has run")
+    }
+
+    /// See [`Confirmation::on_commands`].
+    pub(crate) fn on_commands(&self, last: crate::groups::Index) {
+        self.state.send_if_modified(|state| state.confirmation.on_commands(last));
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<ResultsState> {
+        self.state.subscribe()
+    }
+
+    /// Returns true if the member may pass on the responses that it has computed so far.
+    pub(crate) fn is_exact(&self) -> bool {
+        self.answers(|state| state.unconfirmed().is_none())
+    }
+
+    /// Returns true if the member may answer from its state. Check before and after reading that.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.answers(Confirmation::is_confirmed)
+    }
+
+    fn answers(&self, is_met: fn(&Confirmation) -> bool) -> bool {
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(
+            crate::test_hooks::faults::Fault::AnswersUnconfirmed,
+        ) {
+            return true;
+        }
+        self.read(|it| is_met(&it.confirmation) && !it.shows_unconfirmed && !it.is_stopping)
+    }
+
+    pub(crate) fn report(&self) -> ResultsReport {
+        self.read(|it| it.findings.report(&self.build_id, &it.confirmation, it.is_closed()))
+    }
+}

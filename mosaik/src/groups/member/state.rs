@@ -1,0 +1,398 @@
+//! The state shared by a group's handles, its worker and its apply task.
+
+use std::{
+    ops::Deref,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+
+use super::{
+    caller::LeaderStatus, content::CollectionContent, meter::MemberCounters, reader::ReaderControl,
+    results::MemberResults, services::ServiceList, time::GroupClock,
+};
+use crate::{
+    functions::UnlistedHandler,
+    groups::{
+        GroupCaller, StorageError,
+        consensus::{
+            bonds::{BondHandle, BondedPeer},
+            raft::RaftNode,
+        },
+        health::{
+            event::GroupEvent,
+            redundancy::Redundancy,
+            status::{FailureCause, GroupFailure, MemberHealth},
+        },
+        replica::{
+            encoding::session_id::SessionId,
+            state::{ReplicaFactory, StateOrigin},
+        },
+        types::{error::OperateError, ids::MemberId, index::Cursor, log_end::LogEndTracker},
+    },
+    id::PeerId,
+    lifecycle::EventSender,
+    util::{sync::Mutex, watching::WatchReader},
+};
+
+/// The number of events that a receiver may fall behind. Beyond it, the receiver loses the oldest
+/// and learns how many it missed.
+const EVENTS: usize = 64;
+/// The number of operator requests that can be queued for the worker. Further callers wait.
+const OPERATIONS: usize = 16;
+
+/// An operator's request to the worker.
+#[derive(Debug)]
+pub(crate) enum Operation {
+    StepDown,
+    TransferTo(PeerId),
+    Evict(PeerId),
+    /// Turns an observer into a regular member.
+    Enlist,
+    Leave,
+    /// Ends the membership of a reader, which goes on by tailing a member.
+    Withdraw,
+    Recover,
+    Upgrade,
+    AcceptResults,
+}
+
+/// An operation and the channel for its result.
+pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), OperateError>>);
+
+/// The part of a member's shared state that does not depend on the state machine's type. A feature keeps
+/// its own state in a [service](Self::service).
+#[derive(derive_more::Debug)]
+#[debug("MemberState({caller:?})")]
+pub(crate) struct MemberState {
+    caller: Arc<GroupCaller>,
+    services: ServiceList,
+    /// Sorted by peer id.
+    bonds: watch::Sender<Arc<Vec<BondedPeer>>>,
+    /// The functions that the member serves to clients.
+    handlers: Mutex<Vec<UnlistedHandler>>,
+    /// The client session of this node's calls. The incarnation may not know it yet.
+    session: AtomicU64,
+    node: ArcSwapOption<RaftNode>,
+    /// The last command that was applied, and the last in the log.
+    applied: watch::Sender<LogEndTracker>,
+    logged: watch::Sender<LogEndTracker>,
+    events: EventSender<GroupEvent>,
+    counts: MemberCounters,
+    clock: GroupClock,
+    /// The entries, if the group is a collection.
+    collection: OnceLock<Arc<dyn CollectionContent>>,
+    /// Set when the member starts.
+    pub(in crate::groups) replica_factory: OnceLock<ReplicaFactory>,
+    operations: mpsc::Sender<OperationRequest>,
+    /// True once the member was requested to leave.
+    leaving: AtomicBool,
+    origin: ArcSwap<StateOrigin>,
+    results: MemberResults,
+    storage_error: ArcSwapOption<StorageError>,
+    health: MemberHealth,
+}
+
+impl Deref for MemberState {
+    type Target = Arc<GroupCaller>;
+
+    fn deref(&self) -> &Arc<GroupCaller> {
+        &self.caller
+    }
+}
+
+impl MemberState {
+    pub(crate) fn new(
+        caller: Arc<GroupCaller>,
+        health: MemberHealth,
+        results: MemberResults,
+    ) -> (Self, mpsc::Receiver<OperationRequest>) {
+        let (operations, requests) = mpsc::channel(OPERATIONS);
+        let core = Self {
+            caller,
+            services: ServiceList::default(),
+            bonds: watch::Sender::default(),
+            handlers: Mutex::default(),
+            session: AtomicU64::new(0),
+            node: ArcSwapOption::empty(),
+            applied: watch::Sender::default(),
+            logged: watch::Sender::default(),
+            events: EventSender::new(EVENTS),
+            counts: MemberCounters::default(),
+            clock: GroupClock::default(),
+            collection: OnceLock::new(),
+            replica_factory: OnceLock::new(),
+            operations,
+            leaving: AtomicBool::new(false),
+            origin: ArcSwap::default(),
+            results,
+            storage_error: ArcSwapOption::empty(),
+            health,
+        };
+        (core, requests)
+    }
+
+    pub(crate) fn caller(&self) -> Arc<GroupCaller> {
+        self.caller.clone()
+    }
+
+    /// Returns this member's only value of a type, which the first use creates.
+    pub(crate) fn service<T: Default + Send + Sync + 'static>(&self) -> &T {
+        self.services.get()
+    }
+
+    pub(crate) fn results(&self) -> &MemberResults {
+        &self.results
+    }
+
+    pub(crate) fn bonds(&self) -> WatchReader<'_, Arc<Vec<BondedPeer>>> {
+        WatchReader::new(&self.bonds)
+    }
+
+    /// Publishes the current bonds. A peer's record is kept as long as its bond lasts.
+    pub(crate) fn set_bonds(&self, bonds: Vec<BondHandle>) {
+        let catalog = self.discovery().catalog();
+        let before = self.bonds.borrow().clone();
+        let kept =
+            |bond: &BondHandle| before.iter().find(|it| it.bond.id() == bond.id())?.entry.clone();
+        let bonded = |bond: BondHandle| {
+            let entry = catalog.get_signed(&bond.peer()).cloned();
+            BondedPeer { entry: entry.or_else(|| kept(&bond)), bond }
+        };
+        self.bonds.send_replace(Arc::new(bonds.into_iter().map(bonded).collect()));
+    }
+
+    /// The bond with a member, if there is one.
+    pub(crate) fn bond_with(&self, member: &MemberId) -> Option<BondHandle> {
+        let bonds = self.bonds.borrow();
+        bonds.iter().map(|it| &it.bond).find(|bond| bond.member() == *member).cloned()
+    }
+
+    /// Returns a member's peer id. Looks among the known peers first, because validating a public
+    /// key is slow.
+    pub(crate) fn peer_of(&self, member: &MemberId) -> Option<PeerId> {
+        if member.is_of(&self.local()) {
+            return Some(self.local());
+        }
+        let bonds = self.bonds.borrow();
+        let known = bonds.iter().map(|it| it.bond.peer()).find(|peer| member.is_of(peer));
+        drop(bonds);
+        known.or_else(|| member.peer())
+    }
+
+    /// Serves a function until the member ends.
+    pub(crate) fn add_handler(&self, handler: UnlistedHandler) {
+        self.handlers.lock().push(handler);
+    }
+
+    pub(crate) fn clock(&self) -> &GroupClock {
+        &self.clock
+    }
+
+    /// Returns the group's time in microseconds since 1970.
+    pub(crate) fn now_us(&self) -> u64 {
+        self.clock.now_us(self)
+    }
+
+    pub(crate) fn session(&self) -> SessionId {
+        SessionId(self.session.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_session(&self, session: SessionId) {
+        self.session.store(session.0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_leaving(&self) {
+        self.leaving.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if the member is leaving or has stopped, so a new join needs a new member.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.leaving.load(Ordering::Relaxed) || self.tasks().token().is_cancelled()
+    }
+
+    pub(crate) fn is_observer(&self) -> bool {
+        self.reader.is_observer()
+    }
+
+    pub(crate) fn reader(&self) -> &ReaderControl {
+        &self.reader
+    }
+
+    /// Turns an observer into a regular member. The worker is notified as soon as its operation
+    /// queue has capacity.
+    pub(crate) fn enlist(self: &Arc<Self>) {
+        if !self.reader.enlist() {
+            return;
+        }
+        let core = self.clone();
+        self.tasks().spawn("groups.enlist", async move {
+            // The group may have ended meanwhile.
+            let _ = core.operate(Operation::Enlist).await;
+        });
+    }
+
+    /// The Raft node of the incarnation that this member is in.
+    pub(crate) fn node(&self) -> Option<Arc<RaftNode>> {
+        self.node.load_full()
+    }
+
+    pub(crate) fn set_node(&self, node: Option<Arc<RaftNode>>) {
+        self.node.store(node);
+    }
+
+    /// Returns the state of the voters, or `None` while this node knows no membership. A voter has
+    /// failed if it is not bonded or, between the leader and a follower, is silent.
+    pub(crate) fn redundancy(&self) -> Option<Redundancy> {
+        let node = self.node()?;
+        let configs = node.current_view().members.configs.clone();
+        let is_bonded = |voter: &MemberId| self.bond_with(voter).is_some_and(|it| !it.is_over());
+        Redundancy::new(&configs, |it| *it == node.me() || is_bonded(it) && !node.is_silent(it))
+    }
+
+    /// Returns the number of voters that may still fail before the group loses its quorum, as this
+    /// member knows it; 0 also if it is lost. See [`Self::redundancy`].
+    pub(crate) fn tolerated_failures(&self) -> Option<usize> {
+        self.redundancy().map(|it| it.tolerated_failures)
+    }
+
+    /// Publishes the status that the application sees, and emits events for its changes.
+    pub(crate) fn set_leader_status(&self, now: LeaderStatus) {
+        let before = self.leader_status.send_replace(now);
+        self.counts.record_status_change(&before, &now);
+        if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
+            self.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
+        }
+        match (before.online, now.online) {
+            (false, true) => self.emit(GroupEvent::Online),
+            (true, false) => self.emit(GroupEvent::Offline),
+            _ => {}
+        }
+    }
+
+    /// Makes a collection's entries readable for operators. Called once, before the member is shared.
+    pub(crate) fn set_collection(&self, collection: Arc<dyn CollectionContent>) {
+        let _ = self.collection.set(collection);
+    }
+
+    pub(crate) fn collection(&self) -> Option<&Arc<dyn CollectionContent>> {
+        self.collection.get()
+    }
+
+    pub(crate) fn counts(&self) -> &MemberCounters {
+        &self.counts
+    }
+
+    pub(crate) fn applied(&self) -> Cursor {
+        self.applied.borrow().end()
+    }
+
+    pub(crate) fn applied_watch(&self) -> WatchReader<'_, LogEndTracker> {
+        WatchReader::new(&self.applied)
+    }
+
+    /// Only the applier calls this. Watchers wake if `change` returns true.
+    pub(crate) fn update_applied(&self, change: impl FnOnce(&mut LogEndTracker) -> bool) {
+        self.applied.send_if_modified(change);
+    }
+
+    /// Returns the channel on which the log publishes its end.
+    pub(crate) fn logged_writer(&self) -> watch::Sender<LogEndTracker> {
+        self.logged.clone()
+    }
+
+    pub(crate) fn logged_watch(&self) -> WatchReader<'_, LogEndTracker> {
+        WatchReader::new(&self.logged)
+    }
+
+    pub(crate) fn log_position(&self) -> Cursor {
+        self.node().map_or_else(Cursor::default, |node| node.last())
+    }
+
+    pub(crate) fn events(&self) -> broadcast::Receiver<GroupEvent> {
+        self.events.subscribe()
+    }
+
+    pub(crate) fn origin(&self) -> StateOrigin {
+        **self.origin.load()
+    }
+
+    pub(crate) fn set_origin(&self, origin: StateOrigin) {
+        if self.origin() != origin {
+            self.origin.store(Arc::new(origin));
+        }
+    }
+
+    pub(crate) fn storage_error(&self) -> Option<StorageError> {
+        self.storage_error.load().as_deref().cloned()
+    }
+
+    /// Publishes the state of the member's storage. Returns true, and emits an event, for a new error.
+    pub(crate) fn set_storage_error(&self, error: Option<StorageError>) -> bool {
+        let before = self.storage_error.swap(error.clone().map(Arc::new));
+        let new = error.filter(|error| before.as_deref() != Some(error));
+        new.map(|error| self.emit(GroupEvent::StorageFailed(error))).is_some()
+    }
+
+    pub(crate) fn health(&self) -> &MemberHealth {
+        &self.health
+    }
+
+    /// Returns the reason why the running member cannot serve, as a sentence with the group's name.
+    pub(crate) fn unready(&self) -> Option<String> {
+        self.health.unready()
+    }
+
+    /// Ends the member: its calls fail, and its tasks are cancelled.
+    pub(crate) fn end(&self, cause: FailureCause) {
+        if let FailureCause::Storage(error) = &cause {
+            self.set_storage_error(Some(error.clone()));
+        }
+        let failure = GroupFailure::new(self.config(), cause);
+        if *failure.cause() != FailureCause::Stopped {
+            self.caller.set_failure(&failure);
+        }
+        self.health.end(failure);
+        self.set_node(None);
+        self.caller.close();
+        self.handlers.lock().clear();
+        self.events.close();
+        self.tasks().cancel();
+    }
+
+    /// Returns a guard that ends the member when the task that holds it is dropped with its runtime.
+    pub(crate) fn end_on_drop(self: &Arc<Self>) -> MemberEndGuard {
+        MemberEndGuard(self.clone())
+    }
+
+    /// Emits an event to all subscribers.
+    pub(crate) fn emit(&self, event: GroupEvent) {
+        tracing::debug!(group = %self.config().group_id().fmt_short(), ?event, "group event");
+        self.events.send(event);
+    }
+
+    /// Sends an operation to the worker and waits for the result.
+    pub(crate) async fn operate(&self, operation: Operation) -> Result<(), OperateError> {
+        if !matches!(operation, Operation::Withdraw) {
+            self.reader.require_raft();
+        }
+        let (done, outcome) = oneshot::channel();
+        let sent = self.operations.send((operation, done)).await;
+        sent.map_err(|_| OperateError::GroupTerminated)?;
+        outcome.await.map_err(|_| OperateError::GroupTerminated)?
+    }
+}
+
+pub(crate) struct MemberEndGuard(Arc<MemberState>);
+
+impl Drop for MemberEndGuard {
+    fn drop(&mut self) {
+        if !self.0.queue().is_closed() {
+            self.0.end(FailureCause::Stopped);
+        }
+    }
+}

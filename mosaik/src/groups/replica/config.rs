@@ -1,0 +1,209 @@
+//! The configuration of one joined group.
+
+use std::sync::Arc;
+
+use super::format::{DeclaredFormats, Format, FormatRefusal, description::MachineFormat};
+use crate::{
+    discovery::{PeerEntry, SignedPeerEntry},
+    groups::types::{
+        config::{ConsensusConfig, OnRivals, Quorum, Storage, Upgrade},
+        error::storage::{AS_STORED, StorageError},
+        key::GroupKey,
+        preference::LeadershipPreference,
+    },
+    id::{GroupId, UniqueId},
+    schema::{
+        Schema,
+        declaration::{Declarations, TypeReport},
+        sealed::ZoneLabel,
+    },
+    tickets::TicketValidator,
+};
+
+/// The most bytes of schemas in [`GroupConfig::types`]. Further types are named by their roles alone.
+const SCHEMA_BYTES: usize = 48 * 1024;
+
+/// The configuration that a group was joined with. See
+/// [`Group::config`](crate::groups::Group::config).
+#[derive(Clone, derive_more::Debug)]
+#[debug(
+    "GroupConfig {{ id: {id:?}, key: {key:?}, quorum: {quorum:?}, max_voters: {max_voters}, \
+    validators: {validators:?}, .. }}"
+)]
+#[non_exhaustive]
+pub struct GroupConfig {
+    pub(crate) id: GroupId,
+    pub(crate) key: GroupKey,
+    pub(crate) consensus: ConsensusConfig,
+    pub(crate) quorum: Quorum,
+    pub(crate) on_rivals: OnRivals,
+    pub(crate) storage: Storage,
+    pub(crate) max_voters: usize,
+    pub(crate) expected_founders: Option<usize>,
+    pub(crate) snapshot_every: u64,
+    /// True if the state has an outbox or a topic.
+    pub(crate) has_outbox: bool,
+    pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
+    /// The validators of clients without the key; empty if there are no such clients.
+    pub(crate) client_validators: Vec<Arc<dyn TicketValidator>>,
+    pub(crate) preference: LeadershipPreference,
+    /// The fingerprint of the commands and responses, which a release without formats compares.
+    pub(crate) schema: UniqueId,
+    pub(crate) formats: Arc<DeclaredFormats>,
+    pub(crate) upgrade: Upgrade,
+    /// False if the group is no part of the node's readiness.
+    pub(crate) holds_readiness: bool,
+    pub(crate) title: Title,
+    pub(crate) profile: GroupProfile,
+    /// The trust zone of all members.
+    pub(crate) zone: Option<&'static ZoneLabel>,
+}
+
+impl GroupConfig {
+    pub(crate) fn format(&self) -> MachineFormat {
+        self.formats.own.machine
+    }
+
+    /// Returns true if the commands of a rival are replayed.
+    pub(crate) fn replays(&self) -> bool {
+        self.quorum == Quorum::Elastic && self.on_rivals == OnRivals::Replay
+    }
+
+    pub(crate) fn is_collection(&self) -> bool {
+        &*self.profile.kind != "group"
+    }
+
+    /// Returns true for a reader of a collection.
+    pub(crate) fn is_reader(&self) -> bool {
+        self.is_collection() && self.preference == LeadershipPreference::Observer
+    }
+
+    /// Returns the types of a group or collection, by which a difference in its format is named.
+    pub(crate) fn types(&self) -> Vec<TypeReport> {
+        Declarations::within(SCHEMA_BYTES).declare((self.id, None), None, self.schemas()).types
+    }
+
+    /// Returns the schemas of a group or collection, each with its role.
+    pub(crate) fn schemas(&self) -> impl Iterator<Item = (String, Arc<crate::schema::Schema>)> {
+        let schemas = (self.profile.schemas)().into_iter().map(|(role, it)| (role.to_owned(), it));
+        schemas.chain(self.profile.columns.iter().cloned())
+    }
+
+    /// Returns the format of a stored state, if the state machine can continue from it. `format` is the
+    /// one that was stored with it, if any; without it, `types` may name a difference.
+    pub(crate) fn check_format(
+        &self,
+        stored: MachineFormat,
+        format: Option<Arc<Format>>,
+        types: impl FnOnce() -> Option<Vec<TypeReport>>,
+    ) -> Result<Arc<Format>, StorageError> {
+        let (is_collection, current) = (self.is_collection(), self.format().version);
+        let format = format.or_else(|| self.formats.find(stored).cloned());
+        let format = format.unwrap_or_else(|| Arc::new(Format::new(stored, [])));
+        let difference = match self.formats.bind(&format) {
+            Ok(_) => return Ok(format),
+            Err(FormatRefusal::Version { .. }) => {
+                return Err(StorageError::MachineVersion {
+                    stored: stored.version,
+                    current,
+                    is_collection,
+                });
+            }
+            Err(refusal) => refusal.describe("here", "on disk").or_else(|| {
+                let types = types().filter(|_| stored.version == current)?;
+                let difference = TypeReport::first_difference(&self.types(), &types, "on disk")?;
+                Some(format!("{difference}; {AS_STORED}"))
+            }),
+        };
+        Err(StorageError::MachineSchema { version: stored.version, is_collection, difference })
+    }
+
+    /// Returns the group id, which derives from the key and the state machine's signature.
+    #[must_use]
+    pub fn group_id(&self) -> &GroupId {
+        &self.id
+    }
+
+    /// Returns the secret key that the members share.
+    #[must_use]
+    pub fn key(&self) -> &GroupKey {
+        &self.key
+    }
+
+    /// Returns the consensus intervals and timeouts.
+    #[must_use]
+    pub fn consensus(&self) -> &ConsensusConfig {
+        &self.consensus
+    }
+
+    /// Returns the quorum mode.
+    #[must_use]
+    pub fn quorum(&self) -> Quorum {
+        self.quorum
+    }
+
+    /// Returns the rule for two incarnations that discover each other.
+    #[must_use]
+    pub fn on_rivals(&self) -> OnRivals {
+        self.on_rivals
+    }
+
+    /// Returns the storage for this member's log.
+    #[must_use]
+    pub fn storage(&self) -> Storage {
+        self.storage
+    }
+
+    /// Returns the maximum number of voters.
+    #[must_use]
+    pub fn max_voters(&self) -> usize {
+        self.max_voters
+    }
+
+    /// Returns the expected number of founders, if it is set.
+    #[must_use]
+    pub fn expected_founders(&self) -> Option<usize> {
+        self.expected_founders
+    }
+
+    /// Returns the number of commands between snapshots.
+    #[must_use]
+    pub fn snapshot_every(&self) -> u64 {
+        self.snapshot_every
+    }
+
+    /// Returns the ticket validators. A member must pass all of them.
+    #[must_use]
+    pub fn auth(&self) -> &[Arc<dyn TicketValidator>] {
+        &self.validators
+    }
+
+    /// Returns true if the peer's locally available tickets pass all validators.
+    #[must_use]
+    pub fn authorize_peer(&self, peer: &SignedPeerEntry) -> bool {
+        let entry: &PeerEntry = peer;
+        entry.validate_tickets(&self.validators).is_ok()
+    }
+}
+
+/// The words that name a group and its voters in log lines.
+#[derive(Clone, Debug)]
+pub(crate) struct Title {
+    /// Its kind and name: `map game.scores`.
+    pub(crate) name: Arc<str>,
+    /// Its name alone, unless that is only the first digits of an id: `game.scores`.
+    pub(crate) intent: Option<Arc<str>>,
+    /// The word for its voters: `writers`.
+    pub(crate) voters: &'static str,
+}
+
+/// The parts of a group's declaration that only operators need.
+#[derive(Clone)]
+pub(crate) struct GroupProfile {
+    pub(crate) kind: Arc<str>,
+    /// The secret that an operator proves: the key as the program gave it, or a collection's id.
+    pub(crate) operator_key: GroupKey,
+    pub(crate) schemas: fn() -> Vec<(&'static str, Arc<Schema>)>,
+    /// The types of a collection, by roles that name their fields.
+    pub(crate) columns: Arc<[(String, Arc<Schema>)]>,
+}

@@ -1,0 +1,181 @@
+//! Decides when a group switches to the format of its members.
+
+use std::{collections::BTreeSet, fmt};
+
+use serde::{Deserialize, Serialize};
+
+use super::{FormatClaim, FormatId};
+use crate::{
+    groups::types::{config::Upgrade, majority::majority},
+    id::PeerId,
+};
+
+/// A member that holds a group's switch back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UpgradeHold {
+    /// The member.
+    pub peer: PeerId,
+    /// The reason.
+    pub reason: HoldReason,
+}
+
+/// The reason for an [`UpgradeHold`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum HoldReason {
+    /// It runs other types.
+    OtherTypes,
+    /// It votes, and is not connected.
+    Unreachable,
+    /// It is set to [`Upgrade::ByHand`].
+    ByHand,
+    /// Its group has reformed, and has fewer voters than before.
+    LostMembers,
+    /// Its migration or `on_upgrade` has failed on a copy of a state in memory.
+    MigrationFails,
+    /// It runs a release of mosaik without [clients and `once`](crate::guide::services).
+    EarlierRelease,
+}
+
+impl HoldReason {
+    /// Returns true if an operator can overrule it.
+    #[must_use]
+    pub fn yields_to_operator(self) -> bool {
+        matches!(self, Self::ByHand | Self::LostMembers)
+    }
+
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::OtherTypes => "runs other types",
+            Self::Unreachable => "is not connected",
+            Self::ByHand => "upgrades by hand",
+            Self::LostMembers => "waits for the members that were lost",
+            Self::MigrationFails => "has a migration that fails",
+            Self::EarlierRelease => "runs an earlier release",
+        }
+    }
+}
+
+impl fmt::Display for UpgradeHold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.peer.fmt_short(), self.reason.text())
+    }
+}
+
+/// The members of a group as one of them sees them.
+#[derive(Debug)]
+pub(crate) struct SwitchView {
+    pub(crate) me: PeerId,
+    pub(crate) agreed: FormatId,
+    pub(crate) voters: BTreeSet<PeerId>,
+    /// The voters whose nodes have restarted since, and so do not vote yet.
+    pub(crate) restarted: BTreeSet<PeerId>,
+    /// This member and the bonded ones, observers aside. An earlier release makes no claim.
+    pub(crate) writers: Vec<(PeerId, Option<FormatClaim>)>,
+    /// True if an operator has requested the switch at any member or observer.
+    pub(crate) is_requested: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum SwitchDecision {
+    /// All writers have the agreed format.
+    Stay,
+    Wait(Vec<UpgradeHold>),
+    /// One of these members is to log the switch to its own format.
+    Switch(Vec<PeerId>),
+}
+
+impl SwitchView {
+    /// Returns the voters whose own format is the agreed one.
+    pub(crate) fn unchanged_voters(&self) -> Vec<PeerId> {
+        let is_unchanged =
+            |claim: &Option<FormatClaim>| claim.is_some_and(|it| it.own == self.agreed);
+        let unchanged = self.writers.iter().filter(|(_, claim)| is_unchanged(claim));
+        unchanged.map(|(peer, _)| *peer).filter(|peer| self.voters.contains(peer)).collect()
+    }
+
+    pub(crate) fn decide(&self) -> SwitchDecision {
+        let claims = || self.writers.iter().filter_map(|(peer, claim)| Some((*peer, (*claim)?)));
+        // A member that has yet to learn of the last switch has older types.
+        let is_behind = |claim: &FormatClaim| claim.log.is_some_and(|log| log.agreed == claim.own);
+        let newer = || claims().filter(|(_, it)| it.own != self.agreed && !is_behind(it));
+        let Some((_, target)) = newer().max_by_key(|(peer, _)| *peer == self.me) else {
+            return SwitchDecision::Stay;
+        };
+        // An earlier release bonds only with members that have its types.
+        let own = claims().find(|(peer, _)| *peer == self.me).map(|(_, claim)| claim.own);
+        let has_target = |claim: Option<FormatClaim>| match claim {
+            Some(claim) => claim.own == target.own,
+            None => target.migrates && own == Some(target.own),
+        };
+        let ready = self.writers.iter().filter(|(_, claim)| has_target(*claim));
+        let ready: Vec<_> = ready.map(|(peer, _)| *peer).collect();
+        let mut holds = Vec::new();
+        let writers: BTreeSet<_> = self.writers.iter().map(|(peer, _)| *peer).collect();
+        for peer in writers.union(&self.voters).copied().filter(|peer| !ready.contains(peer)) {
+            let is_bonded = writers.contains(&peer);
+            let reason = if is_bonded { HoldReason::OtherTypes } else { HoldReason::Unreachable };
+            holds.push(UpgradeHold { peer, reason });
+        }
+        let votes = ready
+            .iter()
+            .filter(|peer| self.voters.contains(*peer) && !self.restarted.contains(*peer))
+            .count();
+        if target.migrates && votes >= majority(self.voters.len()) {
+            holds.clear();
+        }
+        let failed = newer().filter(|(_, claim)| claim.has_failed_trial);
+        holds.extend(
+            failed.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::MigrationFails }),
+        );
+        if !self.is_requested {
+            let by_hand =
+                claims().filter(|(_, it)| it.upgrade == Upgrade::ByHand && !target.migrates);
+            holds.extend(by_hand.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::ByHand }));
+            let awaits = |it: &FormatClaim| usize::from(it.awaited_voters) > self.voters.len();
+            let reformed = claims().find(|(_, claim)| awaits(claim));
+            holds.extend(
+                reformed.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::LostMembers }),
+            );
+        }
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SwitchesEarly) {
+            holds.clear();
+        }
+        if holds.is_empty() { SwitchDecision::Switch(ready) } else { SwitchDecision::Wait(holds) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::replica::format::member::LogClaim;
+
+    #[test]
+    fn member_that_has_not_applied_the_switch_yet_makes_no_further_one_due() {
+        let [old, new] = [1, 2].map(|it| FormatId([it; 8]));
+        let [me, late] = [1, 2].map(|it| iroh::SecretKey::from_bytes(&[it; 32]).public());
+        let claim = |own, agreed| FormatClaim {
+            own,
+            log: Some(LogClaim { base: old, agreed, generation: u8::from(agreed == new) }),
+            migrates: false,
+            upgrade: Upgrade::Automatic,
+            is_requested: false,
+            has_failed_trial: false,
+            awaited_voters: 0,
+        };
+        let view = |agreed| SwitchView {
+            me,
+            agreed,
+            voters: [me, late].into(),
+            restarted: BTreeSet::new(),
+            writers: vec![(me, Some(claim(new, agreed))), (late, Some(claim(old, old)))],
+            is_requested: false,
+        };
+        let hold = UpgradeHold { peer: late, reason: HoldReason::OtherTypes };
+        assert_eq!(view(old).decide(), SwitchDecision::Wait(vec![hold]));
+        assert_eq!(view(new).decide(), SwitchDecision::Stay);
+    }
+}

@@ -1,0 +1,34 @@
+//! Checks that a program's types accept the values in a command or a state. Layouts do not show
+//! that: a `String` and a date have the same.
+
+use std::sync::Arc;
+
+use crate::{
+    groups::replica::outbox::command::OutboxCommand, schema::Schema, system::tasks::guarded,
+};
+
+/// Decodes the values of one declaration, in its own format. An error names the one that is refused.
+pub(crate) trait ValueCheck: Send + Sync {
+    fn command(&self, command: &[u8]) -> Result<(), String>;
+
+    fn state(&self, state: &[u8]) -> Result<(), String>;
+}
+
+/// The types of a state machine, as far as they are known.
+#[derive(Default)]
+pub(crate) struct MachineValues {
+    pub(crate) command: Option<Arc<Schema>>,
+    pub(crate) state: Option<Arc<Schema>>,
+}
+
+impl ValueCheck for MachineValues {
+    fn command(&self, command: &[u8]) -> Result<(), String> {
+        let schema = self.command.as_ref().filter(|_| OutboxCommand::decode(command).is_none());
+        // A panic is the command's result, as one in `apply` is.
+        schema.and_then(|it| guarded(|| it.check(command)).ok()).unwrap_or(Ok(()))
+    }
+
+    fn state(&self, state: &[u8]) -> Result<(), String> {
+        self.state.as_ref().map_or(Ok(()), |it| guarded(|| it.check(state)).flatten())
+    }
+}

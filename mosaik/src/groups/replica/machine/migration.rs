@@ -1,0 +1,78 @@
+//! Migrations from the earlier versions of a state machine.
+
+use std::{any::TypeId, marker::PhantomData, sync::Arc};
+
+use super::{MachineHost, StateMachine};
+use crate::{
+    groups::replica::format::{
+        DeclaredFormats, Format, FormatPart, MachineValues, ValueCheck, description::MachineFormat,
+        earlier::EarlierVersion, translate_machine,
+    },
+    id::UniqueId,
+    schema::checked_schema_of,
+};
+
+/// Converts the state of the previous version of a state machine; see [`StateMachine::migration`].
+///
+/// It needs the previous machine and not only its state, because a member applies the log with the
+/// previous code until a majority of the voters has the new one. The group then converts its state at
+/// one index of the log, on all members.
+#[derive(derive_more::Debug)]
+#[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|it| it.format.version())))]
+pub struct Migration<M> {
+    /// Oldest first.
+    pub(crate) earlier: Vec<EarlierVersion>,
+    to: PhantomData<fn() -> M>,
+}
+
+impl<M: StateMachine> Migration<M> {
+    /// Creates the migration from the version of `previous`, whose state does not matter. Like
+    /// [`apply`](StateMachine::apply), `convert` must be deterministic. If the previous machine has a
+    /// migration too, older states pass through both.
+    pub fn new<Previous: StateMachine>(previous: Previous, convert: fn(Previous) -> M) -> Self {
+        // A machine that migrates from its own type would recurse without end.
+        let chain = (TypeId::of::<Previous>() != TypeId::of::<M>()).then(Previous::migration);
+        let mut earlier = chain.flatten().map(|chain| chain.earlier).unwrap_or_default();
+        earlier.push(EarlierVersion {
+            values: values_of::<Previous>(),
+            format: Arc::new(format_of::<Previous>(previous.version(), previous.schema())),
+            host: Arc::new(move || Box::new(MachineHost::new(previous.clone()))),
+            convert: Arc::new(move |state| {
+                let state = Previous::restore(state).map_err(|error| error.to_string())?;
+                convert(state).snapshot().map_err(|error| error.to_string())
+            }),
+        });
+        Self { earlier, to: PhantomData }
+    }
+}
+
+/// Returns the formats of a state machine with this `version` and `schema`, and of its predecessors.
+pub(crate) fn machine_formats<M: StateMachine>(version: u32, schema: UniqueId) -> DeclaredFormats {
+    DeclaredFormats {
+        own: Arc::new(format_of::<M>(version, schema)),
+        values: values_of::<M>(),
+        earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
+        translate: translate_machine,
+        role: Default::default(),
+    }
+}
+
+fn values_of<M: StateMachine>() -> Arc<dyn ValueCheck> {
+    Arc::new(MachineValues {
+        command: Some(checked_schema_of::<M::Command>()),
+        state: M::__state_schema(),
+    })
+}
+
+fn format_of<M: StateMachine>(version: u32, schema: UniqueId) -> Format {
+    let state = M::__state_schema();
+    let fingerprint = state.as_ref().map(|schema| schema.fingerprint());
+    let part = state.and_then(|state| {
+        let schemas =
+            [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>(), state];
+        FormatPart::new("", "group", &schemas)
+    });
+    let format = Format::new(MachineFormat::new(version, schema, fingerprint), [part]);
+    let compatible_with = M::__compatible_with().unwrap_or(format.version());
+    Format { compatible_with, has_hook: M::__on_upgrade().is_some(), ..format }
+}

@@ -1,0 +1,399 @@
+//! The outbox as a value: items with offsets, and the cursors of named subscribers.
+
+pub(crate) mod command;
+
+use std::{cmp::Ordering, fmt, str::FromStr, time::Duration};
+
+use chrono::{DateTime, Utc};
+use imbl::{OrdMap, Vector};
+use serde::{Deserialize, Serialize};
+
+use self::command::{OutboxOperation, OutboxResponse};
+
+/// The most named subscribers of an outbox. A further name is refused.
+pub(crate) const MAX_SUBSCRIBERS: usize = 1024;
+/// The longest name of a subscriber, in bytes.
+pub(crate) const MAX_NAME_BYTES: usize = 256;
+
+/// The position of an item in an [`Outbox`], which is the same on all members. Later items have greater
+/// offsets.
+///
+/// It begins with the group's time at the item's command. So no offset is given out twice, even after a
+/// restore, a recovery or a new founding, which repeat sequence numbers. It prints as `TIME-SEQUENCE`.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub struct Offset {
+    pub(crate) time_us: u64,
+    pub(super) sequence: u64,
+}
+
+impl Offset {
+    /// The position before the first item.
+    pub const START: Self = Self { time_us: 0, sequence: 0 };
+
+    /// Returns the item's number, counted from 1 without gaps.
+    #[must_use]
+    pub const fn sequence(self) -> u64 {
+        self.sequence
+    }
+
+    /// Returns the group's time at the item's command. Since offsets only grow, it stays ahead after
+    /// [`Group::reset_time`](crate::Group::reset_time).
+    #[must_use]
+    pub fn timestamp(self) -> DateTime<Utc> {
+        let time = i64::try_from(self.time_us).ok().and_then(DateTime::from_timestamp_micros);
+        time.unwrap_or(DateTime::<Utc>::MAX_UTC)
+    }
+}
+
+impl fmt::Display for Offset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.time_us, self.sequence)
+    }
+}
+
+/// The text is no [`Offset`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("an offset is two numbers with a hyphen between them, such as `1798368000000000-7`")]
+#[non_exhaustive]
+pub struct ParseOffsetError;
+
+impl FromStr for Offset {
+    type Err = ParseOffsetError;
+
+    fn from_str(text: &str) -> Result<Self, ParseOffsetError> {
+        let (time_us, sequence) = text.trim().split_once('-').ok_or(ParseOffsetError)?;
+        let numbers = time_us.parse().ok().zip(sequence.parse().ok());
+        numbers.map(|(time_us, sequence)| Self { time_us, sequence }).ok_or(ParseOffsetError)
+    }
+}
+
+/// The items that the commands of a strict group emit. As a field with `#[outbox]`, members and clients
+/// [subscribe](crate::guide::services#the-outbox) to it.
+///
+/// An item is committed with its command. Cloning is cheap. The attribute is part of the machine's
+/// behaviour: adding it to a field that exists, or removing it, needs a migration.
+///
+/// ```
+/// let mut sold = mosaik::groups::Outbox::default();
+/// sold.push("lot 7");
+/// assert_eq!(Vec::from_iter(sold.iter().map(|(offset, item)| (offset.sequence(), *item))), [(1, "lot 7")]);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(serialize = "T: Serialize", deserialize = "T: Deserialize<'de>"))]
+pub struct Outbox<T: Clone> {
+    /// Each item with its time.
+    items: Vector<(u64, T)>,
+    /// The offset of the last item that is no longer kept.
+    trimmed: Offset,
+    subscribers: OrdMap<String, SubscriberCursor>,
+    /// The time of the command that is being applied; otherwise 0.
+    #[serde(skip)]
+    now_us: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct SubscriberCursor {
+    /// All items up to this one are done.
+    done: Offset,
+    /// Identifies the subscription that holds the name. A later one has a greater number.
+    holder: u64,
+}
+
+/// The state of one subscription's claim to a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ClaimStatus {
+    Held,
+    /// A later subscription has taken the name.
+    Displaced,
+    /// The claim is not applied yet, the name was removed, or the state was replaced.
+    Unclaimed,
+}
+
+impl<T: Clone> Default for Outbox<T> {
+    fn default() -> Self {
+        Self { items: Vector::new(), trimmed: Offset::START, subscribers: OrdMap::new(), now_us: 0 }
+    }
+}
+
+impl<T: Clone> Outbox<T> {
+    /// Appends an item.
+    pub fn push(&mut self, item: T) {
+        self.push_at(self.now_us, item);
+    }
+
+    pub(crate) fn push_at(&mut self, time_us: u64, item: T) -> Offset {
+        let time_us = time_us.max(self.items.back().map_or(self.trimmed.time_us, |last| last.0));
+        self.items.push_back((time_us, item));
+        Offset { time_us, sequence: self.sequence_at(self.len() - 1) }
+    }
+
+    /// Returns the offset of the last item that was pushed; [`Offset::START`] before the first.
+    #[must_use]
+    pub fn end(&self) -> Offset {
+        self.len().checked_sub(1).map_or(self.trimmed, |last| self.offset_at(last))
+    }
+
+    /// Returns the number of items that are kept.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.items.len()
+    }
+
+    /// Returns true if no item is kept.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    /// Iterates over the items that are kept, oldest first.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (Offset, &T)> {
+        self.after(Offset::START)
+    }
+
+    /// Returns each named subscriber with the number of items that it has not marked done.
+    pub fn lags(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.subscribers.iter().map(|(name, cursor)| {
+            let kept = self.len() - self.count_until(cursor.done);
+            (&name[..], kept as u64 + self.lost_after(cursor.done))
+        })
+    }
+
+    /// Converts the items, and keeps their offsets and the subscribers' cursors. A migration must use it:
+    /// a new outbox would begin again.
+    #[must_use]
+    pub fn map<U: Clone>(self, mut convert: impl FnMut(T) -> U) -> Outbox<U> {
+        let Self { items, trimmed, subscribers, now_us } = self;
+        let items = items.into_iter().map(|(time_us, item)| (time_us, convert(item))).collect();
+        Outbox { items, trimmed, subscribers, now_us }
+    }
+
+    /// Returns the cursors and the position before the first item, as an outbox of any type.
+    pub(crate) fn without_items<U: Clone>(&self) -> Outbox<U> {
+        Outbox { trimmed: self.trimmed, subscribers: self.subscribers.clone(), ..Outbox::default() }
+    }
+
+    fn offset_at(&self, position: usize) -> Offset {
+        Offset { time_us: self.items[position].0, sequence: self.sequence_at(position) }
+    }
+
+    fn sequence_at(&self, position: usize) -> u64 {
+        self.trimmed.sequence.saturating_add(position as u64 + 1)
+    }
+
+    /// Returns the number of kept items at or before an offset.
+    pub(crate) fn count_until(&self, offset: Offset) -> usize {
+        let (mut low, mut high) = (0, self.len());
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if self.offset_at(middle) <= offset { low = middle + 1 } else { high = middle }
+        }
+        low
+    }
+
+    pub(crate) fn after(&self, offset: Offset) -> impl DoubleEndedIterator<Item = (Offset, &T)> {
+        (self.count_until(offset)..self.len()).map(|at| {
+            let (time_us, item) = &self.items[at];
+            (Offset { time_us: *time_us, sequence: self.sequence_at(at) }, item)
+        })
+    }
+
+    pub(crate) fn trimmed(&self) -> Offset {
+        self.trimmed
+    }
+
+    /// Returns the number of trimmed items after an offset. If a restore has repeated sequence numbers
+    /// since, it is a lower bound.
+    pub(crate) fn lost_after(&self, offset: Offset) -> u64 {
+        let lost = self.trimmed.sequence.saturating_sub(offset.sequence).max(1);
+        if offset < self.trimmed { lost } else { 0 }
+    }
+
+    /// Returns the offset of the last item that is older than this time.
+    pub(crate) fn last_before(&self, time_us: u64) -> Offset {
+        self.offset_after(self.count_until(Offset { time_us, sequence: 0 }))
+    }
+
+    /// Returns the offset of the last of the first `count` kept items.
+    pub(crate) fn offset_after(&self, count: usize) -> Offset {
+        count.checked_sub(1).map_or(self.trimmed, |last| self.offset_at(last))
+    }
+
+    /// Returns the offset up to which a named subscriber is done.
+    pub(crate) fn cursor(&self, name: &str) -> Option<Offset> {
+        self.subscribers.get(name).map(|cursor| cursor.done)
+    }
+
+    pub(crate) fn claim_status(&self, name: &str, holder: u64) -> ClaimStatus {
+        match self.subscribers.get(name).map(|cursor| cursor.holder.cmp(&holder)) {
+            Some(Ordering::Equal) => ClaimStatus::Held,
+            Some(Ordering::Greater) => ClaimStatus::Displaced,
+            Some(Ordering::Less) | None => ClaimStatus::Unclaimed,
+        }
+    }
+
+    pub(crate) fn set_time(&mut self, now_us: u64) {
+        self.now_us = now_us;
+    }
+
+    /// Ends a command. If it has put a new outbox in place of the old one, that gets its time now.
+    pub(super) fn end_command(&mut self, now_us: u64) {
+        if std::mem::take(&mut self.now_us) == 0 && self.end().time_us == 0 {
+            self.items.iter_mut().for_each(|(time_us, _)| *time_us = now_us);
+        }
+    }
+
+    pub(crate) fn apply(&mut self, operation: OutboxOperation, now_us: u64) -> OutboxResponse {
+        match operation {
+            OutboxOperation::Claim { name } => {
+                let is_full =
+                    self.subscribers.len() >= MAX_SUBSCRIBERS || name.len() > MAX_NAME_BYTES;
+                let new = SubscriberCursor { done: self.trimmed, holder: 0 };
+                let known = self.subscribers.get(&name).copied();
+                let Some(SubscriberCursor { done, holder }) = known.or((!is_full).then_some(new))
+                else {
+                    return OutboxResponse::Refused;
+                };
+                let holder = now_us.max(holder.saturating_add(1));
+                self.subscribers.insert(name, SubscriberCursor { done, holder });
+                return OutboxResponse::Claimed { done, holder };
+            }
+            OutboxOperation::Done { name, holder, offset } => {
+                match self.claim_status(&name, holder) {
+                    ClaimStatus::Held => {
+                        let cursor = self.subscribers.get_mut(&name);
+                        cursor.into_iter().for_each(|it| it.done = it.done.max(offset));
+                    }
+                    ClaimStatus::Displaced => return OutboxResponse::Refused,
+                    ClaimStatus::Unclaimed => return OutboxResponse::Unclaimed,
+                }
+            }
+            OutboxOperation::Remove { name } => drop(self.subscribers.remove(&name)),
+            OutboxOperation::Trim { until } => {
+                let count = self.count_until(until);
+                self.trimmed = self.offset_after(count);
+                self.items = self.items.split_off(count);
+            }
+        }
+        OutboxResponse::Done
+    }
+}
+
+/// A limit on the items that an outbox or a [topic](crate::collections::Topic) keeps. The leader trims
+/// the oldest once it is exceeded by a sixteenth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Keep {
+    /// The encoded size of the items, in bytes.
+    Bytes(u64),
+    /// Their number.
+    Items(u64),
+    /// Their age.
+    Age(Duration),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns an outbox with one item for each time.
+    fn pushed_at(times: &[u64]) -> Outbox<u64> {
+        let mut outbox = Outbox::default();
+        push_at(&mut outbox, times);
+        outbox
+    }
+
+    fn push_at(outbox: &mut Outbox<u64>, times: &[u64]) {
+        for time in times {
+            outbox.set_time(*time);
+            outbox.push(*time);
+        }
+    }
+
+    fn items_after(outbox: &Outbox<u64>, offset: Offset) -> Vec<u64> {
+        outbox.after(offset).map(|(_, item)| *item).collect()
+    }
+
+    fn claim(outbox: &mut Outbox<u64>, name: &str) -> (Offset, u64) {
+        match outbox.apply(OutboxOperation::Claim { name: name.into() }, 5) {
+            OutboxResponse::Claimed { done, holder } => (done, holder),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn offsets_grow_even_if_the_time_does_not() {
+        let offsets: Vec<_> =
+            pushed_at(&[10, 10, 0, 20]).iter().map(|(it, _)| it.to_string()).collect();
+        assert_eq!(offsets, ["10-1", "10-2", "10-3", "20-4"]);
+    }
+
+    #[test]
+    fn offset_is_read_as_it_prints() {
+        let offset = pushed_at(&[10, 20]).end();
+        assert_eq!(offset.to_string().parse(), Ok(offset));
+        assert!(["7", "7-", "-7", "a-7"].iter().all(|text| text.parse::<Offset>().is_err()));
+    }
+
+    #[test]
+    fn subscriber_that_is_ahead_of_a_restored_state_gets_the_new_items() {
+        let mut restored = pushed_at(&[10, 20]);
+        let seen = pushed_at(&[10, 20, 30, 40]).end();
+        push_at(&mut restored, &[50, 60]);
+        assert_eq!((restored.end().sequence, seen.sequence), (4, 4));
+        assert_eq!(items_after(&restored, seen), [50, 60]);
+    }
+
+    #[test]
+    fn outbox_that_replaces_another_continues_after_it() {
+        let seen = pushed_at(&[10, 20]).end();
+        let mut new = Outbox::default();
+        new.push(7);
+        new.end_command(30);
+        assert_eq!(items_after(&new, seen), [7]);
+        assert_eq!(items_after(&pushed_at(&[10, 20, 30]).map(|item| item + 1), seen), [31]);
+    }
+
+    #[test]
+    fn trimming_keeps_offsets_and_counts_the_lost_items() {
+        let mut outbox = pushed_at(&[10, 20, 30, 40]);
+        let [first, third, end] = [1, 3, 4].map(|count| outbox.offset_after(count));
+        claim(&mut outbox, "mailer");
+        assert_eq!(outbox.last_before(40), third);
+        for _ in 0..2 {
+            outbox.apply(OutboxOperation::Trim { until: third }, 0);
+            assert_eq!((items_after(&outbox, first), outbox.end()), (vec![40], end));
+        }
+        assert_eq!([first, third].map(|it| outbox.lost_after(it)), [2, 0]);
+        assert_eq!(Vec::from_iter(outbox.lags()), [("mailer", 4)]);
+        // A new name has lost nothing.
+        assert_eq!(claim(&mut outbox, "late").0, third);
+    }
+
+    #[test]
+    fn only_the_latest_holder_moves_the_cursor() {
+        let mut outbox = pushed_at(&[10, 20]);
+        let (offset, name) = (outbox.offset_after(1), || "mailer".to_owned());
+        let [(_, first), (_, second)] = [(); 2].map(|()| claim(&mut outbox, "mailer"));
+        assert_eq!(
+            [first, second, second + 1].map(|it| outbox.claim_status("mailer", it)),
+            [ClaimStatus::Displaced, ClaimStatus::Held, ClaimStatus::Unclaimed]
+        );
+        let refused = OutboxOperation::Done { name: name(), holder: first, offset: outbox.end() };
+        assert_eq!(outbox.apply(refused, 0), OutboxResponse::Refused);
+        outbox.apply(OutboxOperation::Done { name: name(), holder: second, offset }, 0);
+        assert_eq!(claim(&mut outbox, "mailer").0, offset);
+    }
+
+    #[test]
+    fn names_beyond_the_limit_are_refused_until_one_is_removed() {
+        let mut outbox = pushed_at(&[]);
+        (0..MAX_SUBSCRIBERS).for_each(|n| _ = claim(&mut outbox, &n.to_string()));
+        let another = OutboxOperation::Claim { name: "another".into() };
+        assert_eq!(outbox.apply(another, 0), OutboxResponse::Refused);
+        claim(&mut outbox, "7");
+        outbox.apply(OutboxOperation::Remove { name: "7".into() }, 0);
+        claim(&mut outbox, "another");
+    }
+}

@@ -1,0 +1,40 @@
+//! The log entries with which a group manages itself.
+
+use serde::{Deserialize, Serialize};
+
+use super::KeyLimits;
+use crate::{
+    groups::{replica::encoding::session_id::SessionId, types::ids::IncarnationId},
+    id::PeerId,
+};
+
+/// A log entry that holds no caller's command. It consumes no application index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Control {
+    /// Opens a client session for a process of this peer, and ends the peer's other sessions.
+    OpenSession { session: SessionId, peer: PeerId },
+    /// Ends the peer's sessions.
+    EndSessions { peer: PeerId },
+    /// Completes the founding: every voter has acknowledged the membership, and commands are
+    /// accepted from here on.
+    Open,
+    /// The founding has failed; no command is applied after this.
+    Dissolve,
+    /// Members compare their states here.
+    Checkpoint,
+    /// The incarnation to which this one has yielded is gone: commands are applied again.
+    Resume,
+    /// Another incarnation has won; no command is applied until a `Resume`.
+    Yield { winner: IncarnationId },
+    /// Converts the state to this version of the machine, unless it has reached it. It is logged in
+    /// place of a switch while a member runs a release without formats.
+    Migrate { version: u32 },
+    /// Like `Checkpoint`, for members with different types: they compare in the agreed format.
+    MixedCheckpoint,
+    /// Opens a session for a node that calls the group without being a member.
+    OpenClientSession { session: SessionId, peer: PeerId },
+    /// Raises the microseconds by which the times in the log are ahead of their dates.
+    SetAhead { ahead_us: u64 },
+    /// Sets the limits of the keys of `once`. From the first on, keys keep a hash in place of their command.
+    SetKeyLimits(KeyLimits),
+}

@@ -1,0 +1,417 @@
+//! A client's side: finds a member that has proved the key, and repeats reads until one answers.
+
+use std::{collections::BTreeSet, fmt::Debug, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt, stream::FuturesUnordered};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    format::ClientFormat,
+    health::ClientHealth,
+    protocol::{
+        CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
+        MemberGreeting, ServingStatus, function_id,
+    },
+};
+use crate::{
+    functions::{CallError, Functions, HandlerPool, PeerCaller},
+    groups::{
+        CallOutcome, GroupCaller, GroupKey, MAX_COMMAND_BYTES, Quorum, RequestRefusal,
+        replica::format::Format, types::key::KeyProof,
+    },
+    id::PeerId,
+    schema::{self, EncodeError, Sent, evolution::Fidelity},
+    transport::{CloseReason, decode_message},
+    util::{backoff::Backoff, sync::Mutex},
+};
+
+/// The first pause after a failure. It doubles up to a heartbeat interval.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// The time for a member to respond to a greeting.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The reason why an attempt has failed. The text follows the group's name in the log.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ClientError {
+    #[error(
+        "has no member that this client can find; start them, or check the key, the zone and the members' tickets"
+    )]
+    NoMembers,
+    #[error("has no leader")]
+    Offline,
+    #[error("refuses this client; check its key and its tickets")]
+    Refused,
+    #[error("has members of an earlier release, which serves no clients; upgrade mosaik there")]
+    EarlierRelease,
+    #[error("is announced by a peer that lacks its key")]
+    Unproved,
+    #[error("is elastic, and this client expects a strict quorum; declare it as its members do")]
+    NotStrict,
+    #[error("has not migrated to this client's version yet")]
+    NotYet,
+    #[error("does not respond: {0}")]
+    Unreachable(String),
+    /// The member has the request, and could not answer it with any amount of time.
+    #[error("cannot answer: {0}")]
+    Unanswerable(String),
+    #[error("refuses a request: {0}")]
+    Request(RequestRefusal),
+    #[error("cannot get the request: {0}")]
+    Encoding(EncodeError),
+}
+
+impl ClientError {
+    /// Returns true if only a change of the client's key, tickets or declaration helps.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused | Self::NotStrict)
+    }
+
+    pub(super) fn label(&self) -> &'static str {
+        match self {
+            Self::NoMembers | Self::Unproved => "no_members",
+            Self::Offline => "no_leader",
+            // A member that stops lacks the function too.
+            Self::Unreachable(_) | Self::EarlierRelease => "unreachable",
+            Self::Refused | Self::NotStrict => "refused",
+            Self::NotYet => "version",
+            Self::Unanswerable(_) | Self::Encoding(_) | Self::Request(_) => "request",
+        }
+    }
+}
+
+impl<E: Debug> From<CallError<E>> for ClientError {
+    fn from(error: CallError<E>) -> Self {
+        match &error {
+            CallError::Application(_) => Self::Offline,
+            CallError::Unavailable => Self::Unreachable("the member cannot be reached".into()),
+            CallError::Encode(error) => Self::Encoding(error.clone()),
+            CallError::Rejected(close) => match close.clone().into() {
+                CloseReason::CallNotAllowed | CloseReason::TicketsPending => Self::Refused,
+                CloseReason::FunctionNotFound => Self::EarlierRelease,
+                CloseReason::ProtocolViolation => Self::Unanswerable(
+                    "the request is too large, or the member's types cannot read it".into(),
+                ),
+                CloseReason::SchemaMismatch => Self::Unanswerable(error.to_string()),
+                _ => Self::Unreachable(error.to_string()),
+            },
+            CallError::HandlerFailed
+            | CallError::TooLarge { .. }
+            | CallError::Decode(_)
+            | CallError::Unsupported(_) => Self::Unanswerable(error.to_string()),
+            _ => Self::Unreachable(error.to_string()),
+        }
+    }
+}
+
+/// The reason why a read is not tried again.
+#[derive(Debug)]
+pub(crate) enum ReadError {
+    Encoding(EncodeError),
+    Unanswerable(String),
+}
+
+/// A member that is online, as it was at its greeting.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberContact {
+    pub(crate) peer: PeerId,
+    pub(crate) status: ServingStatus,
+    pub(super) format: Arc<ClientFormat>,
+}
+
+impl MemberContact {
+    pub(super) fn leads(&self) -> bool {
+        self.status.leader == self.peer
+    }
+}
+
+/// The members of a group, as one client knows them.
+pub(crate) struct ClientConnection {
+    pub(crate) core: Arc<GroupCaller>,
+    pub(crate) members: HandlerPool,
+    /// `None` for a client that has only tickets.
+    key: Option<GroupKey>,
+    greetings: PeerCaller<Bytes, Bytes, ()>,
+    calls: PeerCaller<Bytes, Bytes, ()>,
+    state: Mutex<ClientConnectionState>,
+    pub(crate) health: ClientHealth,
+}
+
+#[derive(Default)]
+struct ClientConnectionState {
+    /// The format of the latest greeting.
+    format: Option<Arc<ClientFormat>>,
+    /// The member that answers reads.
+    source: Option<Arc<MemberContact>>,
+}
+
+impl ClientConnection {
+    pub(crate) fn new(
+        core: Arc<GroupCaller>,
+        functions: &Functions,
+        key: Option<GroupKey>,
+        health: ClientHealth,
+    ) -> Self {
+        let config = core.config();
+        let (name, deltas) = (config.title.name.clone(), core.discovery().group_members(config.id));
+        let members = functions.handler_pool(name, deltas, config.validators.clone(), config.zone);
+        let [greetings, calls] =
+            [GREETING, CALLS].map(|it| members.caller(function_id(&config.id, it)));
+        Self { core, members, key, greetings, calls, state: Mutex::default(), health }
+    }
+
+    /// Returns the caller of a function that the members serve with [`ClientAccess::serve`](super::ClientAccess::serve).
+    pub(crate) fn caller<Req: Sent, Res: Sent>(&self, name: &str) -> PeerCaller<Req, Res, ()> {
+        self.members.caller(function_id(&self.core.config().id, name))
+    }
+
+    pub(super) async fn request(
+        &self,
+        member: PeerId,
+        request: &ClientRequest,
+        limit: Duration,
+    ) -> Result<ClientResponse, ClientError> {
+        match exchange(&self.calls, member, request, limit).await? {
+            ClientResponse::Refused(refusal) => Err(ClientError::Request(refusal)),
+            response => Ok(response),
+        }
+    }
+
+    pub(crate) async fn greet(&self, peer: PeerId) -> Result<MemberContact, ClientError> {
+        let proof_of =
+            |context| Some(KeyProof::new(context, &self.key?, &self.core.local(), &peer));
+        let known = self.state.lock().format.clone();
+        let greeting = ClientGreeting {
+            proof: proof_of(CLIENT_PROOF),
+            format: known.as_ref().map(|it| it.agreed),
+        };
+        let MemberGreeting::Admitted(proof, status) =
+            exchange(&self.greetings, peer, &greeting, GREETING_TIMEOUT).await?
+        else {
+            return Err(ClientError::Refused);
+        };
+        if proof_of(MEMBER_PROOF).is_some_and(|ours| !proof.is_some_and(|it| it.equals(&ours))) {
+            return Err(ClientError::Unproved);
+        }
+        let (mut status, config) = (status.ok_or(ClientError::Offline)?, self.core.config());
+        if config.quorum != Quorum::Elastic && !status.is_strict {
+            return Err(ClientError::NotStrict);
+        }
+        let format = status.format.take().map_or(known, |bytes| {
+            Format::decode(&bytes).map(|agreed| Arc::new(ClientFormat::new(config, &agreed)))
+        });
+        let format = format.ok_or_else(malformed)?;
+        self.state.lock().format = Some(format.clone());
+        self.health.on_accepted(format.misfit.as_deref());
+        Ok(MemberContact { peer, status, format })
+    }
+
+    /// Greets the members, the best first, until one fits. It does not wait for a slow one before it
+    /// greets the next.
+    pub(super) async fn search(
+        &self,
+        mut skipped: Vec<PeerId>,
+        mut fits: impl FnMut(&MemberContact) -> bool,
+    ) -> Result<MemberContact, ClientError> {
+        let consensus = self.core.config().consensus();
+        let (mut greetings, mut error) = (FuturesUnordered::new(), None);
+        let mut named = None;
+        loop {
+            let next = named.take().filter(|leader| !skipped.contains(leader));
+            let patience = match next.or_else(|| self.members.choose(&skipped)) {
+                Some(peer) => {
+                    skipped.push(peer);
+                    greetings.push(self.greet(peer));
+                    Some(consensus.heartbeat_interval / 4)
+                }
+                None => None,
+            };
+            // Once a member has responded, the silent ones may be dead, and the next search knows more.
+            let last =
+                if error.is_some() { consensus.heartbeat_interval * 2 } else { GREETING_TIMEOUT };
+            match timeout(patience.unwrap_or(last), greetings.next()).await {
+                Ok(Some(Ok(contact))) if fits(&contact) => return Ok(contact),
+                Ok(Some(Ok(contact))) => {
+                    named = Some(contact.status.leader);
+                    error = error
+                        .filter(|it| *it == ClientError::Refused)
+                        .or(Some(ClientError::Offline));
+                }
+                Ok(Some(Err(ClientError::Unreachable(_)))) if error.is_some() => {}
+                Ok(Some(Err(failure))) => error = Some(failure),
+                Err(_) if patience.is_some() => {}
+                Ok(None) | Err(_) => return Err(error.unwrap_or(ClientError::NoMembers)),
+            }
+        }
+    }
+
+    /// Calls a function that the members serve, at any that can answer. See [`Self::read`].
+    pub(crate) async fn call<Req: Sent + Clone, Res: Sent>(
+        &self,
+        caller: &PeerCaller<Req, Res, ()>,
+        request: &Req,
+        limit: Duration,
+    ) -> Result<Res, ReadError> {
+        let attempt = |member: Arc<MemberContact>, limit| async move {
+            // Types that convert may still mean something else on the other side of a migration.
+            match &member.format.refusal {
+                None => Ok(caller.call(member.peer, request.clone(), limit).await?),
+                Some(CallOutcome::Outdated(why)) => Err(ClientError::Unanswerable(why.to_string())),
+                Some(_) => Err(ClientError::NotYet),
+            }
+        };
+        self.read(limit, attempt).await
+    }
+
+    /// Runs `attempt` at one member after the other, until one answers. Its first run has the time
+    /// `limit`, which doubles whenever it does not suffice. The caller bounds the whole.
+    pub(crate) async fn read<T, Fut>(
+        &self,
+        mut limit: Duration,
+        attempt: impl Fn(Arc<MemberContact>, Duration) -> Fut,
+    ) -> Result<T, ReadError>
+    where
+        Fut: Future<Output = Result<T, ClientError>>,
+    {
+        let mut backoff =
+            Backoff::new(RETRY_PAUSE, self.core.config().consensus().heartbeat_interval);
+        // The members that cannot answer, and the reason of the last.
+        let (mut unable, mut reason) = (Vec::new(), None);
+        // The members that have lacked the function once, as one that stops or starts does.
+        let mut suspects = BTreeSet::new();
+        loop {
+            let known = self.state.lock().source.clone().filter(|it| !unable.contains(&it.peer));
+            let is_fresh = known.is_none();
+            let source = match known {
+                Some(source) => Ok(source),
+                None => self.search(unable.clone(), |it| it.status.can_read).await.map(Arc::new),
+            };
+            let error = match source {
+                Ok(source) => {
+                    self.state.lock().source = Some(source.clone());
+                    let started = Instant::now();
+                    let result = tokio::select! {
+                        result = attempt(source.clone(), limit) => result,
+                        () = self.members.lost(source.peer) => Err(ClientError::NoMembers),
+                    };
+                    limit =
+                        if started.elapsed() >= limit { limit.saturating_mul(2) } else { limit };
+                    match result {
+                        Ok(answer) => {
+                            self.health.on_success();
+                            return Ok(answer);
+                        }
+                        Err(ClientError::Encoding(error)) => {
+                            return Err(ReadError::Encoding(error));
+                        }
+                        Err(ClientError::EarlierRelease)
+                            if !is_fresh || suspects.insert(source.peer) =>
+                        {
+                            self.state.lock().source = None;
+                            continue;
+                        }
+                        Err(error @ ClientError::Request(_)) => {
+                            return Err(ReadError::Unanswerable(error.to_string()));
+                        }
+                        // It has greeted in between, so it is its program that lacks the function.
+                        Err(
+                            error @ (ClientError::Unanswerable(_) | ClientError::EarlierRelease),
+                        ) => {
+                            reason = Some(match error {
+                                ClientError::Unanswerable(text) => text,
+                                _ => "the members' version lacks it".to_owned(),
+                            });
+                            unable.push(source.peer);
+                            continue;
+                        }
+                        Err(error) => {
+                            self.state.lock().source.take_if(|it| Arc::ptr_eq(it, &source));
+                            error
+                        }
+                    }
+                }
+                Err(ClientError::NoMembers | ClientError::Unreachable(_)) if reason.is_some() => {
+                    return Err(ReadError::Unanswerable(reason.unwrap_or_default()));
+                }
+                Err(error) => error,
+            };
+            self.health.on_failure(&error);
+            unable.clear();
+            suspects.clear();
+            sleep(self.core.random().jittered(backoff.pause(), 0.5)).await;
+        }
+    }
+
+    /// Runs a command of a collection on a copy of its current state, and returns the response. The
+    /// error is the outcome that a write would have.
+    pub(crate) async fn read_collection(&self, command: Bytes) -> Result<Bytes, CallOutcome> {
+        let refused = |refusal| CallOutcome::Refused { index: Default::default(), refusal };
+        if command.len() > MAX_COMMAND_BYTES {
+            return Err(refused(RequestRefusal::TooLarge));
+        }
+        let limit = self.core.config().consensus().query_timeout;
+        let attempt = |member: Arc<MemberContact>, limit| {
+            self.try_read_collection(member.peer, &command, limit)
+        };
+        match timeout(limit, self.read(limit / 2, attempt)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => {
+                let group = self.core.config().id.fmt_short();
+                tracing::info!(%group, ?error, "no member can answer a read");
+                Err(CallOutcome::Rejected { index: Default::default() })
+            }
+            Err(_) => Err(CallOutcome::Offline),
+        }
+    }
+
+    async fn try_read_collection(
+        &self,
+        peer: PeerId,
+        command: &Bytes,
+        limit: Duration,
+    ) -> Result<Result<Bytes, CallOutcome>, ClientError> {
+        let known = self.state.lock().format.clone().filter(|format| !format.may_refuse());
+        let format = match known {
+            Some(format) => format,
+            None => self.greet(peer).await?.format,
+        };
+        if let Some(refusal) = &format.refusal {
+            return Ok(Err(refusal.clone()));
+        }
+        let agreed = format.down().map(|down| down.commands([command], Fidelity::Lossless));
+        let agreed = match agreed {
+            Some(Ok(commands)) => commands.concat().into(),
+            Some(Err(error)) => return Ok(Err(CallOutcome::NotYet(error.needs()))),
+            None => command.clone(),
+        };
+        let request = ClientRequest::Read { format: format.agreed, command: agreed };
+        let response = match self.request(peer, &request, limit).await {
+            Ok(ClientResponse::Read(response)) => response.ok_or_else(malformed)?,
+            Ok(_) => return Err(ClientError::Offline),
+            Err(ClientError::Request(refusal)) => {
+                return Ok(Err(CallOutcome::Refused { index: Default::default(), refusal }));
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(match format.up().map(|up| up.reply(&[command], &response)) {
+            Some(Ok(own)) => Ok(Bytes::copy_from_slice(own.as_bytes())),
+            Some(Err(error)) => Err(CallOutcome::Outdated(error.to_string().into())),
+            None => Ok(response),
+        })
+    }
+}
+
+pub(crate) async fn exchange<T: DeserializeOwned>(
+    caller: &PeerCaller<Bytes, Bytes, ()>,
+    member: PeerId,
+    request: &impl Serialize,
+    limit: Duration,
+) -> Result<T, ClientError> {
+    let request = schema::encode(request).map_err(ClientError::Encoding)?;
+    decode_message(&caller.call(member, request, limit).await?).map_err(|_| malformed())
+}
+
+pub(crate) fn malformed() -> ClientError {
+    ClientError::Unanswerable("a message is malformed".into())
+}

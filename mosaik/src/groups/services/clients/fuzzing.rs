@@ -1,0 +1,103 @@
+//! The decoders of the messages between members and their clients or tailing readers.
+
+use bytes::Bytes;
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::protocol::{
+    CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, MemberGreeting, RecallRequest,
+    ServingStatus,
+};
+use crate::{
+    groups::{
+        GroupKey, KeyProof, Reply,
+        consensus::raft::LogPage,
+        replica::{
+            encoding::{response::MachineResponse, session_id::SessionId},
+            format::DeclaredFormats,
+            outbox::command::{OutboxAddress, OutboxCommand, OutboxOperation},
+            state::{ApplyOutcome, ApplyOutcomeKind, LogPayload},
+        },
+        services::readers::protocol::{
+            EntryPosition, TailEnvelope, TailRequest, TailResponse, TailStart,
+        },
+        types::{
+            ids::IncarnationId,
+            index::{Index, Term},
+        },
+    },
+    schema,
+    test_hooks::decoder::Decoder,
+    transport::decode_message,
+};
+
+pub(crate) fn decoders() -> Vec<Decoder> {
+    let (peer, format) =
+        (iroh::SecretKey::from_bytes(&[7; 32]).public(), DeclaredFormats::unknown().own);
+    let proof = Some(KeyProof::new(CLIENT_PROOF, &GroupKey::from_secret("key"), &peer, &peer));
+    let (incarnation, id) = (IncarnationId::new(7, [7; 16]), format.id());
+    let status = ServingStatus {
+        leader: peer,
+        term: Term(7),
+        incarnation,
+        is_strict: true,
+        can_read: true,
+        generation: 1,
+        format: Some(format.encode()),
+    };
+    let requests = [
+        ClientRequest::Recall(RecallRequest {
+            incarnation,
+            index: Index(7),
+            session: SessionId(7),
+            first: 1,
+            last: 7,
+        }),
+        ClientRequest::Run { incarnation, nonce: 7, run: Bytes::from_static(&[7; 40]) },
+        ClientRequest::Forwarded { client: peer, request: Bytes::from_static(&[7; 40]) },
+        ClientRequest::Read { format: id, command: Bytes::from_static(&[0, 7]) },
+    ];
+    let applied = ApplyOutcomeKind::Executed(MachineResponse::Applied(Reply::new(&[7; 30])));
+    let outcome = (ApplyOutcome::new(SessionId(7), 1, Index(7), applied), Some(id));
+    let done =
+        OutboxOperation::Done { name: "mailer".into(), holder: 7, offset: Default::default() };
+    let from = EntryPosition { incarnation, index: 7 };
+    let tail_requests = [
+        TailRequest::Snapshot { hash: [7; 32], offset: 7 },
+        TailRequest::Entries { from, is_current: true },
+    ];
+    let formats = [format.encode(), format.encode()];
+    let payloads = vec![(Term(7), LogPayload(Bytes::from_static(&[7; 40])))];
+    let page = LogPage { payloads, next: 8, is_last: true };
+    let tail_responses = [
+        TailResponse::Start(TailStart {
+            next: from,
+            hash: [7; 32],
+            len: 7,
+            formats,
+            generation: 1,
+        }),
+        TailResponse::Entries { page, leader: peer, term: Term(7) },
+    ];
+    vec![
+        messages(
+            "groups/tail-request",
+            &tail_requests.map(|request| TailEnvelope { request, reads_hashed_keys: true }),
+        ),
+        messages("groups/tail-response", &tail_responses),
+        messages("groups/client-greeting", &[ClientGreeting { proof, format: Some(id) }]),
+        messages("groups/member-greeting", &[MemberGreeting::Admitted(proof, Some(status))]),
+        messages("groups/client-request", &requests),
+        messages("groups/client-response", &[ClientResponse::Outcomes(Index(7), vec![outcome])]),
+        Decoder::new("groups/outbox-command", |bytes| OutboxCommand::decode(bytes).is_some())
+            .sample(OutboxAddress::of_field("sold").command(&done)),
+    ]
+}
+
+fn messages<T: Serialize + DeserializeOwned + 'static>(
+    name: &'static str,
+    samples: &[T],
+) -> Decoder {
+    let mut decoder = Decoder::new(name, |bytes| decode_message::<T>(bytes).is_ok());
+    decoder.samples.extend(samples.iter().flat_map(schema::encode).map(Vec::from));
+    decoder
+}

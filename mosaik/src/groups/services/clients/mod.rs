@@ -1,0 +1,37 @@
+//! Clients: nodes that call a group without being members of it.
+//!
+//! Each member serves a few unlisted functions. A client finds the members by their records, and
+//! greets one before it sends anything else, so that both have proved the key.
+//!
+//! | file | job |
+//! |---|---|
+//! | `protocol.rs` | the messages |
+//! | `server.rs` | a member's side |
+//! | `connection.rs` | a client's side: finds the leader, or a member to read from |
+//! | `format.rs` | the way between a client's types and the agreed ones |
+//! | `sender.rs` | sends a client's calls, as `commands/proposer.rs` does for a member |
+//! | `health.rs` | a client's readiness, log lines and metrics |
+//! | `poll.rs` | requests that wait for news, on a member or a client |
+//! | `relay.rs` | an unconfirmed member's calls to its leader |
+//! | `query.rs` | runs a query on a member |
+
+pub(crate) mod connection;
+mod format;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+mod health;
+mod poll;
+pub(crate) mod protocol;
+pub(crate) mod query;
+mod relay;
+mod sender;
+mod server;
+
+pub(crate) use self::{
+    connection::{ClientConnection, ClientError, ReadError, exchange, malformed},
+    health::ClientHealth,
+    poll::{Poller, poll_limit, wait_for_news, wait_until_current},
+    relay::{RelayError, call_leader, relay_responses},
+    sender::{ClientHandle, flush, start},
+    server::{ClientAccess, execute_as, serve, serve_queries},
+};

@@ -1,0 +1,175 @@
+//! A follower's calls to its leader: its own while it is unconfirmed, and those of clients that cannot reach
+//! the leader. They travel as a client's do, and so convert types.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tokio::time::sleep;
+
+use super::{
+    ClientError,
+    protocol::{CALLS, ClientRequest, ClientResponse, RecallRequest, function_id},
+};
+use crate::{
+    groups::{
+        MemberState, RequestRefusal,
+        commands::{applier::ReplicaApplier, request_error::GroupRequestError},
+        consensus::raft::transmission_limit,
+        replica::{encoding::session_id::SessionId, state::ApplyOutcome},
+        types::index::Term,
+    },
+    id::PeerId,
+    schema::{self, Sent},
+    transport::decode_message,
+};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// The reason why the leader has not answered.
+pub(crate) enum RelayError {
+    /// The caller tries again; it has paused already.
+    Unavailable,
+    /// The leader's program lacks the function, or cannot answer this request.
+    Unanswerable,
+}
+
+/// Calls a function that the members serve, at the leader.
+pub(crate) async fn call_leader<Req: Sent, Res: Sent>(
+    core: &MemberState,
+    name: &str,
+    request: Req,
+    limit: Duration,
+) -> Result<Res, RelayError> {
+    let mut seen = core.leader_status().subscribe();
+    let leader = seen.borrow().leader.filter(|leader| *leader != core.local());
+    if let Some(leader) = leader {
+        let id = function_id(&core.config().id, name);
+        let caller = core.results().relay.caller(core.config(), core.discovery(), id);
+        let error = tokio::select! {
+            biased;
+            response = Box::pin(caller.call(leader, request, limit)) => match response {
+                Ok(response) => return Ok(response),
+                Err(error) => ClientError::from(error),
+            },
+            _ = seen.wait_for(|seen| seen.leader != Some(leader)) => ClientError::Offline,
+        };
+        let is_final = match error {
+            ClientError::Unanswerable(_) | ClientError::Encoding(_) => true,
+            // A leader that has just stopped lacks all functions.
+            ClientError::EarlierRelease if name != CALLS => match core.node() {
+                Some(node) => {
+                    node.read_index().await.is_some()
+                        && node.current_view().leader.is_some_and(|it| it.is_of(&leader))
+                }
+                None => false,
+            },
+            _ => false,
+        };
+        if is_final {
+            return Err(RelayError::Unanswerable);
+        }
+    }
+    sleep(RETRY_PAUSE).await;
+    Err(RelayError::Unavailable)
+}
+
+/// Serves [`ClientRequest::Probe`].
+pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientResponse> {
+    let (node, mut seen) =
+        (core.node().filter(|_| !core.is_observer())?, core.leader_status().subscribe());
+    // A leader that shows no clock is of a release that takes no forwarded requests.
+    let leader = node.current_view().leader?;
+    core.bond_with(&leader)?.clock()?;
+    tokio::select! {
+        biased;
+        _ = seen.wait_for(|seen| seen.term != term) => None,
+        index = node.read_index() => index.map(|_| ClientResponse::Reached),
+    }
+}
+
+/// Serves [`ClientRequest::Forward`].
+pub(super) async fn forward(
+    core: &MemberState,
+    client: PeerId,
+    request: Bytes,
+) -> Result<ClientResponse, GroupRequestError> {
+    let limit = core.limit().saturating_add(transmission_limit(request.len()));
+    exchange(core, &ClientRequest::Forwarded { client, request }, limit).await
+}
+
+async fn exchange(
+    core: &MemberState,
+    request: &ClientRequest,
+    limit: Duration,
+) -> Result<ClientResponse, GroupRequestError> {
+    let request = schema::encode(request).or(Err(RequestRefusal::Malformed))?;
+    // The leader may have logged it, so none of these is a refusal.
+    let response: Bytes =
+        call_leader(core, CALLS, request, limit).await.map_err(|error| match error {
+            RelayError::Unavailable => GroupRequestError::NO_LEADER,
+            RelayError::Unanswerable => GroupRequestError::Unavailable("the leader cannot answer"),
+        })?;
+    decode_message(&response).or(Err(GroupRequestError::BAD_RESPONSE))
+}
+
+/// Completes this node's calls whose responses the apply task has withheld. It runs until it is cancelled.
+pub(crate) async fn relay_responses(core: Arc<MemberState>) {
+    let mut withheld = core.results().relay.withheld.subscribe();
+    loop {
+        let first = core.queue().lowest();
+        let calls = *withheld.borrow_and_update();
+        match calls
+            .filter(|(session, last)| core.queue().session() == Some(*session) && first <= *last)
+        {
+            Some((session, last)) => {
+                Box::pin(complete(&core, session, first, last)).await;
+                if core.queue().lowest() == first {
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+            // `core` holds the sender.
+            None => _ = withheld.changed().await,
+        }
+    }
+}
+
+async fn complete(core: &MemberState, session: SessionId, first: u64, last: u64) -> Option<()> {
+    let node = core.node()?;
+    let request = RecallRequest {
+        incarnation: node.incarnation(),
+        index: core.applied().index(),
+        session,
+        first,
+        last,
+    };
+    let outcomes = if core.results().is_exact() {
+        recall(core, core.local(), request).await?
+    } else {
+        match exchange(core, &ClientRequest::Recall(request), core.limit()).await {
+            Ok(ClientResponse::Recalled(outcomes)) => outcomes,
+            response => {
+                tracing::debug!(?response, "the leader has not sent this node's responses");
+                return None;
+            }
+        }
+    };
+    node.inspect(move |applier: &ReplicaApplier| applier.complete(outcomes)).await
+}
+
+/// Returns the kept outcomes of a peer's calls; `None` unless they are the acknowledged ones.
+pub(super) async fn recall(
+    core: &MemberState,
+    owner: PeerId,
+    request: RecallRequest,
+) -> Option<Vec<ApplyOutcome>> {
+    let RecallRequest { incarnation, index, session, first, last } = request;
+    let node = core.node().filter(|node| node.incarnation() == incarnation)?;
+    let mut applied = node.applied_watch();
+    let reached = applied.wait_for(|applied| applied.cursor.index() >= index);
+    tokio::time::timeout(core.limit(), reached).await.ok()?.ok()?;
+    let mut outcomes =
+        node.inspect(move |applier: &ReplicaApplier| applier.recall(session, owner)).await??;
+    // Responses that are no longer kept share one outcome, which may lie beyond `last`.
+    outcomes.retain(|it| first <= it.sequence && (it.sequence <= last || it.index.is_zero()));
+    Some(outcomes)
+}

@@ -1,0 +1,441 @@
+//! Moves a client's calls from its queue to the leader, and their outcomes back.
+//!
+//! The client opens its session at its first call, and sends nothing while it has no call.
+
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    connection::{ClientConnection, ClientError, MemberContact, RETRY_PAUSE, malformed},
+    format::ClientFormat,
+    health::ClientHealth,
+    protocol::{ClientRequest, ClientResponse, session_id},
+};
+use crate::{
+    functions::Functions,
+    groups::{
+        CallOutcome, GroupCaller, GroupKey,
+        commands::proposer::expire_calls,
+        consensus::raft::transmission_limit,
+        member::calls::{Batch, BatchSender, SLOW_COMMIT, select_outcomes, send_batches},
+        replica::{
+            format::{FormatId, SERVICES},
+            state::{ApplyOutcome, ApplyOutcomeKind, MAX_RESPONSES},
+        },
+        types::{ids::IncarnationId, index::Index},
+    },
+    schema,
+    util::backoff::Backoff,
+};
+
+/// After this time without a request, the client greets the leader before it sends a call. So a call
+/// never goes to a group that has been founded anew meanwhile, which would leave its outcome in doubt.
+const IDLE: Duration = Duration::from_secs(2);
+/// The time for which a follower passes calls on. Then the client tries the leader again.
+const DETOUR: Duration = Duration::from_secs(10);
+/// The number of formats in which the client can still read a response.
+const KEPT_FORMATS: usize = 3;
+
+/// The value shared by a client's handles. Dropping it ends the client, unless it has calls to
+/// [`flush`].
+pub(crate) struct ClientHandle {
+    pub(crate) connection: Arc<ClientConnection>,
+}
+
+impl Drop for ClientHandle {
+    fn drop(&mut self) {
+        let core = &self.connection.core;
+        if !core.shutdown().has_started() || core.queue().is_empty() {
+            core.tasks().cancel();
+        }
+    }
+}
+
+/// Once the node leaves: waits for the outstanding calls, as long as one call would at most.
+pub(crate) async fn flush(core: Arc<GroupCaller>, leaving: CancellationToken) {
+    leaving.cancelled().await;
+    let deadline = Instant::now() + core.limit();
+    while let (_, calls @ 1..) = core.queue().counts() {
+        let deadline = core.queue().extend_deadline(deadline, core.limit());
+        if Instant::now() >= deadline.min(core.shutdown().leave_by()) {
+            let config = core.config();
+            tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this client's last commands, which may be lost", config.title.name);
+            return;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Starts a client. Without a key, it relies on its tickets.
+pub(crate) fn start(
+    core: Arc<GroupCaller>,
+    functions: &Functions,
+    key: Option<GroupKey>,
+    health: ClientHealth,
+) -> ClientHandle {
+    let connection = Arc::new(ClientConnection::new(core.clone(), functions, key, health));
+    // A new leader must still have the responses to all calls that are under way.
+    core.queue().update(|calls, _| calls.set_window(MAX_RESPONSES));
+    let sender = ClientSender {
+        connection: connection.clone(),
+        leader: None,
+        contacted_at: None,
+        searched_at: Instant::now(),
+        session: None,
+        formats: Vec::new(),
+        in_doubt_below: 0,
+    };
+    let end = ClientEndGuard(core.clone());
+    core.tasks().spawn("groups.client", async move {
+        tokio::join!(sender.run(), expire_calls(&end.0, Index::zero));
+        drop(end);
+    });
+    ClientHandle { connection }
+}
+
+/// Ends the client when its task is cancelled, or dropped with its runtime.
+struct ClientEndGuard(Arc<GroupCaller>);
+
+impl Drop for ClientEndGuard {
+    fn drop(&mut self) {
+        self.0.close();
+        self.0.tasks().cancel();
+    }
+}
+
+struct ClientSender {
+    connection: Arc<ClientConnection>,
+    /// The leader, or a follower that passes requests on to it.
+    leader: Option<Arc<MemberContact>>,
+    searched_at: Instant,
+    /// The time of the leader's last response; `None` if it must be greeted again.
+    contacted_at: Option<Instant>,
+    /// The incarnation in which the session is open, and its number.
+    session: Option<(IncarnationId, u64)>,
+    /// The latest formats in which calls were sent.
+    formats: Vec<Arc<ClientFormat>>,
+    /// Outstanding calls below this sequence number may have been applied.
+    in_doubt_below: u64,
+}
+
+impl ClientSender {
+    async fn run(mut self) {
+        let connection = self.connection.clone();
+        let (core, queue) = (&connection.core, connection.core.queue());
+        let consensus = core.config().consensus();
+        let mut backoff = Backoff::new(RETRY_PAUSE, consensus.heartbeat_interval / 2);
+        loop {
+            while queue.is_empty() && self.leader.is_some() {
+                tokio::select! {
+                    biased;
+                    () = queue.woken() => {}
+                    // An unready node gets no calls by which it would learn that it is accepted.
+                    () = sleep(consensus.heartbeat_interval * 2), if connection.health.is_refused() => break,
+                }
+            }
+            let members_changed = connection.members.changed();
+            let error = self.step().await.err();
+            error.iter().for_each(|error| connection.health.on_failure(error));
+            let is_online = error.is_none();
+            core.set_client_online(is_online);
+            if is_online {
+                backoff.reset();
+                continue;
+            }
+            self.leader = None;
+            let is_idle = queue.is_empty();
+            let pause = if is_idle { consensus.lease() } else { backoff.pause() };
+            tokio::select! {
+                () = sleep(core.random().jittered(pause, 0.5)) => {}
+                () = members_changed, if error == Some(ClientError::NoMembers) => {}
+                () = queue.woken(), if is_idle => {}
+            }
+        }
+    }
+
+    /// Finds the leader, and opens the session or sends calls.
+    async fn step(&mut self) -> Result<(), ClientError> {
+        let (leader, core) = (self.find_leader().await?, self.connection.core.clone());
+        let (queue, incarnation) = (core.queue(), leader.status.incarnation);
+        if self.session.is_some_and(|(opened_in, _)| opened_in != incarnation) {
+            self.end_session();
+        }
+        // Calls in doubt are sent again in their own format, which yields their outcomes or nothing.
+        match &leader.format.refusal {
+            _ if queue.is_empty() => {
+                self.connection.health.on_success();
+                return Ok(());
+            }
+            Some(refusal) if !self.is_in_doubt() => {
+                self.refuse_all(refusal);
+                self.connection.health.on_success();
+                return Ok(());
+            }
+            Some(_) => queue.rewind(),
+            None => {
+                let (generation, down) = (leader.status.generation, leader.format.down());
+                queue.update(|calls, _| {
+                    calls.set_format(generation, down);
+                    calls.protect_fields_of(leader.format.up());
+                });
+                if self.formats.last().is_none_or(|it| it.agreed != leader.format.agreed) {
+                    self.formats.push(leader.format.clone());
+                    self.formats.drain(..self.formats.len().saturating_sub(KEPT_FORMATS));
+                }
+            }
+        }
+        match self.session {
+            Some((_, nonce)) => {
+                let mut sender = SessionSender { client: self, leader, nonce, sent_below: None };
+                send_batches(queue, core.limit(), &mut sender).await
+            }
+            None => self.open_session(&leader).await,
+        }
+    }
+
+    async fn find_leader(&mut self) -> Result<Arc<MemberContact>, ClientError> {
+        let is_fresh = self.contacted_at.is_some_and(|at| at.elapsed() < IDLE);
+        let may_detour = self.searched_at.elapsed() < DETOUR;
+        let found = match self.leader.take().filter(|it| it.leads() || may_detour) {
+            Some(leader) if is_fresh && !leader.format.may_refuse() => leader,
+            Some(known) => {
+                let is_unchanged =
+                    |it: &MemberContact| it.leads() || it.status.leader == known.status.leader;
+                let greeted = tokio::select! {
+                    greeted = self.connection.greet(known.peer) => greeted,
+                    found = self.search_later() => found,
+                };
+                Arc::new(match greeted.ok().filter(is_unchanged) {
+                    Some(contact) => contact,
+                    None => self.search().await?,
+                })
+            }
+            None => Arc::new(self.search().await?),
+        };
+        self.contacted_at = self.contacted_at.filter(|_| is_fresh).or(Some(Instant::now()));
+        Ok(self.leader.insert(found).clone())
+    }
+
+    /// Finds the leader, or else a follower that reaches it.
+    async fn search(&mut self) -> Result<MemberContact, ClientError> {
+        self.searched_at = Instant::now();
+        let mut follower = None;
+        let leads = |contact: &MemberContact| follower.insert(contact.clone()).leads();
+        let found = self.connection.search(Vec::new(), leads).await;
+        let Some(follower) = follower.filter(|_| matches!(found, Err(ClientError::Offline))) else {
+            return found;
+        };
+        // Without this, calls would be in doubt although the leader is dead.
+        let probe = ClientRequest::Probe { term: follower.status.term };
+        match self.connection.request(follower.peer, &probe, self.connection.core.limit()).await {
+            Ok(ClientResponse::Reached) => Ok(follower),
+            _ => found,
+        }
+    }
+
+    /// Searches once the known leader has had the time to respond.
+    async fn search_later(&self) -> Result<MemberContact, ClientError> {
+        sleep(self.connection.core.config().consensus().heartbeat_interval).await;
+        self.connection.search(Vec::new(), MemberContact::leads).await
+    }
+
+    async fn open_session(&mut self, leader: &MemberContact) -> Result<(), ClientError> {
+        let core = self.connection.core.clone();
+        let (incarnation, nonce) =
+            (leader.status.incarnation, u64::from_le_bytes(core.random().bytes()));
+        let open = ClientRequest::Open { incarnation, nonce };
+        let response = tokio::select! {
+            biased;
+            response = request(&self.connection, leader, open, 0) => response,
+            error = wait_for_successor(&self.connection, leader) => return Err(error),
+        };
+        if let Err(ClientError::Request(refusal)) = response {
+            self.refuse_all(&CallOutcome::Refused { index: Index::zero(), refusal });
+        }
+        let response = response?;
+        self.contacted_at = Some(Instant::now());
+        match response {
+            ClientResponse::Opened => {
+                self.session = Some((incarnation, nonce));
+                core.queue().open(session_id(&core.local(), nonce));
+            }
+            ClientResponse::NotYet(holds) => {
+                core.formats().set_holds(holds);
+                self.refuse_all(&CallOutcome::NotYet(SERVICES.into()));
+            }
+            _ => return Err(ClientError::Offline),
+        }
+        self.connection.health.on_success();
+        Ok(())
+    }
+
+    /// `earlier_doubt` is the value of `in_doubt_below` if the batch was not applied.
+    fn on_outcomes(
+        &mut self,
+        batch: &Batch,
+        last: Index,
+        outcomes: Vec<(ApplyOutcome, Option<FormatId>)>,
+        earlier_doubt: u64,
+    ) -> Result<ControlFlow<()>, ClientError> {
+        let queue = self.connection.core.queue().clone();
+        let calls = batch.first..batch.first + batch.calls;
+        // A leader of an earlier release adds those of the other requests under way.
+        let outcomes = select_outcomes(outcomes, &calls);
+        let final_outcome = outcomes.last().map(|(it, _)| (it.sequence, it.kind.clone()));
+        queue.update(|calls, notifications| {
+            for (mut outcome, format) in outcomes {
+                let known = self.formats.iter().find(|it| Some(it.agreed) == format);
+                calls.translate_outcome(&mut outcome, || known.map(|it| it.up()));
+                calls.resolve(outcome, last, notifications);
+            }
+        });
+        match final_outcome {
+            Some((_, ApplyOutcomeKind::UnknownSession)) => {
+                self.in_doubt_below = earlier_doubt;
+                self.end_session();
+            }
+            // The request has overtaken another.
+            Some((first, ApplyOutcomeKind::Gap { expected })) if expected < first => {}
+            // The group has switched, so no call of the earlier format is applied from now on.
+            Some((_, ApplyOutcomeKind::Gap { expected })) if expected <= calls.end => {
+                (self.in_doubt_below, self.contacted_at) = (expected, None);
+            }
+            _ if queue.lowest() >= calls.end => return Ok(ControlFlow::Continue(())),
+            _ if queue.lowest() <= calls.start => return Err(ClientError::Offline),
+            _ => {}
+        }
+        Ok(ControlFlow::Break(()))
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.connection.core.queue().lowest() < self.in_doubt_below
+    }
+
+    /// Gives up a session that the group lacks. The next one sends the calls again, unless they may have
+    /// been applied.
+    fn end_session(&mut self) {
+        let is_in_doubt = self.is_in_doubt();
+        self.connection.core.queue().update(|calls, notifications| match is_in_doubt {
+            true => drop(calls.lose(notifications)),
+            false => calls.close(),
+        });
+        (self.session, self.in_doubt_below) = (None, 0);
+    }
+
+    fn refuse_all(&mut self, outcome: &CallOutcome) {
+        let queue = self.connection.core.queue();
+        queue.update(|calls, notifications| calls.refuse_all(outcome, notifications));
+        (self.session, self.in_doubt_below) = (None, 0);
+    }
+}
+
+/// Sends the batches of an open session.
+struct SessionSender<'a> {
+    client: &'a mut ClientSender,
+    leader: Arc<MemberContact>,
+    nonce: u64,
+    /// The sequence number after the last batch.
+    sent_below: Option<u64>,
+}
+
+impl<'a> BatchSender for SessionSender<'a> {
+    /// With the value of `in_doubt_below` before the request.
+    type Response = (Result<ClientResponse, ClientError>, u64);
+    type Error = ClientError;
+
+    /// After its first request, it ends whenever the client has to greet, to search, or to report that it is online.
+    fn is_open(&self) -> bool {
+        let ClientSender { connection, contacted_at, searched_at, .. } = &*self.client;
+        let is_steady = || {
+            self.leader.format.refusal.is_none()
+                && !self.leader.format.may_refuse()
+                && (self.leader.leads() || searched_at.elapsed() < DETOUR)
+                && connection.core.leader_status().borrow().online
+                && !connection.health.is_refused()
+        };
+        match self.sent_below {
+            None => !connection.core.queue().is_empty(),
+            Some(_) => contacted_at.is_some_and(|at| at.elapsed() < IDLE) && is_steady(),
+        }
+    }
+
+    fn send(&mut self, batch: &Batch) -> impl Future<Output = Self::Response> + Send + use<'a> {
+        let earlier_doubt = self.client.in_doubt_below;
+        self.client.in_doubt_below =
+            earlier_doubt.max(*self.sent_below.insert(batch.first + batch.calls));
+        let connection = self.client.connection.clone();
+        let leader = self.leader.clone();
+        let run = batch.run.bytes().clone();
+        let bytes = run.len();
+        let run =
+            ClientRequest::Run { incarnation: leader.status.incarnation, nonce: self.nonce, run };
+        async move { (request(&connection, &leader, run, bytes).await, earlier_doubt) }
+    }
+
+    fn on_response(
+        &mut self,
+        batch: &Batch,
+        (response, earlier_doubt): Self::Response,
+    ) -> Result<ControlFlow<()>, ClientError> {
+        let client = &mut *self.client;
+        if let Err(ClientError::Request(refusal)) = response {
+            client
+                .connection
+                .core
+                .queue()
+                .update(|calls, notifications| calls.refuse(batch, refusal, notifications));
+        }
+        let response = response?;
+        client.contacted_at = Some(Instant::now());
+        // A later request may still be applied.
+        let is_last = self.sent_below == Some(batch.first + batch.calls);
+        let earlier_doubt = if is_last { earlier_doubt } else { client.in_doubt_below };
+        match response {
+            ClientResponse::Outcomes(last, outcomes) => client
+                .on_outcomes(batch, last, outcomes, earlier_doubt)
+                .inspect(|_| client.connection.health.on_success()),
+            ClientResponse::Stale | ClientResponse::NotYet(_) => {
+                client.in_doubt_below = earlier_doubt;
+                Err(ClientError::Offline)
+            }
+            ClientResponse::Interrupted => Err(ClientError::Offline),
+            _ => Err(malformed()),
+        }
+    }
+
+    fn abandoned(&self) -> impl Future<Output = ClientError> + Send {
+        wait_for_successor(&self.client.connection, &self.leader)
+    }
+}
+
+/// Sends a request of about so many bytes to the leader, through a follower if need be.
+async fn request(
+    connection: &ClientConnection,
+    leader: &MemberContact,
+    request: ClientRequest,
+    bytes: usize,
+) -> Result<ClientResponse, ClientError> {
+    let request = match leader.leads() {
+        true => request,
+        false => ClientRequest::Forward(schema::encode(&request).map_err(ClientError::Encoding)?),
+    };
+    // The response follows the commit, and a repetition would be no faster on a slow disk.
+    let limit = connection.core.limit().max(SLOW_COMMIT).saturating_add(transmission_limit(bytes));
+    connection.request(leader.peer, &request, limit).await
+}
+
+async fn wait_for_successor(connection: &ClientConnection, leader: &MemberContact) -> ClientError {
+    let succeeds = |it: &MemberContact| {
+        let is_later = it.status.term > leader.status.term
+            || it.status.incarnation != leader.status.incarnation;
+        it.leads() && is_later
+    };
+    loop {
+        sleep(connection.core.config().consensus().heartbeat_interval).await;
+        if Box::pin(connection.search(vec![leader.peer], succeeds)).await.is_ok() {
+            return ClientError::Offline;
+        }
+    }
+}

@@ -1,0 +1,438 @@
+//! A member's side: admits clients, logs their calls and answers their reads.
+
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+use tokio::{sync::Semaphore, time::timeout};
+
+use super::{
+    protocol::{
+        CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
+        MEMBER_QUERIES, MemberGreeting, QUERIES, ServingStatus, function_id, session_id,
+    },
+    query::strong,
+    relay::{forward, probe, recall},
+};
+use crate::{
+    discovery::PeerInfo,
+    eligibility::{Require, Requirements},
+    functions::{CallContext, Functions, UnlistedOptions},
+    groups::{
+        GroupConfig, MAX_COMMAND_BYTES, MemberState, Quorum, StateMachine,
+        commands::{
+            acceptance::accept_run,
+            key_limits::prepare_for_keys,
+            reads::catch_up,
+            request_error::GroupRequestError,
+            service::{UncommittedLimit, parse_run},
+        },
+        consensus::raft::RaftNode,
+        member::{
+            calls::{
+                ClientOutcomes, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, RequestRefusal, select_outcomes,
+            },
+            typed::TypedMember,
+        },
+        replica::{
+            encoding::{run::RunBuilder, session_id::SessionId},
+            format::{Format, FormatId},
+            state::{ApplyOutcomeKind, Control, LogPayload},
+        },
+        types::{ids::IncarnationId, key::KeyProof},
+    },
+    id::PeerId,
+    schema::{
+        self, Sent,
+        evolution::{ConvertError, Fidelity},
+    },
+    tickets::TicketValidator,
+    transport::decode_message,
+    util::sync::Mutex,
+};
+
+/// The most clients whose greeting a member remembers. Beyond it one is forgotten, and greets again.
+const MAX_GREETED: usize = 65_536;
+/// The most reads of a collection that a member evaluates at once, since each may copy all of it.
+const MAX_EVALUATED: usize = 4;
+/// The largest greeting, in bytes.
+const GREETING_BYTES: usize = 1024;
+/// The largest other request, in bytes: the largest call, and as much again as a log entry holds.
+const REQUEST_BYTES: usize = MAX_COMMAND_BYTES + MAX_ENTRY_BYTES;
+/// The size of the replies from which a response is cut short. The client sends the other calls again.
+const REPLY_BYTES: usize = 32 * 1024 * 1024;
+
+/// Decides who may be a client of one member.
+pub(crate) struct ClientAccess {
+    core: Weak<MemberState>,
+    functions: Functions,
+    /// The clients that have greeted this run, and so know its format, with whether they proved the key.
+    greeted: Mutex<BTreeMap<PeerId, bool>>,
+}
+
+impl ClientAccess {
+    /// A client has the key and the tickets of a member, or else the tickets that the group asks of clients.
+    fn passes(&self, peer: &PeerInfo, has_proved: bool) -> bool {
+        let Some(core) = self.core.upgrade() else { return false };
+        let GroupConfig { validators, client_validators, .. } = core.config();
+        has_proved && has_tickets(&core, peer, validators)
+            || !client_validators.is_empty() && has_tickets(&core, peer, client_validators)
+    }
+
+    /// Returns true if a client has the key and the tickets of a member.
+    pub(crate) fn admits_as_member(&self, peer: &PeerId) -> bool {
+        let has_proved = self.greeted.lock().get(peer) == Some(&true);
+        let Some(core) = self.core.upgrade().filter(|_| has_proved) else { return false };
+        let peer = core.discovery().peer_info(peer);
+        peer.is_some_and(|peer| has_tickets(&core, &peer, &core.config().validators))
+    }
+
+    fn admits(&self, peer: &PeerInfo) -> bool {
+        let has_proved = self.greeted.lock().get(peer.id()).copied();
+        // A member has proved the key and its tickets for its bond.
+        let is_bonded = |core: Arc<MemberState>| {
+            core.bonds().borrow().iter().any(|it| it.bond.peer() == *peer.id())
+        };
+        has_proved.is_some_and(|has_proved| self.passes(peer, has_proved))
+            || self.core.upgrade().is_some_and(is_bonded)
+    }
+
+    /// Serves a function to clients until the member ends. `serve` returns `None` while the member
+    /// cannot answer.
+    pub(crate) fn serve<Req, Res, F, Fut>(self: &Arc<Self>, name: &str, serve: F)
+    where
+        Req: Sent + Send,
+        Res: Sent + Send,
+        F: Fn(Req, PeerId) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Option<Res>> + Send + 'static,
+    {
+        let core = self.core.clone();
+        self.serve_uncounted(name, move |request, client| {
+            core.upgrade().inspect(|core| core.counts().count_client_request());
+            serve(request, client)
+        });
+    }
+
+    /// Like [`Self::serve`], for requests that do not count as those of clients.
+    pub(crate) fn serve_uncounted<Req, Res, F, Fut>(self: &Arc<Self>, name: &str, serve: F)
+    where
+        Req: Sent + Send,
+        Res: Sent + Send,
+        F: Fn(Req, PeerId) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Option<Res>> + Send + 'static,
+    {
+        let access = self.clone();
+        let require: Require = Arc::new(move |peer| access.admits(peer));
+        let access = self.clone();
+        self.add(name, Some(require), REQUEST_BYTES, move |request, context: CallContext| {
+            let (access, client) = (access.clone(), *context.caller().id());
+            // A reader that has just begun to tail would have to join again to answer.
+            let core = access.core.upgrade().filter(|it| !it.is_observer() || it.node().is_some());
+            let response = core.map(|_| serve(request, client));
+            // A ticket may have been revoked while the request waited.
+            async move { response.ok_or(())?.await.filter(|_| access.admits_id(&client)).ok_or(()) }
+        });
+    }
+
+    fn admits_id(&self, peer: &PeerId) -> bool {
+        let peer = self.core.upgrade().and_then(|core| core.discovery().peer_info(peer));
+        peer.is_some_and(|peer| self.admits(&peer))
+    }
+
+    fn add<Req, Res, F, Fut>(&self, name: &str, require: Option<Require>, bytes: usize, serve: F)
+    where
+        Req: Sent + Send,
+        Res: Sent + Send,
+        F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Res, ()>> + Send + 'static,
+    {
+        let Some(core) = self.core.upgrade() else { return };
+        let config = core.config();
+        let options = UnlistedOptions {
+            id: function_id(&config.id, name),
+            name: config.title.name.clone(),
+            zone: config.zone,
+            require,
+            max_request_bytes: bytes,
+        };
+        core.add_handler(self.functions.serve_unlisted(options, serve));
+    }
+
+    fn greet(&self, client: PeerId, greeting: &[u8]) -> Option<MemberGreeting> {
+        let core = self.core.upgrade()?;
+        let Ok(ClientGreeting { proof, format: known }) = decode_message(greeting) else {
+            GroupRequestError::from(RequestRefusal::Malformed).report(&core, Some(client));
+            return Some(MemberGreeting::Refused);
+        };
+        let proof_of = |context| KeyProof::new(context, &core.config().key, &client, &core.local());
+        let has_key = proof.is_some_and(|proof| proof.equals(&proof_of(CLIENT_PROOF)));
+        if !core.discovery().peer_info(&client).is_some_and(|peer| self.passes(&peer, has_key)) {
+            return Some(MemberGreeting::Refused);
+        }
+        let mut greeted = self.greeted.lock();
+        if greeted.len() >= MAX_GREETED {
+            greeted.pop_first();
+        }
+        // One node may have a client with the key and one without.
+        *greeted.entry(client).or_default() |= has_key;
+        drop(greeted);
+        Some(MemberGreeting::Admitted(
+            has_key.then(|| proof_of(MEMBER_PROOF)),
+            status(&core, known),
+        ))
+    }
+}
+
+fn has_tickets(core: &MemberState, peer: &PeerInfo, required: &[Arc<dyn TicketValidator>]) -> bool {
+    Requirements::tickets(required).authorize(peer, None, core.discovery()).is_ok()
+}
+
+fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> {
+    let (seen, log) = (*core.leader_status().borrow(), core.formats().log()?);
+    let agreed = &log.binding.agreed;
+    Some(ServingStatus {
+        leader: seen.leader.filter(|_| seen.is_serving)?,
+        term: seen.term,
+        incarnation: core.node()?.incarnation(),
+        is_strict: core.config().quorum != Quorum::Elastic,
+        // An unconfirmed member passes queries to the leader, but not the reads of a collection.
+        can_read: seen.online
+            && !log.binding.is_partial
+            && (core.collection().is_none() || core.results().is_confirmed()),
+        generation: log.generation,
+        format: (known != Some(agreed.id())).then(|| agreed.encode()),
+    })
+}
+
+/// Serves the greetings and the calls of a member's clients.
+pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<ClientAccess> {
+    let (core, functions) = (Arc::downgrade(core), functions.clone());
+    let access =
+        Arc::new(ClientAccess { core: core.clone(), functions, greeted: Mutex::default() });
+    let greeter = access.clone();
+    access.add(GREETING, None, GREETING_BYTES, move |greeting: Bytes, context: CallContext| {
+        let response = greeter.greet(*context.caller().id(), &greeting);
+        std::future::ready(response.and_then(|it| schema::encode(&it).ok()).ok_or(()))
+    });
+    let limits = Arc::new((UncommittedLimit::new(), Arc::new(Semaphore::new(MAX_EVALUATED))));
+    access.serve(CALLS, move |request: Bytes, client| {
+        let (core, limits) = (core.upgrade(), limits.clone());
+        async move {
+            let core = core?;
+            let response = match respond(&core, &limits, client, &request).await {
+                Ok(response) => response,
+                Err(error) => ClientResponse::Refused(error.report(&core, Some(client))?),
+            };
+            schema::encode(&response).ok()
+        }
+    });
+    access
+}
+
+pub(crate) fn serve_queries<M: StateMachine>(
+    access: &Arc<ClientAccess>,
+    member: &Arc<TypedMember<M>>,
+) {
+    let member = Arc::downgrade(member);
+    let relayed = member.clone();
+    access.serve_uncounted(MEMBER_QUERIES, move |query: M::Query, _| {
+        let member = relayed.upgrade();
+        async move {
+            let result = strong(member?, query).await?;
+            let index = result.state_position();
+            Some((result.into(), index))
+        }
+    });
+    access.serve(QUERIES, move |query: M::Query, _| {
+        let member = member.upgrade();
+        async move { Some(strong(member?, query).await?.into()) }
+    });
+}
+
+async fn respond(
+    core: &Arc<MemberState>,
+    (uncommitted, evaluations): &(UncommittedLimit, Arc<Semaphore>),
+    client: PeerId,
+    request: &[u8],
+) -> Result<ClientResponse, GroupRequestError> {
+    const NOT_CURRENT: GroupRequestError =
+        GroupRequestError::Unavailable("this member's state is not current");
+    let (client, request) = match decode_message(request).or(Err(RequestRefusal::Malformed))? {
+        ClientRequest::Forwarded { client: origin, request } => {
+            (origin, forwarded(core, client, &request)?)
+        }
+        request => (client, request),
+    };
+    let (incarnation, nonce, run) = match request {
+        ClientRequest::Probe { term } => {
+            return Box::pin(probe(core, term)).await.ok_or(GroupRequestError::NO_LEADER);
+        }
+        ClientRequest::Forward(request) => {
+            return Box::pin(forward(core, client, request)).await;
+        }
+        ClientRequest::Forwarded { .. } => return Err(RequestRefusal::Malformed.into()),
+        ClientRequest::Read { format, command } => {
+            return Ok(Box::pin(read(core, evaluations, format, command))
+                .await
+                .ok_or(NOT_CURRENT)??);
+        }
+        ClientRequest::Recall(request) => {
+            let outcomes = Box::pin(recall(core, client, request)).await;
+            return outcomes.map(ClientResponse::Recalled).ok_or(NOT_CURRENT);
+        }
+        ClientRequest::Open { incarnation, nonce } => (incarnation, nonce, None),
+        ClientRequest::Run { incarnation, nonce, run } => (incarnation, nonce, Some(run)),
+    };
+    let Some(node) = leading_node(core, incarnation) else { return Ok(ClientResponse::Stale) };
+    if let Err(not_yet) = core.formats().use_services() {
+        return Ok(ClientResponse::NotYet(not_yet.holds));
+    }
+    let session = session_id(&client, nonce);
+    let logged = match run.map(parse_run).transpose()? {
+        None => {
+            let open = Control::OpenClientSession { session, peer: client };
+            let payload = LogPayload::control(core.now_us(), &open);
+            log(core, &node, uncommitted, (session, 0..0), payload)
+                .await
+                .map(|_| ClientResponse::Opened)
+        }
+        Some((named, _)) if named != session => return Err(RequestRefusal::ForeignCaller.into()),
+        Some((_, run)) => {
+            if run.has_keys() {
+                Box::pin(prepare_for_keys(core, &node)).await?;
+            }
+            let calls = run.view().map_or(0..0, |it| it.first..it.first + it.calls.count() as u64);
+            let payload = accept_run(core, core.now_us(), &run).payload;
+            log(core, &node, uncommitted, (session, calls), payload).await
+        }
+    };
+    Ok(logged.unwrap_or_else(|error| {
+        error.report(core, Some(client));
+        ClientResponse::Interrupted
+    }))
+}
+
+/// At the leader: commits as many of these commands as fit one log entry, with `caller` as their client.
+pub(crate) async fn execute_as(
+    core: &MemberState,
+    caller: PeerId,
+    commands: &[Bytes],
+) -> Result<(), GroupRequestError> {
+    let (node, log) =
+        core.node().zip(core.formats().log()).ok_or(GroupRequestError::NOT_SERVING)?;
+    let not_yet =
+        |error: ConvertError| GroupRequestError::NotYet(core.formats().not_yet(error.needs()));
+    let session = session_id(&caller, u64::from_le_bytes(core.random().bytes()));
+    let mut run = RunBuilder::new(session, 1, 1).in_generation(log.generation);
+    let mut bytes = 0;
+    for command in commands.iter().take(MAX_BATCH_CALLS as usize) {
+        match &log.binding.down {
+            Some(down) => {
+                run.push_many(&down.commands([command], Fidelity::Lossless).map_err(not_yet)?)
+            }
+            None => run.push(command),
+        }
+        bytes += command.len();
+        if bytes >= MAX_ENTRY_BYTES {
+            break;
+        }
+    }
+    let open = Control::OpenClientSession { session, peer: caller };
+    node.propose(LogPayload::control(core.now_us(), &open)).await?;
+    node.propose(accept_run(core, core.now_us(), &run.finish()).payload).await?.committed().await?;
+    Ok(())
+}
+
+/// Decodes a client's request that `from` passes on. Only a member may name another caller.
+fn forwarded(
+    core: &MemberState,
+    from: PeerId,
+    request: &[u8],
+) -> Result<ClientRequest, GroupRequestError> {
+    if !core.bonds().borrow().iter().any(|it| it.bond.peer() == from && !it.bond.is_observer()) {
+        // Its bond may just have ended.
+        return Err(GroupRequestError::Unavailable("the sender is no connected member"));
+    }
+    match decode_message(request) {
+        Ok(request @ (ClientRequest::Open { .. } | ClientRequest::Run { .. })) => Ok(request),
+        _ => Err(RequestRefusal::Malformed.into()),
+    }
+}
+
+fn leading_node(core: &MemberState, incarnation: IncarnationId) -> Option<Arc<RaftNode>> {
+    let seen = *core.leader_status().borrow();
+    let leads = seen.is_serving && seen.leader == Some(core.local());
+    core.node().filter(|node| leads && node.incarnation() == incarnation)
+}
+
+/// Commits an entry, and returns the outcomes of these calls of a session.
+async fn log(
+    core: &MemberState,
+    node: &RaftNode,
+    uncommitted: &UncommittedLimit,
+    (session, calls): (SessionId, Range<u64>),
+    payload: LogPayload,
+) -> Result<ClientResponse, GroupRequestError> {
+    let permits = uncommitted.reserve(&payload).await?;
+    let collector = core.service::<ClientOutcomes>().collect(session);
+    let last = node.propose_holding(payload, permits).await?.committed().await?.index();
+    let (mut outcomes, mut bytes) = (Vec::new(), 0);
+    let mut known: Option<(Arc<Format>, FormatId)> = None;
+    for (mut outcome, format) in select_outcomes(collector.finish(), &calls) {
+        if let ApplyOutcomeKind::Executed(reply) | ApplyOutcomeKind::Repeated(reply) = &outcome.kind
+        {
+            bytes += reply.len();
+        }
+        match bytes > REPLY_BYTES {
+            true if !outcomes.is_empty() => break,
+            true => outcome.kind = ApplyOutcomeKind::Forgotten,
+            false => {}
+        }
+        let id = format.map(|format| {
+            known.take_if(|(known, _)| !Arc::ptr_eq(known, &format));
+            known.get_or_insert_with(|| (format.clone(), format.id())).1
+        });
+        outcomes.push((outcome, id));
+    }
+    core.results()
+        .is_exact()
+        .then_some(ClientResponse::Outcomes(last, outcomes))
+        .ok_or(GroupRequestError::NOT_SERVING)
+}
+
+/// Returns `None` while the member's state is not current.
+async fn read(
+    core: &Arc<MemberState>,
+    evaluations: &Arc<Semaphore>,
+    format: FormatId,
+    command: Bytes,
+) -> Option<Result<ClientResponse, RequestRefusal>> {
+    let content = core.collection().filter(|_| core.results().is_confirmed())?.clone();
+    let barrier = timeout(core.config().consensus().query_timeout, catch_up(core)).await.ok()??;
+    let permit = evaluations.clone().acquire_owned().await.ok()?;
+    let binding = core.formats().log()?.binding;
+    if binding.agreed.id() != format || binding.is_partial {
+        return Some(Ok(ClientResponse::Stale));
+    }
+    let member = core.clone();
+    let evaluate = move || {
+        let _permit = permit;
+        let up = binding.up.as_ref().map(|up| up.commands([&command], Fidelity::Lossless));
+        let own = up.map_or(Some(command.clone()), |own| own.ok()?.pop());
+        let Some((index, reply)) = own.and_then(|own| content.evaluate(&member, &own)) else {
+            return Some(Err(RequestRefusal::Unreadable));
+        };
+        let reply = match &binding.down {
+            Some(down) => match down.reply(&[command], &reply) {
+                Ok(reply) => Bytes::copy_from_slice(reply.as_bytes()),
+                Err(_) => return Some(Err(RequestRefusal::Unreadable)),
+            },
+            None => reply,
+        };
+        barrier.covers(&member, index).then_some(Ok(ClientResponse::Read(Some(reply))))
+    };
+    core.tasks().blocking("groups.read", evaluate).await?
+}

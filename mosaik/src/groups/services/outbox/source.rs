@@ -1,0 +1,434 @@
+//! Reads an outbox on a member, for subscribers and operators.
+
+use std::{
+    cmp::Reverse,
+    sync::{Arc, Once, Weak},
+};
+
+use bytes::{Bytes, BytesMut};
+use futures::{FutureExt, future::BoxFuture};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::{
+    lease::{self, LeaseRequest, LeaseTable},
+    operate::{CursorChange, CursorError, CursorReport, cursors},
+    trimming::{OutboxRetention, Trimmer},
+};
+use crate::{
+    groups::{
+        MemberState, StateMachineMessage, Term,
+        member::meter::ServiceMeters,
+        replica::{
+            format::MAX_FORMAT_BYTES,
+            outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},
+        },
+        services::{
+            clients::{
+                ClientAccess, RelayError, call_leader, poll_limit, wait_for_news,
+                wait_until_current,
+            },
+            timers::run_on_leader,
+        },
+    },
+    schema::{self, Schema, checked_schema_of, evolution::Fidelity, sealed},
+    telemetry::{self, Sample},
+    util::sync::Mutex,
+};
+
+/// The most items in one read.
+const BATCH_ITEMS: usize = 4096;
+/// The most bytes of items in a peer's read. A larger item goes alone.
+const BATCH_BYTES: usize = 1024 * 1024;
+/// The most subscribers that a report names.
+const MAX_REPORTED: usize = 16;
+
+/// The form in which an outbox keeps its items.
+pub(crate) trait OutboxItem: Clone + Send + Sync + 'static {
+    type Value: StateMachineMessage;
+
+    fn value(&self) -> &Self::Value;
+
+    fn encoded_len(&self) -> usize;
+}
+
+impl<T: StateMachineMessage> OutboxItem for T {
+    type Value = T;
+
+    fn value(&self) -> &T {
+        self
+    }
+
+    fn encoded_len(&self) -> usize {
+        sealed::locally(|| schema::encode(self)).map_or(0, |bytes| bytes.len())
+    }
+}
+
+/// A request for the next items. It evolves as the request of any function does.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct OutboxRead {
+    /// `None` asks only for the current end.
+    pub(super) after: Option<Offset>,
+    /// The subscriber's name, and its number as the holder of that.
+    pub(super) holder: Option<(String, u64)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OutboxBatch<T> {
+    /// The offset after which the items follow.
+    pub(crate) after: Offset,
+    /// The number of trimmed items between the requested offset and that.
+    pub(crate) lost: u64,
+    pub(crate) items: Vec<(Offset, T)>,
+    /// `None` for a subscriber without a name.
+    pub(crate) claim: Option<ClaimStatus>,
+}
+
+/// The state of an outbox or a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OutboxReport {
+    /// The name of its field; empty for a stand-alone topic.
+    pub name: String,
+    /// The number of items that it keeps.
+    pub len: u64,
+    /// The number of its named subscribers.
+    pub subscribers: u64,
+    /// The 16 that are furthest behind, each with the number of items that it has not marked done.
+    pub lags: Vec<(String, u64)>,
+}
+
+/// A member's copy of an outbox, as operators see it.
+pub(crate) trait OutboxContent: Send + Sync {
+    fn name(&self) -> &'static str;
+
+    fn report(&self) -> OutboxReport;
+
+    /// Returns the subscriber that is furthest behind, and the time of its next item.
+    fn last_subscriber(&self) -> Option<(String, u64)>;
+
+    /// Returns all cursors, after the change if there is one.
+    fn cursors(
+        &self,
+        core: Arc<MemberState>,
+        change: Option<(String, CursorChange)>,
+    ) -> BoxFuture<'_, Result<Vec<CursorReport>, CursorError>>;
+
+    fn schema(&self) -> Arc<Schema>;
+
+    /// At the leader: returns true if the sender holds the lease.
+    fn apply_lease(&self, request: LeaseRequest, term: Term) -> bool;
+
+    /// Like [`OutboxSource::read`], with each item encoded.
+    fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>>;
+}
+
+/// The outboxes or topics of a member.
+#[derive(Default)]
+pub(crate) struct Outboxes(Mutex<Vec<Arc<dyn OutboxContent>>>);
+
+impl Outboxes {
+    fn add(core: &MemberState, outbox: Arc<dyn OutboxContent>) {
+        let own = core.service::<Self>();
+        if own.all().is_empty() {
+            core.service::<ServiceMeters>().add(Self::sample);
+        }
+        own.0.lock().push(outbox);
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<dyn OutboxContent>> {
+        self.0.lock().clone()
+    }
+
+    fn sample(core: &MemberState, sample: &mut Sample) {
+        let lags = core.service::<Self>().all().into_iter().flat_map(|it| it.report().lags);
+        sample.of(
+            core.config().id,
+            &telemetry::GROUP_OUTBOX_LAG,
+            lags.map(|it| it.1).max().unwrap_or(0),
+        );
+    }
+}
+
+/// A member's copy of one outbox. It does not keep the member alive.
+#[derive(Clone)]
+pub(crate) struct OutboxSource<S: Clone> {
+    core: Weak<MemberState>,
+    /// Its name, and then its aliases.
+    names: Arc<[&'static str]>,
+    pub(super) address: OutboxAddress,
+    pub(super) current: Arc<dyn Fn() -> Outbox<S> + Send + Sync>,
+    /// Used only in the copy that the member has started.
+    leases: Arc<Mutex<LeaseTable>>,
+}
+
+pub(super) fn function_name(outbox: &str) -> String {
+    format!("outbox {outbox}")
+}
+
+/// Names the function that responds with an [`EncodedBatch`].
+pub(super) fn encoded_function_name(outbox: &str) -> String {
+    format!("encoded outbox {outbox}")
+}
+
+/// Items that a subscriber decodes one by one, so that one which it cannot hold does not hide the others.
+#[derive(Serialize, Deserialize)]
+pub(super) struct EncodedBatch {
+    /// The encoded layout of the items; empty if their type has none.
+    layout: Bytes,
+    batch: OutboxBatch<Bytes>,
+}
+
+/// An item, or the reason why this program's type cannot hold it.
+pub(super) type DecodedItem<T> = Result<T, String>;
+
+impl EncodedBatch {
+    fn new<T: StateMachineMessage>(batch: OutboxBatch<T>) -> Self {
+        let layout = checked_schema_of::<T>().layout().and_then(|it| schema::encode(&**it).ok());
+        Self { layout: layout.unwrap_or_default(), batch: batch.encode() }
+    }
+
+    /// Returns `None` if the types are incompatible as a whole.
+    pub(super) fn decode<T: StateMachineMessage>(self) -> Option<OutboxBatch<DecodedItem<T>>> {
+        let theirs = (self.layout.len() <= MAX_FORMAT_BYTES)
+            .then(|| schema::decode(&self.layout).ok())??;
+        let conversion = checked_schema_of::<T>().layout()?.can_read(&Arc::new(theirs)).ok()?;
+        Some(self.batch.map(|item| {
+            let mut own = BytesMut::new();
+            conversion.convert(&item, Fidelity::Lossy, &mut own).map_err(|it| it.to_string())?;
+            schema::decode(&own).map_err(|it| it.to_string())
+        }))
+    }
+}
+
+impl<T> OutboxBatch<T> {
+    pub(super) fn map<U>(self, map: impl Fn(T) -> U) -> OutboxBatch<U> {
+        let Self { after, lost, items, claim } = self;
+        OutboxBatch {
+            after,
+            lost,
+            items: items.into_iter().map(|(at, it)| (at, map(it))).collect(),
+            claim,
+        }
+    }
+
+    /// An item that cannot be encoded becomes empty, which its reader reports as undecodable.
+    fn encode(self) -> OutboxBatch<Bytes>
+    where
+        T: Serialize,
+    {
+        let warning = Once::new();
+        self.map(|item| {
+            schema::encode(&item).unwrap_or_else(|error| {
+                warning
+                    .call_once(|| tracing::warn!(%error, "an item of an outbox cannot be encoded"));
+                Bytes::new()
+            })
+        })
+    }
+}
+
+impl<S: OutboxItem> OutboxSource<S> {
+    pub(crate) fn new(
+        core: &Arc<MemberState>,
+        names: &[&'static str],
+        address: OutboxAddress,
+        current: impl Fn() -> Outbox<S> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            core: Arc::downgrade(core),
+            names: names.into(),
+            address,
+            current: Arc::new(current),
+            leases: Arc::new(Mutex::new(LeaseTable::new(Term::default(), Instant::now()))),
+        }
+    }
+
+    /// Serves the outbox to clients and operators, and trims it.
+    pub(crate) fn start(self, access: &Arc<ClientAccess>, keep: &[Keep]) {
+        let (Some(core), keep) = (self.core.upgrade(), keep.to_vec()) else { return };
+        for name in &*self.names {
+            let source = self.clone();
+            access.serve(&function_name(name), move |request, _| source.clone().serve(request));
+            let source = self.clone();
+            access.serve(&lease::function_name(name), move |request, _| {
+                source.clone().lease(request)
+            });
+            let (source, zone) = (self.clone(), core.config().zone);
+            access.serve(&encoded_function_name(name), move |request, _| {
+                source
+                    .clone()
+                    .serve(request)
+                    .map(move |it| sealed::within(zone, || it.map(EncodedBatch::new)))
+            });
+        }
+        Outboxes::add(&core, Arc::new(self.clone()));
+        run_on_leader(&core.clone(), "groups.outbox", move || {
+            let term = core.leader_status().borrow().term;
+            *self.leases.lock() = LeaseTable::new(term, Instant::now());
+            Trimmer::new(core.clone(), self.clone(), OutboxRetention::new(&keep))
+        });
+    }
+
+    /// Passes a request to the leader's table. Returns `None` while there is no leader.
+    pub(super) async fn lease(self, request: LeaseRequest) -> Option<bool> {
+        let core = self.core.upgrade()?;
+        let status = *core.leader_status().borrow();
+        if status.online && status.leader == Some(core.local()) {
+            let started =
+                core.service::<Outboxes>().all().into_iter().find(|it| it.name() == self.name())?;
+            return Some(started.apply_lease(request, status.term));
+        }
+        // Members admit the calls of a tailing reader only while they remember its greeting.
+        core.reader().require_raft();
+        match Box::pin(call_leader(
+            &core,
+            &lease::function_name(self.name()),
+            request,
+            core.limit(),
+        ))
+        .await
+        {
+            Ok(is_held) => Some(is_held),
+            Err(RelayError::Unavailable) => None,
+            // The leader's program keeps no such leases.
+            Err(RelayError::Unanswerable) => Some(true),
+        }
+    }
+
+    async fn serve(self, request: OutboxRead) -> Option<OutboxBatch<S::Value>> {
+        // It would drop the fields that its own types lack.
+        self.core.upgrade()?.formats().log().filter(|log| !log.binding.is_partial)?;
+        self.read(request, BATCH_BYTES).await
+    }
+
+    /// Waits a while for items. Returns `None` if the member is offline, and so may lack some.
+    pub(super) async fn read(
+        &self,
+        request: OutboxRead,
+        max_bytes: usize,
+    ) -> Option<OutboxBatch<S::Value>> {
+        let core = self.core.upgrade()?;
+        if core.results().is_confirmed() {
+            let batch = self.read_own(request.clone(), max_bytes).await;
+            if core.results().is_confirmed() {
+                return batch;
+            }
+        }
+        for name in self.names.iter().map(|name| function_name(name)) {
+            match Box::pin(call_leader(&core, &name, request.clone(), poll_limit(&core))).await {
+                Ok(batch) => return Some(batch),
+                Err(RelayError::Unavailable) => return None,
+                Err(RelayError::Unanswerable) => {}
+            }
+        }
+        // The leader's program lacks the outbox, so it has no items yet.
+        tokio::time::sleep(core.config().consensus().heartbeat_interval).await;
+        let after = request.after.unwrap_or(Offset::START);
+        Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim: None })
+    }
+
+    async fn read_own(
+        &self,
+        OutboxRead { after, holder }: OutboxRead,
+        max_bytes: usize,
+    ) -> Option<OutboxBatch<S::Value>> {
+        let core = self.core.upgrade()?;
+        let claim = |outbox: &Outbox<S>| holder.as_ref().map(|it| outbox.claim_status(&it.0, it.1));
+        if let Some(after) = after {
+            // The claim may be missing only because this member has not applied it yet.
+            if claim(&(self.current)()) == Some(ClaimStatus::Unclaimed) {
+                wait_until_current(&core).await?;
+            }
+            let has_news = || {
+                let outbox = (self.current)();
+                outbox.end() > after || claim(&outbox).is_some_and(|it| it != ClaimStatus::Held)
+            };
+            wait_for_news(&core, has_news).await?;
+        } else {
+            wait_until_current(&core).await?;
+        }
+        let (outbox, mut bytes) = ((self.current)(), 0);
+        let after = after.unwrap_or(outbox.end());
+        #[cfg(any(test, feature = "faults"))]
+        let after = match crate::test_hooks::faults::is_present(
+            crate::test_hooks::faults::Fault::SkipsItems,
+        ) {
+            true => {
+                outbox.after(after).nth(10).and(outbox.after(after).next()).map_or(after, |it| it.0)
+            }
+            false => after,
+        };
+        let fits = |(_, item): &(Offset, &S)| {
+            let is_first = bytes == 0;
+            if max_bytes < usize::MAX {
+                bytes += 1 + item.encoded_len();
+            }
+            is_first || bytes <= max_bytes
+        };
+        let items = outbox.after(after).take(BATCH_ITEMS).take_while(fits);
+        Some(OutboxBatch {
+            after: after.max(outbox.trimmed()),
+            lost: outbox.lost_after(after),
+            items: items.map(|(offset, item)| (offset, item.value().clone())).collect(),
+            claim: claim(&outbox),
+        })
+    }
+}
+
+impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
+    fn name(&self) -> &'static str {
+        self.names[0]
+    }
+
+    fn report(&self) -> OutboxReport {
+        let outbox = (self.current)();
+        let mut lags = Vec::from_iter(outbox.lags());
+        lags.sort_by_key(|(_, lag)| Reverse(*lag));
+        OutboxReport {
+            name: self.name().into(),
+            len: outbox.len() as u64,
+            subscribers: lags.len() as u64,
+            lags: lags
+                .iter()
+                .take(MAX_REPORTED)
+                .map(|(name, lag)| ((*name).into(), *lag))
+                .collect(),
+        }
+    }
+
+    fn cursors(
+        &self,
+        core: Arc<MemberState>,
+        change: Option<(String, CursorChange)>,
+    ) -> BoxFuture<'_, Result<Vec<CursorReport>, CursorError>> {
+        cursors(core, self, change).boxed()
+    }
+
+    fn last_subscriber(&self) -> Option<(String, u64)> {
+        let outbox = (self.current)();
+        let (name, _) = outbox.lags().max_by_key(|(_, lag)| *lag)?;
+        // Items that no command has pushed have no time.
+        let (next, _) = outbox.after(outbox.cursor(name)?.max(outbox.last_before(1))).next()?;
+        Some((name.into(), next.time_us))
+    }
+
+    fn schema(&self) -> Arc<Schema> {
+        checked_schema_of::<S::Value>()
+    }
+
+    fn apply_lease(&self, request: LeaseRequest, term: Term) -> bool {
+        let outbox = (self.current)();
+        let mut leases = self.leases.lock();
+        if leases.term != term {
+            *leases = LeaseTable::new(term, Instant::now());
+        }
+        leases.apply(request, &outbox, Instant::now())
+    }
+
+    fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {
+        self.read(OutboxRead { after, holder: None }, BATCH_BYTES)
+            .map(|it| it.map(OutboxBatch::encode))
+            .boxed()
+    }
+}

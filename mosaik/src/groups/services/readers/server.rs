@@ -1,0 +1,239 @@
+//! A member's side: serves its snapshot and its applied log to tailing readers.
+
+use std::sync::{Arc, Once};
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::protocol::{EntryPosition, TAIL, TailEnvelope, TailRequest, TailResponse, TailStart};
+use crate::{
+    groups::{
+        MemberState, RequestRefusal,
+        commands::request_error::GroupRequestError,
+        consensus::{
+            bonds::Agreement,
+            raft::{ExportedSnapshot, RaftNode},
+        },
+        member::served_readers::{KEEP_FOR, MAX_READERS, ServedReaders, WAIT},
+        services::clients::ClientAccess,
+        worker::agreement,
+    },
+    schema,
+    transport::decode_message,
+    util::{rope::Rope, sync::Mutex},
+};
+
+/// The most bytes of a snapshot or of entries in one response. A larger entry goes alone.
+const PAGE_BYTES: usize = 1024 * 1024;
+/// The most snapshots that are kept for readers. Those that are loading an older one start again.
+const MAX_KEPT: usize = 2;
+
+/// The snapshots that readers are loading, oldest first, each with the time of its last request. The
+/// member may make a newer one meanwhile.
+#[derive(Default)]
+struct KeptSnapshots {
+    kept: Mutex<Vec<(ExportedSnapshot, Instant)>>,
+    /// The time at which a reader last had a snapshot made.
+    made_at: Mutex<Option<Instant>>,
+}
+
+impl KeptSnapshots {
+    /// Returns true at most once per [`WAIT`], so that readers cannot keep a member encoding.
+    fn may_make(&self, now: Instant) -> bool {
+        let mut made_at = self.made_at.lock();
+        let is_due = made_at.is_none_or(|at| now >= at + WAIT);
+        if is_due {
+            *made_at = Some(now);
+        }
+        is_due
+    }
+
+    fn get(&self, hash: &[u8; 32]) -> Option<Rope> {
+        let mut kept = self.kept.lock();
+        let (snapshot, used_at) = kept.iter_mut().find(|(it, _)| it.hash == *hash)?;
+        *used_at = Instant::now();
+        Some(snapshot.bytes.clone())
+    }
+
+    fn keep(self: &Arc<Self>, core: &MemberState, snapshot: ExportedSnapshot) {
+        let mut kept = self.kept.lock();
+        let was_empty = kept.is_empty();
+        kept.retain(|(it, _)| it.hash != snapshot.hash);
+        kept.push((snapshot, Instant::now()));
+        if kept.len() > MAX_KEPT {
+            kept.remove(0);
+        }
+        if was_empty {
+            core.tasks().spawn("groups.readers", self.clone().expire());
+        }
+    }
+
+    /// Drops unused snapshots until none is left.
+    async fn expire(self: Arc<Self>) {
+        loop {
+            sleep(KEEP_FOR / 4).await;
+            let mut kept = self.kept.lock();
+            kept.retain(|(_, used_at)| used_at.elapsed() < KEEP_FOR);
+            if kept.is_empty() {
+                return;
+            }
+        }
+    }
+}
+
+/// Serves tailing readers until the member ends.
+pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
+    let (core, members) = (Arc::downgrade(core), access.clone());
+    let (kept, warning) = (Arc::<KeptSnapshots>::default(), Once::new());
+    access.serve_uncounted(TAIL, move |request: Bytes, reader| {
+        let (core, access, kept) = (core.upgrade(), members.clone(), kept.clone());
+        let is_admitted = access.admits_as_member(&reader);
+        let has_capacity = core.as_ref().filter(|_| is_admitted).is_some_and(|core| {
+            let has_capacity = core.service::<ServedReaders>().admit(reader, Instant::now());
+            if !has_capacity {
+                warning.call_once(|| {
+                    tracing::warn!(group = %core.config().id.fmt_short(), "{} serves {MAX_READERS} \
+                        readers on this node, and leaves further ones to its other members",
+                        core.config().title.name);
+                });
+            }
+            has_capacity
+        });
+        async move {
+            let mut response = None;
+            if has_capacity {
+                let core = core?;
+                response = match decode_message(&request) {
+                    Ok(TailEnvelope { request, reads_hashed_keys: true }) => {
+                        respond(&core, &kept, request).await
+                    }
+                    Ok(TailEnvelope { request, .. }) => {
+                        *core.service::<ServedReaders>().earlier_release_at.lock() = Some(Instant::now());
+                        let response = respond(&core, &kept, request).await;
+                        let is_refused = core.formats().has_hashed_keys();
+                        if is_refused && core.health().should_log_rejection("reader") {
+                            let config = core.config();
+                            tracing::warn!(group = %config.id.fmt_short(), peer = %reader.fmt_short(), "{} refuses a reader of an earlier release; upgrade mosaik there", config.title.name);
+                        }
+                        is_refused.then_some(TailResponse::Mismatch).or(response)
+                    }
+                    Err(_) => {
+                        GroupRequestError::from(RequestRefusal::Malformed)
+                            .report(&core, Some(reader));
+                        Some(TailResponse::Mismatch)
+                    }
+                };
+            }
+            // A ticket may have been revoked while the request waited.
+            if !is_admitted || !access.admits_as_member(&reader) {
+                response = Some(TailResponse::Refused);
+            }
+            schema::encode(&response?).ok()
+        }
+    });
+}
+
+/// Returns `None` while the member cannot serve.
+async fn respond(
+    core: &MemberState,
+    kept: &Arc<KeptSnapshots>,
+    request: TailRequest,
+) -> Option<TailResponse> {
+    match request {
+        TailRequest::Start { agreement, covering } => start(core, kept, &agreement, covering).await,
+        TailRequest::Snapshot { hash, offset } => {
+            let Some(bytes) = kept.get(&hash) else { return Some(TailResponse::Missing) };
+            let first = usize::try_from(offset).unwrap_or(usize::MAX);
+            Some(TailResponse::Snapshot(bytes.slice(first..first.saturating_add(PAGE_BYTES))))
+        }
+        TailRequest::Entries { from, is_current } => entries(core, from, is_current).await,
+    }
+}
+
+/// Returns the Raft node of a member that is online and confirmed, and holds all of the agreed format.
+fn serving_node(core: &MemberState) -> Option<Arc<RaftNode>> {
+    let is_whole = !core.formats().log()?.binding.is_partial;
+    core.node().filter(|_| {
+        is_whole && core.results().is_confirmed() && core.leader_status().borrow().online
+    })
+}
+
+async fn start(
+    core: &MemberState,
+    kept: &Arc<KeptSnapshots>,
+    theirs: &Agreement,
+    covering: Option<EntryPosition>,
+) -> Option<TailResponse> {
+    if agreement(core.config()).differs_from(theirs).is_some_and(|it| !it.is_of_format()) {
+        return Some(TailResponse::Mismatch);
+    }
+    let (node, log) = (serving_node(core)?, core.formats().log()?);
+    let (snapshot, incarnation) = (node.export_snapshot(), node.incarnation());
+    if covering.is_some_and(|it| it.incarnation == incarnation && it.index > snapshot.next) {
+        if node.applied().entry >= Some(snapshot.next) && kept.may_make(Instant::now()) {
+            node.snapshot().await.ok()?;
+        }
+        return Some(TailResponse::Missing);
+    }
+    let start = TailStart {
+        next: EntryPosition { incarnation, index: snapshot.next },
+        hash: snapshot.hash,
+        len: snapshot.bytes.len() as u64,
+        formats: [log.base.encode(), log.binding.agreed.encode()],
+        generation: log.generation,
+    };
+    kept.keep(core, snapshot);
+    Some(TailResponse::Start(start))
+}
+
+async fn entries(
+    core: &MemberState,
+    from: EntryPosition,
+    is_current: bool,
+) -> Option<TailResponse> {
+    let mut seen = core.leader_status().subscribe();
+    if !is_current {
+        // Otherwise all readers would search the members during each election.
+        timeout(WAIT, seen.wait_for(|seen| seen.online)).await.ok()?.ok()?;
+    } else if let Some(node) = serving_node(core).filter(|it| it.incarnation() == from.incarnation)
+    {
+        let mut applied = node.applied_watch();
+        tokio::select! {
+            _ = applied.wait_for(|applied| applied.entry >= Some(from.index)) => {}
+            _ = seen.wait_for(|seen| !seen.online) => {}
+            () = sleep(WAIT) => {}
+        }
+    }
+    let (node, seen) = (serving_node(core)?, *seen.borrow());
+    let is_same = node.incarnation() == from.incarnation;
+    Some(match is_same.then(|| node.applied_page(from.index, PAGE_BYTES)).flatten() {
+        Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term },
+        None => TailResponse::Missing,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readers_have_one_snapshot_made_per_wait() {
+        let (kept, now) = (KeptSnapshots::default(), Instant::now());
+        let times = [now, now, now + WAIT / 2, now + WAIT, now + WAIT];
+        assert_eq!(times.map(|at| kept.may_make(at)), [true, false, false, true, false]);
+    }
+
+    #[test]
+    fn full_member_admits_a_reader_when_another_has_gone() {
+        let (readers, now) = (ServedReaders::default(), Instant::now());
+        let peer = |number: usize| {
+            iroh::SecretKey::from_bytes(blake3::hash(&number.to_le_bytes()).as_bytes()).public()
+        };
+        assert!((0..MAX_READERS).all(|number| readers.admit(peer(number), now)));
+        assert!(!readers.admit(peer(MAX_READERS), now + WAIT));
+        assert!((1..MAX_READERS).all(|number| readers.admit(peer(number), now + WAIT)));
+        assert!(readers.admit(peer(MAX_READERS), now + 3 * WAIT));
+        assert!(!readers.admit(peer(0), now + 3 * WAIT));
+        assert_eq!(readers.count(now + 4 * WAIT), 1);
+    }
+}

@@ -1,0 +1,141 @@
+//! A reader's side: chooses the member that it tails, and sends requests to it.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::protocol::{TAIL, TailEnvelope, TailRequest, TailResponse};
+use crate::{
+    functions::{Functions, PeerCaller},
+    groups::{
+        MemberState,
+        member::served_readers::WAIT,
+        services::clients::{ClientConnection, ClientError, ClientHealth, exchange},
+    },
+    id::PeerId,
+    util::backoff::Backoff,
+};
+
+/// The least time between two requests for new entries, so that a busy log arrives in batches.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The first pause after a failure, and the longest.
+const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// The time for a member to respond to a greeting in the first round. It doubles with each round.
+const GREETING_LIMIT: Duration = Duration::from_millis(250);
+
+/// The member that a reader tails. Members are greeted one at a time, since readers are many.
+pub(super) struct TailSource {
+    connection: ClientConnection,
+    caller: PeerCaller<Bytes, Bytes, ()>,
+    member: Option<PeerId>,
+    /// Set while that member leads: the time of the next attempt to find another.
+    move_at: Option<Instant>,
+    /// The members that were greeted in this round.
+    greeted: Vec<PeerId>,
+    greeting_limit: Duration,
+    backoff: Backoff,
+    /// The earliest time of the next request.
+    next_at: Instant,
+    /// The time that a response may take beyond [`WAIT`]. It doubles whenever it does not suffice.
+    patience: Duration,
+}
+
+impl TailSource {
+    pub(super) fn new(core: &Arc<MemberState>, functions: &Functions) -> Self {
+        let connection = ClientConnection::new(
+            core.caller(),
+            functions,
+            Some(core.config().key),
+            ClientHealth::new(core.caller(), None),
+        );
+        Self {
+            caller: connection.caller(TAIL),
+            connection,
+            member: None,
+            move_at: None,
+            greeted: Vec::new(),
+            greeting_limit: GREETING_LIMIT,
+            backoff: Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1),
+            next_at: Instant::now(),
+            patience: core.config().consensus().lease(),
+        }
+    }
+
+    /// Makes one attempt.
+    pub(super) async fn request(
+        &mut self,
+        request: &TailRequest,
+    ) -> Result<TailResponse, ClientError> {
+        if self.next_at > Instant::now() {
+            sleep_until(self.next_at).await;
+        }
+        let member = self.member().await?;
+        let request = &TailEnvelope { request: request.clone(), reads_hashed_keys: true };
+        let (started, limit) = (Instant::now(), WAIT + self.patience);
+        let response = tokio::select! {
+            response = exchange(&self.caller, member, request, limit) => response,
+            () = self.connection.members.lost(member) => Err(ClientError::NoMembers),
+        };
+        if started.elapsed() >= limit {
+            self.patience = self.patience.saturating_mul(2);
+        }
+        if let Ok(TailResponse::Entries { page, leader, .. }) = &response {
+            self.move_at = (*leader == member).then(|| self.move_at.unwrap_or(started));
+            self.backoff.reset();
+            if page.is_last {
+                self.patience = self.connection.core.config().consensus().lease();
+                self.next_at = started + POLL_INTERVAL;
+            }
+        }
+        response
+    }
+
+    /// Delays the next request, for longer each time.
+    pub(super) fn pause(&mut self) {
+        let pause = self.connection.core.random().jittered(self.backoff.pause(), 0.5);
+        self.next_at = Instant::now() + pause;
+    }
+
+    /// Sends the next request to another member, after a pause.
+    pub(super) fn replace(&mut self) {
+        self.member = None;
+        self.pause();
+    }
+
+    async fn member(&mut self) -> Result<PeerId, ClientError> {
+        let member = match self.member {
+            Some(member) => member,
+            None => loop {
+                match self.greet_next().await {
+                    Err(ClientError::Unreachable(_)) => {}
+                    greeted => break greeted?,
+                }
+            },
+        };
+        if self.move_at.is_none_or(|at| at > Instant::now()) {
+            return Ok(member);
+        }
+        // The reader gets no entries while it waits for a member that may be dead.
+        self.move_at = Some(Instant::now() + 5 * self.greeting_limit);
+        Ok(self.greet_next().await.unwrap_or(member))
+    }
+
+    /// Greets the next member of the round, and makes it the source if it can serve.
+    async fn greet_next(&mut self) -> Result<PeerId, ClientError> {
+        let Some(peer) = self.connection.members.choose(&self.greeted) else {
+            self.greeted = Vec::from_iter(self.member);
+            self.greeting_limit = WAIT.min(2 * self.greeting_limit);
+            return Err(ClientError::NoMembers);
+        };
+        self.greeted.push(peer);
+        let greeted = timeout(self.greeting_limit, self.connection.greet(peer)).await;
+        let status = greeted.map_err(|it| ClientError::Unreachable(it.to_string()))??.status;
+        if !status.can_read {
+            return Err(ClientError::Offline);
+        }
+        self.greeting_limit = GREETING_LIMIT;
+        (self.member, self.move_at) = (Some(peer), (status.leader == peer).then(Instant::now));
+        Ok(peer)
+    }
+}

@@ -1,0 +1,77 @@
+//! Derives whether a tailing reader is online, and publishes that to the application.
+
+use std::{convert::Infallible, future::pending, sync::Arc};
+
+use tokio::time::{Instant, sleep_until};
+
+use crate::groups::{
+    MemberState,
+    health::{
+        outage::{Outage, OutageWatch},
+        status::Unready,
+    },
+    member::caller::LeaderStatus,
+};
+
+/// A reader is online while it has all that an online member has applied, or had it within a lease.
+pub(super) struct TailStatus {
+    core: Arc<MemberState>,
+    /// The time since which the reader may lack entries.
+    stale_since: Option<Instant>,
+    /// True if the last request has failed.
+    is_failing: bool,
+    outages: OutageWatch,
+}
+
+impl TailStatus {
+    pub(super) fn new(core: Arc<MemberState>) -> Self {
+        let stale_since = Some(Instant::now());
+        Self { core, stale_since, is_failing: false, outages: OutageWatch::default() }
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        self.stale_since.is_none()
+    }
+
+    pub(super) fn set_current(&mut self, status: LeaderStatus) {
+        (self.stale_since, self.is_failing) = (None, false);
+        self.outages.recovered();
+        self.core.set_leader_status(status);
+        self.core.health().set(None);
+    }
+
+    pub(super) fn set_stale(&mut self, is_failing: bool) {
+        self.stale_since.get_or_insert_with(Instant::now);
+        self.is_failing = is_failing;
+    }
+
+    /// Takes a stale reader offline, and reports an outage that lasts. Cancel safe.
+    pub(super) async fn watch(&mut self) -> Infallible {
+        let Some(since) = self.stale_since else { return pending().await };
+        let (core, config) = (&self.core, self.core.config());
+        if core.leader_status().borrow().is_serving {
+            sleep_until(since + config.consensus().lease()).await;
+            core.set_leader_status(LeaderStatus::default());
+        }
+        let outage = self.is_failing.then_some(Outage::NoVoters);
+        let reason = match outage {
+            Some(outage) => outage.explain(&config.title, false, false),
+            None => format!("{} has not caught up with its leader yet", config.title.name),
+        };
+        core.health().set(Some(Unready::Waiting(reason.clone())));
+        loop {
+            if let Some(outage) = self.outages.observe(outage, false, Instant::now()) {
+                tracing::warn!(group = %config.id.fmt_short(), "{reason}");
+                core.emit(outage.into());
+            }
+            let Some(due) = self.outages.due() else { return pending().await };
+            sleep_until(due).await;
+        }
+    }
+}
+
+impl Drop for TailStatus {
+    fn drop(&mut self) {
+        self.core.set_leader_status(LeaderStatus::default());
+    }
+}

@@ -1,0 +1,61 @@
+//! The errors of keys, operator requests, storage and backups.
+
+pub(crate) mod backup;
+pub(crate) mod storage;
+
+use thiserror::Error;
+
+/// The reason why a command with a [key](crate::groups::OnceKey) was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum OnceError {
+    /// The group keeps the key for another command, or for other arguments.
+    #[error(
+        "the key was used with another command or other arguments; give each request its own key"
+    )]
+    KeyReused,
+    /// This node has used its share of [`once_limit`](crate::groups::ConsensusConfig::once_limit).
+    #[error(
+        "the group has no capacity for another key; try again later, keep keys for a shorter time, or raise `once_limit`"
+    )]
+    Full,
+    /// Each side of a split would apply the command.
+    #[error("`once` needs a strict group; declare a quorum, such as `quorum = 3`")]
+    Elastic,
+    /// The key is to be kept for longer than [`once_max_keep`](crate::groups::ConsensusConfig::once_max_keep).
+    #[error("the group keeps no key for so long; lower `keep_for`, or raise `once_max_keep`")]
+    KeptTooLong,
+}
+
+/// An error from an operator's request to a group.
+#[derive(Clone, derive_more::Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum OperateError {
+    /// The group has ended on this node, or was never joined.
+    #[error("the group has ended on this node")]
+    GroupTerminated,
+    /// This node is not the leader. Make the request on the leader.
+    #[error("this node does not lead the group")]
+    NotLeader,
+    /// The peer is not a member of the group, or the request cannot apply to it at the moment.
+    #[error("{peer} cannot do that: {reason}", peer = .0.fmt_short(), reason = .1)]
+    Unsuitable(#[debug("{}", _0.fmt_short())] crate::id::PeerId, &'static str),
+    /// The change did not complete in time. It may still take effect.
+    #[error("the group did not agree in time")]
+    Timeout,
+    /// The member waits for its disk, and did nothing. See
+    /// [`Group::storage_error`](crate::groups::Group::storage_error).
+    #[error("the member is offline until it can store its log again")]
+    StorageFailed,
+}
+
+/// [`OperateError`] under the name that mosaik 0.4 has for a group's errors.
+///
+/// Of the variants in 0.4, only `GroupTerminated` remains. `Unauthorized`, `InvalidGroupKeyProof`,
+/// `Link`, `AlreadyBonded` and `Discovery` were reasons why two members did not bond. They are not
+/// errors here, since the group continues without that bond. Instead,
+/// [`GroupEvent::ConfigMismatch`](crate::groups::GroupEvent::ConfigMismatch) reports differing settings,
+/// [`Bond::terminated`](crate::groups::Bond::terminated) reports why a bond ended, and
+/// [`JoinError`](crate::groups::JoinError) reports why a node cannot join.
+#[doc(hidden)]
+pub type Error = OperateError;
