@@ -12,6 +12,7 @@ mod discovery;
 mod functions;
 mod groups;
 mod kubernetes;
+mod layers;
 mod metrics;
 mod networks;
 mod operating;
