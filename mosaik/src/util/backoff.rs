@@ -22,6 +22,11 @@ impl Backoff {
         pause
     }
 
+    /// Returns the next pause without doubling it. A timeout that doubles whenever it ends reads it so.
+    pub(crate) const fn peek(&self) -> Duration {
+        self.next
+    }
+
     /// Starts again from the first pause.
     pub(crate) const fn reset(&mut self) {
         self.next = self.first;

@@ -268,7 +268,7 @@ impl ClientConnection {
     /// `limit`, which doubles whenever it does not suffice. The caller bounds the whole.
     pub(crate) async fn read<T, Fut>(
         &self,
-        mut limit: Duration,
+        limit: Duration,
         attempt: impl Fn(Arc<MemberContact>, Duration) -> Fut,
     ) -> Result<T, ReadError>
     where
@@ -276,6 +276,7 @@ impl ClientConnection {
     {
         let mut backoff =
             Backoff::new(RETRY_PAUSE, self.core.config().consensus().heartbeat_interval);
+        let mut limits = Backoff::new(limit, Duration::MAX);
         // The members that cannot answer, and the reason of the last.
         let (mut unable, mut reason) = (Vec::new(), None);
         // The members that have lacked the function once, as one that stops or starts does.
@@ -292,11 +293,12 @@ impl ClientConnection {
                     self.state.lock().source = Some(source.clone());
                     let started = Instant::now();
                     let result = tokio::select! {
-                        result = attempt(source.clone(), limit) => result,
+                        result = attempt(source.clone(), limits.peek()) => result,
                         () = self.members.lost(source.peer) => Err(ClientError::NoMembers),
                     };
-                    limit =
-                        if started.elapsed() >= limit { limit.saturating_mul(2) } else { limit };
+                    if started.elapsed() >= limits.peek() {
+                        limits.pause();
+                    }
                     match result {
                         Ok(answer) => {
                             self.health.on_success();

@@ -33,12 +33,12 @@ pub(super) struct TailSource {
     move_at: Option<Instant>,
     /// The members that were greeted in this round.
     greeted: Vec<PeerId>,
-    greeting_limit: Duration,
+    greeting_limit: Backoff,
     backoff: Backoff,
     /// The earliest time of the next request.
     next_at: Instant,
     /// The time that a response may take beyond [`WAIT`]. It doubles whenever it does not suffice.
-    patience: Duration,
+    patience: Backoff,
 }
 
 impl TailSource {
@@ -55,10 +55,10 @@ impl TailSource {
             member: None,
             move_at: None,
             greeted: Vec::new(),
-            greeting_limit: GREETING_LIMIT,
+            greeting_limit: Backoff::new(GREETING_LIMIT, WAIT),
             backoff: Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1),
             next_at: Instant::now(),
-            patience: core.config().consensus().lease(),
+            patience: Backoff::new(core.config().consensus().lease(), Duration::MAX),
         }
     }
 
@@ -72,19 +72,19 @@ impl TailSource {
         }
         let member = self.member().await?;
         let request = &TailEnvelope { request: request.clone(), reads_hashed_keys: true };
-        let (started, limit) = (Instant::now(), WAIT + self.patience);
+        let (started, limit) = (Instant::now(), WAIT + self.patience.peek());
         let response = tokio::select! {
             response = exchange(&self.caller, member, request, limit) => response,
             () = self.connection.members.lost(member) => Err(ClientError::NoMembers),
         };
         if started.elapsed() >= limit {
-            self.patience = self.patience.saturating_mul(2);
+            self.patience.pause();
         }
         if let Ok(TailResponse::Entries { page, leader, .. }) = &response {
             self.move_at = (*leader == member).then(|| self.move_at.unwrap_or(started));
             self.backoff.reset();
             if page.is_last {
-                self.patience = self.connection.core.config().consensus().lease();
+                self.patience.reset();
                 self.next_at = started + POLL_INTERVAL;
             }
         }
@@ -117,7 +117,7 @@ impl TailSource {
             return Ok(member);
         }
         // The reader gets no entries while it waits for a member that may be dead.
-        self.move_at = Some(Instant::now() + 5 * self.greeting_limit);
+        self.move_at = Some(Instant::now() + 5 * self.greeting_limit.peek());
         Ok(self.greet_next().await.unwrap_or(member))
     }
 
@@ -125,16 +125,16 @@ impl TailSource {
     async fn greet_next(&mut self) -> Result<PeerId, ClientError> {
         let Some(peer) = self.connection.members.choose(&self.greeted) else {
             self.greeted = Vec::from_iter(self.member);
-            self.greeting_limit = WAIT.min(2 * self.greeting_limit);
+            self.greeting_limit.pause();
             return Err(ClientError::NoMembers);
         };
         self.greeted.push(peer);
-        let greeted = timeout(self.greeting_limit, self.connection.greet(peer)).await;
+        let greeted = timeout(self.greeting_limit.peek(), self.connection.greet(peer)).await;
         let status = greeted.map_err(|it| ClientError::Unreachable(it.to_string()))??.status;
         if !status.can_read {
             return Err(ClientError::Offline);
         }
-        self.greeting_limit = GREETING_LIMIT;
+        self.greeting_limit.reset();
         (self.member, self.move_at) = (Some(peer), (status.leader == peer).then(Instant::now));
         Ok(peer)
     }
