@@ -97,7 +97,8 @@ impl Channel {
 
     /// A type that is its own item needs none, since it is a `Datum`.
     fn lockable(&self) -> Option<TokenStream> {
-        let (private, datum) = (self.krate.private(), self.datum());
+        let private = self.krate.private();
+        let datum = self.datum();
         let named = |name: TokenStream, id: TokenStream| {
             quote! {
                 #private::lock::LockDeclaration::stream(
@@ -172,7 +173,8 @@ impl Channel {
         let (ChannelId::OfSelf(intent) | ChannelId::Named(intent)) = &self.id else {
             return TokenStream::new();
         };
-        let (private, vis) = (self.krate.private(), &self.vis);
+        let private = self.krate.private();
+        let vis = &self.vis;
         let text = intent.text_tokens(&self.krate);
         let id = intent.id_tokens(&self.krate);
         let plain = self.generics.params.is_empty();
@@ -190,7 +192,9 @@ impl Channel {
     }
 
     fn producer_constructors(&self) -> TokenStream {
-        let (private, vis, datum) = (self.krate.private(), &self.vis, self.datum());
+        let private = self.krate.private();
+        let vis = &self.vis;
+        let datum = self.datum();
         let network = network();
         quote! {
             /// Opens the producing end of this stream, or hands back the one that is open on this
@@ -213,7 +217,9 @@ impl Channel {
     }
 
     fn consumer_constructors(&self) -> TokenStream {
-        let (private, vis, datum) = (self.krate.private(), &self.vis, self.datum());
+        let private = self.krate.private();
+        let vis = &self.vis;
+        let datum = self.datum();
         let network = network();
         quote! {
             /// Opens a consuming end of this stream.
@@ -235,17 +241,22 @@ impl Channel {
     }
 
     fn producer_impl(&self, end: &ProducerEnd) -> TokenStream {
-        let (private, name, datum) = (self.krate.private(), &self.name, self.datum());
+        let private = self.krate.private();
+        let name = &self.name;
+        let datum = self.datum();
         let generics = self.bounded();
         let (impl_generics, type_generics, bounds) = generics.split_for_impl();
-        let (network, named) = (network(), self.named());
+        let network = network();
+        let named = self.named();
         let buffer = end.buffer.iter();
         let on_lag = end.on_lag.iter().map(|on_lag| on_lag.tokens(&private));
         let disconnect_lagging = end.disconnect_lagging.iter();
         let retain = end.retain.iter();
         let max_consumers = end.max_consumers.iter();
-        let (require, require_ticket) = (&end.require, &end.require_ticket);
-        let (zone, online_when) = (end.zone.iter(), end.online_when.iter());
+        let require = &end.require;
+        let require_ticket = &end.require_ticket;
+        let zone = end.zone.iter();
+        let online_when = end.online_when.iter();
         quote! {
             #[automatically_derived]
             #[allow(deprecated)]
@@ -282,14 +293,20 @@ impl Channel {
     }
 
     fn consumer_impl(&self, end: &ConsumerEnd) -> TokenStream {
-        let (private, name, datum) = (self.krate.private(), &self.name, self.datum());
+        let private = self.krate.private();
+        let name = &self.name;
+        let datum = self.datum();
         let generics = self.bounded();
         let (impl_generics, type_generics, bounds) = generics.split_for_impl();
-        let (network, named) = (network(), self.named());
+        let network = network();
+        let named = self.named();
         let include_local = end.includes_local.then(|| quote!(.include_local()));
-        let (criteria, backoff) = (end.criteria.iter(), end.backoff.iter());
-        let (require, require_ticket) = (&end.require, &end.require_ticket);
-        let (zone, online_when) = (end.zone.iter(), end.online_when.iter());
+        let criteria = end.criteria.iter();
+        let backoff = end.backoff.iter();
+        let require = &end.require;
+        let require_ticket = &end.require_ticket;
+        let zone = end.zone.iter();
+        let online_when = end.online_when.iter();
         quote! {
             #[automatically_derived]
             #[allow(deprecated)]

@@ -90,7 +90,9 @@ impl EntryFn {
 
     /// A function of that name that only keeps the body in sight, after an error in the signature.
     pub(crate) fn unsound(&self, inner_name: &Ident) -> TokenStream {
-        let (attrs, vis, name) = (&self.attrs, &self.vis, &self.sig.ident);
+        let attrs = &self.attrs;
+        let vis = &self.vis;
+        let name = &self.sig.ident;
         // With `self` the compiler would complain once more.
         let inner = self.sig.receiver().is_none().then(|| {
             let inner = self.inner(inner_name);

@@ -72,12 +72,15 @@ fn checked_types(item: &DeriveInput) -> Vec<&Type> {
 impl Mirror {
     /// Returns the item, which has no derives of serde, with its impls.
     pub(crate) fn expand(&self, item: &DeriveInput, krate: &CratePath) -> TokenStream {
-        let (private, serde, name) = (krate.private(), krate.serde(), &item.ident);
+        let private = krate.private();
+        let serde = krate.serde();
+        let name = &item.ident;
         let has = |key: &str| serde_metas(&item.attrs).any(|meta| meta.path().is_ident(key));
         let set_crate = (!has("crate")).then(|| quote!(#[serde(crate = #serde)]));
         let text = name.to_string();
         let rename = (!has("rename")).then(|| text.trim_start_matches("r#")).into_iter();
-        let (copy, impls) = (self.copy(item, krate), self.impls(item, krate));
+        let copy = self.copy(item, krate);
+        let impls = self.impls(item, krate);
         // Any other `allow` could conflict with the user's `forbid`.
         let mut lints = Vec::from_iter(
             item.attrs.iter().filter_map(|it| allowed(&it.meta)).map(|it| quote!(#[#it])),
@@ -138,12 +141,15 @@ impl Mirror {
     }
 
     fn impls(&self, item: &DeriveInput, krate: &CratePath) -> TokenStream {
-        let (private, name) = (krate.private(), &item.ident);
-        let (serde, core, mirror) =
-            (quote!(#private::serde), quote!(#private::core), quote!(#private::mirror));
+        let private = krate.private();
+        let name = &item.ident;
+        let serde = quote!(#private::serde);
+        let core = quote!(#private::core);
+        let mirror = quote!(#private::mirror);
         let mut generics = item.generics.clone();
         generics.type_params_mut().for_each(|it| it.bounds.push(parse_quote!(#mirror::Data)));
-        let (mut checked, mut with_input) = (generics.clone(), generics.clone());
+        let mut checked = generics.clone();
+        let mut with_input = generics.clone();
         checked.make_where_clause().predicates.extend(self.bounds(item, krate));
         with_input.params.insert(0, parse_quote!('__de));
         let (parameters, types, bounds) = generics.split_for_impl();
@@ -231,7 +237,8 @@ fn for_serde(meta: &Meta) -> Option<Meta> {
             .or_else(|| allowed(meta));
     }
     let parts = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok()?;
-    let (when, kept) = (parts.first()?, Vec::from_iter(parts.iter().skip(1).filter_map(for_serde)));
+    let when = parts.first()?;
+    let kept = Vec::from_iter(parts.iter().skip(1).filter_map(for_serde));
     (!kept.is_empty()).then(|| parse_quote!(cfg_attr(#when, #(#kept),*)))
 }
 

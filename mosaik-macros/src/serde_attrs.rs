@@ -56,7 +56,8 @@ impl Derives {
         let derived = derived_names(&input.attrs);
         let enabled = enabled && !is_derived_above(&input.attrs, krate);
         let missing = |name: &str| enabled && !derived.iter().any(|known| known == name);
-        let (serialize, deserialize) = (missing("Serialize"), missing("Deserialize"));
+        let serialize = missing("Serialize");
+        let deserialize = missing("Deserialize");
         let set_crate = !serde_metas(&input.attrs).any(|meta| meta.path().is_ident("crate"));
         let before = errors.count();
         if enabled {

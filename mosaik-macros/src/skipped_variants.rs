@@ -76,7 +76,8 @@ fn is_skipped(attrs: &[Attribute], names: &[&str]) -> bool {
 /// The attribute with what `skip` stands for, but for the counting.
 fn counted(meta: &Meta, refuse: &LitStr) -> Meta {
     let Meta::List(list) = meta else { return meta.clone() };
-    let (is_serde, is_cfg) = (list.path.is_ident("serde"), list.path.is_ident("cfg_attr"));
+    let is_serde = list.path.is_ident("serde");
+    let is_cfg = list.path.is_ident("cfg_attr");
     let nested = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated);
     let (true, Ok(nested)) = (is_serde || is_cfg, nested) else { return meta.clone() };
     let mut list = list.clone();

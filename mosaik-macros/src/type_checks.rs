@@ -48,7 +48,8 @@ impl TypeChecks {
         let check = format_ident!("{check}");
         let call = quote!(#check::<#ty>());
         let known = self.checks.iter().position(|it| it.to_string() == call.to_string());
-        let (module, name) = (&self.module, self.name(known.unwrap_or(self.checks.len())));
+        let module = &self.module;
+        let name = self.name(known.unwrap_or(self.checks.len()));
         self.checks.extend(known.is_none().then_some(call));
         quote!(#module::Checked<#ty, #name>)
     }
@@ -60,7 +61,8 @@ impl TypeChecks {
 
 impl ToTokens for TypeChecks {
     fn to_tokens(&self, tokens: &mut TokenStream) {
-        let (module, checks) = (&self.module, &self.checks);
+        let module = &self.module;
+        let checks = &self.checks;
         let names = (0..checks.len()).map(|number| self.name(number));
         tokens.extend(quote! {#(
             #[allow(dead_code, deprecated)]

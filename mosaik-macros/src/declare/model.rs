@@ -73,7 +73,8 @@ impl Ends {
         let count = |name, example, errors: &mut Errors| {
             values::count(&value, name, example, errors).cloned()
         };
-        let (producer, consumer) = (&mut self.producer, &mut self.consumer);
+        let producer = &mut self.producer;
+        let consumer = &mut self.consumer;
         match key.to_string().as_str() {
             "require" => {
                 let example = "require: |peer| peer.tags().contains(&TRUSTED)";
@@ -175,7 +176,8 @@ fn configured(
     {
         let is_checked = key == "require" || key == "require_ticket";
         let does = if is_checked { "is checked by" } else { "configures" };
-        let (end, only) = (end.name(), only.name());
+        let end = end.name();
+        let only = only.name();
         errors.at(key, format!("this {does} the {end}, and only the {only} is declared"));
         return None;
     }

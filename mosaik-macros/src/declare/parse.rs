@@ -119,7 +119,8 @@ fn head(what: What, input: ParseStream) -> Result<Declaration> {
         }
     };
     let krate = CratePath::new(Some(&path));
-    let (id, entries) = (None, Vec::new());
+    let id = None;
+    let entries = Vec::new();
     Ok(Declaration { krate, attrs, vis, side, name, generics, datum, returned, id, entries })
 }
 

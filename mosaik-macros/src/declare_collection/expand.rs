@@ -21,7 +21,8 @@ pub(super) fn expand(declaration: &Declaration) -> TokenStream {
 
 fn lockable_impl(declaration: &Declaration) -> TokenStream {
     let Declaration { krate, name, collection, .. } = declaration;
-    let (private, id) = (krate.private(), id(declaration));
+    let private = krate.private();
+    let id = id(declaration);
     let text = match &declaration.id {
         CollectionId::Named(_, text) => quote!(#text),
         CollectionId::Expr(_) | CollectionId::Unknown => type_name(name),
@@ -45,10 +46,13 @@ fn side(declaration: &Declaration, side: Side) -> TokenStream {
         Side::Reader => ("reader", "Reader"),
         Side::Writer => ("writer", "Writer"),
     };
-    let (open, online) = (format_ident!("{low}"), format_ident!("online_{low}"));
+    let open = format_ident!("{low}");
+    let online = format_ident!("online_{low}");
     let with_config = format_ident!("{low}_with_config");
-    let (handle, declared) = (format_ident!("{high}"), format_ident!("Collection{high}"));
-    let (id, config) = (id(declaration), config(declaration));
+    let handle = format_ident!("{high}");
+    let declared = format_ident!("Collection{high}");
+    let id = id(declaration);
+    let config = config(declaration);
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
     let opened = quote!(<#collection as #private::collections::CollectionFromDef>::#handle);
     let public = declaration.side.is_none_or(|only| only == side);
@@ -113,9 +117,12 @@ fn id(declaration: &Declaration) -> TokenStream {
 
 fn config(declaration: &Declaration) -> TokenStream {
     let private = declaration.krate.private();
-    let (require_ticket, zone) = (&declaration.require_ticket, declaration.zone.iter());
-    let (ready, upgrade) = (declaration.ready.iter(), declaration.upgrade.iter());
-    let (versioned, keep) = (versioned_config(declaration), &declaration.keep);
+    let require_ticket = &declaration.require_ticket;
+    let zone = declaration.zone.iter();
+    let ready = declaration.ready.iter();
+    let upgrade = declaration.upgrade.iter();
+    let versioned = versioned_config(declaration);
+    let keep = &declaration.keep;
     let name = match &declaration.id {
         CollectionId::Named(_, text) => Some(text),
         CollectionId::Expr(_) | CollectionId::Unknown => None,

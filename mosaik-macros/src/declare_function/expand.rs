@@ -22,7 +22,9 @@ pub(super) fn expand(model: &Model) -> TokenStream {
 
 fn lock_declaration(model: &Model) -> TokenStream {
     let Model { declaration, response, error, .. } = model;
-    let (private, request, id) = (declaration.krate.private(), &declaration.datum, id(model));
+    let private = declaration.krate.private();
+    let request = &declaration.datum;
+    let id = id(model);
     let name = match &model.id {
         FunctionId::Named(_) => id.clone(),
         FunctionId::Expr(_) | FunctionId::OfTypes => type_name(&declaration.name),
@@ -37,8 +39,9 @@ fn named(model: &Model) -> TokenStream {
 }
 
 fn id(model: &Model) -> TokenStream {
-    let (krate, request, response) =
-        (&model.declaration.krate, &model.declaration.datum, &model.response);
+    let krate = &model.declaration.krate;
+    let request = &model.declaration.datum;
+    let response = &model.response;
     let private = krate.private();
     match &model.id {
         // Of the text, so that logs can name the function.
@@ -52,11 +55,13 @@ fn id(model: &Model) -> TokenStream {
 
 fn handler(model: &Model) -> TokenStream {
     let Model { declaration, response, error, options, .. } = model;
-    let (name, request) = (&declaration.name, &declaration.datum);
+    let name = &declaration.name;
+    let request = &declaration.datum;
     let private = declaration.krate.private();
     let (impl_generics, type_generics, bounds) = declaration.generics.split_for_impl();
     let Options { require_of_caller, caller_tickets, handler_tickets, .. } = options;
-    let (max_concurrent, named) = (options.max_concurrent.iter(), named(model));
+    let max_concurrent = options.max_concurrent.iter();
+    let named = named(model);
     let zone = options.zone.iter();
     let serves = serving(&private, request, response, error);
     let [network, serve] = ["network", "serve"].map(|it| Ident::new(it, Span::mixed_site()));
@@ -93,13 +98,16 @@ fn handler(model: &Model) -> TokenStream {
 
 fn caller(model: &Model) -> TokenStream {
     let Model { declaration, response, error, options, .. } = model;
-    let (name, request) = (&declaration.name, &declaration.datum);
+    let name = &declaration.name;
+    let request = &declaration.datum;
     let private = declaration.krate.private();
     let (impl_generics, type_generics, bounds) = declaration.generics.split_for_impl();
     let Options { require_of_handler, caller_tickets, handler_tickets, .. } = options;
-    let (timeout, online_when) = (options.timeout.iter(), options.online_when.iter());
+    let timeout = options.timeout.iter();
+    let online_when = options.online_when.iter();
     let zone = options.zone.iter();
-    let (network, named) = (Ident::new("network", Span::mixed_site()), named(model));
+    let network = Ident::new("network", Span::mixed_site());
+    let named = named(model);
     quote! {
         #[automatically_derived]
         #[allow(deprecated, private_interfaces)]

@@ -12,19 +12,24 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     if !model.sound {
         return function.unsound(&Ident::new("__mosaik_function", Span::mixed_site()));
     }
-    let (vis, name) = (&function.vis, &function.sig.ident);
+    let vis = &function.vis;
+    let name = &function.sig.ident;
     let private = model.krate.private();
-    let (attrs, sig, body) = (&function.attrs, &function.sig, &function.body);
+    let attrs = &function.attrs;
+    let sig = &function.sig;
+    let body = &function.body;
     let itself = model.has_body.then(|| {
         // It has to be, whatever it does.
         quote!(#(#attrs)* #[allow(clippy::unused_async)] #vis #sig #body)
     });
-    let (intent, id) =
-        (model.intent.text_tokens(&model.krate), model.intent.id_tokens(&model.krate));
+    let intent = model.intent.text_tokens(&model.krate);
+    let id = model.intent.id_tokens(&model.krate);
     let mut checks = TypeChecks::new(name, &model.krate);
     let types = Types::of(model, &mut checks);
-    let (serve, serve_with) = (serve(model, &types), serve_with(model, &types));
-    let (callers, traits) = (callers(model, &types), traits(model, &types));
+    let serve = serve(model, &types);
+    let serve_with = serve_with(model, &types);
+    let callers = callers(model, &types);
+    let traits = traits(model, &types);
     let Types { request, response, error, .. } = &types;
     let declaration = quote! {
         #private::lock::LockDeclaration::function::<#request, #response, #error>(Self::INTENT, Self::ID)
@@ -86,7 +91,8 @@ impl Types {
                 (sent(&quote!(#outcome::Response)), Some(quote!(#outcome::Error)), None)
             }
             Returns::Stream { item, error, .. } => {
-                let (item, error) = (sent(item), error.as_ref().map(|error| quote!(#error)));
+                let item = sent(item);
+                let error = error.as_ref().map(|error| quote!(#error));
                 (quote!(#private::functions::Streamed<#item>), error, Some(item))
             }
         };
@@ -111,7 +117,9 @@ fn serve(model: &Model, types: &Types) -> Option<TokenStream> {
         return None;
     }
     let private = model.krate.private();
-    let (vis, name, request) = (&model.function.vis, &model.function.sig.ident, &types.request);
+    let vis = &model.function.vis;
+    let name = &model.function.sig.ident;
+    let request = &types.request;
     let handler = types.end(&private, "Handler");
     let local = |name: &str| Ident::new(name, Span::mixed_site());
     let [whole, context] = ["request", "context"].map(local);
@@ -179,8 +187,10 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
     let vis = &model.function.vis;
     let Types { request, response, error, item } = types;
     let handler = types.end(&private, "Handler");
-    let (require, require_ticket) = (&model.require, &model.require_ticket);
-    let (concurrency, zone) = (model.concurrency.iter(), model.zone.iter());
+    let require = &model.require;
+    let require_ticket = &model.require_ticket;
+    let concurrency = model.concurrency.iter();
+    let zone = model.zone.iter();
     // Each item is sent as it comes.
     let (parameter, returned, serve, bound) = match item {
         None => (None, quote!(#response), quote!(serve), None),
@@ -222,7 +232,8 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
     let private = model.krate.private();
     let vis = &model.function.vis;
     let caller = types.end(&private, "Caller");
-    let (require_ticket, prefer) = (&model.require_ticket, &model.prefer);
+    let require_ticket = &model.require_ticket;
+    let prefer = &model.prefer;
     let zone = model.zone.iter();
     let timeout = model.timeout.iter().map(|timeout| {
         let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
@@ -263,7 +274,8 @@ fn traits(model: &Model, types: &Types) -> TokenStream {
     let private = model.krate.private();
     let name = &model.function.sig.ident;
     let Types { request, response, error, item } = types;
-    let (handler, caller) = (types.end(&private, "Handler"), types.end(&private, "Caller"));
+    let handler = types.end(&private, "Handler");
+    let caller = types.end(&private, "Caller");
     let serves = serving(&private, request, response, error);
     let served = item.is_none().then(|| {
         quote! {

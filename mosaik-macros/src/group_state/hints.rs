@@ -48,8 +48,8 @@ pub(super) fn only_block(state: &Ident, generated: &TokenStream) -> TokenStream 
     };
     // A hash of its path would differ between checkouts.
     let file = &blake3::hash(text.as_bytes()).to_hex()[..8];
-    let (name, block) =
-        (format_ident!("{name}__{file}"), format_ident!("__mosaik_{file}_{}", site.line()));
+    let name = format_ident!("{name}__{file}");
+    let block = format_ident!("__mosaik_{file}_{}", site.line());
     quote! {
         macro_rules! #block {
             (#block $($generated:tt)*) => { $($generated)* };

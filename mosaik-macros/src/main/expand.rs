@@ -13,8 +13,9 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         return model.function.unsound(&inner_name);
     }
     let inner = model.function.inner(&inner_name);
-    let (attrs, vis, name) =
-        (&model.function.attrs, &model.function.vis, &model.function.sig.ident);
+    let attrs = &model.function.attrs;
+    let vis = &model.function.vis;
+    let name = &model.function.sig.ident;
     let program = program(model);
     let parameters = model.function.parameters();
     let run = match parameters[..] {
@@ -41,7 +42,9 @@ fn program(model: &Model) -> TokenStream {
     };
     let threads = model.worker_threads.iter();
     let current_thread = model.current_thread.then(|| quote!(.current_thread()));
-    let (offline, data_dir, log) = (model.offline.iter(), model.data_dir.iter(), model.log.iter());
+    let offline = model.offline.iter();
+    let data_dir = model.data_dir.iter();
+    let log = model.log.iter();
     let tags = model.tags.iter().map(|tag| match tag {
         Tag::Literal(id) => id.tokens(&model.krate),
         Tag::Expr(expr) => quote!(#expr),

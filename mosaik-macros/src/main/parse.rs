@@ -66,7 +66,8 @@ pub(super) fn parse(
         let elements = options.expr(key).map(|expr| values::array(expr, example, errors).cloned());
         elements.into_iter().flatten().collect::<Vec<_>>()
     };
-    let (tags, labels) = (list("tags", TAGS), list("labels", LABELS));
+    let tags = list("tags", TAGS);
+    let labels = list("labels", LABELS);
     let offline = options.expr("offline").and_then(|expr| values::boolean(expr, "offline", errors));
     let log = options.expr("log").and_then(|expr| values::text(expr, LOG, errors).cloned());
     Some(Input {

@@ -13,8 +13,9 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         return model.function.unsound(&inner_name);
     }
     let inner = model.function.inner(&inner_name);
-    let (attrs, vis, name) =
-        (&model.function.attrs, &model.function.vis, &model.function.sig.ident);
+    let attrs = &model.function.attrs;
+    let vis = &model.function.vis;
+    let name = &model.function.sig.ident;
     let scenario = scenario(model);
     let output = model.function.output();
     let nodes = Ident::new("nodes", Span::mixed_site());
@@ -44,7 +45,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
 fn scenario(model: &Model) -> TokenStream {
     let private = model.krate.private();
     let simulated = model.simulation.as_ref().map(|simulation| {
-        let (seed, runs) = (simulation.first_seed, simulation.runs);
+        let seed = simulation.first_seed;
+        let runs = simulation.runs;
         let disks = simulation.has_disks.then(|| quote!(.with_disks()));
         quote!(.simulated(#seed, #runs) #disks)
     });

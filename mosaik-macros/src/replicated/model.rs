@@ -146,7 +146,8 @@ fn read(
             ),
         );
     }
-    let (mut docs, mut keep) = (Vec::new(), None::<Vec<_>>);
+    let mut docs = Vec::new();
+    let mut keep = None::<Vec<_>>;
     for attribute in &field.attrs {
         if attribute.path().is_ident("doc") {
             docs.push(attribute.clone());
@@ -183,7 +184,8 @@ fn collection(ty: &Type, krate: &CratePath, checks: &mut TypeChecks) -> TokenStr
         && let Some(segment) = only_segment(&path.path)
         && COLLECTIONS.contains(&segment.ident.to_string().as_str())
     {
-        let (private, mut segment) = (krate.private(), segment.clone());
+        let private = krate.private();
+        let mut segment = segment.clone();
         // The name of a constant behind them parses as a type too.
         let elements = match &*segment.ident.to_string() {
             "PriorityQueue" => 3,

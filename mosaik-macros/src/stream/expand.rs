@@ -28,10 +28,12 @@ pub(super) fn expand(model: &Model) -> TokenStream {
 
 /// `Identity` gives the id in const, folded over the parameters; `Datum` carries the type.
 fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
-    let (private, name) = (channel.krate.private(), &channel.name);
+    let private = channel.krate.private();
+    let name = &channel.name;
     let generics = channel.bounded();
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
-    let (text, id) = (intent.text_tokens(&channel.krate), intent.id_tokens(&channel.krate));
+    let text = intent.text_tokens(&channel.krate);
+    let id = intent.id_tokens(&channel.krate);
     let id = folded(&channel.generics, &private, id);
     let of_producer = channel.producer.iter().filter_map(|end| end.zone.as_ref());
     let zone =

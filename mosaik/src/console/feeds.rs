@@ -96,10 +96,12 @@ pub(super) struct ConsoleFeeds {
 
 impl ConsoleFeeds {
     pub(super) fn network(&self) -> BoxStream<'static, Bytes> {
-        let (node, mut views) = (event("node", &self.node), self.views.subscribe());
+        let node = event("node", &self.node);
+        let mut views = self.views.subscribe();
         feed(move |mut page| async move {
             page.send(node).await?;
-            let (mut shown, mut logged) = (<[Bytes; 4]>::default(), None);
+            let mut shown = <[Bytes; 4]>::default();
+            let mut logged = None;
             loop {
                 let view = views.borrow_and_update().clone();
                 for view in view.iter() {
@@ -123,9 +125,12 @@ impl ConsoleFeeds {
     pub(super) fn tap(&self, stream: StreamId) -> BoxStream<'static, Bytes> {
         let this = self.clone();
         feed(move |mut page| async move {
-            let (_permit, mut views) = (this.permit()?, this.views.subscribe());
-            let (mut taps, mut problem) = (ProducerTaps::default(), FeedProblem::default());
-            let (mut values, mut missed) = (Vec::new(), 0_u64);
+            let _permit = this.permit()?;
+            let mut views = this.views.subscribe();
+            let mut taps = ProducerTaps::default();
+            let mut problem = FeedProblem::default();
+            let mut values = Vec::new();
+            let mut missed = 0_u64;
             let mut updates = interval(UPDATE_INTERVAL);
             updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -165,10 +170,12 @@ impl ConsoleFeeds {
     pub(super) fn values(&self, group: GroupId) -> BoxStream<'static, Bytes> {
         let this = self.clone();
         feed(move |mut page| async move {
-            let (_permit, mut views) = (this.permit()?, this.views.subscribe());
+            let _permit = this.permit()?;
+            let mut views = this.views.subscribe();
             let query = EntryQuery { limit: MAX_ENTRIES, ..EntryQuery::default() };
-            let (mut open, mut shown, mut problem) =
-                (BTreeMap::new(), None, FeedProblem::default());
+            let mut open = BTreeMap::new();
+            let mut shown = None;
+            let mut problem = FeedProblem::default();
             loop {
                 let view = latest(&mut views).await?;
                 let known = view.overview.groups.iter().find(|it| it.id == group);
@@ -216,7 +223,8 @@ where
     F: Future<Output = Result<(), FeedEnd>> + Send + 'static,
 {
     let (page, events) = mpsc::channel(0);
-    let (mut last, work) = (page.clone(), work(page));
+    let mut last = page.clone();
+    let work = work(page);
     let working = stream::once(async move {
         if let Err(FeedEnd::Refused(text)) = work.await {
             let _ = last.send(event("refused", &json!({ "text": text }))).await;

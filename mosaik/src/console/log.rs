@@ -112,7 +112,8 @@ impl EventLog {
 
     /// Logs the differences between two updates.
     pub(super) fn compare(&mut self, before: &Overview, now: &Overview, date: DateTime<Utc>) {
-        let (earlier, present) = (declared(before), declared(now));
+        let earlier = declared(before);
+        let present = declared(now);
         let ids: BTreeSet<_> = earlier.keys().chain(present.keys()).collect();
         for id in ids {
             match (earlier.get(id), present.get(id)) {
@@ -157,7 +158,8 @@ impl EventLog {
                 self.add(date, "upgrade", format!("{title} has switched to {}", now.agreed));
             }
             if let Some(leader) = group.leader.filter(|leader| Some(*leader) != earlier.leader) {
-                let (leader, term) = (name_in(now, &leader), group.term);
+                let leader = name_in(now, &leader);
+                let term = group.term;
                 self.add(date, "leader", format!("{title}: {leader} leads in term {term}"));
             }
         }

@@ -93,7 +93,8 @@ impl Worker {
     }
 
     pub(super) async fn run(mut self) {
-        let (mut peers, opened) = (self.discovery.events(), self.views.opened.clone());
+        let mut peers = self.discovery.events();
+        let opened = self.views.opened.clone();
         let mut earlier = self.discovery.catalog();
         let mut updates = interval(UPDATE_INTERVAL);
         updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -176,7 +177,8 @@ impl Worker {
         due.sort_by_key(|(due_at, entry)| (*due_at, std::cmp::Reverse(announced(entry))));
         let free = MAX_REQUESTS.saturating_sub(self.requests.len()).min(REQUESTS_PER_UPDATE);
         for (_, entry) in due.into_iter().take(free) {
-            let (peer, inspector) = (*entry.id(), self.inspector.clone());
+            let peer = *entry.id();
+            let inspector = self.inspector.clone();
             self.schedules
                 .insert(peer, PeerSchedule { due: None, version: entry.update_version() });
             let request = async move {

@@ -125,7 +125,8 @@ impl Discovery {
         peer: impl Into<EndpointAddr>,
     ) -> impl Future<Output = Result<(), Error>> + Send + Sync + 'static {
         let (done, outcome) = oneshot::channel();
-        let (reach, peer) = (self.reach.clone(), peer.into());
+        let reach = self.reach.clone();
+        let peer = peer.into();
         self.tasks.for_peer(&peer.id).spawn("discovery.sync", async move {
             let _ = done.send(reach.sync_with(peer).await);
         });
@@ -256,7 +257,8 @@ impl Discovery {
         peer: impl Into<EndpointAddr>,
         id: impl Into<UniqueId>,
     ) -> Result<Option<Description>, Error> {
-        let (peer, id) = (peer.into(), id.into());
+        let peer = peer.into();
+        let id = id.into();
         let to = peer.id;
         if to == self.shared().me() {
             return Ok(self.shared().descriptions.get(&id));

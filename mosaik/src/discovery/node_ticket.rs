@@ -125,7 +125,8 @@ pub(super) fn to_base32(bytes: &[u8]) -> String {
 
 fn from_base32(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(text.len() * 5 / 8);
-    let (mut buffer, mut bits) = (0_u32, 0);
+    let mut buffer = 0_u32;
+    let mut bits = 0;
     for digit in text.bytes() {
         let value = ALPHABET.iter().position(|letter| *letter == digit.to_ascii_lowercase())?;
         buffer = (buffer << 5) | u32::try_from(value).ok()?;

@@ -45,7 +45,8 @@ impl AddressBook {
 
     /// The record of a node on this machine. The directory may be on a slow or hanging file system.
     pub(super) async fn local_entry_of(&self, peer: PeerId) -> Option<SignedPeerEntry> {
-        let (directory, shared) = (self.local.clone()?, self.shared.clone());
+        let directory = self.local.clone()?;
+        let shared = self.shared.clone();
         let read = move || directory.entry_of(&peer, &shared);
         self.tasks.blocking("discovery.local.read", read).await?
     }

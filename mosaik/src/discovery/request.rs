@@ -233,7 +233,8 @@ fn handle_request(
             DiscoveryResponse::Entry(record.map(|record| record.to_raw()))
         }
         DiscoveryRequest::Skew { ours, yours } => {
-            let (theirs, ours) = (date(ours), date(yours));
+            let theirs = date(ours);
+            let ours = date(yours);
             shared.compare_clocks(ClockSkew { peer: *from, ours, theirs });
             DiscoveryResponse::Ack
         }

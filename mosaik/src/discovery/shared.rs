@@ -257,7 +257,8 @@ impl DiscoveryState {
         input: PeerUpdate,
     ) -> Result<CatalogMergeOutcome, Refusal> {
         let now = self.now();
-        let (peer, dated) = (*input.peer(), input.latest_date());
+        let peer = *input.peer();
+        let dated = input.latest_date();
         let merge = |claim, input| {
             self.change(|state, effects| state.merge_with(claim, input, now, effects))
         };

@@ -81,7 +81,8 @@ pub(crate) fn start(parts: DiscoveryParts) -> Result<Discovery, Error> {
     };
     let worker = Worker::new(reach.clone(), &config, random.clone(), tasks.clone(), gossip);
     tasks.spawn("discovery.worker", worker.run(inputs));
-    let (config, probes) = (Arc::new(config), Probes::default());
+    let config = Arc::new(config);
+    let probes = Probes::default();
     let probing = rtt::run(reach.clone(), probes.clone(), config.clone(), random);
     tasks.spawn("discovery.rtt", probing);
     Ok(Discovery { reach, tasks, config, probes, network_name })
@@ -120,10 +121,13 @@ fn serve(reach: &PeerConnector, gossip: Gossip) {
         let gossip = gossip.clone();
         async move { gossip.serve(link, send, recv).await }
     });
-    let (shared, commands) = (reach.shared().clone(), reach.commands.clone());
+    let shared = reach.shared().clone();
+    let commands = reach.commands.clone();
     let limiter = Arc::new(CatalogSyncLimiter::new());
     reach.transport.serve(StreamKind::Sync, move |link, send, recv| {
-        let (shared, commands, limiter) = (shared.clone(), commands.clone(), limiter.clone());
+        let shared = shared.clone();
+        let commands = commands.clone();
+        let limiter = limiter.clone();
         async move { worker::serve_sync(&shared, &limiter, &commands, link, send, recv).await }
     });
     let shared = reach.shared().clone();

@@ -446,7 +446,8 @@ impl Worker {
     }
 
     fn choose_neighbors(&mut self, now: Instant) {
-        let (catalog, is_steady) = (self.shared.catalog(), self.healing.is_steady());
+        let catalog = self.shared.catalog();
+        let is_steady = self.healing.is_steady();
         for peer in self.chooser.choose(&catalog, &self.neighbors, is_steady, now, &self.random) {
             self.jobs.gossip_with(peer);
         }

@@ -38,7 +38,8 @@ impl HandlerAccess {
         if validators.is_empty() {
             return Self(None);
         }
-        let (validators, discovery) = (validators.clone(), discovery.clone());
+        let validators = validators.clone();
+        let discovery = discovery.clone();
         // The first review replaces this date.
         let held = Expiration::At(discovery.date() + REVIEW_INTERVAL);
         Self(Some(Box::pin(async move {

@@ -149,7 +149,8 @@ impl ServedFunction {
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<T, E>> + Send + 'static,
     {
-        let (serve, types) = (Arc::new(serve), Res::schema());
+        let serve = Arc::new(serve);
+        let types = Res::schema();
         let refusals = Arc::new(RefusalLog { function: name.clone(), logged: Once::new() });
         Self {
             id,

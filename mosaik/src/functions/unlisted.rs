@@ -148,7 +148,8 @@ impl HandlerPool {
         &self,
         id: FunctionId,
     ) -> PeerCaller<Req, Res, E> {
-        let (name, candidates) = (self.name.clone(), self.candidates.clone());
+        let name = self.name.clone();
+        let candidates = self.candidates.clone();
         let mut core =
             CallerState::new::<Req, Res, E>(&self.functions, id, name, self.zone, candidates);
         core.validators.clone_from(&self.validators);
@@ -163,7 +164,8 @@ impl HandlerPool {
         id: FunctionId,
         types: Fingerprint,
     ) -> PeerCaller<(), (), ()> {
-        let (name, candidates) = (self.name.clone(), self.candidates.clone());
+        let name = self.name.clone();
+        let candidates = self.candidates.clone();
         let core = CallerState::new::<(), (), ()>(&self.functions, id, name, self.zone, candidates);
         PeerCaller(Arc::new(core.with_fingerprint(types)), PhantomData)
     }

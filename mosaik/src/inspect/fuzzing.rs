@@ -27,8 +27,10 @@ use crate::{
 type Sample = (Option<u8>, BTreeMap<String, Result<i64, [u8; 16]>>, Vec<f32>);
 
 pub(crate) fn decoders() -> Vec<Decoder> {
-    let (id, peer) = (UniqueId::from("prices"), SecretKey::from_bytes(&[1; 32]).public());
-    let (proof, cell) = (operator_proof(&GroupKey::new(id), &peer, &peer), Bytes::from("cell"));
+    let id = UniqueId::from("prices");
+    let peer = SecretKey::from_bytes(&[1; 32]).public();
+    let proof = operator_proof(&GroupKey::new(id), &peer, &peer);
+    let cell = Bytes::from("cell");
     let filter =
         RowFilter { field: Some(1), key: Some(cell.clone()), is_key_a_position: false, limit: 10 };
     let requests = [

@@ -152,7 +152,8 @@ impl Survey {
     /// node has restarted.
     pub(super) fn previous(&self, peer: &PeerId) -> Option<(&NodeReport, f64)> {
         let node = self.nodes.get(peer)?;
-        let (latest, previous) = (node.latest.as_ref().ok()?, node.previous.as_ref()?);
+        let latest = node.latest.as_ref().ok()?;
+        let previous = node.previous.as_ref()?;
         let span = latest.uptime.checked_sub(previous.uptime).filter(|span| !span.is_zero())?;
         Some((previous, span.as_secs_f64()))
     }

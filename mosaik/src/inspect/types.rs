@@ -100,7 +100,8 @@ impl DeclaredType {
     }
 
     fn can_read(&self, writer: &Self) -> Result<Vec<ReadLimit>, Incompatibility> {
-        let (ours, theirs) = (&self.report, &writer.report);
+        let ours = &self.report;
+        let theirs = &writer.report;
         if ours.role != theirs.role {
             let kind = |it: &TypeReport| if it.role == "item" { "a stream" } else { "one value" };
             return Err(Incompatibility {

@@ -140,7 +140,8 @@ impl Shutdown {
 
     /// Returns the end of the time limit.
     pub(crate) fn end(&self) -> Instant {
-        let (start, limit) = (self.start_time(), self.0.limit);
+        let start = self.start_time();
+        let limit = self.0.limit;
         (start + limit).max(*self.0.leaves_at.get().unwrap_or(&start) + limit / 3)
     }
 

@@ -105,7 +105,8 @@ impl discovery::CatalogGate for TicketGate {
 
 /// Spawns a task that closes the link to a peer as soon as the gate stops admitting it.
 pub(super) fn watch_gate(tasks: &Tasks, discovery: &Discovery, transport: &Transport) {
-    let (discovery, transport) = (discovery.clone(), transport.clone());
+    let discovery = discovery.clone();
+    let transport = transport.clone();
     tasks.spawn("network.gate", async move {
         let mut catalog = discovery.catalog_watch();
         let mut links = transport.events();

@@ -203,7 +203,8 @@ impl Network {
     ///
     /// Cancel safe: once the future is polled, the drain continues in the background.
     pub fn drain(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
-        let (shutdown, tasks) = (self.shutdown.clone(), self.tasks.clone());
+        let shutdown = self.shutdown.clone();
+        let tasks = self.tasks.clone();
         async move {
             tasks.entered(async { shutdown.start() }).await;
             tasks.token().run_until_cancelled(shutdown.drained()).await;
@@ -260,7 +261,8 @@ impl Network {
     /// Like [`Network::shutdown`], but by reference. It begins when the future is first polled.
     #[doc(hidden)]
     pub fn leave(&self) -> impl Future<Output = ()> + use<> {
-        let (leaving, tasks) = (self.leaving.clone(), self.tasks.clone());
+        let leaving = self.leaving.clone();
+        let tasks = self.tasks.clone();
         async move {
             leaving.cancel();
             tasks.ended().await;

@@ -72,7 +72,8 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         None => keys,
     };
     let clock = sim.as_ref().map_or_else(Clock::system, SimulatedNode::clock);
-    let (tasks, leaving) = (Tasks::of_node(&network_id, &secret_key.public()), Tasks::new());
+    let tasks = Tasks::of_node(&network_id, &secret_key.public());
+    let leaving = Tasks::new();
     let place: Option<(Disk, &Path, Arc<DirectoryLock>)> = match (simulated_disk, &data_dir) {
         (Some(disk), _) => Some((Disk::Simulated(disk), Path::new("/data"), Arc::new(()))),
         (None, Some(data_dir)) => Some((Disk::Real, data_dir.path(), data_dir.clone())),

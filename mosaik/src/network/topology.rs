@@ -87,7 +87,8 @@ impl Network {
     /// Returns the stream flows and group leaders that this node currently knows of.
     #[must_use]
     pub fn topology(&self) -> Topology {
-        let (received, sent) = (self.streams.producers_of_all(), self.streams.consumers_of_all());
+        let received = self.streams.producers_of_all();
+        let sent = self.streams.consumers_of_all();
         let followed = self.discovery.followed_streams();
         let topology = Topology::infer(&self.discovery.catalog(), &followed, received, sent);
         Topology { leaders: self.groups.leaders(), ..topology }

@@ -45,7 +45,8 @@ pub(super) async fn start(mut settings: ProgramSettings) -> Result<Vec<Network>,
 /// shutdown timeout even if their runtime is blocked.
 pub(super) fn drain(networks: &[Network]) -> impl Future<Output = ()> + use<> {
     let drained = networks.iter().map(|network| {
-        let (drained, shutdown) = (network.drain(), network.shutdown_state().clone());
+        let drained = network.drain();
+        let shutdown = network.shutdown_state().clone();
         async move { timeout_at(shutdown.end(), drained).await }
     });
     join_all(drained).map(drop)
@@ -55,7 +56,8 @@ pub(super) fn drain(networks: &[Network]) -> impl Future<Output = ()> + use<> {
 /// when the future is first polled.
 pub(super) fn leave(networks: &[Network]) -> impl Future<Output = ()> + use<> {
     let left = networks.iter().map(|network| {
-        let (name, left) = (network.name().to_owned(), network.leave());
+        let name = network.name().to_owned();
+        let left = network.leave();
         let shutdown = network.shutdown_state().clone();
         async move {
             if timeout_at(shutdown.start_leaving(), left).await.is_err() {
@@ -74,7 +76,8 @@ pub(super) fn closed(
     let mut open: FuturesUnordered<_> = networks
         .iter()
         .map(|network| {
-            let (name, closed) = (network.name().to_owned(), network.closed());
+            let name = network.name().to_owned();
+            let closed = network.closed();
             async move { (name, closed.await) }
         })
         .collect();

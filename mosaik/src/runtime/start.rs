@@ -138,7 +138,8 @@ async fn serve<N: MainNetwork, Fut: Future>(
         networks = nodes::start(settings) => networks?,
         () = signals.first() => return Ok(Outcome::stopped(ExitCode::SUCCESS)),
     };
-    let (left, closed) = (nodes::leave(&networks), nodes::closed(&networks));
+    let left = nodes::leave(&networks);
+    let closed = nodes::closed(&networks);
     #[cfg(feature = "console")]
     let _consoles = match super::console::serve(console.as_ref(), &networks) {
         Ok(consoles) => consoles,
@@ -147,7 +148,8 @@ async fn serve<N: MainNetwork, Fut: Future>(
             return Err(error.into());
         }
     };
-    let (drained, body_dropped) = (nodes::drain(&networks), CancellationToken::new());
+    let drained = nodes::drain(&networks);
+    let body_dropped = CancellationToken::new();
     let watchdog = body_dropped.clone().drop_guard();
     blocked::watch(nodes::drain(&networks), nodes::leave(&networks), body_dropped)
         .map_err(StartError::Signals)?;

@@ -128,7 +128,8 @@ impl Declarations {
         let size = is_wanted.then(|| schema.to_send()).flatten().map(|bytes| bytes.len());
         let left = size.and_then(|size| self.bytes_left.checked_sub(size));
         self.bytes_left = left.unwrap_or(self.bytes_left);
-        let (fingerprint, schema) = (schema.fingerprint(), left.map(|_| schema.clone()));
+        let fingerprint = schema.fingerprint();
+        let schema = left.map(|_| schema.clone());
         TypeReport { role: role.into(), fingerprint, schema }
     }
 }

@@ -91,7 +91,8 @@ fn classes(parts: &Parts) -> Vec<u32> {
 fn initial_classes(parts: &Parts) -> (Vec<u32>, Vec<Vec<u32>>) {
     let mut texts = HashMap::new();
     let of_type = |ty: &NamedType| {
-        let (mut out, mut mentions) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut mentions = Vec::new();
         let mut number = |ty| {
             mentions.push(ty);
             0

@@ -69,7 +69,8 @@ impl PeerAbsenceLog {
             tracing::warn!("\"{stream}\" has no {others} {since}: {reason}");
             return;
         }
-        let (nodes, network) = (discovery.catalog().peers_count(), discovery.network_name());
+        let nodes = discovery.catalog().peers_count();
+        let network = discovery.network_name();
         let is = if nodes == 1 { "node" } else { "nodes" };
         let remedy = match nodes {
             // A peer has connected before, so the configuration is right.

@@ -86,7 +86,8 @@ impl Metered for ProducerMeter {
     fn sample(&self, sample: &mut Sample) {
         let accepted = self.accepted.load(Ordering::Relaxed);
         let consumers = self.consumers.load(Ordering::Relaxed) as u64;
-        let (items, bytes) = (self.sent.datums() as u64, self.sent.bytes() as u64);
+        let items = self.sent.datums() as u64;
+        let bytes = self.sent.bytes() as u64;
         sample.add(&telemetry::PRODUCERS_ACTIVE, 1);
         sample.add(&telemetry::SUBSCRIPTIONS_ACCEPTED, accepted);
         self.rejected.sample(sample, &telemetry::SUBSCRIPTIONS_REJECTED, None);
@@ -158,7 +159,8 @@ impl Metered for ConsumerMeter {
     fn sample(&self, sample: &mut Sample) {
         let stream = self.stream;
         let producers = self.producers.load(Ordering::Relaxed) as u64;
-        let (items, bytes) = (self.received.datums() as u64, self.received.bytes() as u64);
+        let items = self.received.datums() as u64;
+        let bytes = self.received.bytes() as u64;
         sample.of(stream, &telemetry::CONSUMERS_ACTIVE, 1);
         self.faults.sample(sample, &telemetry::CONSUMER_FAULTS, Some(stream));
         let unknown = self.unknown.load(Ordering::Relaxed);

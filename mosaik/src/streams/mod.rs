@@ -139,8 +139,11 @@ impl Streams {
     /// Starts to serve subscription requests.
     pub(crate) fn start(parts: StreamsParts) -> Self {
         let StreamsParts { transport, discovery, tasks, random, config, local, .. } = parts;
-        let (network_id, telemetry, zones) = (parts.network_id, parts.telemetry, parts.zones);
-        let (found, of) = (discovery.clone(), random.clone());
+        let network_id = parts.network_id;
+        let telemetry = parts.telemetry;
+        let zones = parts.zones;
+        let found = discovery.clone();
+        let of = random.clone();
         let registry =
             Arc::new(ProducerRegistry::new(found, local, of, tasks.clone(), telemetry.clone()));
         // The transport never drops its handlers: a strong reference would form a cycle.

@@ -54,7 +54,8 @@ struct RegisteredProducer {
 
 impl RegisteredProducer {
     fn new<D: 'static>(number: u64, handle: &Arc<ProducerOwner>) -> Self {
-        let (item, item_name) = (TypeId::of::<D>(), std::any::type_name::<D>());
+        let item = TypeId::of::<D>();
+        let item_name = std::any::type_name::<D>();
         Self { number, handle: Arc::downgrade(handle), item, item_name }
     }
 }
@@ -191,7 +192,8 @@ impl ProducerRegistry {
         codec: Codec<D>,
         undelivered: Option<UndeliveredSink>,
     ) -> Result<Producer<D>, BuilderError<D>> {
-        let (stream, name) = (config.stream_id, config.name.clone());
+        let stream = config.stream_id;
+        let name = config.name.clone();
         if let Some(reason) = codec.schema().as_ref().and_then(|schema| schema.fault()) {
             return Err(BuilderError::Unreadable { stream_id: stream, reason: reason.to_owned() });
         }
@@ -206,7 +208,8 @@ impl ProducerRegistry {
         // are dropped: both without the lock.
         let description = codec.description();
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        let (registry, leaving) = (Arc::downgrade(self), self.leaving.clone());
+        let registry = Arc::downgrade(self);
+        let leaving = self.leaving.clone();
         let registration = Registration { registry, stream, number, leaving };
         let (handle, worker): (ProducerOwner, Worker) = ProducerOwner::new(
             config,

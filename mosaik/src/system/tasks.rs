@@ -48,7 +48,8 @@ pub(crate) struct Tasks {
 impl Tasks {
     /// Tasks of the runtime in which this is called.
     pub(crate) fn new() -> Self {
-        let (token, tracker) = (CancellationToken::new(), TaskTracker::new());
+        let token = CancellationToken::new();
+        let tracker = TaskTracker::new();
         Self { token, tracker, runtime: Handle::try_current().ok(), ids: SpanIds::default() }
     }
 
@@ -78,7 +79,8 @@ impl Tasks {
 
     /// Returns a child set, which is cancelled with this one or on its own.
     pub(crate) fn child(&self) -> Self {
-        let (tracker, runtime) = (self.tracker.clone(), self.runtime.clone());
+        let tracker = self.tracker.clone();
+        let runtime = self.runtime.clone();
         Self { token: self.token.child_token(), tracker, runtime, ids: self.ids }
     }
 

@@ -31,7 +31,8 @@ pub(crate) fn read_file(path: &Path) -> io::Result<String> {
 /// # Errors
 /// Those of `source`, and [`InvalidData`](io::ErrorKind::InvalidData) for more or other bytes.
 pub fn read(source: impl Read, limit_mib: u64) -> io::Result<String> {
-    let (mut bytes, limit) = (Vec::new(), limit_mib << 20);
+    let mut bytes = Vec::new();
+    let limit = limit_mib << 20;
     if source.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
         return Err(invalid(format!("it is larger than {limit_mib} MiB")));
     }
@@ -156,7 +157,8 @@ pub(crate) fn read_secret(
 
 /// Reads the [secret] in a file, and logs what is dropped from it. An error names the file.
 pub(crate) fn secret_file(given: &Path) -> io::Result<String> {
-    let (path, warn) = (path(given), |warning| tracing::warn!("{warning}"));
+    let path = path(given);
+    let warn = |warning| tracing::warn!("{warning}");
     read_secret(&path, false, is_exact, warn).map_err(|error| {
         io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
     })

@@ -70,7 +70,8 @@ pub(crate) struct Metric {
 impl Metric {
     /// Registers the metric's unit and description with a recorder.
     pub(crate) fn describe(&self, recorder: &dyn Recorder) {
-        let (name, unit) = (self.name.into(), Some(self.unit));
+        let name = self.name.into();
+        let unit = Some(self.unit);
         match self.kind {
             MetricType::Counter => recorder.describe_counter(name, unit, self.description.into()),
             MetricType::Gauge => recorder.describe_gauge(name, unit, self.description.into()),

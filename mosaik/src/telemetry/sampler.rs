@@ -122,7 +122,8 @@ impl Sampler {
         while let Ok(source) = self.added.try_recv() {
             self.sampled.push(SampledSource { source, is_permanent: false, published: Vec::new() });
         }
-        let (labels, round) = (&self.labels, self.rounds);
+        let labels = &self.labels;
+        let round = self.rounds;
         self.sampled.retain_mut(|sampled| {
             // Check before sampling, so that the last sample includes the source's final counts.
             let ended = !sampled.is_permanent && Arc::strong_count(&sampled.source) == 1;

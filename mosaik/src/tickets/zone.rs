@@ -223,7 +223,8 @@ impl Zones {
     /// Defines a zone for everything that is built with its name from now on. It replaces an
     /// earlier zone of that name.
     pub fn define(&self, zone: TrustZone) {
-        let (label, mut table) = (zone.label(), self.0.lock());
+        let label = zone.label();
+        let mut table = self.0.lock();
         table.labels.insert(label.digest, label);
         table.by_name.insert(zone.name.clone(), zone);
     }

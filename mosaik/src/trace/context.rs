@@ -65,9 +65,11 @@ impl TraceContext {
         K: AsRef<str> + 'a,
         V: AsRef<str> + 'a,
     {
-        let (mut parent, mut states) = (None, Vec::new());
+        let mut parent = None;
+        let mut states = Vec::new();
         for (name, value) in headers {
-            let (name, value) = (name.as_ref(), value.as_ref().trim());
+            let name = name.as_ref();
+            let value = value.as_ref().trim();
             if name.eq_ignore_ascii_case("traceparent") && *parent.get_or_insert(value) != value {
                 return None;
             } else if name.eq_ignore_ascii_case("tracestate") {

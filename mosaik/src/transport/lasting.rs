@@ -92,7 +92,8 @@ impl Exchange {
 
     /// Receives the first message of a response, of at most `limit` bytes.
     pub(crate) async fn receive_response(&mut self, limit: usize) -> Result<Bytes, RequestError> {
-        let (link, kind) = (self.link(), self.kind());
+        let link = self.link();
+        let kind = self.kind();
         // Requests in the first half of the quota keep their permits, and need no timer.
         let is_crowded = link.0.shares.of(kind).available_permits() < kind.share() / 2;
         let guard = self.quota_guard().filter(|_| is_crowded);

@@ -168,7 +168,8 @@ impl Link {
         if let (None, Some(streams)) = (&permit, kind.permanent()) {
             let bit = 1 << kind as u8;
             if self.0.logged_quotas.fetch_or(bit, Ordering::Relaxed) & bit == 0 {
-                let (peer, limit) = (self.peer().fmt_short(), kind.share());
+                let peer = self.peer().fmt_short();
+                let limit = kind.share();
                 tracing::warn!(
                     "the connection to {peer} is at its limit of {limit} {streams}; further ones \
                      are refused until one ends"

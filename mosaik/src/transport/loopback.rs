@@ -15,7 +15,8 @@ use super::{
 
 pub(super) fn open_loopback(transport: &Transport) -> Link {
     let latency = Duration::ZERO..=Duration::ZERO;
-    let (net, id) = (SimNet::new(0, SimConfig { latency, ..SimConfig::default() }), transport.id());
+    let net = SimNet::new(0, SimConfig { latency, ..SimConfig::default() });
+    let id = transport.id();
     let lane = || <[_; 2]>::from(SimConnection::pair(&net, id, id)).map(Connection::Sim);
     let claim = HelloClaim {
         peer: id,
@@ -28,7 +29,8 @@ pub(super) fn open_loopback(transport: &Transport) -> Link {
     };
     // No signal is needed, since the bulk lane is open from the start.
     let [near, far] = lane().map(|control| {
-        let (signals, tokens) = (mpsc::channel(1).0, transport.0.tokens.clone());
+        let signals = mpsc::channel(1).0;
+        let tokens = transport.0.tokens.clone();
         Link::new(claim.clone(), control, None, signals, tokens, transport.0.config.dial_timeout)
     });
     let (this, link, [near_bulk, far_bulk]) = (transport.clone(), near.clone(), lane());

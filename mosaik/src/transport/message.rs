@@ -66,7 +66,8 @@ pub(crate) fn log_version_refusal(
 ) {
     static WARNED: AtomicBool = AtomicBool::new(false);
     if reason == CloseReason::UnsupportedVersion && !WARNED.swap(true, Ordering::Relaxed) {
-        let (peer, theirs) = (link.peer().fmt_short(), link.version());
+        let peer = link.peer().fmt_short();
+        let theirs = link.version();
         tracing::warn!(
             protocol,
             theirs,

@@ -154,7 +154,8 @@ impl Exchange {
     ) -> Self {
         // Nodes of the first release also use `Ask`, and expect all of it on the control lane.
         let short_bytes = if kind == StreamKind::Discovery { usize::MAX } else { SHORT_BYTES };
-        let (reader, unsent) = (MessageReader::new(recv, 0), BytesMut::new());
+        let reader = MessageReader::new(recv, 0);
+        let unsent = BytesMut::new();
         Self { kind, link, short_bytes, send, reader, unsent }
     }
 

@@ -225,7 +225,9 @@ pub(super) async fn accept_streams(transport: Transport, link: Link) {
     let tasks = transport.0.tasks.for_peer(&link.peer());
     let mut begun = 0;
     while let Ok((send, recv)) = link.0.connection.accept_bi().await {
-        let (transport, link, shares) = (transport.clone(), link.clone(), shares.clone());
+        let transport = transport.clone();
+        let link = link.clone();
+        let shares = shares.clone();
         // Short requests finish inline: spawning a task costs several times as much as they do.
         tasks.begin("transport.stream", async move {
             serve_stream(&transport, link, send, recv, &shares).await;

@@ -46,7 +46,8 @@ impl Rope {
         let (before, after) =
             self.pieces.split_at(self.pieces.partition_point(|it| it.end <= start));
         let (mut at, mut own) = before.last().map_or((0, 0), |last| (last.end, last.own_before));
-        let (mut out, mut after) = (Vec::with_capacity(end - start), after.iter());
+        let mut out = Vec::with_capacity(end - start);
+        let mut after = after.iter();
         while at < end {
             let (own_end, shared) =
                 after.next().map_or((self.own.len(), &[][..]), |it| (it.own_before, &it.bytes));

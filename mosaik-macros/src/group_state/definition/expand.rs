@@ -14,7 +14,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let item = model.derives.apply(&model.item, &model.krate);
     let rest = model.sound.then(|| {
         let generics = bounded(model);
-        let (state, join) = (state_impl(model, &generics), join(model, &generics));
+        let state = state_impl(model, &generics);
+        let join = join(model, &generics);
         let outboxes = outbox_methods(model, &generics);
         let unmarked = unmarked_outboxes(model);
         quote!(#state #join #outboxes #unmarked)
@@ -35,15 +36,19 @@ fn bounded(model: &Model) -> Generics {
 
 /// Generates the impl that the other half, which sees only the methods, requires.
 fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
-    let (private, name) = (model.krate.private(), &model.item.input.ident);
+    let private = model.krate.private();
+    let name = &model.item.input.ident;
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
-    let (text, id) = (model.intent.text_tokens(&model.krate), model.intent.id_tokens(&model.krate));
+    let text = model.intent.text_tokens(&model.krate);
+    let id = model.intent.id_tokens(&model.krate);
     let id = folded(&model.item.input.generics, &private, id);
     let version = model.settings.version.as_ref().map_or_else(|| quote!(0), |n| quote!(#n));
-    let (rebuild, state) = (model.settings.rebuild.iter(), local("state"));
-    let (zone, migrate) = (model.settings.zone.iter(), model.settings.migrate.iter());
-    let (lowest, on_upgrade) =
-        (model.settings.compatible_with.iter(), model.settings.on_upgrade.iter());
+    let rebuild = model.settings.rebuild.iter();
+    let state = local("state");
+    let zone = model.settings.zone.iter();
+    let migrate = model.settings.migrate.iter();
+    let lowest = model.settings.compatible_with.iter();
+    let on_upgrade = model.settings.on_upgrade.iter();
     let [hook, builder] = ["hook", "builder"].map(local);
     let outboxes = outbox_fields(model);
     quote! {
@@ -109,7 +114,8 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
 }
 
 fn outbox_fields(model: &Model) -> Option<TokenStream> {
-    let (private, state) = (model.krate.private(), local("state"));
+    let private = model.krate.private();
+    let state = local("state");
     let fields = model.outboxes.iter().map(|OutboxField { ident, ty, names, keep, .. }| {
         // The compiler reports a field of another type here.
         let erase = quote_spanned!(ty.span()=> <#ty as #private::groups::OutboxType>);
@@ -129,7 +135,8 @@ fn outbox_fields(model: &Model) -> Option<TokenStream> {
 /// Warns of each `Outbox` without its attribute, and explains a call of its method. The field alone is no
 /// error, since released programs may have one.
 fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
-    let (private, input) = (model.krate.private(), &model.item.input);
+    let private = model.krate.private();
+    let input = &model.item.input;
     let Data::Struct(data) = &input.data else { return None };
     let is_unmarked = |field: &&Field| {
         matches!(&field.ty, Type::Path(it) if it.path.segments.last().is_some_and(|it| it.ident == "Outbox"))
@@ -162,8 +169,11 @@ fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
 
 /// Adds a method for each outbox to the handle, which the other half defines.
 fn outbox_methods(model: &Model, generics: &Generics) -> Option<TokenStream> {
-    let (private, input) = (model.krate.private(), &model.item.input);
-    let (name, vis, handle) = (&input.ident, &input.vis, format_ident!("{}Handle", input.ident));
+    let private = model.krate.private();
+    let input = &model.item.input;
+    let name = &input.ident;
+    let vis = &input.vis;
+    let handle = format_ident!("{}Handle", input.ident);
     let (_, types, _) = generics.split_for_impl();
     let mut linked = generics.clone();
     linked.params.push(parse_quote!(__L: #private::groups::GroupLink<Machine = #name #types>));
@@ -192,7 +202,8 @@ fn outbox_methods(model: &Model, generics: &Generics) -> Option<TokenStream> {
 /// The constructors. `for<'lazy>` keeps a bound that some states do not meet from being checked
 /// before any call; the other one is checked, so that a missing half is reported in its place.
 fn join(model: &Model, generics: &Generics) -> TokenStream {
-    let (private, vis) = (model.krate.private(), &model.item.input.vis);
+    let private = model.krate.private();
+    let vis = &model.item.input.vis;
     let name = &model.item.input.ident;
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
     let [network, key, initial, builder] = ["network", "key", "initial", "builder"].map(local);
@@ -262,11 +273,15 @@ fn settings(model: &Model) -> TokenStream {
         }
         Quorum::Unknown => None,
     };
-    let (storage, ready) = (settings.storage.iter(), settings.ready.iter());
-    let (upgrade, clients) = (settings.upgrade.iter(), &settings.clients);
+    let storage = settings.storage.iter();
+    let ready = settings.ready.iter();
+    let upgrade = settings.upgrade.iter();
+    let clients = &settings.clients;
     let expected_founders = settings.expected_founders.iter();
-    let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
-    let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
+    let max_voters = settings.max_voters.iter();
+    let snapshot_every = settings.snapshot_every.iter();
+    let consensus = settings.consensus.iter();
+    let require_ticket = &settings.require_ticket;
     quote! {
         #quorum
         #(.with_storage(#private::groups::Storage::#storage))*

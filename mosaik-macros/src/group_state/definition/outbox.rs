@@ -43,7 +43,8 @@ pub(super) fn take(
         Data::Enum(data) => data.variants.iter_mut().flat_map(|it| &mut it.fields).collect(),
         Data::Union(_) => Vec::new(),
     };
-    let (mut outboxes, mut is_changed) = (Vec::new(), false);
+    let mut outboxes = Vec::new();
+    let mut is_changed = false;
     for field in fields {
         let attrs: Vec<_> = field.attrs.extract_if(.., |it| is_ours(it, &field.ty)).collect();
         let Some(attr) = attrs.first() else { continue };

@@ -95,7 +95,8 @@ fn condition(meta: &Meta) -> Option<Meta> {
         return None;
     }
     let parts = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok()?;
-    let (when, rest) = (parts.first()?, parts.iter().skip(1).filter_map(condition));
+    let when = parts.first()?;
+    let rest = parts.iter().skip(1).filter_map(condition);
     let rest = rest.collect::<Vec<_>>();
     (!rest.is_empty()).then(|| parse_quote!(cfg_attr(#when, #(#rest),*)))
 }

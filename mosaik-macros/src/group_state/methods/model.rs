@@ -158,7 +158,8 @@ impl Reader<'_> {
         let serde = take_argument_serde(&mut function.sig, errors);
         attrs.iter_mut().zip(serde).for_each(|(attrs, serde)| attrs.extend(serde));
         let receiver = function.sig.receiver()?;
-        let (kind, timer) = (kind(receiver, errors)?, timer.zip(Some(receiver.self_token)));
+        let kind = kind(receiver, errors)?;
+        let timer = timer.zip(Some(receiver.self_token));
         check_signature(&function.sig, kind, errors);
         let (arguments, context) = self.arguments(&function.sig, attrs, kind, errors);
         let output = match &function.sig.output {

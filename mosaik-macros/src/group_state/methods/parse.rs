@@ -90,7 +90,8 @@ impl Parse for Function {
 impl ToTokens for ImplBlock {
     fn to_tokens(&self, tokens: &mut TokenStream) {
         let Self { attrs, impl_token, generics, self_ty, brace, inner_attrs, items, .. } = self;
-        let (bounds, of_trait) = (&generics.where_clause, self.of_trait.iter());
+        let bounds = &generics.where_clause;
+        let of_trait = self.of_trait.iter();
         tokens.append_all(quote! {
             #(#attrs)* #impl_token #generics #(#of_trait for)* #self_ty #bounds
         });

@@ -10,7 +10,8 @@ use super::{
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let Model { vis, name, writer, command, .. } = model;
-    let (private, serde) = (model.krate.private(), model.krate.serde());
+    let private = model.krate.private();
+    let serde = model.krate.serde();
     let variants = model.fields.iter().map(|Field { variant, docs, ty, .. }| {
         quote!(#(#docs)* #variant(<#ty as #private::collections::Collection>::Command))
     });
@@ -77,8 +78,8 @@ pub(super) fn methods(model: &Model) -> TokenStream {
               + #private::core::marker::Unpin + 'static + use<>
         }
     };
-    let (executed, executed_many) =
-        (future(quote!(#command)), future(quote!(#private::std::vec::Vec<#command>)));
+    let executed = future(quote!(#command));
+    let executed_many = future(quote!(#private::std::vec::Vec<#command>));
     quote! {
         /// Applies a write that is given as a value, like the method of that name of the field's
         /// collection, but without its result. This call submits the write; dropping the

@@ -14,10 +14,15 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     if !model.sound {
         return model.written.clone();
     }
-    let (state, open) = (state(model), open(model));
-    let (writer, reader, tx) = (writer(model), reader(model), transaction(model));
-    let (command, client) = (command::expand(model), client::expand(model));
-    let (lockable, checks) = (lockable_impl(model), quorum_checks(model));
+    let state = state(model);
+    let open = open(model);
+    let writer = writer(model);
+    let reader = reader(model);
+    let tx = transaction(model);
+    let command = command::expand(model);
+    let client = client::expand(model);
+    let lockable = lockable_impl(model);
+    let checks = quorum_checks(model);
     let types = &model.checks;
     quote!(#types #state #open #writer #reader #tx #command #client #lockable #checks)
 }
@@ -42,7 +47,9 @@ fn quorum_checks(model: &Model) -> TokenStream {
 
 fn lockable_impl(model: &Model) -> TokenStream {
     let Model { krate, name, intent, .. } = model;
-    let (private, text, id) = (krate.private(), intent.text_tokens(krate), intent.id_tokens(krate));
+    let private = krate.private();
+    let text = intent.text_tokens(krate);
+    let id = intent.id_tokens(krate);
     let declaration = quote!(#private::lock::LockDeclaration::replicated::<Self>(#text, #id));
     lockable(krate, name, &Generics::default(), &declaration)
 }
@@ -86,7 +93,8 @@ fn open(model: &Model) -> TokenStream {
         });
         quote!(#(#fields,)*)
     };
-    let (writers, readers) = (handles("writer"), handles("reader"));
+    let writers = handles("writer");
+    let readers = handles("reader");
     let states = (0_u32..).zip(&model.fields).map(|(number, field)| {
         let Field { name, ty, .. } = field;
         quote!(#name: #snapshot.state::<#ty>(#number))
@@ -164,15 +172,20 @@ fn config(model: &Model) -> TokenStream {
         Quorum::Elastic { keeps_winner: false } | Quorum::Unknown => None,
     };
     let expected_founders = settings.expected_founders.iter();
-    let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
-    let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
-    let (zone, storage, clients) =
-        (settings.zone.iter(), settings.storage.iter(), &settings.clients);
-    let (ready, upgrade) = (settings.ready.iter(), settings.upgrade.iter());
-    let (member_timeout, name) =
-        (settings.member_timeout.iter(), model.intent.text_tokens(&model.krate));
+    let max_voters = settings.max_voters.iter();
+    let snapshot_every = settings.snapshot_every.iter();
+    let consensus = settings.consensus.iter();
+    let require_ticket = &settings.require_ticket;
+    let zone = settings.zone.iter();
+    let storage = settings.storage.iter();
+    let clients = &settings.clients;
+    let ready = settings.ready.iter();
+    let upgrade = settings.upgrade.iter();
+    let member_timeout = settings.member_timeout.iter();
+    let name = model.intent.text_tokens(&model.krate);
     let keep = model.fields.iter().filter_map(|Field { name, ty, keep, .. }| {
-        let (name, keep) = (name.unraw().to_string(), keep.as_ref()?);
+        let name = name.unraw().to_string();
+        let keep = keep.as_ref()?;
         Some(quote!(.__keep::<#ty>(#name, &[#(#private::groups::Keep::#keep),*])))
     });
     quote! {

@@ -27,15 +27,17 @@ pub struct ProgressLine<'a> {
 
 impl<'a> ProgressLine<'a> {
     pub fn new(name: &'a str, size: Option<u64>, out: &Output) -> Self {
-        let (is_json, is_terminal) = (out.is_json, io::stderr().is_terminal() && !out.is_json);
-        let (shown_at, shown) = (Instant::now().into(), None.into());
+        let is_json = out.is_json;
+        let is_terminal = io::stderr().is_terminal() && !out.is_json;
+        let shown_at = Instant::now().into();
+        let shown = None.into();
         Self { name, size, is_json, is_terminal, shown_at, shown }
     }
 
     /// Shows the progress if an update is due, or a stage is complete.
     pub fn show(&self, BackupProgress { stage, bytes, total, .. }: BackupProgress) {
-        let (total, pause) =
-            (total.or(self.size), if self.is_terminal { ON_TERMINAL } else { ELSEWHERE });
+        let total = total.or(self.size);
+        let pause = if self.is_terminal { ON_TERMINAL } else { ELSEWHERE };
         let is_due = match total == Some(bytes) {
             true => self.shown.get() != Some((stage, bytes)),
             false => self.shown_at.get().elapsed() >= pause,

@@ -37,7 +37,8 @@ pub fn one<T>(
         if is_name(wanted) { wanted } else { mosaik::private::command::text::clean(wanted) };
     let is_name = is_name(wanted);
     // A node that was given only the id reports no name.
-    let (digits, hashed) = (wanted.to_ascii_lowercase(), UniqueId::from(wanted).to_string());
+    let digits = wanted.to_ascii_lowercase();
+    let hashed = UniqueId::from(wanted).to_string();
     let (mut found, others): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|((id, name), _)| match is_name {
             true => name.as_deref() == Some(wanted),

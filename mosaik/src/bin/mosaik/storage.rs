@@ -115,8 +115,8 @@ fn print(check: &StorageCheck, out: &Output) -> std::io::Result<()> {
 }
 
 async fn save(group: &StoredGroup, path: &Path, out: &Output) -> anyhow::Result<()> {
-    let (parts, cannot_write) =
-        (group.backup().await?, || format!("cannot write {}", path.display()));
+    let parts = group.backup().await?;
+    let cannot_write = || format!("cannot write {}", path.display());
     let mut partial = PartialFile::create(path).await.with_context(cannot_write)?;
     for part in parts {
         partial.file.write_all(&part).await.with_context(cannot_write)?;

@@ -72,7 +72,8 @@ fn encoded<K: CollectionKind>(state: &K::State) -> BytesMut {
 /// Applies a command, and checks that a malformed one causes no change, response or event.
 fn step<K: CollectionKind>(state: &mut K::State, command: &[u8]) -> bool {
     let before = encoded::<K>(state);
-    let (mut response, mut event_bytes) = (BytesMut::new(), 0);
+    let mut response = BytesMut::new();
+    let mut event_bytes = 0;
     let events = &mut |event| event_bytes += K::event_bytes(&event).max(1);
     let step = CommandContext {
         input: CommandReader(command),

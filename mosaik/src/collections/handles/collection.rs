@@ -145,8 +145,8 @@ impl Replicated {
         &self,
         project: impl Fn(&Snapshot) -> T + Send + 'static,
     ) -> Watching<T> {
-        let (changes, ended) =
-            (changes(self.0.published().watch()), self.0.core().tasks().token().clone());
+        let changes = changes(self.0.published().watch());
+        let ended = self.0.core().tasks().token().clone();
         let published = self.0.published().clone();
         Watching::new(move || project(&Snapshot(published.root())), changes, ended)
     }

@@ -279,7 +279,8 @@ pub(crate) fn open<K: CollectionKind>(
     role: StoreRole,
 ) -> Port<K> {
     let fields = [FieldSpec { name: "", kind: FieldKind::of::<K>() }];
-    let (version, migrations) = (config.version, &config.migrations[..]);
+    let version = config.version;
+    let migrations = &config.migrations[..];
     let spec = StoreSpec { kind: &K::name(), id, version, fields: &fields, migrations };
     Port::new(Store::open(network, &spec, &config, role), 0)
 }

@@ -40,8 +40,8 @@ impl ConflictBackoff {
             TRIES.. => None,
             conflicts => {
                 let mean = LONGEST_PAUSE.min(self.latency * 4_u32.pow(conflicts.min(5) - 1));
-                let (tasks, pause) =
-                    (store.core.tasks().clone(), store.core.random().jittered(mean, 1.0));
+                let tasks = store.core.tasks().clone();
+                let pause = store.core.random().jittered(mean, 1.0);
                 Some(Box::pin(async move { tasks.pause(pause).await }))
             }
         }

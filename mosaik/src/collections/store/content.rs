@@ -38,8 +38,9 @@ fn shown_value(root: &Root, field: u32, stored: &[u8]) -> Option<BytesMut> {
 
 impl CollectionContent for StoreRows {
     fn evaluate(&self, member: &MemberState, command: &[u8]) -> Option<(Index, Bytes)> {
-        let (root, mut input, mut response) =
-            (self.published.root(), CommandReader(command), BytesMut::new());
+        let root = self.published.root();
+        let mut input = CommandReader(command);
+        let mut response = BytesMut::new();
         let mut copy = root.fields.get(input.index().ok()?)?.trial();
         let at = CommandOrigin {
             index: root.version().0,
@@ -68,7 +69,8 @@ impl CollectionContent for StoreRows {
         let root = self.published.root();
         let selected = (0..).zip(&root.fields).filter(|(field, _)| filter.selects_field(*field));
         let fields = selected.map(|(field, state)| {
-            let (mut cells, mut count) = (BytesMut::new(), 0);
+            let mut cells = BytesMut::new();
+            let mut count = 0;
             state.rows(&mut |row| {
                 if !row.first().is_some_and(|key| filter.selects_key(key)) {
                     return true;

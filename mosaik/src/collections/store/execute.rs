@@ -103,7 +103,8 @@ impl<K: CollectionKind> Port<K> {
         command: BytesMut,
         response: &[u8],
     ) -> Writing<Version, T> {
-        let (store, field) = (self.store(), self.field());
+        let store = self.store();
+        let field = self.field();
         let down = store.agreed_translator();
         let seen = match &down {
             Some(down) => down.digest(field, &command, response, self.read(K::len) == 0),
@@ -125,7 +126,8 @@ impl<K: CollectionKind> Port<K> {
         &self,
         commands: Vec<C>,
     ) -> Writing<Version, Vec<C>> {
-        let (store, field) = (self.store(), self.field());
+        let store = self.store();
+        let field = self.field();
         let steps =
             commands.iter().map(|command| store.record((field, command), self.key())).collect();
         store.submit_atomically(commands, steps, self.key())

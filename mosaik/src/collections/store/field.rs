@@ -262,7 +262,8 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
         let _formats = self.formats.clone().map(FieldFormats::enter);
         let (state, changes) = self.work();
         let before = K::is_fragile().then(|| state.clone());
-        let (event_count, response_len) = (changes.len(), response.len());
+        let event_count = changes.len();
+        let response_len = response.len();
         let step = AssertUnwindSafe(|| {
             let mut events = keep::<K>(changes, at);
             change(state, CommandContext { input, at, response, events: &mut events })

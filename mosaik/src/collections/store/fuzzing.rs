@@ -166,7 +166,8 @@ fn commands_of_all() -> Vec<BytesMut> {
 /// Applies calls on two members, one of them restored from the other's snapshot.
 fn take_calls(bytes: &[u8]) -> bool {
     let Some(run) = EncodedRun::parse(Bytes::copy_from_slice(bytes)) else { return false };
-    let (mut one, mut other) = (Member::new(&FIELDS), Member::new(&FIELDS));
+    let mut one = Member::new(&FIELDS);
+    let mut other = Member::new(&FIELDS);
     one.apply(&begin());
     assert!(other.restore(&one.snapshot(), one.root().version()), "it was encoded");
     assert_eq!(one.apply(&run), other.apply(&run), "members answer the same");

@@ -161,7 +161,9 @@ impl StoreMachine {
 
     fn warn(&mut self, refusal: &WriteRefusal, ctx: &ApplyContext) {
         if !std::mem::replace(&mut self.warned, true) && self.refusal.get().is_none() {
-            let (group, index, caller) = (ctx.group_id(), ctx.index(), ctx.caller());
+            let group = ctx.group_id();
+            let index = ctx.index();
+            let caller = ctx.caller();
             tracing::warn!(group = %group.fmt_short(), %index, caller = %caller.fmt_short(), %refusal, "this member cannot apply a write to a collection");
         }
     }

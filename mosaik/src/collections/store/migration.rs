@@ -96,7 +96,8 @@ impl StoreMigration {
     pub(super) fn erase(&self, zone: Option<&'static ZoneLabel>) -> EarlierVersion {
         let DeclaredFormats { own: format, values, .. } =
             declared_formats(self.version, &self.fields);
-        let (host, step) = (self.clone(), self.clone());
+        let host = self.clone();
+        let step = self.clone();
         let convert = move |state: &[u8]| {
             let (mut machine, published) = step.machine(zone);
             machine.restore(state, Index::zero()).map_err(|error| error.to_string())?;

@@ -129,7 +129,8 @@ impl StoreSpec<'_> {
 
     fn config(&self, config: &CollectionConfig, groups: &Groups, observer: bool) -> GroupConfig {
         let signature = UniqueId::hash_str("mosaik collection").derive(self.kind);
-        let (mut key, mut validators) = (self.key(), config.validators.clone());
+        let mut key = self.key();
+        let mut validators = config.validators.clone();
         let mut client_validators = config.client_validators.clone();
         let zone = config.zone.as_ref().map(|zone| groups.zones().enter(zone));
         if let Some(zone) = &zone {
@@ -188,7 +189,8 @@ impl Store {
         options: &CollectionConfig,
         role: StoreRole,
     ) -> Arc<Self> {
-        let (observer, life) = (role == StoreRole::Reader, life(network));
+        let observer = role == StoreRole::Reader;
+        let life = life(network);
         let config = spec.config(options, network.groups(), observer);
         if role == StoreRole::Client {
             let key = config.key;
@@ -223,7 +225,8 @@ impl Store {
             ),
             Err(refused) => refused,
         };
-        let (group, name) = (config.group_id(), &config.title.name);
+        let group = config.group_id();
+        let name = &config.title.name;
         tracing::error!(group = %group.fmt_short(), error = %refused, "{name} is not opened");
         network.groups().ended_with(config, refused, |parts| {
             let tasks = parts.core.tasks().clone();
@@ -246,7 +249,8 @@ impl Store {
             core.caller(),
             StoreOwner::Member { member: core.clone(), _leave: leave },
         );
-        let (kinds, published) = (spec.field_kinds(), store.published.clone());
+        let kinds = spec.field_kinds();
+        let published = store.published.clone();
         let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
         let visible = published.clone();
         let zone = core.config().zone;
@@ -290,7 +294,8 @@ impl Store {
         owner: StoreOwner,
     ) -> Self {
         let published = Arc::new(FieldKind::publish(&spec.field_kinds()));
-        let (when, fields) = (When::new(core.clone(), published.clone()), spec.fields.len() as u64);
+        let when = When::new(core.clone(), published.clone());
+        let fields = spec.fields.len() as u64;
         // Start from the current time, so that numbers exceed those of an earlier handle on this
         // node.
         let next_assignment = AtomicU64::new(owner.now_us());

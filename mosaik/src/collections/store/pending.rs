@@ -64,7 +64,8 @@ pub(crate) fn submit_until_applied(
     store: Arc<Store>,
     command: EncodedWrite,
 ) -> impl Future<Output = ()> + Send + 'static {
-    let (core, when) = (store.core.clone(), store.when.clone());
+    let core = store.core.clone();
+    let when = store.when.clone();
     let first = submit(&core, command.clone());
     async move {
         let mut response = first.await;

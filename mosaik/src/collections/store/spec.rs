@@ -103,7 +103,8 @@ fn changes_of<K: CollectionKind>(
     let buffer = buffer.downcast::<ChangeBuffer<K::Event>>().ok();
     let mut position = buffer.as_ref().and_then(|buffer| buffer.position_after(after));
     Box::new(move |until| {
-        let (buffer, position) = (buffer.as_ref()?, position.as_mut()?);
+        let buffer = buffer.as_ref()?;
+        let position = position.as_mut()?;
         let mut changes = Vec::new();
         loop {
             match buffer.next(position) {

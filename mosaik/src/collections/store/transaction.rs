@@ -192,7 +192,8 @@ fn run_step(
         }
         Execution::Replay { note: notes, entry } => {
             let mut rest = CommandReader(notes);
-            let (note, removed) = (rest.bytes()?, rest.bytes()?);
+            let note = rest.bytes()?;
+            let removed = rest.bytes()?;
             *notes = rest.0;
             // A step without effect runs too: the other steps may rely on its postcondition.
             let mut fresh = BytesMut::new();

@@ -163,7 +163,8 @@ impl Translator for StoreTranslator {
     }
 
     fn note(&self, command: &[u8], note: &[u8], out: &mut BytesMut) -> ConvertResult {
-        let (mut command, mut notes) = (CommandReader(command), CommandReader(note));
+        let mut command = CommandReader(command);
+        let mut notes = CommandReader(note);
         let number = command.index()?;
         if let Some(field) = self.source(number) {
             out.put(field.note(note)?);
@@ -219,7 +220,8 @@ impl Translator for StoreTranslator {
 
     fn erased_by(&self, command: &[u8]) -> Option<&ReadLimit> {
         let erased = |number: usize, command: &[u8]| {
-            let (field, op) = (self.source(number)?, *command.first()?);
+            let field = self.source(number)?;
+            let op = *command.first()?;
             let overwrites = field.encoding.overwrites
                 && (field.encoding.arguments)(op).iter().any(EncodingPart::has_value);
             field.values().limits().iter().find(|it| overwrites && it.kind == ReadLimitKind::Field)

@@ -92,7 +92,9 @@ pub(crate) fn update<V, T>(
     first: Option<(V, Writing<Version, T>)>,
     attempt: impl Fn() -> (V, Writing<Version, T>),
 ) -> impl Future<Output = Result<(Version, V), Error<T>>> + Unpin {
-    let (mut sent, mut backoff, mut pause) = (first, None, None::<ConflictPause>);
+    let mut sent = first;
+    let mut backoff = None;
+    let mut pause = None::<ConflictPause>;
     // Boxed, so that it is `Unpin` whatever the closure holds.
     Box::pin(poll_fn(move |cx| {
         loop {

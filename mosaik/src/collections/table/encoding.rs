@@ -21,7 +21,8 @@ use crate::{
 impl<K: Key, V: Value> EntryTable<K, V> {
     pub(crate) fn size(&self) -> usize {
         let of = |entry: &TableEntry<K, V>| {
-            let (key, value) = (entry.key_len as u64, entry.value_bytes().len() as u64);
+            let key = entry.key_len as u64;
+            let value = entry.value_bytes().len() as u64;
             let expiry = match entry.expiry() {
                 None => 0,
                 Some(EntryExpiry::Until(deadline)) => number_len(deadline),
@@ -99,7 +100,8 @@ impl<K: Key, V: Value> EntryTable<K, V> {
 fn take_entry<K: Key, V: Value>(
     input: &mut CommandReader<'_>,
 ) -> Result<TableEntry<K, V>, Malformed> {
-    let (key, value) = (input.bytes()?, input.bytes()?);
+    let key = input.bytes()?;
+    let value = input.bytes()?;
     let expiry = take_expiry(input)?;
     keep((decode_key(key)?, decode_value(value)?), (key, value), expiry)
 }

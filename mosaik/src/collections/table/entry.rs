@@ -108,7 +108,8 @@ impl<K, V> Clone for TableEvent<K, V> {
     fn clone(&self) -> Self {
         match self {
             Self::Inserted { entry, before, renews } => {
-                let (entry, before) = (entry.clone(), before.clone());
+                let entry = entry.clone();
+                let before = before.clone();
                 Self::Inserted { entry, before, renews: *renews }
             }
             Self::Removed(entry) => Self::Removed(entry.clone()),

@@ -177,7 +177,8 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     }
 
     pub(super) fn set_migrated(&mut self, entry: (K, V), expiry: Option<EntryExpiry>) {
-        let (key, value) = (element::encode_migrated(&entry.0), element::encode_migrated(&entry.1));
+        let key = element::encode_migrated(&entry.0);
+        let value = element::encode_migrated(&entry.1);
         self.set(Arc::new(keep(entry, (&key, &value), expiry).expect("a key is under 4 GiB")));
     }
 
@@ -190,7 +191,8 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     fn put(&mut self, entry: TableEntry<K, V>, events: &mut dyn FnMut(TableEvent<K, V>)) {
         let entry = Arc::new(entry);
         let before = self.set(entry.clone());
-        let (entry, before) = (SharedTableEntry(entry), before.map(SharedTableEntry));
+        let entry = SharedTableEntry(entry);
+        let before = before.map(SharedTableEntry);
         events(TableEvent::Inserted { entry, before, renews: false });
     }
 
@@ -200,7 +202,8 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         let before = self.set(entry.clone());
         let renews =
             before.as_ref().is_some_and(|before| before.value_bytes() == entry.value_bytes());
-        let (entry, before) = (SharedTableEntry(entry), before.map(SharedTableEntry));
+        let entry = SharedTableEntry(entry);
+        let before = before.map(SharedTableEntry);
         events(TableEvent::Inserted { entry, before, renews });
     }
 
@@ -276,7 +279,8 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         let returns_previous = op & op::RETURN_PREVIOUS != 0;
         match op & !op::RETURN_PREVIOUS {
             op @ (op::INSERT | op::INSERT_FOR | op::INSERT_WHILE_MEMBER) => {
-                let (key, value) = (input.bytes()?, input.bytes()?);
+                let key = input.bytes()?;
+                let value = input.bytes()?;
                 let expiry = match op {
                     op::INSERT_FOR => {
                         Some(EntryExpiry::Until(at.time_us.saturating_add(input.number()?)))
@@ -332,7 +336,9 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 }
             }
             op::COMPARE_EXCHANGE => {
-                let (key, expected, new) = (input.bytes()?, input.option()?, input.option()?);
+                let key = input.bytes()?;
+                let expected = input.option()?;
+                let new = input.option()?;
                 input.finish()?;
                 let new = new.map(|value| entry(key, value, None)).transpose()?;
                 let is_equal = self.find(key).map(|entry| entry.value_bytes()) == expected;

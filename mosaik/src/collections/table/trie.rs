@@ -61,7 +61,8 @@ impl<E> HashTrie<E> {
 
     #[inline]
     fn leaf(&self, hash: u64) -> &Leaf<E> {
-        let (mut node, mut used) = (&self.root, 0);
+        let mut node = &self.root;
+        let mut used = 0;
         loop {
             match node {
                 TrieNode::Leaf(leaf) => return leaf,
@@ -95,7 +96,9 @@ impl<E: Keyed> HashTrie<E> {
 
     /// Returns the entry that it replaces.
     pub(crate) fn insert(&mut self, entry: Arc<E>) -> Option<Arc<E>> {
-        let (hash, mut node, mut used) = (entry.key_hash(), &mut self.root, 0);
+        let hash = entry.key_hash();
+        let mut node = &mut self.root;
+        let mut used = 0;
         loop {
             match node {
                 TrieNode::Branch(children) => {

@@ -91,7 +91,8 @@ impl<K: ChangeSource> CollectionReplica<K> {
     ) -> Result<CommandEffects<K::Change>, Malformed> {
         self.index += 1;
         let at = self.at();
-        let (mut response, mut emitted) = (BytesMut::new(), Vec::new());
+        let mut response = BytesMut::new();
+        let mut emitted = Vec::new();
         let events = &mut |event| emitted.push(event);
         let step = CommandContext {
             input: CommandReader(command),

@@ -18,7 +18,8 @@ pub enum StoredEncoding {
 
 impl StoredEncoding {
     pub(crate) fn concat(first: &[u8], second: &[u8]) -> Self {
-        let (len, mut bytes) = (first.len() + second.len(), [0; INLINE_BYTES]);
+        let len = first.len() + second.len();
+        let mut bytes = [0; INLINE_BYTES];
         if len > INLINE_BYTES {
             return Self::Shared([first, second].concat().into());
         }

@@ -158,7 +158,8 @@ pub(crate) fn compare(
     theirs: &[Summary],
     parts: CatalogParts,
 ) -> (Vec<Want>, Vec<Want>) {
-    let (me, other) = (state.local().id().as_bytes(), other.as_bytes());
+    let me = state.local().id().as_bytes();
+    let other = other.as_bytes();
     let by_peer: HashMap<&RawPeerId, &Summary> =
         theirs.iter().map(|summary| (&summary.peer, summary)).collect();
     let mine = summaries(state);

@@ -49,7 +49,8 @@ impl PeerIndex {
             having.for_each(|entry| peers.insert(*entry.id(), IndexedRecord::new(entry.clone())));
             watch::Sender::new(peers)
         });
-        let (receiver, seen) = (sender.subscribe(), IndexedPeers::default());
+        let receiver = sender.subscribe();
+        let seen = IndexedPeers::default();
         PeerDeltas { receiver, seen, begun: false, thing, things: self.things, local: None }
     }
 
@@ -159,7 +160,8 @@ impl PeerDeltas {
 
     fn catch_up(&mut self) -> Vec<PeerDelta> {
         let now = self.receiver.borrow_and_update().clone();
-        let (before, after) = (self.seen.to_map(), now.to_map());
+        let before = self.seen.to_map();
+        let after = now.to_map();
         let deltas = before
             .diff(&after)
             .map(|item| match item {

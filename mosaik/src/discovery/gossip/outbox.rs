@@ -67,7 +67,8 @@ struct PendingGossip {
 impl PendingGossip {
     fn new(beats_pause: Duration) -> Self {
         let now = Instant::now();
-        let (records, beats) = (BTreeSet::new(), BTreeSet::new());
+        let records = BTreeSet::new();
+        let beats = BTreeSet::new();
         Self { records, records_at: now, beats, beats_at: now, beats_pause }
     }
 

@@ -35,7 +35,8 @@ pub(super) struct Jobs {
 impl Jobs {
     /// Dials a peer to join its network.
     pub(super) fn contact(&self, address: EndpointAddr) {
-        let (peer, reach) = (address.id, self.reach.clone());
+        let peer = address.id;
+        let reach = self.reach.clone();
         self.tasks.for_peer(&peer).spawn("discovery.contact", async move {
             if let Err(error) = reach.contact(address).await {
                 tracing::debug!(peer = %peer.fmt_short(), %error, "a peer that was found was not reached");
@@ -46,7 +47,8 @@ impl Jobs {
 
     /// Requests a peer as a neighbour, and gossips with it if it accepts.
     pub(super) fn gossip_with(&self, peer: PeerId) {
-        let (gossip, reach) = (self.gossip.clone(), self.reach.clone());
+        let gossip = self.gossip.clone();
+        let reach = self.reach.clone();
         self.tasks.for_peer(&peer).spawn("discovery.gossip", async move {
             if let Err(error) = gossip.choose(&reach, peer).await {
                 tracing::debug!(peer = %peer.fmt_short(), %error, "peer did not become a neighbour");

@@ -181,7 +181,8 @@ pub(super) async fn fetch(
     link: &Link,
     wanted: TicketFetchScope,
 ) -> Result<(), DiscoveryRequestError> {
-    let (peer, shared) = (link.peer(), reach.shared());
+    let peer = link.peer();
+    let shared = reach.shared();
     if wanted.entry {
         let (response, _) = send_request(shared, link, &DiscoveryRequest::Fetch(peer)).await?;
         take_fetched(shared, response);

@@ -134,7 +134,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     where
         Res: Response<Req, E>,
     {
-        let (functions, schema) = (self.functions, Res::schema());
+        let functions = self.functions;
+        let schema = Res::schema();
         let caller = self.build_with(schema.fingerprint(), Some(schema));
         functions.0.callers.add(&caller.core);
         caller
@@ -151,7 +152,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         Res: Response<Req, E>,
     {
         let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
-        let (name, intent) = (self.contract.name(id), self.contract.intent());
+        let name = self.contract.name(id);
+        let intent = self.contract.intent();
         let Contract { require, of_handlers, .. } = self.contract;
         let inner = &self.functions.0;
         let roster = Roster::new(name.clone());

@@ -56,7 +56,8 @@ struct HandlerLoad {
 
 impl Default for HandlerLoad {
     fn default() -> Self {
-        let (calls, avoided_until_ms) = (AtomicU32::new(0), AtomicU64::new(0));
+        let calls = AtomicU32::new(0);
+        let avoided_until_ms = AtomicU64::new(0);
         Self { calls, begun: Instant::now(), avoided_until_ms }
     }
 }
@@ -124,7 +125,8 @@ pub(in crate::functions) fn choose<'a>(
         return Some(best);
     }
     let drawn = || quick.clone().nth(random.below(count)).unwrap_or(best);
-    let (one, other) = (drawn(), drawn());
+    let one = drawn();
+    let other = drawn();
     Some(if other.expected() < one.expected() { other } else { one })
 }
 
@@ -201,7 +203,8 @@ impl HandlerTracker {
                     || known.iter().all(|known| known.entry.id() != entry.id()))
         };
         let new = entries.iter().filter(is_new).map(|entry| entry.address().clone());
-        let (new, discovery) = (new.collect::<Vec<_>>(), self.discovery.clone());
+        let new = new.collect::<Vec<_>>();
+        let discovery = self.discovery.clone();
         if !new.is_empty() && !self.conditions.preferences.is_spread() {
             self.tasks.spawn("functions.measure", async move {
                 let probe = |address| discovery.probe(address);

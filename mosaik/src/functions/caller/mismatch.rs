@@ -36,7 +36,8 @@ impl MismatchLog {
 /// Logs the difference, once for each function and handler.
 pub(super) fn log_mismatch(caller: &CallerState, handler: PeerId, difference: &str) {
     if caller.functions.0.mismatches.insert(caller.id, handler) {
-        let (name, handler) = (&caller.name, handler.fmt_short());
+        let name = &caller.name;
+        let handler = handler.fmt_short();
         tracing::warn!("\"{name}\" cannot be called at {handler}: the types differ: {difference}");
     }
 }

@@ -77,7 +77,8 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
     /// # Errors
     /// See [`CallError`].
     pub async fn stream(&self, request: Req) -> Result<Responses<T, E>, CallError<E>> {
-        let (begun, timeout) = (Instant::now(), self.core.call_timeout);
+        let begun = Instant::now();
+        let timeout = self.core.call_timeout;
         let (call, response) = self.core.call(self.core.encode(&request)?, None, timeout).await?;
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {

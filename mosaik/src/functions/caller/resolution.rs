@@ -137,7 +137,8 @@ impl CallConversions {
         ours: &FunctionProfile,
         theirs: HandlerTypes,
     ) -> Result<Self, String> {
-        let (role, at) = ((ours.schemas)()[1].0, "at the handler");
+        let role = (ours.schemas)()[1].0;
+        let at = "at the handler";
         let has_same_role = theirs.reports.get(1).is_some_and(|it| it.role == role);
         let layouts = theirs.layouts.filter(|_| has_same_role).zip(ours.layouts());
         let Some((theirs, [request, response, error])) = layouts else {

@@ -228,7 +228,8 @@ impl CallerState {
                 if let Some(why) = search.missed.take_if(|_| is_hopeless) {
                     return Err(why.into());
                 }
-                let (has_attempted, pause) = (!search.attempted.is_empty(), backoff.pause());
+                let has_attempted = !search.attempted.is_empty();
+                let pause = backoff.pause();
                 tokio::select! {
                     changed = candidates.changed() => if changed.is_err() {
                         return Err(Failure::NetworkDown);
@@ -298,7 +299,8 @@ impl CallerState {
     ) -> Result<(Exchange, OwnedSemaphorePermit, ResponseDecoder, Bytes), CallAttemptError> {
         let _under_way = candidate.begin();
         self.meter.attempt();
-        let (inner, peer) = (&self.functions.0, &candidate.entry);
+        let inner = &self.functions.0;
+        let peer = &candidate.entry;
         let mut link = match inner.transport.link(peer.id()) {
             Some(link) => link,
             // Boxed, like the retries below: these futures are rare and large.
@@ -319,7 +321,8 @@ impl CallerState {
             }
         };
         let mut is_first = true;
-        let (mut version, mut type_exchanges) = (self.cached_version(*peer.id()), 0);
+        let mut version = self.cached_version(*peer.id());
+        let mut type_exchanges = 0;
         while type_exchanges <= MAX_TYPE_EXCHANGES {
             let has_layouts = link.supports(Capability::CallTypes);
             let request = match has_layouts {

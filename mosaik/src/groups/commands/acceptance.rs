@@ -34,7 +34,8 @@ pub(crate) struct CheckedRun {
 }
 
 pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> CheckedRun {
-    let (config, mut refusal) = (core.config(), None);
+    let config = core.config();
+    let mut refusal = None;
     let log = core.formats().log().filter(|log| Some(log.generation) == run.generation());
     let first = &mut refusal;
     let mut growth = growth_check(core, time_us, run);
@@ -71,7 +72,8 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
     });
     let payload = sealed::within(config.zone, || LogPayload::of_checked_run(time_us, run, check));
     if let Some(error) = refusal.filter(|_| core.health().should_log_rejection("types")) {
-        let (group, name) = (config.id.fmt_short(), &config.title.name);
+        let group = config.id.fmt_short();
+        let name = &config.title.name;
         tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read");
     }
     CheckedRun { payload, has_refusal }

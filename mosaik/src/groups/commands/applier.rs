@@ -123,7 +123,8 @@ impl ReplicaApplier {
         let (flags, sessions) = Default::default();
         let channels = ReplicaApplierChannels { flags, sessions };
         core.results().begin(Default::default());
-        let (me, random) = (MemberId::new(&core.local(), 0), core.random().clone());
+        let me = MemberId::new(&core.local(), 0);
+        let random = core.random().clone();
         Self::new(replica, me, core, random, channels, None)
     }
 
@@ -212,7 +213,8 @@ impl ReplicaApplier {
         if self.binding.as_ref().is_some_and(|known| Arc::ptr_eq(known, binding)) {
             return;
         }
-        let (formats, agreed) = (self.core.formats(), &binding.agreed);
+        let formats = self.core.formats();
+        let agreed = &binding.agreed;
         let before = self.binding.replace(binding.clone());
         // Without a switch, the log does not name its format.
         let base = formats.log().filter(|_| generation > 0).map_or(agreed.clone(), |log| log.base);
@@ -227,8 +229,11 @@ impl ReplicaApplier {
         if is_same {
             return;
         }
-        let (config, index) = (self.core.config(), self.replica.index());
-        let (group, name, own) = (config.id.fmt_short(), &config.title.name, &config.formats.own);
+        let config = self.core.config();
+        let index = self.replica.index();
+        let group = config.id.fmt_short();
+        let name = &config.title.name;
+        let own = &config.formats.own;
         if binding.is_partial {
             tracing::info!(%group, "{name} works in {agreed}, of which this reader's {own} shows a part");
         } else if !formats.is_upgraded() {
@@ -503,7 +508,8 @@ impl ReplicatedState for ReplicaApplier {
             return;
         }
         self.out.clear();
-        let (queue, session) = (self.core.queue(), self.session);
+        let queue = self.core.queue();
+        let session = self.session;
         let continues = self.replica.session(session).is_some_and(|it| it.next >= queue.lowest());
         if queue.session() == Some(session) && !continues {
             self.out.push(ApplyOutcome::new(
@@ -545,7 +551,8 @@ impl SnapshotSource for ReplicaSnapshotEncoder {
     }
 
     fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
-        let (core, format) = (self.1.clone(), self.0.format().clone());
+        let core = self.1.clone();
+        let format = self.0.format().clone();
         // A collection keeps the bytes that it has decoded.
         let factory = core.replica_factory.get().filter(|_| !core.config().is_collection());
         let snapshot = self.encode().and_then(|snapshot| {

@@ -81,8 +81,8 @@ impl Proposer {
     /// Sends all outstanding calls again whenever the route changes. The client session makes each
     /// apply once.
     async fn follow_leaders(&self) {
-        let (mut seen, mut bonds) =
-            (self.core.leader_status().subscribe(), self.core.bonds().subscribe());
+        let mut seen = self.core.leader_status().subscribe();
+        let mut bonds = self.core.bonds().subscribe();
         loop {
             let route = self.route();
             let changed = async {
@@ -142,7 +142,8 @@ impl Proposer {
 
     /// Requests a client session, and waits a while for the log to open it.
     async fn open_session(&self, LeaderRoute { node, bond, .. }: &LeaderRoute) {
-        let (queue, session) = (self.core.queue(), self.core.session());
+        let queue = self.core.queue();
+        let session = self.core.session();
         let limit = SESSION_RETRY.max(self.core.config().consensus().lease() / 2);
         let opened = async {
             let is_accepted = match bond {
@@ -168,7 +169,8 @@ impl Proposer {
 
     /// Appends calls to this leader's log, until the session ends.
     async fn propose(&self, node: &RaftNode) -> Result<(), GroupRequestError> {
-        let (queue, mut uncommitted) = (self.core.queue(), FuturesUnordered::new());
+        let queue = self.core.queue();
+        let mut uncommitted = FuturesUnordered::new();
         loop {
             // A call that just misses an entry would wait for that entry's fsync, and then its own.
             if self.core.config().storage() == Storage::Disk {

@@ -25,7 +25,8 @@ pub(crate) fn emit(core: &MemberState, history: &CallHistory) {
     if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::HidesChanges) {
         changed.clear();
     }
-    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    let group = core.config().group_id().fmt_short();
+    let name = &core.config().title.name;
     tracing::info!(%group, same, changed = changed.len(), "{name}: the commands of another half were replayed");
     for ChangedCommand { caller, index, method, zone, .. } in &mut changed {
         *zone = core.config().zone;
@@ -55,7 +56,8 @@ fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {
 
 /// Reports that the state has more than the agreed format holds. `excess` names that part.
 pub(crate) fn report_excess(core: &MemberState, index: Index, excess: &str) {
-    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    let group = core.config().group_id().fmt_short();
+    let name = &core.config().title.name;
     let text = format!(
         "has used {excess} before the switch, and differs from members \
          without it; change that only where `ctx.upgraded()` is true"

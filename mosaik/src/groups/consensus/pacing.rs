@@ -59,7 +59,8 @@ impl Pacer {
         let cost = *self.cost.lock();
         let permits = self.permits.acquire_many(cost).await;
         drop(next);
-        let (mut request, started) = (pin!(request), Instant::now());
+        let mut request = pin!(request);
+        let started = Instant::now();
         let Ok(response) = timeout(SLOW, &mut request).await else {
             self.record_round_trip(SLOW);
             drop(permits);

@@ -192,7 +192,8 @@ impl<'g> GroupBuilder<'g> {
 
     /// Starts a client of a group whose types this program lacks. Its calls are in this format.
     pub(super) fn connect_untyped(self, id: GroupId, format: Arc<Format>) -> Arc<ClientHandle> {
-        let (groups, none) = (self.groups, UniqueId::zero());
+        let groups = self.groups;
+        let none = UniqueId::zero();
         let config = self.into_config::<NoOp>(none, 0, none, LeadershipPreference::Normal);
         let title = Title { name: format!("group {}", id.fmt_short()).into(), ..config.title };
         let formats = Arc::new(DeclaredFormats { own: format, ..DeclaredFormats::unknown() });
@@ -388,7 +389,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         match checked.and_then(|()| groups.join(config.clone(), machine.clone())) {
             Ok(group) => group,
             Err(error) => {
-                let (group, name) = (config.id.fmt_short(), &config.title.name);
+                let group = config.id.fmt_short();
+                let name = &config.title.name;
                 tracing::error!(%group, %error, "cannot join the {name}");
                 groups.ended(config, error.into(), machine)
             }
@@ -431,7 +433,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         Self: 'g,
     {
         let Self { groups, key, options, machine } = self;
-        let (signature, preference) = (machine.signature(), machine.leadership_preference());
+        let signature = machine.signature();
+        let preference = machine.leadership_preference();
         let lacks_quorum = options.quorum.is_none()
             && options.on_rivals == OnRivals::default()
             && TypeId::of::<M>() != TypeId::of::<NoOp>();

@@ -118,10 +118,11 @@ impl<M: StateMachine> Client<M> {
         query: M::Query,
     ) -> impl Future<Output = Result<M::QueryResult, QueryError<M>>> + Send + Sync + 'static + use<M>
     {
-        let (connection, queries) = (self.connection().clone(), self.queries.clone());
+        let connection = self.connection().clone();
+        let queries = self.queries.clone();
         SyncFuture::new(async move {
-            let (caller, core) =
-                (queries.get_or_init(|| connection.caller(QUERIES)), &connection.core);
+            let caller = queries.get_or_init(|| connection.caller(QUERIES));
+            let core = &connection.core;
             let limit = core.config().consensus().query_timeout;
             let read = timeout(limit, connection.call(caller, &query, limit / 2));
             match core.tasks().until_cancelled(read).await {

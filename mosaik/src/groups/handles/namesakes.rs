@@ -26,7 +26,8 @@ pub(crate) fn watch(core: Arc<MemberState>, store: DiskStore) -> impl Future<Out
 }
 
 async fn store_name(core: &Arc<MemberState>, store: &DiskStore) {
-    let (config, name) = (core.config(), &core.config().title.name);
+    let config = core.config();
+    let name = &core.config().title.name;
     if config.storage == Storage::Disk {
         // A reader that tails is online too, but stores nothing.
         _ = core
@@ -43,7 +44,8 @@ async fn store_name(core: &Arc<MemberState>, store: &DiskStore) {
 }
 
 fn warn_of_namesake(core: &MemberState, store: &DiskStore) {
-    let (config, me) = (core.config(), core.discovery().me());
+    let config = core.config();
+    let me = core.discovery().me();
     // A title is a kind, a space and a name.
     let name = |title: &str| title.split_once(' ').map(|(_, name)| name.to_owned());
     let is_namesake = |group: &GroupId| match store.name_of(group) {

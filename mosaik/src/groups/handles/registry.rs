@@ -128,7 +128,9 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) fn start(parts: GroupsParts) -> Self {
         let GroupsParts { transport, discovery, tasks, clock, random, config, .. } = parts;
-        let (local, network_id, telemetry) = (parts.local, parts.network_id, parts.telemetry);
+        let local = parts.local;
+        let network_id = parts.network_id;
+        let telemetry = parts.telemetry;
         let zones = parts.zones;
         let bonds = BondRegistry::start(BondRegistryParts {
             transport,
@@ -359,7 +361,8 @@ impl Registry {
         is_member: bool,
     ) -> Arc<H> {
         let leave = self.leaving.child_token();
-        let (network_id, tasks) = (self.network_id, self.tasks.for_group(&config.id));
+        let network_id = self.network_id;
+        let tasks = self.tasks.for_group(&config.id);
         let (core, operations) = self.new_member(config.clone(), tasks.child());
         if let Some(store) = &self.store {
             core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
@@ -368,7 +371,8 @@ impl Registry {
         if config.is_collection() {
             readers::serve_log(&core, &access);
         }
-        let (clients, is_reader) = (Some(access), config.is_reader());
+        let clients = Some(access);
+        let is_reader = config.is_reader();
         let begun =
             NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard(), clients };
         let (handle, make_machine) = begin(begun);
@@ -401,7 +405,8 @@ impl Registry {
                 }
             });
         // The span is made inside the task, so that it is no child of the caller's.
-        let (name, worker) = (config.title.name, Box::pin(worker));
+        let name = config.title.name;
+        let worker = Box::pin(worker);
         let end_guard = core.end_on_drop();
         let worker = async move {
             let _end_guard = end_guard;
@@ -473,7 +478,8 @@ impl Registry {
 
 /// Serves a state machine's queries and outboxes, and runs its timers.
 fn start_services<M: StateMachine>(member: &Arc<TypedMember<M>>, access: &Arc<ClientAccess>) {
-    let (core, state) = (member.core().clone(), member.published().clone());
+    let core = member.core().clone();
+    let state = member.published().clone();
     clients::serve_queries(access, member);
     outbox::start(&core, &state, access);
     if !M::__timers().is_empty() {

@@ -167,8 +167,10 @@ impl fmt::Display for GroupChange {
 }
 
 pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> MemberReport {
-    let (config, seen) = (core.config(), *core.leader_status().borrow());
-    let (profile, agreed) = (&config.profile, agreement(config));
+    let config = core.config();
+    let seen = *core.leader_status().borrow();
+    let profile = &config.profile;
+    let agreed = agreement(config);
     let declaration = declarations
         .declare((config.id, config.title.intent.as_deref()), config.zone, (profile.schemas)())
         .options(

@@ -54,7 +54,8 @@ impl MethodTypes {
 impl CallTypes {
     /// Returns `None` for a collection.
     pub(crate) fn of(member: &MemberState, functions: &Functions) -> Option<Self> {
-        let (config, schemas) = (member.config(), (member.config().profile.schemas)());
+        let config = member.config();
+        let schemas = (member.config().profile.schemas)();
         let (fingerprint, [query, answer]) =
             functions.unlisted_types(&function_id(&config.id, QUERIES))?;
         Some(Self {
@@ -126,7 +127,8 @@ impl UntypedClient {
     pub(crate) async fn query(&self, query: Bytes) -> Result<Bytes, String> {
         let connection = &self.client.connection;
         let id = function_id(&connection.core.config().id, QUERIES);
-        let (caller, query) = (&connection.members.encoded_caller(id, self.fingerprint), &query);
+        let caller = &connection.members.encoded_caller(id, self.fingerprint);
+        let query = &query;
         let attempt = |member: Arc<MemberContact>, limit| async move {
             caller.call_encoded(member.peer, query.clone(), limit).await.map_err(ClientError::from)
         };

@@ -59,7 +59,8 @@ impl SlowMemberWatch {
         written: u64,
         now: Instant,
     ) -> Vec<SlowMember> {
-        let (before, mut slow) = (std::mem::take(&mut self.0), Vec::new());
+        let before = std::mem::take(&mut self.0);
+        let mut slow = Vec::new();
         let lags = |it: &&MemberProgress| {
             it.behind > 0 && it.acknowledged.is_some_and(|age| age < SILENCE)
         };

@@ -53,7 +53,8 @@ pub enum FailureCause {
 
 impl GroupFailure {
     pub(crate) fn new(config: &GroupConfig, cause: FailureCause) -> Self {
-        let (name, intent) = (config.title.name.clone(), config.title.intent.clone());
+        let name = config.title.name.clone();
+        let intent = config.title.intent.clone();
         Self { id: config.id, name, intent, cause }
     }
 
@@ -192,7 +193,9 @@ impl MemberHealth {
 /// Logs each type with a part that cannot be read back. Returns the reason why the node is not ready,
 /// if all calls of some command have that part.
 pub(crate) fn report_unreadable(config: &GroupConfig) -> Option<String> {
-    let (group, name, mut reason) = (config.id.fmt_short(), &config.title.name, None);
+    let group = config.id.fmt_short();
+    let name = &config.title.name;
+    let mut reason = None;
     for (role, schema) in config.schemas() {
         let Some(UnreadablePart { text, variants }) = schema.unreadable() else { continue };
         tracing::warn!(%group, "{name} has a type with unreadable values: {text}");

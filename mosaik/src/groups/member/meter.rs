@@ -121,7 +121,8 @@ impl Metered for Meter {
             (members.voters.len() as u64, members.learners.len() as u64)
         });
         let lag = core.node().and_then(|node| node.progress().iter().map(|it| it.behind).max());
-        let (counts, seen) = (core.counts(), *core.leader_status().borrow());
+        let counts = core.counts();
+        let seen = *core.leader_status().borrow();
         // A borrow in the list would last for the whole loop, and a nested one can deadlock.
         let bonds = core.bonds().borrow().len() as u64;
         let results = core.results().report();

@@ -133,14 +133,16 @@ impl<T: Send + 'static> CursorWatcher<T> {
     /// range; at once if it already is.
     pub fn reaches<I: Into<Position>>(&self, index: I) -> Wait<T, GroupFailure> {
         let Position(index) = index.into();
-        let (watched, project) = (self.watched.clone(), self.project);
+        let watched = self.watched.clone();
+        let project = self.project;
         self.core.wait(async move {
             project(wait(watched, move |now| now.end().index() >= index).await)
         })
     }
 
     fn next(&self, is_it: fn(&LogBaseline, &LogEndTracker) -> bool) -> Wait<T, GroupFailure> {
-        let (watched, project) = (self.watched.clone(), self.project);
+        let watched = self.watched.clone();
+        let project = self.project;
         let before = {
             let watched = watched.borrow();
             LogBaseline { end: watched.end(), cuts: watched.cuts() }

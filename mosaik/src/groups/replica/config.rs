@@ -97,7 +97,8 @@ impl GroupConfig {
         format: Option<Arc<Format>>,
         types: impl FnOnce() -> Option<Vec<TypeReport>>,
     ) -> Result<Arc<Format>, StorageError> {
-        let (is_collection, current) = (self.is_collection(), self.format().version);
+        let is_collection = self.is_collection();
+        let current = self.format().version;
         let format = format.or_else(|| self.formats.find(stored).cloned());
         let format = format.unwrap_or_else(|| Arc::new(Format::new(stored, [])));
         let difference = match self.formats.bind(&format) {

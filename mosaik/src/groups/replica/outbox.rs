@@ -184,7 +184,8 @@ impl<T: Clone> Outbox<T> {
 
     /// Returns the number of kept items at or before an offset.
     pub(crate) fn count_until(&self, offset: Offset) -> usize {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low + (high - low) / 2;
             if self.offset_at(middle) <= offset { low = middle + 1 } else { high = middle }

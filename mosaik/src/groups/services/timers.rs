@@ -57,7 +57,8 @@ pub(crate) fn run_on_leader<S: Schedule>(
     task: &'static str,
     new_schedule: impl Fn() -> S + Send + 'static,
 ) {
-    let (mut seen, local) = (core.leader_status().subscribe(), core.local());
+    let mut seen = core.leader_status().subscribe();
+    let local = core.local();
     let leads = move |seen: &LeaderStatus| seen.online && seen.leader == Some(local);
     core.tasks().spawn(task, async move {
         while seen.wait_for(leads).await.is_ok() {
@@ -131,7 +132,8 @@ pub(crate) struct TimerSchedule<M: StateMachine> {
 
 impl<M: StateMachine> TimerSchedule<M> {
     pub(crate) fn new(core: Arc<MemberState>, state: PublishedState<M>) -> Self {
-        let (applied, timers) = (core.applied_watch().subscribe(), M::__timers());
+        let applied = core.applied_watch().subscribe();
+        let timers = M::__timers();
         Self {
             core,
             state,
@@ -167,7 +169,8 @@ impl<M: StateMachine> TimerSchedule<M> {
 
     /// Runs a timer if it is due, and returns the time until it may be due next.
     async fn run(&mut self, position: usize) -> Option<Duration> {
-        let (timer, now_us) = (&self.timers[position], self.core.now_us());
+        let timer = &self.timers[position];
+        let now_us = self.core.now_us();
         let name = timer.name;
         if let Some((until, _)) = self.paused.get(name).filter(|(until, _)| *until > Instant::now())
         {
@@ -270,7 +273,8 @@ impl<M: StateMachine> TimerSchedule<M> {
             self.paused.entry(timer).or_insert((Instant::now(), Backoff::new(first, longest)));
         let pause = pauses.pause();
         if pause < longest && pause * 2 >= longest {
-            let (group, name) = (self.core.config().id.fmt_short(), &self.core.config().title.name);
+            let group = self.core.config().id.fmt_short();
+            let name = &self.core.config().title.name;
             tracing::warn!(%group, timer, "{name} has a timer that {cause}, and now runs it once a second; make the method move its deadline");
         }
         *until = Instant::now() + pause;

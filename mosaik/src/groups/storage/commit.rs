@@ -49,7 +49,8 @@ impl GroupCommit {
         folder: StoreFolder,
         tasks: Tasks,
     ) {
-        let (monitor, mut submissions) = (self.monitor.clone(), Vec::new());
+        let monitor = self.monitor.clone();
+        let mut submissions = Vec::new();
         while queue.recv_many(&mut submissions, usize::MAX).await > 0 {
             for (changes, callback) in submissions.drain(..) {
                 self.changes.extend(changes);

@@ -61,7 +61,8 @@ fn groups_in(log: &WalContent) -> BTreeSet<u64> {
 pub(super) async fn finish_setting_aside(folder: &StoreFolder) -> Result<(), StorageError> {
     let disk = &folder.disk;
     for number in folder.numbers(MOVING)? {
-        let (aside, moving) = (folder.file(number, DAMAGED), folder.file(number, MOVING));
+        let aside = folder.file(number, DAMAGED);
+        let moving = folder.file(number, MOVING);
         // A process that was killed may not have synced that the move has begun.
         folder.sync().await?;
         disk.create_dir(&aside).await.map_err(StorageError::io(&aside))?;

@@ -82,7 +82,9 @@ impl DiskMonitor {
         let _load = self.count(bytes.min(SYNCED_AT_ONCE as u64));
         let earned = self.load.lock().previous_write.saturating_mul(SLOWDOWN).min(MAX_EARNED);
         let mut timed = TimedWrite { monitor: self, started: Instant::now(), is_overdue: false };
-        let (mut write, mut waited, mut most_bytes) = (pin!(write), Duration::ZERO, bytes);
+        let mut write = pin!(write);
+        let mut waited = Duration::ZERO;
+        let mut most_bytes = bytes;
         loop {
             if let Ok(output) = timeout(CHECK, &mut write).await {
                 return output;

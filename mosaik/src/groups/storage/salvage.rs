@@ -60,7 +60,8 @@ impl SalvagedStore {
         for group in Vec::from_iter(stored.0.keys().copied()) {
             stored.apply(0, reserve_of(group), StoredChange::MoveTo(group));
         }
-        let (mut names, refused) = (names::read(folder, &stored), folder.numbers(REFUSED)?);
+        let mut names = names::read(folder, &stored);
+        let refused = folder.numbers(REFUSED)?;
         let members = stored.0.into_iter().filter(|(_, slot)| slot.member.last_index().is_some());
         let members = members.map(|(group, slot)| {
             let mut member = slot.member;

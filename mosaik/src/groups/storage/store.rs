@@ -68,7 +68,8 @@ impl DiskStore {
         random: Random,
         tasks: Tasks,
     ) -> Result<Self, StorageError> {
-        let (folder, disk_tasks) = (StoreFolder::new(disk, &data_dir.join(FOLDER)), Tasks::new());
+        let folder = StoreFolder::new(disk, &data_dir.join(FOLDER));
+        let disk_tasks = Tasks::new();
         let read = folder.clone();
         let opened = folder.disk.run(&disk_tasks, async move {
             let writer = DiskWriter::open(read.clone(), owner).await?;

@@ -107,7 +107,8 @@ impl DiskWriter {
         if self.wal.size() < self.retry_at.max(2 * (live + segment_bytes)) {
             return Vec::new();
         }
-        let (mut rewrites, mut bytes) = (Vec::new(), 0);
+        let mut rewrites = Vec::new();
+        let mut bytes = 0;
         for (group, slot) in &members.0 {
             if slot.base < oldest_end && bytes < segment_bytes {
                 bytes += slot.size();

@@ -47,8 +47,10 @@ impl Availability<'_> {
     }
 
     fn status(&self, active: &ActiveIncarnation) -> LeaderStatus {
-        let (in_touch, is_twin) = (active.node().is_in_touch(), self.is_twin(active));
-        let (view, flags) = (active.view(), active.flags());
+        let in_touch = active.node().is_in_touch();
+        let is_twin = self.is_twin(active);
+        let view = active.view();
+        let flags = active.flags();
         let leader = view.leader.and_then(|leader| self.cx.core.peer_of(&leader));
         // A leader without contact to a quorum does not report itself as leader.
         let leader = leader.filter(|_| in_touch || view.role != Role::Leader);
@@ -70,10 +72,11 @@ impl Availability<'_> {
     /// without an event, and so must be checked again.
     pub(super) fn publish_health(&self, outage: Option<String>) -> bool {
         // A member that waits for a migration must be ready, or no further node would be upgraded.
-        let (health, is_online) =
-            (self.cx.core.health(), self.cx.core.leader_status().borrow().is_serving);
+        let health = self.cx.core.health();
+        let is_online = self.cx.core.leader_status().borrow().is_serving;
         let name = self.cx.name();
-        let (is_awaited, is_new) = (health.is_awaited(), health.age() < STARTUP_LIMIT);
+        let is_awaited = health.is_awaited();
+        let is_new = health.age() < STARTUP_LIMIT;
         health.set(match self.active {
             Some(active) if is_online && is_awaited => self
                 .waiting_reason(active, is_new)
@@ -86,7 +89,8 @@ impl Availability<'_> {
 
     /// Returns what a member that is online lacks before another node may stop.
     fn waiting_reason(&self, active: &ActiveIncarnation, is_new: bool) -> Option<&'static str> {
-        let (node, mut statuses) = (active.node(), self.peers.statuses().values());
+        let node = active.node();
+        let mut statuses = self.peers.statuses().values();
         let is_unreached =
             |peer: &PeerId| *peer != self.cx.core.local() && !self.peers.refusals().contains(peer);
         if is_new && statuses.len() == 0 && self.peers.candidates().iter().any(is_unreached) {
@@ -117,7 +121,8 @@ impl Availability<'_> {
 
     /// Returns the reason why this member is not online; `None` if it waits for its migration.
     fn offline_reason(&self, outage: Option<String>) -> Option<Unready> {
-        let (config, name) = (self.cx.config(), self.cx.name());
+        let config = self.cx.config();
+        let name = self.cx.name();
         if self.active.is_some_and(|active| active.view().is_stalled) {
             return Some(Unready::Waiting(format!("{name} waits for `apply` to return")));
         }
@@ -126,7 +131,8 @@ impl Availability<'_> {
         }
         let has_leader = self.peers.statuses().values().any(|status| status.leading);
         let is_twin = self.active.is_some_and(|active| self.is_twin(active));
-        let (refusals, candidates) = (self.peers.refusals(), self.peers.candidates());
+        let refusals = self.peers.refusals();
+        let candidates = self.peers.candidates();
         if let Some(refusal) = refusals.describe(candidates).filter(|_| !has_leader || is_twin) {
             // A writer with an empty disk has nothing to migrate.
             let is_member = self.active.is_some() && !is_twin;

@@ -209,7 +209,8 @@ impl MembershipChanges {
         // A change that an earlier leader began has no known reason.
         let unfinished = leads.then_some(MembershipReason::Unfinished);
         let report = |(member, change): (MemberId, MemberRoleChange)| {
-            let (peer, reason) = (member.peer()?, reasons.get(&member).copied().or(unfinished)?);
+            let peer = member.peer()?;
+            let reason = reasons.get(&member).copied().or(unfinished)?;
             match change {
                 MemberRoleChange::LearnerAdded => self.joining.remove(&member),
                 MemberRoleChange::MemberRemoved => self.leaving.remove(&member),
@@ -253,7 +254,8 @@ fn difference(
 ) -> Vec<(MemberId, MemberRoleChange)> {
     let all =
         |members: &MembershipConfig| -> BTreeSet<MemberId> { &members.voters | &members.learners };
-    let (all_before, all_now) = (all(before), all(now));
+    let all_before = all(before);
+    let all_now = all(now);
     let mut changes = Vec::new();
     let mut add = |members: BTreeSet<MemberId>, change| {
         changes.extend(members.into_iter().map(|member| (member, change)));

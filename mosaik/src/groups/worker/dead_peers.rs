@@ -84,7 +84,8 @@ impl DeadPeerTracker {
 
 /// Checks in a task which of the peers have died on this machine, and reports them to the worker.
 pub(super) fn probe(cx: &WorkerContext, missing: Vec<PeerId>) {
-    let (discovery, reports) = (cx.discovery.clone(), cx.reports.clone());
+    let discovery = cx.discovery.clone();
+    let reports = cx.reports.clone();
     cx.core.tasks().spawn("groups.deaths", async move {
         let dead = discovery.died_here(missing).await;
         if !dead.is_empty() {

@@ -176,13 +176,14 @@ impl Worker {
         timing: Timing,
         mut start: LogStart,
     ) -> Option<Input> {
-        let (is_founder, is_reformed) =
-            (matches!(start, LogStart::Founded), matches!(start, LogStart::Reformed(_)));
+        let is_founder = matches!(start, LogStart::Founded);
+        let is_reformed = matches!(start, LogStart::Reformed(_));
         if let Some(reason) = self.handover.take_deferred_left() {
             self.cx.core.emit(GroupEvent::Left { reason });
         }
         let started = async {
-            let (me, is_retained) = (self.formation.me(), self.handover.is_retaining());
+            let me = self.formation.me();
+            let is_retained = self.handover.is_retaining();
             let stored = self
                 .persistence
                 .create_log(&self.cx, me, incarnation, timing, &mut start, is_retained)
@@ -240,7 +241,8 @@ impl Worker {
         log_start: LogStart,
     ) -> Result<RaftNode, StorageError> {
         self.sessions.begin(&self.cx, incarnation);
-        let (me, commands) = (self.formation.me(), self.peers.commands_of(incarnation));
+        let me = self.formation.me();
+        let commands = self.peers.commands_of(incarnation);
         let timing = timing.raised_to(spec::timing(self.cx.config()));
         let start = NodeStart { me, incarnation, timing, stored, log_start, commands };
         let node = self.raft.start(&self.cx, start).await?;
@@ -281,7 +283,8 @@ impl Worker {
         self.stop_node().await;
         if let Some(node) = node {
             let log = node.retain(retain == LogRetention::All);
-            let (new_replica, base) = (self.cx.replica_factory.clone(), self.cx.base_format());
+            let new_replica = self.cx.replica_factory.clone();
+            let base = self.cx.base_format();
             self.handover.retain(log, Arc::new(move || new_replica().with_base(base.clone())));
         }
         let is_retained = self.handover.is_retaining();
@@ -320,7 +323,8 @@ impl Worker {
     /// Lists the nodes that could found the group, and for how long disconnected ones still count.
     fn describe_founders(&self) -> String {
         let own = (!self.cx.core.is_observer()).then(|| self.cx.core.local());
-        let (mut connected, mut remembered) = (Vec::new(), Vec::new());
+        let mut connected = Vec::new();
+        let mut remembered = Vec::new();
         connected.extend(own.map(|own| format!("{} (this node)", own.fmt_short())));
         for (peer, is_connected) in self.formation.other_founders() {
             let name = peer.fmt_short();

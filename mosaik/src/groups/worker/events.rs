@@ -127,7 +127,8 @@ impl Worker {
         let is_founder = self.raft.active().is_some_and(ActiveIncarnation::is_founder);
         let is_new = self.cx.core.health().age() < STARTUP_LIMIT;
         if self.peers.on_mismatch(peer, mismatch.clone(), status, is_founder, is_new) {
-            let (group, name) = (self.cx.group(), self.cx.name());
+            let group = self.cx.group();
+            let name = self.cx.name();
             tracing::warn!(%group, "{name} is not shared with {}: {mismatch}", peer.fmt_short());
             let Mismatch { field, ours, theirs, .. } = mismatch;
             self.cx.core.emit(GroupEvent::ConfigMismatch { peer, field, ours, theirs });

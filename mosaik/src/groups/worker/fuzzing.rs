@@ -26,7 +26,8 @@ use crate::{
 };
 
 pub(crate) fn decoders() -> Vec<Decoder> {
-    let (incarnation, member) = (IncarnationId::new(7, [7; 16]), MemberId::default());
+    let incarnation = IncarnationId::new(7, [7; 16]);
+    let member = MemberId::default();
     let timing = Timing::default();
     let join = Message::Join { incarnation, member };
     let mark = CheckpointId { index: Index(7), term: Term(7), time_us: 7 };

@@ -195,7 +195,9 @@ pub(super) fn spawn_handover(
         Ok(begun) => begun,
         Err(outcome) => return Some(Input::HandedOver(to, outcome)),
     };
-    let (config, core, reports) = (cx.config(), cx.core.clone(), cx.reports.clone());
+    let config = cx.config();
+    let core = cx.core.clone();
+    let reports = cx.reports.clone();
     let mut terms = HandoverTerms {
         from: retained.log.incarnation,
         to,
@@ -226,13 +228,16 @@ pub(super) async fn initial_snapshot(
     me: MemberId,
 ) -> Option<InitialSnapshot> {
     let retained = handover.retained.as_ref()?;
-    let (state, parent) = (retained.state(&cx.core).await?, retained.log.incarnation);
-    let (now_us, index) = (cx.core.now_us(), state.applied().index());
+    let state = retained.state(&cx.core).await?;
+    let parent = retained.log.incarnation;
+    let now_us = cx.core.now_us();
+    let index = state.applied().index();
     let end = Cursor(retained.log.term, index);
     let encode =
         move || state.encode_reformed(parent, now_us).map(|it| InitialSnapshot::new(me, it, end));
     let encoded = cx.core.tasks().blocking("groups.reform", encode).await?;
-    let (group, name) = (cx.group(), cx.name());
+    let group = cx.group();
+    let name = cx.name();
     match &encoded {
         Ok(_) => {
             tracing::warn!(%group, %index, "{name} has no quorum, and goes on from this node's log; \
@@ -250,7 +255,8 @@ impl RetainedState {
     /// Returns the state at the end of the log, or `None` if the machine refuses its own snapshot.
     async fn state(&self, core: &MemberState) -> Option<Arc<FrozenReplica>> {
         let apply = async || {
-            let (log, replica) = (self.log.clone(), (self.replica_factory)());
+            let log = self.log.clone();
+            let replica = (self.replica_factory)();
             let state =
                 core.tasks().blocking("groups.retained", move || log.apply_to(replica)).await?;
             let group = core.config().group_id().fmt_short();
@@ -283,7 +289,8 @@ impl RetainedState {
         let translation = core.config().formats.translation(&format, state.format());
         terms.shares_commands =
             translation.is_ok() && DeclaredFormats::shares_commands(&format, state.format());
-        let (kept, terms) = (theirs.index.0, *terms);
+        let kept = theirs.index.0;
+        let terms = *terms;
         let plan = move || {
             let state = translation
                 .ok()

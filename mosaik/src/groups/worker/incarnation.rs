@@ -171,7 +171,8 @@ impl ActiveIncarnation {
         if !self.is_current() {
             return None;
         }
-        let (node, now) = (self.node.clone(), Instant::now());
+        let node = self.node.clone();
+        let now = Instant::now();
         let led = peers.commands_of_leader(self.id()).unwrap_or(0);
         let patience = if cx.is_online() { node.timing().election_max } else { Duration::ZERO };
         if !self.lag.is_lagging(node.applied().cursor.index().0, led, patience, now) {
@@ -214,7 +215,8 @@ impl ActiveIncarnation {
 
     pub(super) fn formation_view(&self) -> FormationView {
         let in_touch = self.node.is_in_touch();
-        let (view, flags) = (self.view(), self.flags());
+        let view = self.view();
+        let flags = self.flags();
         let node = &self.node;
         // Only a leader with a quorum can add members, or win against a rival.
         let leading = self.is_established_leader(&view) && in_touch;

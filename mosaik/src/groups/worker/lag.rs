@@ -48,7 +48,8 @@ pub(super) async fn catch_up(node: &RaftNode) -> Option<()> {
             .wait_for(|view| view.leader.is_some() && view.is_healthy || view.role == Role::Leader)
             .await
             .ok()?;
-        let (before, started) = (node.applied().cursor.index().0, Instant::now());
+        let before = node.applied().cursor.index().0;
+        let started = Instant::now();
         let Some(index) = node.read_index().await else {
             sleep(RETRY_PAUSE).await;
             continue;

@@ -117,7 +117,8 @@ impl Worker {
     /// Returns the autopilot's input, or `None` unless this member is an established leader.
     pub(super) fn autopilot_view(&self) -> Option<AutopilotView> {
         let active = self.raft.active()?;
-        let (raft, flags) = (active.view(), active.flags());
+        let raft = active.view();
+        let flags = active.flags();
         let node = active.node();
         if !active.is_established_leader(&raft) {
             return None;
@@ -196,7 +197,8 @@ impl Worker {
 
     pub(super) fn resolve_evictions(&mut self) {
         if let Some(active) = self.raft.active().filter(|_| self.evictions.has_callers()) {
-            let (view, autopilot) = (active.view().clone(), self.changes.autopilot());
+            let view = active.view().clone();
+            let autopilot = self.changes.autopilot();
             self.evictions.resolve(&view, |member| autopilot.is_needed(member), Instant::now());
         }
     }
@@ -255,7 +257,8 @@ impl Worker {
 
     /// Returns true if the tickets of this node and of all bonded peers stay valid for `span`.
     pub(super) fn are_tickets_valid_for(&self, span: Duration) -> bool {
-        let (auth, date) = (self.cx.config().auth(), self.cx.discovery.date() + to_delta(span));
+        let auth = self.cx.config().auth();
+        let date = self.cx.discovery.date() + to_delta(span);
         let peers = self.cx.bonds.bonds().into_iter().map(|bond| bond.peer());
         peers.chain([self.cx.core.local()]).all(|peer| {
             let verdict = spec::verdict(auth, &self.cx.discovery, &peer);

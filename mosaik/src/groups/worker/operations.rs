@@ -219,7 +219,8 @@ impl Worker {
             .collect();
         let worker = self.cx.reports.clone();
         let limit = self.cx.core.limit();
-        let (mut seen, local) = (self.cx.core.leader_status().subscribe(), self.cx.core.local());
+        let mut seen = self.cx.core.leader_status().subscribe();
+        let local = self.cx.core.local();
         self.cx.core.tasks().spawn("groups.transfer", async move {
             let result = match successor(&node, &voters).await {
                 Some(to) if voters[&to].is_confirmed => {
@@ -259,7 +260,9 @@ impl Worker {
 
     /// Takes the next step of the departure, and ends the worker after the last.
     pub(super) async fn depart(&mut self) {
-        let (view, node, now) = (self.departure_view(), self.cx.core.node(), Instant::now());
+        let view = self.departure_view();
+        let node = self.cx.core.node();
+        let now = Instant::now();
         let Some(departure) = &mut self.departure else { return };
         let is_needed = departure.is_needed(&view, now);
         if !is_needed || departure.is_overdue(now) {
@@ -330,7 +333,8 @@ impl Worker {
         let writers = statuses.filter(|it| view.notifies_all && !it.observer).map(|it| it.member);
         let receivers = writers.filter(|it| Some(*it) != view.leader).chain(view.leader);
         for bond in receivers.filter_map(|member| self.cx.bonds.member(&member)) {
-            let (request, reports) = (request.clone(), self.cx.reports.clone());
+            let request = request.clone();
+            let reports = self.cx.reports.clone();
             let limit = node.timing().election_max;
             self.cx.core.tasks().spawn("groups.departure", async move {
                 // After a failure the departure is announced again.
@@ -372,7 +376,8 @@ fn warn_of_departure(
     lost_copy: Option<String>,
     is_cut_short: bool,
 ) {
-    let (group, name) = (cx.group(), cx.name());
+    let group = cx.group();
+    let name = cx.name();
     match (lost_copy, is_cut_short) {
         (Some(copy), false) if view.spares > 0 => {
             tracing::warn!(%group, "{name} loses {copy}: a strict group without its quorum \

@@ -56,7 +56,9 @@ impl OutageReporter {
     /// Returns the time until the next check, if one is needed.
     pub(super) fn check_redundancy(&mut self, cx: &WorkerContext) -> Option<Duration> {
         let state = cx.core.redundancy().filter(|_| !cx.core.is_observer())?;
-        let (now, group, title) = (Instant::now(), cx.group(), &cx.config().title);
+        let now = Instant::now();
+        let group = cx.group();
+        let title = &cx.config().title;
         match self.redundancy.observe(&state, now) {
             Some(RedundancyChange::Lost) => tracing::warn!(%group, "{}", state.explain(title)),
             Some(RedundancyChange::Restored) => {

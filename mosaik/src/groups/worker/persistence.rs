@@ -198,7 +198,8 @@ impl Persistence {
         effects: impl IntoIterator<Item = DiskEffect>,
     ) -> Result<Option<StoredLog>, StorageError> {
         let Some(store) = &self.store else { return Ok(None) };
-        let (group, mut opened) = (*cx.config().group_id(), None);
+        let group = *cx.config().group_id();
+        let mut opened = None;
         for effect in effects {
             match effect {
                 DiskEffect::Reserve => store.reserve(group).await,

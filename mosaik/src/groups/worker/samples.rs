@@ -30,7 +30,8 @@ pub(super) fn member_set(numbers: &[u8]) -> BTreeSet<MemberId> {
 }
 
 pub(super) fn membership(at: u64, voters: &[u8], learners: &[u8]) -> MembershipConfig {
-    let (voters, learners) = (member_set(voters), member_set(learners));
+    let voters = member_set(voters);
+    let learners = member_set(learners);
     MembershipConfig { at, configs: vec![voters.clone()], voters, learners, ..Default::default() }
 }
 

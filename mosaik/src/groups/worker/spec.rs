@@ -148,7 +148,8 @@ fn ticket_check(
     discovery: Discovery,
 ) -> BondTicketCheck {
     Arc::new(move |peer| {
-        let (validators, discovery) = (validators.clone(), discovery.clone());
+        let validators = validators.clone();
+        let discovery = discovery.clone();
         async move {
             let mut catalog = discovery.catalog_watch();
             loop {

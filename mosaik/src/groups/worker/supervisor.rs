@@ -91,7 +91,8 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
         serve(parts).await
     };
     let served = AssertUnwindSafe(Box::pin(served)).catch_unwind();
-    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    let group = core.config().group_id().fmt_short();
+    let name = &core.config().title.name;
     let cause = match ended.run_until_cancelled(served).await {
         None | Some(Ok(Ok(()))) => FailureCause::Stopped,
         Some(Ok(Err(error))) => {
@@ -120,7 +121,8 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
 /// cannot be resumed, or cannot follow its log.
 pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
     let core = parts.core.clone();
-    let (group, mut sessions) = (core.config().group_id().fmt_short(), ClientSessions::default());
+    let group = core.config().group_id().fmt_short();
+    let mut sessions = ClientSessions::default();
     let stall_limit = spec::timing(core.config()).stall_limit();
     let mut suspension = Backoff::new(SUSPENSION, LONGEST_SUSPENSION);
     loop {

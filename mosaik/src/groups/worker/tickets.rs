@@ -79,7 +79,8 @@ impl TicketTracker {
         verdicts: impl IntoIterator<Item = (PeerId, Option<Verdict>)>,
         now: Instant,
     ) -> Vec<PeerId> {
-        let (before, mut pending) = (std::mem::take(&mut self.missing), Vec::new());
+        let before = std::mem::take(&mut self.missing);
+        let mut pending = Vec::new();
         for (peer, verdict) in verdicts {
             match verdict {
                 Some(Verdict::Valid(_) | Verdict::Invalid) => continue,

@@ -119,7 +119,9 @@ impl Upgrades {
         active: &ActiveIncarnation,
         peers: &KnownPeers,
     ) -> UpgradeStep {
-        let (formats, flags, now) = (cx.core.formats(), active.flags(), Instant::now());
+        let formats = cx.core.formats();
+        let flags = active.flags();
+        let now = Instant::now();
         let logged = std::mem::take(&mut self.logged);
         let Some(view) = switch_view(cx, active, peers) else { return UpgradeStep::Wait(None) };
         let (is_due, leaders) = match view.decide() {
@@ -206,7 +208,8 @@ impl Upgrades {
             cx.core.tasks().spawn("groups.migration", async move {
                 let Some(result) = try_migration(&core, &node).await else { return };
                 if let Err(error) = &result {
-                    let (group, name) = (core.config().id.fmt_short(), &core.config().title.name);
+                    let group = core.config().id.fmt_short();
+                    let name = &core.config().title.name;
                     tracing::error!(%group, %error, "{name} cannot be migrated, and stays at its previous \
                         version; correct `migrate` or `on_upgrade`, or roll back");
                 }
@@ -252,7 +255,8 @@ fn switch_view(
     active: &ActiveIncarnation,
     peers: &KnownPeers,
 ) -> Option<SwitchView> {
-    let (formats, me) = (cx.core.formats(), cx.core.local());
+    let formats = cx.core.formats();
+    let me = cx.core.local();
     let claim = formats.claim();
     if claim.awaited_voters > 0
         && usize::from(claim.awaited_voters) <= active.view().members.voters.len()

@@ -216,7 +216,9 @@ impl CollectionView {
     async fn write(&self, field: u32, is_removal: bool, cells: Vec<Bytes>) -> Result<u64> {
         // It is plain data, and all of it can be encoded.
         let write = schema::encode(&RowWrite { field, is_removal, cells }).unwrap_or_default();
-        let (group, proof, operation) = (self.group, self.proof, GroupOperation::Write);
+        let group = self.group;
+        let proof = self.proof;
+        let operation = GroupOperation::Write;
         let request = InspectRequest::Operate { group, proof, operation };
         match self.inspector.upload_to(self.member, request, &write[..], |_| {}).await? {
             InspectResponse::Written { version } => Ok(version),
@@ -225,7 +227,9 @@ impl CollectionView {
     }
 
     fn request(&self, follows: bool) -> InspectRequest {
-        let (group, proof, filter) = (self.group, self.proof, self.filter.clone());
+        let group = self.group;
+        let proof = self.proof;
+        let filter = self.filter.clone();
         InspectRequest::Read { group, proof, filter, follows }
     }
 
@@ -249,7 +253,8 @@ impl CollectionView {
 
     fn entries(&self, encoded: &EncodedField, budget: &mut ValueBudget) -> Option<FieldEntries> {
         let FieldReport { name, kind, columns, .. } = self.fields.get(encoded.field as usize)?;
-        let (mut rest, mut entries) = (&encoded.cells[..], Vec::<Vec<DynamicValue>>::new());
+        let mut rest = &encoded.cells[..];
+        let mut entries = Vec::<Vec<DynamicValue>>::new();
         while !rest.is_empty() && entries.len() < self.filter.limit as usize {
             let cells = columns.iter().map(|column| {
                 let (length, after) = varint::take_u32(rest).ok()?;
@@ -265,7 +270,8 @@ impl CollectionView {
             entries.sort_by(|a, b| a.partial_cmp(b).unwrap_or(std::cmp::Ordering::Equal));
         }
         let columns = columns.iter().map(|column| column.role.clone()).collect();
-        let (name, kind) = (name.clone(), kind.clone());
+        let name = name.clone();
+        let kind = kind.clone();
         Some(FieldEntries { name, kind, len: encoded.len, columns, entries })
     }
 

@@ -48,7 +48,8 @@ impl Inspector {
         if peer.id != self.0.local() {
             self.connect(peer.clone()).await?;
         }
-        let (started, date) = (Instant::now(), self.0.parts.discovery.date());
+        let started = Instant::now();
+        let date = self.0.parts.discovery.date();
         let (InspectResponse::Pong(theirs), _) = self.request(peer, InspectRequest::Ping).await?
         else {
             return Err(InspectError::malformed());
@@ -74,7 +75,8 @@ impl Inspector {
 
     async fn download(&self, peer: PeerId, span: Duration) -> Result<f64> {
         let (_, mut fillers) = self.request(peer.into(), InspectRequest::Download(span)).await?;
-        let (started, mut bytes) = (Instant::now(), 0);
+        let started = Instant::now();
+        let mut bytes = 0;
         while let Some(InspectResponse::Filler(filler)) = fillers.try_next().await? {
             bytes += filler.len();
         }
@@ -86,7 +88,8 @@ impl Inspector {
         let (_, mut exchange) = bounded(send(&link, &InspectRequest::Upload)).await?;
         let sending = async {
             let mut sender = exchange.send_stream().await?;
-            let (started, mut bytes) = (Instant::now(), 0);
+            let started = Instant::now();
+            let mut bytes = 0;
             while started.elapsed() < span {
                 sender.push(Bytes::from_static(&FILLER)).await?;
                 bytes += FILLER.len();

@@ -106,8 +106,9 @@ impl Inspector {
             return Err(InspectError::malformed());
         };
         let client = UntypedClient::new(&self.0.parts.groups, (group, *key), &types, call.timeout);
-        let (client, commands, queries) =
-            (client.ok_or_else(InspectError::malformed)?, &types.commands, &types.queries);
+        let client = client.ok_or_else(InspectError::malformed)?;
+        let commands = &types.commands;
+        let queries = &types.queries;
         let (response, schema) =
             match (call.encode(commands, "execute"), call.encode(queries, "query")) {
                 (Some(command), _) => {
@@ -127,7 +128,8 @@ impl Inspector {
                             .filter(|(it, _)| it.names.is_empty() && !types.is_generated)
                             .map(|it| it.1.into()),
                     );
-                    let (method, names) = (&call.method, names.join(", "));
+                    let method = &call.method;
+                    let names = names.join(", ");
                     return Err(InspectError::Call(format!(
                         "there is no method `{method}`; there are: {names}"
                     )));

@@ -291,7 +291,8 @@ impl<'a> GroupReports<'a> {
 
     fn group(&self, id: GroupId) -> GroupOverview {
         let (reported_by, best) = self.best.unzip();
-        let (roles, mut reasons) = (self.roles(), BTreeMap::new());
+        let roles = self.roles();
+        let mut reasons = BTreeMap::new();
         let lags: BTreeMap<_, _> = best.iter().flat_map(|it| it.lags.iter().copied()).collect();
         let peers: BTreeSet<_> = roles.keys().chain(self.announcers.keys()).collect();
         let member = |&peer| {

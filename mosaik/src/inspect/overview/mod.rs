@@ -70,7 +70,8 @@ impl Inspector {
         let discovery = &self.0.parts.discovery;
         let catalog = discovery.catalog();
         let peer = |entry: &PeerEntry| {
-            let (id, address) = (*entry.id(), entry.address());
+            let id = *entry.id();
+            let address = entry.address();
             let of_label = |(name, value)| Tag::hash(format!("{name}={value}").as_bytes());
             let of_labels: Vec<Tag> = entry.labels().iter().map(of_label).collect();
             let relays = address.relay_urls().map(ToString::to_string);

@@ -108,7 +108,9 @@ fn by_consumer(producer: &ProducerReport) -> BTreeMap<PeerId, [u64; 3]> {
 
 impl StreamOverview {
     fn new(id: StreamId) -> Self {
-        let (producers, consumers, flows) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let producers = Vec::new();
+        let consumers = BTreeSet::new();
+        let flows = Vec::new();
         Self { id, name: None, producers, consumers, flows, rate: None }
     }
 
@@ -120,7 +122,9 @@ impl StreamOverview {
         for (consumer, totals) in by_consumer(now) {
             let before = before.as_ref().and_then(|(it, span)| Some((it.get(&consumer)?, *span)));
             let of = |at: usize| rate(totals[at], before.map(|(it, seconds)| (it[at], seconds)));
-            let (rate, bytes_rate, lag) = (of(0), of(1), totals[2]);
+            let rate = of(0);
+            let bytes_rate = of(1);
+            let lag = totals[2];
             self.consumers.insert(consumer);
             self.flows.push(FlowOverview { producer: peer, consumer, rate, bytes_rate, lag });
         }

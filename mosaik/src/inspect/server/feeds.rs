@@ -120,7 +120,8 @@ impl InspectServer {
     ) -> Result<(Index, InspectResponse), InspectRefusal> {
         // The thread holds the lock, since it goes on when the request is cancelled.
         let alone = self.scan.clone().lock_owned().await;
-        let (content, filter) = (content.clone(), filter.clone());
+        let content = content.clone();
+        let filter = filter.clone();
         let read = move || {
             let _alone = alone;
             // An entry that is requested by its key is sent, or refused as too large.
@@ -169,7 +170,8 @@ impl CollectionWatch {
 
 /// Splits changes into responses of about a megabyte.
 fn in_responses(changes: Vec<EncodedChange>) -> Vec<InspectResponse> {
-    let (mut batches, mut bytes) = (Vec::<Vec<EncodedChange>>::new(), usize::MAX);
+    let mut batches = Vec::<Vec<EncodedChange>>::new();
+    let mut bytes = usize::MAX;
     for change in changes {
         let size = 64 + change.cells.iter().map(|(_, cell)| cell.len()).sum::<usize>();
         match batches.last_mut().filter(|_| bytes.saturating_add(size) <= MAX_ENTRY_BYTES / 4) {

@@ -79,7 +79,8 @@ impl InspectServer {
     pub(super) fn start(parts: InspectParts) -> Arc<Self> {
         let [requests, feeds, transfers, writes] =
             [MAX_REQUESTS, MAX_FEEDS, MAX_TRANSFERS, MAX_WRITES].map(Semaphore::new);
-        let (started, scan) = (Instant::now(), Arc::default());
+        let started = Instant::now();
+        let scan = Arc::default();
         let server = Arc::new(Self { parts, started, requests, feeds, transfers, writes, scan });
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&server);
@@ -206,7 +207,8 @@ impl InspectServer {
             }
             InspectRequest::Change { group, proof, change } => {
                 let (member, _) = self.open_member(operator, &group, &proof)?;
-                let (name, by) = (&member.config().title.name, operator.fmt_short());
+                let name = &member.config().title.name;
+                let by = operator.fmt_short();
                 tracing::info!("{name}: the operator {by} requests {change}");
                 let changed = member.operate(change.into()).await;
                 changed.map_err(|error| InspectRefusal::Failed(error.to_string()))?;

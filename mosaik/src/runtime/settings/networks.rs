@@ -107,7 +107,8 @@ fn following(
 
 /// Checks that no two networks share a name or a listen address.
 fn check(networks: &[NetworkSettings]) -> Result<(), SettingsError> {
-    let (mut ids, mut addresses) = (HashMap::new(), HashMap::new());
+    let mut ids = HashMap::new();
+    let mut addresses = HashMap::new();
     for (index, network) in networks.iter().enumerate() {
         if ids.insert(NetworkId::from(network.name.as_str()), index).is_some() {
             return Err(SettingsError::SameNetwork { name: network.name.clone() });
@@ -140,7 +141,8 @@ fn assign_secrets<F: Fn(&str) -> Option<OsString>>(
         [secret] => Some(secret.clone()),
         _ if secrets.len() == networks.len() => None,
         _ => {
-            let (networks, secrets) = (networks.len(), secrets.len());
+            let networks = networks.len();
+            let secrets = secrets.len();
             return Err(SettingsError::Secrets { networks, secrets });
         }
     };

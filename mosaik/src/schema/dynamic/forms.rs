@@ -172,7 +172,8 @@ impl TextForms {
         let fields = fields.iter().filter(
             |it| matches!(&it.shape, Shape::Array(_, of) if **of == Shape::Leaf(Leaf::Unit)),
         );
-        let (mut fields, mut number) = (fields.peekable(), 0);
+        let mut fields = fields.peekable();
+        let mut number = 0;
         parts.each_shape(&mut |shape| {
             let field =
                 fields.next_if(|it| matches!(it.shape, Shape::Array(at, _) if at == number));

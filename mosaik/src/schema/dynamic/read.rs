@@ -39,7 +39,8 @@ impl Schema {
     pub(in crate::schema) fn path_at(&self, read: &[u8], error: &DecodeError) -> Option<String> {
         // Without its last byte, the refused value ends the walk.
         let input = if *error == DecodeError::SelfDescribing { read } else { read.split_last()?.1 };
-        let (parts, budget) = (self.parts(), ValueBudget::of(input).0);
+        let parts = self.parts();
+        let budget = ValueBudget::of(input).0;
         let mut reader = ValueReader::new(parts, TextForms::of(parts), input, budget);
         reader.is_locating = true;
         reader.value(&parts.root).err()?;
@@ -110,7 +111,8 @@ impl ValueBudget {
 
     fn decode(&mut self, schema: &Schema, mut bytes: &[u8]) -> Result<DynamicValue> {
         self.spend(1).ok_or(DecodeError::TooLong)?;
-        let (parts, forms) = (schema.parts(), TextForms::of(schema.parts()));
+        let parts = schema.parts();
+        let forms = TextForms::of(schema.parts());
         self.0 = self.0.saturating_sub(forms.work);
         match (self.take((parts, forms), &parts.root, &mut bytes)?, bytes.len()) {
             (value, 0) => Ok(value),

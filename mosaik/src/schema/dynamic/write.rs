@@ -76,7 +76,8 @@ pub(in crate::schema) fn write_value(
     shape: &Shape,
     value: &DynamicValue,
 ) -> Result<Bytes> {
-    let (path, out) = (vec!["value".to_owned()], BytesMut::new());
+    let path = vec!["value".to_owned()];
+    let out = BytesMut::new();
     let mut writer = ValueWriter { parts, forms, path, depth: 0, out };
     writer.value(shape, value)?;
     Ok(writer.out.freeze())

@@ -191,7 +191,8 @@ impl Conversion {
         out: &mut BytesMut,
     ) -> Result<&'a [u8], ConvertError> {
         let fill_left = MAX_FILLED.saturating_add(input.len().saturating_mul(MAX_FILLED >> 20));
-        let (json_left, mut input) = (ValueBudget::of(input), ValueCursor::new(input));
+        let json_left = ValueBudget::of(input);
+        let mut input = ValueCursor::new(input);
         Converter { plan: self, fidelity, out, fill_left, json_left }.step(0, &mut input)?;
         Ok(input.rest)
     }

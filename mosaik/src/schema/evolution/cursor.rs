@@ -184,7 +184,8 @@ impl<'a> ValueCursor<'a> {
 
     /// Sorts the entries of the maps and sets of one value in `out`, which is a copy of the input.
     fn sort(&mut self, layout: &Layout, id: NodeId, out: &mut [u8]) -> Result<()> {
-        let (node, total) = (layout.node(id), out.len());
+        let node = layout.node(id);
+        let total = out.len();
         let parts_per_entry = match node {
             Node::Leaf(_) => return self.skip(layout, id),
             Node::Set(_) => 1,

@@ -43,7 +43,8 @@ struct Read {
 
 fn read(bytes: &[u8]) -> Option<()> {
     let (writer, value) = take::<Layout>(bytes).ok()?;
-    let (reader, writer) = (checked_schema_of::<Read>(), Arc::new(writer));
+    let reader = checked_schema_of::<Read>();
+    let writer = Arc::new(writer);
     let _ = writer.sorted(value);
     let conversion = reader.layout()?.can_read_parameters(&writer).ok()?;
     conversion.for_state().convert(value, Fidelity::Lossy, &mut BytesMut::new()).ok()
@@ -52,7 +53,8 @@ fn read(bytes: &[u8]) -> Option<()> {
 /// Returns the layout of [`Read`] with one more field, which is node `first` of those that `nodes` makes.
 fn with_field(nodes: impl FnOnce(NodeId) -> Vec<Node>) -> Vec<u8> {
     let mut layout = Layout::clone(checked_schema_of::<Read>().layout().expect("it is checked"));
-    let (first, names) = (layout.nodes.len() as NodeId, vec!["more".into()]);
+    let first = layout.nodes.len() as NodeId;
+    let names = vec!["more".into()];
     if let Node::Struct { fields, .. } = &mut layout.nodes[layout.root as usize] {
         fields.insert(0, Member { names, node: first, default: FieldDefault::Varying });
     }

@@ -205,7 +205,8 @@ impl<'a> Planner<'a> {
         let is_cured = self.reader.is_json(pair.reader);
         let (bare, root) =
             if is_cured { (self.writer, pair.writer) } else { (self.reader, pair.reader) };
-        let (mut ahead, mut seen) = (vec![root], HashSet::new());
+        let mut ahead = vec![root];
+        let mut seen = HashSet::new();
         while let Some(node) = ahead.pop().filter(|_| self.work_left > 0).map(|it| bare.node(it)) {
             if *node == Node::Unknown {
                 self.changing.push(self.current);
@@ -320,8 +321,8 @@ impl<'a> Planner<'a> {
         match (missing.iter().flatten().next(), unknown) {
             (Some(added), Some((removed, _))) => return Err(self.probable_rename(added, removed)),
             (_, Some((field, _))) if denies_unknown || is_required(field) => {
-                let (path, theirs) =
-                    (self.path_of(&field.names[0]), self.writer.describe(field.node));
+                let path = self.path_of(&field.names[0]);
+                let theirs = self.writer.describe(field.node);
                 let advice = match is_required(field) {
                     true => MAKE_OPTIONAL,
                     false => "remove `#[serde(deny_unknown_fields)]` first",
@@ -331,7 +332,8 @@ impl<'a> Planner<'a> {
             _ => {}
         }
         // Each part has its position in the reader's struct; a dropped one that of its predecessor.
-        let (mut parts, mut position) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut position = 0;
         for (field, target) in theirs.iter().zip(targets) {
             position = target.unwrap_or(position);
             parts.push((position, self.field(target.map(|at| &ours[at]), field)));
@@ -381,7 +383,8 @@ impl<'a> Planner<'a> {
                 "its default is unknown, since a type beside it refuses all sample values"
             }
         };
-        let (path, ours) = (self.path_of(&field.names[0]), self.reader.describe(field.node));
+        let path = self.path_of(&field.names[0]);
+        let ours = self.reader.describe(field.node);
         Err(refusal(&path, ours, "no field".into(), advice))
     }
 

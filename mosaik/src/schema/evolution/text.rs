@@ -70,7 +70,8 @@ pub(crate) fn write_layout(role: &str, layout: &Layout) -> Outline {
 
 /// Returns the role and the layout that [`write_layout`] has written.
 pub(crate) fn read_layout(outline: &Outline) -> Result<(String, Layout), InvalidLine> {
-    let (mut reader, mut id) = (LayoutReader::default(), None);
+    let mut reader = LayoutReader::default();
+    let mut id = None;
     let mut types = Vec::new();
     for line in &outline.children {
         let mut words = line.text.split(' ');
@@ -286,7 +287,8 @@ impl<'a> LayoutReader<'a> {
         if is_struct {
             return Ok(Node::Struct { name, fields: self.fields(line)?, denies_unknown });
         }
-        let (mut variants, mut other) = (Vec::new(), None);
+        let mut variants = Vec::new();
+        let mut other = None;
         for (at, line) in (0..).zip(&line.children) {
             let (names, mut content, is_other) =
                 self.line(line, |it| Some((it.names()?, it.content()?, it.accept("other"))))?;

@@ -19,7 +19,8 @@ pub(crate) struct Incompatibility {
 impl Incompatibility {
     /// Returns the difference of two things that are of different kinds.
     pub(crate) fn of_kinds(path: &str, reader: &str, writer: &str) -> Self {
-        let (reader, writer) = (reader.into(), writer.into());
+        let reader = reader.into();
+        let writer = writer.into();
         Self { path: path.into(), reader, writer, advice: "keep its kind" }
     }
 

@@ -89,7 +89,8 @@ pub(super) fn read_fields<'de, V: Visitor<'de>>(
     let mut fields =
         SampleFields { scope, names, ahead: order.into_iter(), given: None, requested: false };
     let result = visitor.visit_map(&mut fields);
-    let (given, requested) = (fields.given, fields.requested);
+    let given = fields.given;
+    let requested = fields.requested;
     let mut plan = scope.plan.borrow_mut();
     match (&result, given) {
         (Err(TraceError::DuplicateField(name)), Some(field)) => {

@@ -105,9 +105,10 @@ impl LayoutBuilder<'_> {
         let Some(position) = plan.find_position(group, index) else {
             return self.share(Node::Unknown);
         };
-        let (requested, is_set) =
-            (plan.positions[position].requested, plan.positions[position].is_set);
-        let (inside, mut route) = (PositionGroup::Inside(position), route.clone());
+        let requested = plan.positions[position].requested;
+        let is_set = plan.positions[position].is_set;
+        let inside = PositionGroup::Inside(position);
+        let mut route = route.clone();
         route.positions.push(position);
         let node = match requested {
             None | Some(RequestedShape::Dynamic) => Node::Unknown,
@@ -153,7 +154,8 @@ impl LayoutBuilder<'_> {
     }
 
     fn variant(&mut self, ty: TypeId, index: u32, route: &Route) -> NodeId {
-        let (group, mut route) = (PositionGroup::Variant(ty, index), route.clone());
+        let group = PositionGroup::Variant(ty, index);
+        let mut route = route.clone();
         route.variants.push((ty, index));
         let requested = self.plan.0.borrow().types[ty].variants[index as usize].requested;
         let node = match requested {

@@ -95,7 +95,8 @@ fn learn<T: DeserializeOwned>(plan: Plan) -> Schema {
 /// Returns true if the values covered the whole type: no part of it refused all samples.
 pub(super) fn each_value<T: DeserializeOwned>(see: &mut dyn FnMut(T) -> bool) -> bool {
     let plan = RefCell::new(Plan::with_all_samples());
-    let (mut goes_on, mut any) = (true, false);
+    let mut goes_on = true;
+    let mut any = false;
     while goes_on && plan.borrow_mut().begin_value() {
         pass(&plan, |value| {
             any = true;

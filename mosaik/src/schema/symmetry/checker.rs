@@ -68,7 +68,8 @@ impl<'a> ShapeChecker<'a> {
     }
 
     pub(super) fn report<T: Serialize>(value: &T, parts: &'a Parts) -> Option<AsymmetryReport> {
-        let (found, location) = (RefCell::default(), ValueLocation::whole("the type"));
+        let found = RefCell::default();
+        let location = ValueLocation::whole("the type");
         let outside =
             ShapeChecker { parts, found: &found, expected: ExpectedShape::Anything, location };
         let written = value.serialize(outside.at(Some(&parts.root), location));
@@ -78,7 +79,8 @@ impl<'a> ShapeChecker<'a> {
 
     /// Records that `written` is not the shape that is read here.
     fn differs(&self, written: &str) {
-        let (location, read) = (self.location, self.expected.describe());
+        let location = self.location;
+        let read = self.expected.describe();
         self.found.borrow_mut().add(
             AsymmetryKind::OtherEncoding,
             format!(

@@ -111,7 +111,8 @@ fn has_self_describing_sample<T: Sent>() -> bool {
 
 /// Learns the names of variants with aliases, which serde reveals only when it writes them.
 fn with_variant_names<T: Sent>(schema: &Schema) -> Schema {
-    let (mut parts, mut names) = (schema.parts().clone(), BTreeSet::new());
+    let mut parts = schema.parts().clone();
+    let mut names = BTreeSet::new();
     reflect::each_value::<T>(&mut |value| {
         names.extend(ShapeChecker::report(&value, &parts).unwrap_or_default().numbered_variants);
         true

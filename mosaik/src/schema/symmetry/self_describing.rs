@@ -30,7 +30,8 @@ pub(super) fn find(parts: &Parts, has_failed: fn() -> bool) -> Option<Unreadable
     let root =
         if let Shape::Named(ty) = parts.root { &parts.types[ty as usize].name } else { "value" };
     let mut reached = vec![(root.to_owned(), &parts.root)];
-    let (mut queue, mut seen) = (BinaryHeap::from([Reverse((0, 0))]), HashSet::new());
+    let mut queue = BinaryHeap::from([Reverse((0, 0))]);
+    let mut seen = HashSet::new();
     while let Some(Reverse((variants, at))) = queue.pop() {
         let (path, shape) = reached[at].clone();
         if *shape == Shape::Dynamic || is_self_describing(parts, shape) && has_failed() {

@@ -73,7 +73,8 @@ impl ConsumerConfig {
 
     /// The requirements that a producer must meet.
     pub(super) fn requirements(&self) -> Requirements<'_> {
-        let (require, validators) = (&self.require, &self.ticket_validators);
+        let require = &self.require;
+        let validators = &self.ticket_validators;
         Requirements { name: &self.name, require, validators }
     }
 }

@@ -52,7 +52,8 @@ pub(super) struct SubscriptionControl {
 impl SubscriptionControl {
     pub(super) fn new(send: SendStream, recv: RecvStream, meter: Arc<ConsumerMeter>) -> Self {
         let reader = MessageReader::new(recv, RESPONSE_LIMIT);
-        let (writer, taken) = (MessageWriter::new(send), Arc::default());
+        let writer = MessageWriter::new(send);
+        let taken = Arc::default();
         Self { writer, reader, pending: None, taken, meter }
     }
 

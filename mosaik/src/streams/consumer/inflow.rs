@@ -47,7 +47,8 @@ pub(super) struct Inflow {
 
 impl Inflow {
     pub(super) fn new(stream: RecvStream) -> Self {
-        let (held, total) = (BytesMut::new(), HeldBytes::default());
+        let held = BytesMut::new();
+        let total = HeldBytes::default();
         Self { stream, held, end: None, counted: 0, total }
     }
 

@@ -341,7 +341,8 @@ impl Reader {
 
 impl SourceQueue {
     fn new(number: u64, signal: &Arc<ReadySources>) -> Self {
-        let (queued, holder) = (AtomicBool::new(false), AtomicWaker::new());
+        let queued = AtomicBool::new(false);
+        let holder = AtomicWaker::new();
         let wakes = Arc::new(SourceQueueWaker { number, queued, holder, signal: signal.clone() });
         let waker = Waker::from(wakes.clone());
         Self {

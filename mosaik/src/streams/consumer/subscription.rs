@@ -149,7 +149,8 @@ impl Subscription {
         let link = match link {
             Ok(link) => link,
             Err(error) => {
-                let (number, peer) = (self.number, *entry.id());
+                let number = self.number;
+                let peer = *entry.id();
                 self.context.report(Report::Unreached { number, peer });
                 return (ResubscribeTrigger::Pause, error.into());
             }
@@ -172,7 +173,8 @@ impl Subscription {
                 let difference = verdict.err().and_then(|it| it.difference);
                 let ours = self.core.schema.as_deref();
                 let error = SubscribeError::from_refusal(&refusal, ours, difference);
-                let (control, discovery) = (Some(Box::new(control)), &self.context.discovery);
+                let control = Some(Box::new(control));
+                let discovery = &self.context.discovery;
                 return (self.retry.after_refusal(&entry, &error, control, discovery).await, error);
             }
             Ok(Ok(_)) => return lost(CloseReason::ProtocolViolation),
@@ -205,7 +207,8 @@ impl Subscription {
     fn log_compatible(&mut self, producer: PeerId, layout: &[u8]) {
         let digest = UniqueId::hash(layout).derive(producer.as_bytes());
         if self.logged_layout.replace(digest) != Some(digest) {
-            let (stream, producer) = (&self.core.config.name, producer.fmt_short());
+            let stream = &self.core.config.name;
+            let producer = producer.fmt_short();
             tracing::info!(
                 "\"{stream}\" has another, compatible version of its type at {producer}"
             );
@@ -359,7 +362,8 @@ impl Subscription {
         ended: &mut DataEnd,
         taken: &Arc<TakenSignal>,
     ) -> SubscriptionEnd {
-        let (core, number) = (self.core.clone(), self.number);
+        let core = self.core.clone();
+        let number = self.number;
         let other_preferred = self.other_preferred(*entry.id());
         let SubscriptionControl { writer, reader, pending, .. } = control;
         let end = tokio::select! {
@@ -370,7 +374,8 @@ impl Subscription {
             () = acknowledge(&core, number, writer, taken, false) => None,
             end = ended.end() => end,
             () = other_preferred => {
-                let (until, error) = (ResubscribeTrigger::Now, SubscribeError::OtherPreferred);
+                let until = ResubscribeTrigger::Now;
+                let error = SubscribeError::OtherPreferred;
                 return SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error };
             }
         };
@@ -394,9 +399,10 @@ impl Subscription {
     /// Resolves when another producer is chosen instead of `followed`. If that has withdrawn the
     /// stream, it first gets time to send its last data.
     fn other_preferred(&self, followed: PeerId) -> impl Future<Output = ()> + use<> {
-        let (mut peer, discovery) = (self.peer.clone(), self.context.discovery.clone());
-        let (stream, prefers) =
-            (self.core.config.stream_id, self.core.config.preferences.is_some());
+        let mut peer = self.peer.clone();
+        let discovery = self.context.discovery.clone();
+        let stream = self.core.config.stream_id;
+        let prefers = self.core.config.preferences.is_some();
         async move {
             let is_other = |entry: &Option<PeerEntry>| {
                 entry.as_ref().is_some_and(|entry| *entry.id() != followed)

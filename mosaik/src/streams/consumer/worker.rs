@@ -89,8 +89,8 @@ impl Worker {
             peers = peers.with_local(self.context.discovery.record_watch());
         }
         let mut catalog = self.context.discovery.catalog_watch();
-        let (mut reviews, mut ineligible_reviews) =
-            (ReviewTimer::default(), ReviewTimer::default());
+        let mut reviews = ReviewTimer::default();
+        let mut ineligible_reviews = ReviewTimer::default();
         let has_validators = !self.core.config.ticket_validators.is_empty();
         loop {
             let earliest = self.subscriptions.iter().map(|it| it.until).min();
@@ -192,7 +192,8 @@ impl Worker {
         }
         let address = entry.address().clone();
         if self.measured.insert(peer, (entry, attempts)).is_none() {
-            let (discovery, reports) = (discovery.clone(), self.context.reports.clone());
+            let discovery = discovery.clone();
+            let reports = self.context.reports.clone();
             self.context.tasks.for_peer(&peer).spawn("streams.consumer.measure", async move {
                 discovery.probe(address).await;
                 let _ = reports.unbounded_send(Report::Measured(peer));
@@ -226,7 +227,8 @@ impl Worker {
     /// Checks again all producers of the stream that are not followed.
     fn review_ineligible(&mut self) {
         self.has_ineligible = false;
-        let (catalog, stream) = (self.context.discovery.catalog(), self.core.config.stream_id);
+        let catalog = self.context.discovery.catalog();
+        let stream = self.core.config.stream_id;
         let local = self.core.config.includes_local.then(|| catalog.local().entry());
         for entry in catalog.peers().chain(local).filter(|entry| entry.streams().contains(&stream))
         {
@@ -243,7 +245,8 @@ impl Worker {
             let task = self.context.tasks.child();
             let (number, record, dial) =
                 self.subscriptions.insert(entry, until, attempts, task.clone());
-            let (core, context) = (self.core.clone(), self.context.clone());
+            let core = self.core.clone();
+            let context = self.context.clone();
             let subscription = Subscription::new(number, core, context, record, dial);
             task.for_peer(&peer).spawn("streams.subscription", subscription.run());
         } else if self.subscriptions.update(entry, until) {
@@ -287,7 +290,8 @@ impl Worker {
     fn dial_preferred(&mut self, entry: &PeerEntry) {
         let peer = *entry.id();
         if self.choice.as_mut().is_some_and(|choice| choice.begin_dial(peer)) {
-            let (address, context) = (entry.address().clone(), self.context.clone());
+            let address = entry.address().clone();
+            let context = self.context.clone();
             self.context.tasks.for_peer(&peer).spawn("streams.consumer.reach", async move {
                 let is_reached = context.transport.reach(address).await.is_ok();
                 context.report(Report::Preferred { peer, is_reached });
@@ -306,7 +310,8 @@ impl Worker {
     /// Returns when a producer's access expires; `None` if it is not eligible. Uses the last
     /// published round-trip time, a change of which triggers a new check.
     fn authorize(&self, entry: &PeerEntry) -> Option<Expiration> {
-        let (config, discovery) = (&self.core.config, &self.context.discovery);
+        let config = &self.core.config;
+        let discovery = &self.context.discovery;
         let peer = entry.id();
         if discovery.is_too_far(peer) {
             return None;
@@ -343,7 +348,8 @@ impl Worker {
         let expired = self.subscriptions.iter().filter(|it| it.until <= by);
         let expired: Vec<_> = expired.map(|it| (it.entry.clone(), it.is_draining())).collect();
         // Renewed tickets may be in the catalog already.
-        let (catalog, stream) = (self.context.discovery.catalog(), self.core.config.stream_id);
+        let catalog = self.context.discovery.catalog();
+        let stream = self.core.config.stream_id;
         for (entry, is_draining) in expired {
             let known = catalog.get(entry.id());
             let known = known.filter(|known| is_draining || known.streams().contains(&stream));
@@ -416,7 +422,8 @@ impl Worker {
     }
 
     fn log_absence(&mut self) {
-        let (catalog, config) = (self.context.discovery.catalog(), &self.core.config);
+        let catalog = self.context.discovery.catalog();
+        let config = &self.core.config;
         let stream = &config.stream_id;
         let producers = || catalog.signed_peers().filter(|peer| peer.streams().contains(stream));
         let known = KnownProducers {

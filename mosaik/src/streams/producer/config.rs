@@ -112,13 +112,16 @@ impl ProducerConfig {
     /// The ring's configuration. With `recover` it collects undelivered frames.
     pub(super) fn ring(&self, recover: bool) -> RingConfig {
         let first = self.series.map_or(0, |(_, first)| first);
-        let (window, on_lag, retain) = (self.window(), self.on_lag, self.retain);
+        let window = self.window();
+        let on_lag = self.on_lag;
+        let retain = self.retain;
         RingConfig { window, on_lag, retain, recover, first }
     }
 
     /// The requirements that a consumer must meet.
     pub(super) fn requirements(&self) -> Requirements<'_> {
-        let (require, validators) = (&self.require, &self.ticket_validators);
+        let require = &self.require;
+        let validators = &self.ticket_validators;
         Requirements { name: &self.name, require, validators }
     }
 }

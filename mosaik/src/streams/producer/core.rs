@@ -138,7 +138,8 @@ impl ProducerState {
     pub(super) fn log_mismatch(&self, consumer: &PeerId, theirs: Fingerprint) {
         let mut mismatched = self.mismatched.lock();
         if mismatched.len() < MAX_STRANGE && mismatched.insert(theirs) {
-            let (stream, consumer) = (&self.config.name, consumer.fmt_short());
+            let stream = &self.config.name;
+            let consumer = consumer.fmt_short();
             tracing::warn!(
                 "\"{stream}\" is not sent to {consumer}: its version of the type is another one, and its \
                  log names what differs; run the same version at both ends"

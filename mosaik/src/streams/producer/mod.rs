@@ -209,7 +209,9 @@ impl Drop for ProducerOwner {
 
 impl<D> Producer<D> {
     pub(super) fn new(handle: Arc<ProducerOwner>, codec: Codec<D>) -> Self {
-        let (parked, key, flushing) = (None, None, None);
+        let parked = None;
+        let key = None;
+        let flushing = None;
         Self { handle, codec, parked, key, flushing, sent: AtomicBool::new(false), closed: false }
     }
 

@@ -79,7 +79,10 @@ impl ShareGroup {
 
     pub(super) fn join(&mut self, id: CursorId) {
         let given = VecDeque::new();
-        let (given_bytes, unsent, writing, acknowledged) = (0, 0, 0, 0);
+        let given_bytes = 0;
+        let unsent = 0;
+        let writing = 0;
+        let acknowledged = 0;
         let on_probation = false;
         self.members.push(ShareGroupMember {
             id,
@@ -154,7 +157,8 @@ impl ShareGroup {
     /// Assigns each pending frame to the member with the most free window.
     fn dispatch(&mut self) {
         while !self.pending.is_empty() {
-            let (window, rotation) = (self.window, self.rotation);
+            let window = self.window;
+            let rotation = self.rotation;
             let count = self.members.len();
             let available = self.members.iter_mut().enumerate().filter_map(|(i, member)| {
                 let free = member.free(window);

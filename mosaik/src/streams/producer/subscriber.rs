@@ -114,7 +114,8 @@ impl Subscriber {
         peer: PeerInfo,
         request: Subscribe,
     ) {
-        let (slot, is_member) = (request.slot, request.group.is_some());
+        let slot = request.slot;
+        let is_member = request.group.is_some();
         let (reply, response) = oneshot::channel();
         let response = match core.requests.unbounded_send(SubscriberRequest::Join(Box::new(Join {
             peer,

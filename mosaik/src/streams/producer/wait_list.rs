@@ -45,7 +45,8 @@ impl WaitList {
     /// Names the waiting consumers for a log line; `None` if there are none.
     pub(super) fn describe(&mut self) -> Option<String> {
         self.prune();
-        let (peer, others) = (self.0.first()?.0.id().fmt_short(), self.0.len() - 1);
+        let peer = self.0.first()?.0.id().fmt_short();
+        let others = self.0.len() - 1;
         Some(if others == 0 { peer.to_string() } else { format!("{peer} and {others} more") })
     }
 

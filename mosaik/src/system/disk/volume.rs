@@ -105,7 +105,8 @@ impl Volume {
     }
 
     pub(super) fn write(&mut self, inode: Inode, offset: usize, bytes: &[u8]) -> io::Result<()> {
-        let (file, end) = (self.file(inode)?, offset + bytes.len());
+        let file = self.file(inode)?;
+        let end = offset + bytes.len();
         if !bytes.is_empty() {
             file.cached.resize(file.cached.len().max(end), 0);
             file.cached[offset..end].copy_from_slice(bytes);
@@ -171,7 +172,8 @@ impl Volume {
         let files: Vec<_> = self.entries.iter().filter_map(used).collect();
         let (path, inode, last) = files.get(random.below(files.len().max(1)))?.clone();
         let span = if random.below(2) == 0 { last + 1 } else { (last + 1).min(64) };
-        let (at, bit) = (last - random.below(span), 1 << random.below(8));
+        let at = last - random.below(span);
+        let bit = 1 << random.below(8);
         let file = self.files.get_mut(&inode)?;
         file.stored[at] ^= bit;
         if let Some(byte) = file.cached.get_mut(at) {

@@ -101,7 +101,8 @@ impl Exporter {
 
     /// Serves clients until the network's tasks end. Returns the address.
     pub(crate) fn serve(self, tasks: &Tasks) -> SocketAddr {
-        let (clients, address) = (tasks.clone(), self.shared.address);
+        let clients = tasks.clone();
+        let address = self.shared.address;
         tracing::info!("metrics are served at http://{address}/metrics");
         tasks.spawn("telemetry.exporter", async move {
             server::run(&self.listener, &self.shared, &clients, ExporterLimits::default()).await;

@@ -16,7 +16,8 @@ pub(super) fn is_bounded(der: &[u8]) -> bool {
 }
 
 fn count_elements(content: &[u8], depth: usize) -> Option<usize> {
-    let (mut reader, mut count) = (SliceReader::new(content).ok()?, 0);
+    let mut reader = SliceReader::new(content).ok()?;
+    let mut count = 0;
     while !reader.is_finished() {
         let element = AnyRef::decode(&mut reader).ok()?;
         if element.tag().is_constructed() {

@@ -31,7 +31,8 @@ pub(super) fn objects(content: &[u8]) -> Vec<Vec<u8>> {
 /// Returns true if a file's name or content is that of an endorsement of an enabled platform.
 /// Hidden files, such as macOS adds, never do.
 pub(super) fn resembles_endorsement(name: &str, content: &[u8]) -> bool {
-    let (name, text) = (name.to_lowercase(), text(content));
+    let name = name.to_lowercase();
+    let text = text(content);
     let has_extension = |all: &[&str]| name.rsplit_once('.').is_some_and(|it| all.contains(&it.1));
     let is_intel = has_extension(&["json"]) || text.starts_with('{');
     let is_amd = name.starts_with("snp-")

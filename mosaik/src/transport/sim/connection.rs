@@ -256,7 +256,8 @@ impl SimConnection {
         &self,
     ) -> Result<(stream::SendStream, stream::RecvStream), CloseReason> {
         self.check_open()?;
-        let (near, far) = (self.end().clone(), self.far_end());
+        let near = self.end().clone();
+        let far = self.far_end();
         let (send, far_recv) = self.half_pipe(near.clone(), far.clone());
         let (far_send, recv) = self.half_pipe(far, near);
         self.far_queues().bi.push(self.end().arrival(), (far_send, far_recv));

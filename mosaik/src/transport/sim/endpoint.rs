@@ -49,7 +49,8 @@ impl SimEndpoint {
         if to.id == self.id {
             return Err(DialError::Myself);
         }
-        let (there, back) = (self.net.path(self.id, to.id), self.net.path(to.id, self.id));
+        let there = self.net.path(self.id, to.id);
+        let back = self.net.path(to.id, self.id);
         let attempt = async {
             loop {
                 travel(&there).await;

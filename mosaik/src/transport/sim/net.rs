@@ -169,7 +169,8 @@ impl SimNet {
     /// Draws a symmetric latency from the seed, independent of the order in which nodes connect.
     fn draw_latency(&self, a: PeerId, b: PeerId) -> Duration {
         let (a, b) = if a <= b { (a, b) } else { (b, a) };
-        let (low, high) = (*self.config.latency.start(), *self.config.latency.end());
+        let low = *self.config.latency.start();
+        let high = *self.config.latency.end();
         let spread = high.saturating_sub(low).as_micros() as u64 + 1;
         low + Duration::from_micros(self.seed_of(b"latency", a, b) % spread)
     }

@@ -59,7 +59,8 @@ fn item(
     variants: &[(&Method, TokenStream)],
 ) -> TokenStream {
     let private = model.krate.private();
-    let (serde, generics) = (model.krate.serde(), model.generics());
+    let serde = model.krate.serde();
+    let generics = model.generics();
     let bounds = &generics.where_clause;
     let serde_bounds = serde_bounds(model);
     let unused = unused(model);
@@ -105,7 +106,8 @@ fn cloned(DeriveInput { ident: name, data, .. }: &DeriveInput) -> TokenStream {
     let Data::Enum(data) = data else { return TokenStream::new() };
     let arms = data.variants.iter().map(|Variant { attrs, ident, fields, .. }| {
         let field = |(at, (member, field)): (usize, (Member, &Field))| {
-            let (cfgs, value) = (cfgs(&field.attrs), format_ident!("__field{at}"));
+            let cfgs = cfgs(&field.attrs);
+            let value = format_ident!("__field{at}");
             (
                 quote!(#(#cfgs)* #member: ref #value),
                 quote!(#(#cfgs)* #member: ::core::clone::Clone::clone(#value)),
@@ -126,7 +128,8 @@ fn serde_bounds(model: &Model) -> Option<TokenStream> {
         let types = model.generics().type_params();
         types.map(|ty| format!("{}: {serde}::{bound}", ty.ident)).collect::<Vec<_>>().join(", ")
     };
-    let (serialize, deserialize) = (each("Serialize"), each("de::DeserializeOwned"));
+    let serialize = each("Serialize");
+    let deserialize = each("de::DeserializeOwned");
     let any = model.generics().type_params().next().is_some();
     any.then(|| quote!(, bound(serialize = #serialize, deserialize = #deserialize)))
 }

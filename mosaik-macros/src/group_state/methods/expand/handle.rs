@@ -10,7 +10,8 @@ use super::{
 };
 
 pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
-    let (declaration, methods) = (declaration(model, names), methods(model, names));
+    let declaration = declaration(model, names);
+    let methods = methods(model, names);
     let impls = impls(model, names);
     quote!(#declaration #methods #impls)
 }
@@ -19,7 +20,8 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
 /// which may be private while the handle is not.
 fn declaration(model: &Model, names: &Names) -> TokenStream {
     let private = model.krate.private();
-    let (handle, state) = (&names.handle, &model.block.self_ty);
+    let handle = &names.handle;
+    let state = &model.block.self_ty;
     let doc = format!(
         "A handle to the group of [`{name}`]: its commands and queries as methods of the same \
          names.\n\nIt is also a [`Group`]({krate}::groups::Group), with all of its methods. That of a client is a [`Client`]({krate}::groups::Client) instead.",
@@ -45,8 +47,10 @@ fn declaration(model: &Model, names: &Names) -> TokenStream {
 }
 
 fn methods(model: &Model, names: &Names) -> TokenStream {
-    let (handle, state) = (&names.handle, &model.block.self_ty);
-    let (private, mut generics) = (model.krate.private(), bounded(model));
+    let handle = &names.handle;
+    let state = &model.block.self_ty;
+    let private = model.krate.private();
+    let mut generics = bounded(model);
     generics.params.push(parse_quote!(__L: #private::groups::GroupLink<Machine = #state>));
     let (impl_generics, _, bounds) = generics.split_for_impl();
     let methods = model
@@ -77,7 +81,8 @@ fn methods(model: &Model, names: &Names) -> TokenStream {
 /// Not an `async fn`: the request is submitted when the method is called, so calls keep their
 /// order.
 fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
-    let (private, state) = (model.krate.private(), &model.block.self_ty);
+    let private = model.krate.private();
+    let state = &model.block.self_ty;
     let Method { cfgs, docs, lints, vis, name, variant, arguments, output, .. } = method;
     let (question, result) = names.pair(method.kind);
     let (call, error) = match method.kind {
@@ -118,7 +123,8 @@ fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
 
 fn impls(model: &Model, names: &Names) -> TokenStream {
     let private = model.krate.private();
-    let (handle, state) = (&names.handle, &model.block.self_ty);
+    let handle = &names.handle;
+    let state = &model.block.self_ty;
     let generics = bounded(model);
     let (impl_generics, _, bounds) = generics.split_for_impl();
     let any = quote!(__M: #private::groups::StateMachine, __L: #private::groups::GroupLink<Machine = __M>);

@@ -18,10 +18,8 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     let (_, types, _) = model.generics().split_for_impl();
     let state = &model.block.self_ty;
     let [asked, context] = ["asked", "context"].map(local);
-    let (apply, answers) = (
-        calls(model, names, Kind::Command, &asked, &context),
-        calls(model, names, Kind::Query, &asked, &context),
-    );
+    let apply = calls(model, names, Kind::Command, &asked, &context);
+    let answers = calls(model, names, Kind::Query, &asked, &context);
     let methods = model.of_kind(Kind::Command).map(|Method { cfgs, name, .. }| {
         let name = name.unraw().to_string();
         quote!(#(#cfgs)* #name)
@@ -126,8 +124,11 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
 
 /// Returns the functions that evaluate the timers' deadlines, and the list of the timers.
 fn timers(model: &Model, names: &Names) -> Option<(TokenStream, TokenStream)> {
-    let (private, state, command) = (model.krate.private(), &model.block.self_ty, &names.command);
-    let (mut deadlines, mut timers) = (Vec::new(), Vec::new());
+    let private = model.krate.private();
+    let state = &model.block.self_ty;
+    let command = &names.command;
+    let mut deadlines = Vec::new();
+    let mut timers = Vec::new();
     for Method { cfgs, name, variant, timer, .. } in &model.methods {
         let due = match timer {
             None => continue,
@@ -185,7 +186,8 @@ fn calls(model: &Model, names: &Names, kind: Kind, asked: &Ident, context: &Iden
             let value = value(field);
             quote!(#(#cfgs)* #value)
         });
-        let (private, passed) = (model.krate.private(), method.context.then_some(context));
+        let private = model.krate.private();
+        let passed = method.context.then_some(context);
         let call = quote!(self.#name(#(#values,)* #passed));
         let call = match &method.timer {
             None => call,

@@ -54,7 +54,8 @@ impl Names {
 }
 
 fn hints(model: &Model) -> TokenStream {
-    let (private, state) = (model.krate.private(), &model.block.self_ty);
+    let private = model.krate.private();
+    let state = &model.block.self_ty;
     let (impl_generics, _, bounds) = model.generics().split_for_impl();
     let of_client = hints::missing_methods(
         &format_ident!("Write_ClientOf_instead_of_Client_to_call_{}", model.name),

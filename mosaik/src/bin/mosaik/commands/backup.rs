@@ -75,10 +75,12 @@ pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> an
         let restored = run.load(select::group(&run.overview, group)?, &args.path).await?;
         return Ok(out.either(&restored, || Ok(()))?);
     }
-    let (groups, directory) = (run.groups_of_node()?, args.path.display());
+    let groups = run.groups_of_node()?;
+    let directory = args.path.display();
     let files = backups_in(&args.path).with_context(|| format!("cannot list {directory}"))?;
     ensure!(!files.is_empty(), "{directory} has no file that ends in {EXTENSION}");
-    let (mut outcomes, mut unused) = (Vec::new(), files.clone());
+    let mut outcomes = Vec::new();
+    let mut unused = files.clone();
     for group in &groups {
         let Some(file) = file_of(group, &groups, &files) else {
             out.note(format_args!("{directory} has no backup that is clearly of {}", name(group)));
@@ -150,7 +152,8 @@ impl<'a> BackupRun<'a> {
             let progress = ProgressLine::new(&name, None, self.out);
             let write = async |writer: &mut (dyn AsyncWrite + Unpin)| {
                 let backup = async |key| {
-                    let (key, show) = (GroupKey::new(key), |it| progress.show(it));
+                    let key = GroupKey::new(key);
+                    let show = |it| progress.show(it);
                     self.observer
                         .inspector()
                         .backup(member, group.id, &key, consistency, &mut *writer, show)
@@ -211,7 +214,8 @@ impl<'a> BackupRun<'a> {
             );
             let progress = ProgressLine::new(&name, size, self.out);
             let restore = async |key| {
-                let (key, show) = (GroupKey::new(key), |it| progress.show(it));
+                let key = GroupKey::new(key);
+                let show = |it| progress.show(it);
                 self.observer.inspector().restore(member, group.id, &key, &mut reader, show).await
             };
             self.keys.try_each(group, restore).await
@@ -279,7 +283,8 @@ fn file_of<'f>(
 ) -> Option<&'f String> {
     let parts = |file: &'f String| file.strip_suffix(EXTENSION)?.rsplit_once('.');
     let stem = |group: &GroupOverview| stem(&name(group));
-    let (id, name) = (group.id.short().to_string(), stem(group));
+    let id = group.id.short().to_string();
+    let name = stem(group);
     let by_id = files.iter().find(|file| parts(file).is_some_and(|(_, it)| it == id));
     let by_name: Vec<_> =
         files.iter().filter(|file| parts(file).is_some_and(|(it, _)| it == name)).collect();

@@ -50,7 +50,8 @@ fn print(figures: Vec<(&'static str, f64, &'static str)>, out: &Output) -> anyho
 
 /// Repeats `work` for `span`, and returns the sorted seconds of each run.
 async fn repeat<T, E>(span: Duration, work: impl AsyncFn() -> Result<T, E>) -> Result<Vec<f64>, E> {
-    let (end, mut seconds) = (Instant::now() + span, Vec::new());
+    let end = Instant::now() + span;
+    let mut seconds = Vec::new();
     while seconds.is_empty() || Instant::now() < end {
         let begun = Instant::now();
         work().await?;
@@ -82,7 +83,8 @@ pub async fn link(
     span: Duration,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let (peer, inspector) = (select::peer(observer, peer)?, observer.inspector());
+    let peer = select::peer(observer, peer)?;
+    let inspector = observer.inspector();
     inspector.ping(peer).await?;
     let pings = repeat(span, async || inspector.ping(peer).await).await?;
     let speed = inspector.measure_link(peer, span).await?;
@@ -159,9 +161,10 @@ async fn stream_rate(nodes: &[Network], size: usize, span: Duration) -> anyhow::
     let item = Bytes::from(vec![7; size]);
     let sending = tokio::spawn(async move { while producer.feed(item.clone()).await.is_ok() {} });
     consumer.recv().await;
-    let (begun, mut count) = (Instant::now(), 0_u64);
+    let begun = Instant::now();
+    let mut count = 0_u64;
     // The clock is read seldom, since that takes longer than a small item.
-    while (count % 64 > 0 || begun.elapsed() < span) && consumer.recv().await.is_some() {
+    while (!count.is_multiple_of(64) || begun.elapsed() < span) && consumer.recv().await.is_some() {
         count += 1;
     }
     sending.abort();

@@ -40,12 +40,16 @@ pub async fn run(
 }
 
 async fn serve(node: &Observer, settings: &NodeSettings, out: &Output) -> anyhow::Result<()> {
-    let (network, local) = (&node.network, node.network.local());
+    let network = &node.network;
+    let local = node.network.local();
     let _consoles = settings.console(network)?;
     let mut events = network.discovery().events();
-    let (mut interrupted, mut closed) = (pin!(interrupted()), pin!(network.closed()));
+    let mut interrupted = pin!(interrupted());
+    let mut closed = pin!(network.closed());
     let addresses: Vec<_> = local.addr().ip_addrs().map(ToString::to_string).collect();
-    let (name, id, ticket) = (network.name(), local.id(), local.ticket().to_string());
+    let name = network.name();
+    let id = local.id();
+    let ticket = local.ticket().to_string();
     out.either(
         &json!({ "network": name, "id": id, "addresses": addresses, "ticket": ticket }),
         || {

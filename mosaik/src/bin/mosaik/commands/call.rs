@@ -49,7 +49,8 @@ pub async fn run(
     };
     let versions: BTreeMap<_, _> = it.handlers.iter().filter_map(version).collect();
     ensure!(!versions.is_empty(), "no node that responds serves {function}");
-    let (inspector, mut misfits) = (observer.inspector(), Vec::new());
+    let inspector = observer.inspector();
+    let mut misfits = Vec::new();
     for &handler in versions.values() {
         match inspector.call(handler, it.id, &request, observer.wait).await {
             Err(InspectError::Shape(error)) => {
@@ -80,8 +81,8 @@ async fn call_group(
     call: &GroupCall,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let (member, inspector) =
-        (select::operated_member(observer, survey, group, None)?, observer.inspector());
+    let member = select::operated_member(observer, survey, group, None)?;
+    let inspector = observer.inspector();
     let request =
         async |key| inspector.call_group(member, group.id, &GroupKey::new(key), call).await;
     let response = keys.try_each(group, request).await?;

@@ -82,12 +82,15 @@ fn parts(observer: &Observer, peer: PeerId, report: &NodeReport, out: &Output) -
     };
     for it in &report.producers {
         let state = if it.is_online { "online" } else { "offline" };
-        let (sent, count) = (it.sent, it.subscriptions.len());
+        let sent = it.sent;
+        let count = it.subscriptions.len();
         let state = format!("{state}; sent: {sent}, subscriptions: {count}");
         declaration("produces", &it.declaration, &state, out)?;
     }
     for it in &report.consumers {
-        let (received, missed, count) = (it.received, it.missed, it.producers.len());
+        let received = it.received;
+        let missed = it.missed;
+        let count = it.producers.len();
         let state = format!("received: {received}, missed: {missed}, producers: {count}");
         declaration("consumes", &it.declaration, &state, out)?;
         for (peer, reason) in &it.refusals {
@@ -153,7 +156,8 @@ fn fields(it: &MemberReport, out: &Output) -> io::Result<()> {
 }
 
 fn services(it: &ServicesReport, out: &Output) -> io::Result<()> {
-    let (requests, keys) = (it.client_requests, it.keys);
+    let requests = it.client_requests;
+    let keys = it.keys;
     detail("clients", &format!("requests: {requests}, keys of once: {keys}"), out)?;
     for (name, due) in &it.timers {
         let due = due.map_or("no deadline".into(), |due| format!("due {due}"));

@@ -108,7 +108,9 @@ pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyho
 fn print(entries: &VersionedEntries, args: &EntryArgs, out: &Output) -> io::Result<()> {
     out.either(entries, || {
         entries.fields.iter().try_for_each(|field| {
-            let (kind, len, version) = (&field.kind, field.len, entries.version);
+            let kind = &field.kind;
+            let len = field.len;
+            let version = entries.version;
             let name = if field.name.is_empty() { &args.collection.name } else { &field.name };
             let about = Tone::Dim.of(format_args!(": {kind} of {len} at version {version}"));
             out.parts([Tone::Bold.of(name), about])?;

@@ -135,10 +135,12 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     | Upgrade(args)
     | Accept(args)
     | ResetTime(args)) = &change;
-    let (keys, survey) = (GroupKeys::read(&args.keys, out)?, observer.survey().await);
+    let keys = GroupKeys::read(&args.keys, out)?;
+    let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::group(&overview, &args.group)?;
-    let (name, inspector) = (select::name(&group.id, &group.name), observer.inspector());
+    let name = select::name(&group.id, &group.name);
+    let inspector = observer.inspector();
     keys.of(group)?;
     let (value, text) = match &change {
         StepDown(_) => {

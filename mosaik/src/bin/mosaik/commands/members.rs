@@ -35,7 +35,8 @@ pub async fn evict(
     keys: &GroupKeys,
     peer: PeerId,
 ) -> anyhow::Result<String> {
-    let (name, title) = (select::name(&group.id, &group.name), observer.title(&peer));
+    let name = select::name(&group.id, &group.name);
+    let title = observer.title(&peer);
     let evicting = async {
         ensure!(group.reported_by.is_some(), "no member has reported");
         let leader = group.leader.context(
@@ -56,10 +57,12 @@ pub async fn remove(
     keys: &KeyArgs,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let (keys, survey) = (GroupKeys::read(keys, out)?, observer.survey().await);
+    let keys = GroupKeys::read(keys, out)?;
+    let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let peer = select::peer_or_member(observer, &survey, peer)?;
-    let (title, mut groups) = (observer.title(&peer), groups_of(&overview, peer));
+    let title = observer.title(&peer);
+    let mut groups = groups_of(&overview, peer);
     groups.retain(|(_, it)| {
         !matches!(it.role, MemberRole::Joining | MemberRole::Evicted | MemberRole::None)
     });
@@ -104,10 +107,12 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
         survey.refresh(observer.inspector(), vec![peer], observer.timeout).await;
     }
     let overview = observer.overview_with_notes(&survey, out);
-    let (mut rows, mut values, mut may_stop) = (Vec::new(), Vec::new(), true);
+    let mut rows = Vec::new();
+    let mut values = Vec::new();
+    let mut may_stop = true;
     for (group, member) in groups_of(&overview, peer) {
-        let (name, outcome) =
-            (select::name(&group.id, &group.name), without(group, member, &overview, &survey));
+        let name = select::name(&group.id, &group.name);
+        let outcome = without(group, member, &overview, &survey);
         let keeps_quorum = outcome.is_ok();
         let text = outcome.unwrap_or_else(|error| error.to_string());
         let verdict = if keeps_quorum { Tone::Good.of("yes") } else { Tone::Bad.of("no") };

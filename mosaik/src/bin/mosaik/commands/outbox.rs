@@ -82,7 +82,9 @@ impl OutboxTap<'_> {
         group: &GroupOverview,
     ) -> anyhow::Result<Option<InspectError>> {
         let member = select::operated_member(self.observer, survey, group, None)?;
-        let (inspector, outbox, after) = (self.observer.inspector(), self.outbox, self.position);
+        let inspector = self.observer.inspector();
+        let outbox = self.outbox;
+        let after = self.position;
         let open = async |key| {
             inspector.tap_outbox(member, group.id, &GroupKey::new(key), outbox, after).await
         };

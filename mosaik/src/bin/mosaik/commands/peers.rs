@@ -80,7 +80,8 @@ pub async fn ping(
         None => observer.peers(),
     };
     let outcomes = pongs_of_all(observer, peers, count).await;
-    let (mut rows, mut values) = (Vec::<Vec<Styled>>::new(), Vec::new());
+    let mut rows = Vec::<Vec<Styled>>::new();
+    let mut values = Vec::new();
     for (peer, outcome) in &outcomes {
         let title = Tone::Bold.of(observer.title(peer));
         match outcome {

@@ -45,7 +45,8 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     let value =
         json!({ "status": verdict, "peers": overview.peers, "groups": all, "findings": findings });
     out.either(&value, || {
-        let (nodes, count) = (overview.peers.len(), all.len());
+        let nodes = overview.peers.len();
+        let count = all.len();
         let unready = if unready > 0 { format!(", {unready} not ready") } else { String::new() };
         let counts = format!(
             ": {responding} of {nodes} nodes report{unready}; {online} of {count} groups online"

@@ -22,7 +22,8 @@ fn rows(observer: &Observer, stream: &StreamOverview) -> Vec<Vec<Styled>> {
     let name = Tone::Bold.of(select::name(&stream.id, &stream.name));
     let title = |peer: &PeerId| Styled::from(observer.title(peer));
     let flows = stream.flows.iter().map(|flow| {
-        let (items, bytes) = (rate(flow.rate, "/s").into(), rate(flow.bytes_rate, "B/s").into());
+        let items = rate(flow.rate, "/s").into();
+        let bytes = rate(flow.bytes_rate, "B/s").into();
         vec![
             name.clone(),
             title(&flow.producer),

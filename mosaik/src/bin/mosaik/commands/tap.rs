@@ -61,7 +61,8 @@ pub async fn run(
     out: &Output,
 ) -> anyhow::Result<()> {
     let survey = observer.survey().await;
-    let (overview, name) = (observer.overview_with_notes(&survey, out), stream);
+    let overview = observer.overview_with_notes(&survey, out);
+    let name = stream;
     let left = options.count.unwrap_or(u64::MAX);
     let stream =
         select::one("stream", name, &overview.streams, |it| (it.id.to_string(), it.name.clone()));
@@ -112,9 +113,11 @@ impl StreamTap<'_> {
 
     /// Taps every producer, also those that come later. It fails when all of them refuse.
     async fn copy(&mut self) -> anyhow::Result<()> {
-        let (mut taps, mut search) = (SelectAll::new(), interval(SEARCH));
-        let (mut tapped, mut refused, mut noted) =
-            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut taps = SelectAll::new();
+        let mut search = interval(SEARCH);
+        let mut tapped = BTreeSet::new();
+        let mut refused = BTreeSet::new();
+        let mut noted = BTreeSet::new();
         while self.left > 0 {
             let (producer, batch) = tokio::select! {
                 Some(next) = taps.next() => next,
@@ -162,9 +165,11 @@ impl StreamTap<'_> {
         let consumer = self.observer.network.streams().consumer::<OpaqueItem>();
         let consumer = consumer.require(move |peer| from.is_none_or(|from| from == *peer.id()));
         let mut consumer = consumer.with_stream_id(self.stream).build();
-        let (mut schemas, mut search, mut noted) =
-            (BTreeMap::new(), interval(SEARCH), BTreeSet::new());
-        let (mut missed, mut events) = (0, consumer.events());
+        let mut schemas = BTreeMap::new();
+        let mut search = interval(SEARCH);
+        let mut noted = BTreeSet::new();
+        let mut missed = 0;
+        let mut events = consumer.events();
         while self.left > 0 {
             let delivery = tokio::select! {
                 delivery = consumer.recv_delivery() => delivery.context("the node has stopped")?,

@@ -68,8 +68,8 @@ fn edges(observer: &Observer, overview: &Overview) -> Vec<Edge> {
     let mut edges = Vec::new();
     let mut add = |from, to, label: String| edges.push(Edge { from, to, label });
     for it in &overview.streams {
-        let (name, hub) =
-            (select::name(&it.id, &it.name), hub(VertexKind::Stream, "stream", &it.id, &it.name));
+        let name = select::name(&it.id, &it.name);
+        let hub = hub(VertexKind::Stream, "stream", &it.id, &it.name);
         for flow in &it.flows {
             add(
                 node(&flow.producer),

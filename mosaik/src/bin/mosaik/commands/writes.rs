@@ -23,7 +23,8 @@ async fn open(
     key: impl FnOnce(&FieldReport) -> Option<DynamicValue>,
     out: &Output,
 ) -> anyhow::Result<(CollectionView, FieldEntries)> {
-    let (keys, survey) = (GroupKeys::read(&args.keys, out)?, observer.survey().await);
+    let keys = GroupKeys::read(&args.keys, out)?;
+    let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::collection(&overview, &args.name)?;
     let member = select::operated_member(observer, &survey, group, None)?;

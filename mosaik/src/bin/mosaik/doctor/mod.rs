@@ -78,7 +78,8 @@ pub async fn run(
     access: &AccessArgs,
     out: &Output,
 ) -> anyhow::Result<ExitCode> {
-    let (mut findings, config) = (Vec::new(), settings.builder().config().clone());
+    let mut findings = Vec::new();
+    let config = settings.builder().config().clone();
     let metrics = settings.take_prometheus_addr().map(machine::metrics_port);
     let observer = match Observer::start(settings.builder(), access, out).await {
         Ok(observer) => {
@@ -95,7 +96,8 @@ pub async fn run(
         }
         Err(error) => return Err(error),
     };
-    let (name, id) = (observer.network.name(), observer.network.network_id());
+    let name = observer.network.name();
+    let id = observer.network.network_id();
     findings.push(Finding::ok("network", format_args!("\"{name}\" has the fingerprint {id:?}")));
     let checks =
         async { tokio::join!(machine::check(&observer, &config), peers::check(&observer)) };

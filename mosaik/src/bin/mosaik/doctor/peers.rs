@@ -24,7 +24,8 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
     let mut findings: Vec<_> = bootstrap.into_iter().map(bootstrap_node).collect();
     let skew = *observer.network.discovery().clock_skew().borrow();
     if !has_met {
-        let (name, wait) = (observer.network.name(), observer.wait);
+        let name = observer.network.name();
+        let wait = observer.wait;
         let text = format!("no node of \"{name}\" was reached in {wait:?}");
         findings.push(match skew {
             Some(_) => Finding::problem("peers", text, "correct the clock first"),
@@ -91,7 +92,8 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         Some(Finding::warning("peers", format_args!("{}: {error}", observer.title(&peer)), advice))
     });
     let mut findings: Vec<_> = failures.collect();
-    let (found, responded) = (observer.peers().len(), responsive(observer, survey).len());
+    let found = observer.peers().len();
+    let responded = responsive(observer, survey).len();
     let text = format!("{found} found, {responded} responded");
     findings.insert(
         0,
@@ -113,7 +115,8 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
 }
 
 async fn clocks(observer: &Observer, peers: Vec<PeerId>) -> Vec<Finding> {
-    let (mut findings, mut largest) = (Vec::new(), None);
+    let mut findings = Vec::new();
+    let mut largest = None;
     for (peer, pongs) in pongs_of_all(observer, peers, 3).await {
         let Some(pong) = pongs.ok().and_then(|pongs| pongs.first().copied()) else { continue };
         let offset = Duration::from_millis(pong.clock_offset_ms.unsigned_abs());

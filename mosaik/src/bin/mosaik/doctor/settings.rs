@@ -128,8 +128,8 @@ impl SettingsCheck<'_> {
         let mut findings = types::check(self.observer, CHECK, &declared).await;
         findings.extend(self.compare_ids(CHECK, &declared, "trust zone"));
         for stream in self.overview.streams.iter().filter(|it| it.producers.is_empty()) {
-            let (name, peers) =
-                (select::name(&stream.id, &stream.name), self.observer.titles(&stream.consumers));
+            let name = select::name(&stream.id, &stream.name);
+            let peers = self.observer.titles(&stream.consumers);
             let text = format!("{name} has no producer, and is consumed by {peers}");
             findings.push(Finding::warning(
                 CHECK,
@@ -164,10 +164,8 @@ impl SettingsCheck<'_> {
         let mut findings = types::check(self.observer, CHECK, &declared).await;
         findings.extend(self.compare_ids(CHECK, &declared, "ticket requirements and trust zone"));
         for function in self.overview.functions.iter().filter(|it| it.handlers.is_empty()) {
-            let (name, peers) = (
-                select::name(&function.id, &function.name),
-                self.observer.titles(&function.callers),
-            );
+            let name = select::name(&function.id, &function.name);
+            let peers = self.observer.titles(&function.callers);
             let text = format!("{name} has no handler, and is called by {peers}");
             findings.push(Finding::warning(
                 CHECK,
@@ -229,7 +227,8 @@ impl SettingsCheck<'_> {
         for (peer, it) in
             members().filter(|(_, it)| it.has_storage_failed && it.failure().is_none())
         {
-            let (peer, name) = (self.observer.title(&peer), it.declaration.name());
+            let peer = self.observer.title(&peer);
+            let name = it.declaration.name();
             let advice = "see that node's log, and check its data directory and free space";
             findings.push(Finding::problem(
                 CHECK,
@@ -243,7 +242,8 @@ impl SettingsCheck<'_> {
     /// Reports a group that has failed, refuses a member, has no quorum, or whose results differ.
     fn group(&self, group: &GroupOverview) -> Vec<Finding> {
         const CHECK: &str = "groups";
-        let (name, mut findings) = (select::name(&group.id, &group.name), Vec::new());
+        let name = select::name(&group.id, &group.name);
+        let mut findings = Vec::new();
         let with = |status| group.members.iter().filter(move |it| it.status == status);
         let reason = |peer| group.reasons.get(peer).map_or("", String::as_str);
         for it in with(MemberStatus::Failed) {
@@ -295,8 +295,8 @@ impl SettingsCheck<'_> {
     fn upgrades(&self) -> impl Iterator<Item = Finding> {
         self.overview.groups.iter().filter_map(|group| {
             let upgrade = group.upgrade.as_ref().filter(|it| !it.holds.is_empty())?;
-            let (name, holds) =
-                (select::name(&group.id, &group.name), self.observer.holds(&upgrade.holds));
+            let name = select::name(&group.id, &group.name);
+            let holds = self.observer.holds(&upgrade.holds);
             let text = format!("{name} works in {}, and waits to switch: {holds}", upgrade.agreed);
             let fails = upgrade.holds.iter().any(|it| it.reason == HoldReason::MigrationFails);
             let advice = match upgrade.holds.iter().all(|it| it.reason.yields_to_operator()) {

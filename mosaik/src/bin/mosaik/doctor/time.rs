@@ -10,7 +10,8 @@ use crate::observer::Observer;
 const CHECK: &str = "time";
 
 pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
-    let (mut findings, mut skewed) = (Vec::new(), BTreeMap::new());
+    let mut findings = Vec::new();
+    let mut skewed = BTreeMap::new();
     for member in survey.reports().flat_map(|(_, report)| &report.members) {
         let Some(time) = &member.time else { continue };
         skewed.extend(time.skewed.clone());
@@ -25,7 +26,8 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     }
     for (peer, seconds) in skewed {
         let side = if seconds > 0 { "ahead of" } else { "behind" };
-        let (peer, seconds) = (observer.title(&peer), seconds.unsigned_abs());
+        let peer = observer.title(&peer);
+        let seconds = seconds.unsigned_abs();
         let text = format!("the clock of {peer} is {seconds} s {side} the other members");
         findings.push(Finding::warning(CHECK, text, "correct the clock that is wrong"));
     }

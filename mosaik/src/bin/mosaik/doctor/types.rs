@@ -41,7 +41,8 @@ pub async fn check(
             (peer, types.await.unwrap_or(Err(InspectError::Timeout)))
         };
         let mut responses = stream::iter(peers).map(request).buffered(CONCURRENT_REQUESTS);
-        let (name, mut versions) = (first.name(), Versions::new());
+        let name = first.name();
+        let mut versions = Versions::new();
         while let Some((peer, response)) = responses.next().await {
             match response {
                 Ok(types) => match versions.iter_mut().find(|(known, _)| *known == types) {

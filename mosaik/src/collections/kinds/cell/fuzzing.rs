@@ -13,7 +13,8 @@ impl CommandSamples for CellKind<Tree> {
 
     fn samples() -> Vec<RawCommand> {
         let exchange = || words(op::COMPARE_EXCHANGE);
-        let (old, new) = (Tree::of(3), Tree::of(9));
+        let old = Tree::of(3);
+        let new = Tree::of(9);
         vec![
             words(op::WRITE).value(&old),
             words(op::WRITE | op::RETURN_PREVIOUS).value(&new),

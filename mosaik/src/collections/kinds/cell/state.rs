@@ -224,7 +224,8 @@ impl<T: Value> CellState<T> {
                 None
             }
             op::COMPARE_EXCHANGE => {
-                let (current, new) = (input.option()?, input.option()?);
+                let current = input.option()?;
+                let new = input.option()?;
                 input.finish()?;
                 let new = new.map(Element::take).transpose()?;
                 let is_equal = self.encoded() == current;

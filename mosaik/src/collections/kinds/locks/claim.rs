@@ -81,8 +81,8 @@ impl<K: Key> ClaimId<K> {
         &self,
         op: u8,
     ) -> impl Future<Output = Result<(LockStatus, Instant), Error<()>>> + use<K> {
-        let (sent_at, response) =
-            (Instant::now(), submit(self.port.store().core(), self.command(op)));
+        let sent_at = Instant::now();
+        let response = submit(self.port.store().core(), self.command(op));
         async move {
             let mut response = response.await;
             // A repetition would queue behind it, and so never get a response from a group that is only slow.
@@ -128,7 +128,8 @@ struct Claim<K: Key> {
 
 impl<K: Key> Claim<K> {
     fn new(port: &Port<LockKind<K>>, key: &K) -> Result<Self, Error<()>> {
-        let (store, mut encoded) = (port.store(), BytesMut::new());
+        let store = port.store();
+        let mut encoded = BytesMut::new();
         let encode =
             || check_sent(key).and_then(|()| schema::encode_canonical_into(key, &mut encoded));
         store.within_zone(encode).map_err(|error| Error::Encoding((), error))?;
@@ -149,7 +150,8 @@ impl<K: Key> Claim<K> {
 
     fn hold(mut self, token: u64, sent_at: Instant) -> LockGuard<K> {
         let store = self.id.port.store().clone();
-        let (lease, core) = (store.member_timeout(), store.core());
+        let lease = store.member_timeout();
+        let core = store.core();
         let (extend, valid_until) = watch::channel(sent_at + lease.mul_f64(VALID_FOR));
         core.tasks()
             .spawn("collections.lease", renew(self.id.clone(), token, sent_at, lease, extend));
@@ -307,16 +309,19 @@ async fn wait_in_queue<K: Key>(claim: &Claim<K>) -> Result<(LockStatus, Instant)
 fn enqueue<K: Key>(
     id: ClaimId<K>,
 ) -> impl Future<Output = Result<Option<(LockStatus, Instant)>, Error<()>>> {
-    let (waiters, ended) = (id.port.shared::<LocalWaiters>(), CancellationToken::new());
+    let waiters = id.port.shared::<LocalWaiters>();
+    let ended = CancellationToken::new();
     // Under the lock, so that the waiters of this node are in the order of the log.
     let (sent, before) = {
         let mut last = waiters.0.lock();
         (id.send(op::LOCK), last.insert(id.key.clone(), (id.number, ended.clone())))
     };
-    let (key, number) = (id.key.clone(), id.number);
+    let key = id.key.clone();
+    let number = id.number;
     let place = LocalWaiter { waiters, key, number, _ended: ended.drop_guard() };
     async move {
-        let (_place, response) = (place, sent.await?);
+        let _place = place;
+        let response = sent.await?;
         if response.0 != LockStatus::Waiting {
             return Ok(Some(response));
         }

@@ -54,7 +54,9 @@ pub(in crate::collections) mod op {
 
 /// Reads the token, the deadline and the claims that follow a lock's key in a state.
 fn take_holding(input: &mut CommandReader<'_>) -> Result<(u64, u64, Vector<LockClaim>), Malformed> {
-    let (token, deadline_us, count) = (input.number()?, input.number()?, input.number()?);
+    let token = input.number()?;
+    let deadline_us = input.number()?;
+    let count = input.number()?;
     let claim = |_| {
         Ok(LockClaim {
             owner: take_owner(input)?,
@@ -177,7 +179,8 @@ impl<K: Key> LockState<K> {
     pub fn map<L: Key>(&self, mut convert: impl FnMut(&K) -> L) -> LockState<L> {
         let mut state = LockState { last_token: self.last_token, ..LockState::default() };
         for LockEntry { key, token, deadline_us, claims } in self.locks.values().cloned() {
-            let (key, claims) = (Arc::new(convert(&key)), claims.take(1));
+            let key = Arc::new(convert(&key));
+            let claims = claims.take(1);
             state.insert(encode_migrated(&*key), LockEntry { key, token, deadline_us, claims });
         }
         assert!(state.locks.len() == self.locks.len(), "two keys of locks have become one");
@@ -255,8 +258,8 @@ impl<K: Key> LockState<K> {
         let number = input.number()?;
         let new = match op {
             op::LOCK | op::TRY_LOCK => {
-                let (owner, lease_us) =
-                    (Owner { peer: at.caller, life: input.number()? }, input.number()?);
+                let owner = Owner { peer: at.caller, life: input.number()? };
+                let lease_us = input.number()?;
                 Some((LockClaim { owner, number, lease_us }, take_key::<K>(key)?))
             }
             _ => None,
@@ -332,7 +335,8 @@ impl<K: Key> CollectionKind for LockKind<K> {
     }
 
     fn columns() -> Columns {
-        let (key, number) = (checked_schema_of::<K>(), checked_schema_of::<u64>);
+        let key = checked_schema_of::<K>();
+        let number = checked_schema_of::<u64>;
         let holder = checked_schema_of::<String>();
         vec![("key", key), ("token", number()), ("holder", holder), ("waiters", number())]
     }
@@ -363,7 +367,8 @@ impl<K: Key> CollectionKind for LockKind<K> {
         state: &mut Self::State,
         CommandContext { mut input, at, response, events }: CommandContext<'_, Self::Event>,
     ) -> Result<(), Malformed> {
-        let (op, key) = (input.byte()?, input.bytes()?);
+        let op = input.byte()?;
+        let key = input.bytes()?;
         let encoded = match op {
             op::LOCK | op::TRY_LOCK | op::RENEW | op::RELEASE => {
                 cell(&state.step_claim(op, key, CommandContext { input, at, response, events })?)

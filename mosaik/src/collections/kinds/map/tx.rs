@@ -48,7 +48,8 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
         let all = self.0.query_encoded(op::ALL, |_| Ok(()));
         let mut input = CommandReader(&all);
         let next = || -> Option<(K, V)> {
-            let (key, value) = (input.bytes().ok()?, input.bytes().ok()?);
+            let key = input.bytes().ok()?;
+            let value = input.bytes().ok()?;
             Some((self.0.decode(key)?, self.0.decode(value)?))
         };
         std::iter::from_fn(next).collect()

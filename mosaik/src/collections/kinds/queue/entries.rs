@@ -40,7 +40,8 @@ pub(in crate::collections) struct Entries<P, K, V> {
 
 impl<P, K, V> Clone for Entries<P, K, V> {
     fn clone(&self) -> Self {
-        let (by_key, by_priority) = (self.by_key.clone(), self.by_priority.clone());
+        let by_key = self.by_key.clone();
+        let by_priority = self.by_priority.clone();
         Self { by_key, by_priority, bytes: self.bytes, next: self.next }
     }
 }

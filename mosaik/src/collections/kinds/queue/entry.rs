@@ -68,7 +68,9 @@ where
     /// Decodes an entry from a snapshot or a response. Its sequence number is not yet assigned.
     pub(super) fn take(input: &mut CommandReader<'_>) -> Result<Self, Malformed> {
         let before = input.0;
-        let (priority, key, value) = (input.bytes()?, input.bytes()?, input.bytes()?);
+        let priority = input.bytes()?;
+        let key = input.bytes()?;
+        let value = input.bytes()?;
         let encoded = before.get(..before.len() - input.0.len()).unwrap_or_default();
         Ok(Self {
             priority: element::decode_key(priority)?,
@@ -85,7 +87,8 @@ impl<P: OrderedKey, K: Key, V: Value> QueueEntry<P, K, V> {
     /// Creates an entry for a migration. Its sequence number is not yet assigned.
     pub(super) fn migrated((priority, key, value): (P, K, V)) -> Self {
         let parts = [encode_migrated(&priority), encode_migrated(&key), encode_migrated(&value)];
-        let (hash, encoded) = (slot::hash(&parts[1]), encoded(parts.each_ref().map(|it| &it[..])));
+        let hash = slot::hash(&parts[1]);
+        let encoded = encoded(parts.each_ref().map(|it| &it[..]));
         Self { priority, key, value, seq: 0, hash, encoded }
     }
 

@@ -24,7 +24,8 @@ pub(super) fn positions<P: Ord + Clone>(
     range: &impl RangeBounds<P>,
 ) -> Option<QueuePositionRange<P>> {
     use Bound::{Excluded, Included, Unbounded};
-    let (start, end) = (range.start_bound(), range.end_bound());
+    let start = range.start_bound();
+    let end = range.end_bound();
     let is_empty = match (start, end) {
         (Unbounded, _) | (_, Unbounded) => false,
         (Included(start), Included(end)) => start > end,

@@ -39,7 +39,8 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
             return self.step(step, capacity);
         }
         let mut note = CommandReader(note);
-        let (key, value) = (note.bytes()?, note.bytes()?);
+        let key = note.bytes()?;
+        let value = note.bytes()?;
         // With another value, the key is an entry that the caller has not seen.
         let found = self.find(key).filter(|entry| entry.value_bytes() == value);
         put_response(step.response, found, |entry, response| entry.put_triple(response));

@@ -173,7 +173,8 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         mut input: CommandReader<'_>,
         events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
-        let (key, bytes) = (input.bytes()?, last(&mut input)?);
+        let key = input.bytes()?;
+        let bytes = last(&mut input)?;
         let priority = accept_priority(bytes)?;
         if let Some(entry) = self.find(key) {
             let entry = entry.with_priority(priority, bytes);
@@ -188,7 +189,8 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         mut input: CommandReader<'_>,
         events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
-        let (key, bytes) = (input.bytes()?, last(&mut input)?);
+        let key = input.bytes()?;
+        let bytes = last(&mut input)?;
         let value = element::take_value(bytes)?;
         if let Some(entry) = self.find(key) {
             let entry = entry.with_value(value, bytes);
@@ -205,7 +207,9 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         response: &mut BytesMut,
         events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
-        let (key, expected, new) = (input.bytes()?, input.bytes()?, input.option()?);
+        let key = input.bytes()?;
+        let expected = input.bytes()?;
+        let new = input.option()?;
         input.finish()?;
         let new =
             new.map(|bytes| element::take_value(bytes).map(|value| (value, bytes))).transpose()?;

@@ -42,7 +42,8 @@ impl<T: Key> SetTx<'_, T> {
         let all = self.0.query_encoded(op::ALL, |_| Ok(()));
         let mut input = CommandReader(&all);
         let next = || -> Option<T> {
-            let (value, _) = (input.bytes().ok()?, input.bytes().ok()?);
+            let value = input.bytes().ok()?;
+            let _ = input.bytes().ok()?;
             self.0.decode(value)
         };
         std::iter::from_fn(next).collect()

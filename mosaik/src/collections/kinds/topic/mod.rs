@@ -79,7 +79,9 @@ impl<T: Value> Topic<T, true> {
 
 impl<T: Value, const IS_WRITER: bool> Topic<T, IS_WRITER> {
     fn outbox(&self) -> OutboxHandle<T> {
-        let (store, name, field) = (self.port.store(), self.port.name(), self.port.field());
+        let store = self.port.store();
+        let name = self.port.name();
+        let field = self.port.field();
         if let Some(client) = store.client() {
             return OutboxHandle::of_client(client.clone(), name, state::address(field));
         }

@@ -58,7 +58,8 @@ impl<T: Value> VecState<T> {
                 return Ok(());
             }
             op::SWAP => {
-                let (one, other) = (input.number()?, input.number()?);
+                let one = input.number()?;
+                let other = input.number()?;
                 input.finish()?;
                 self.swap(one, other, events);
                 return Ok(());

@@ -112,7 +112,8 @@ fn take_phase(tag: u8, input: &mut CommandReader<'_>) -> Result<JobPhase, Malfor
         0 => JobPhase::Waiting,
         1 => JobPhase::Delayed(input.number()?),
         2 => {
-            let (number, owner) = (input.number()?, take_owner(input)?);
+            let number = input.number()?;
+            let owner = take_owner(input)?;
             let until = if input.flag()? { Some(input.number()?) } else { None };
             JobPhase::Taken(JobAssignment { number, owner, until })
         }
@@ -127,7 +128,9 @@ fn take_head(
     input: &mut CommandReader<'_>,
 ) -> Result<(u64, i32, u32, u32, JobPhase), Malformed> {
     let priority = take_small(input)?.cast_signed();
-    let (max_attempts, attempts, tag) = (take_small(input)?, take_small(input)?, input.byte()?);
+    let max_attempts = take_small(input)?;
+    let attempts = take_small(input)?;
+    let tag = input.byte()?;
     let phase = take_phase(tag, input)?;
     let first_id = if tag & RENUMBERED == 0 { id } else { input.number()? };
     Ok((first_id, priority, max_attempts, attempts, phase))

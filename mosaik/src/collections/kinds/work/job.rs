@@ -192,11 +192,13 @@ fn command<T: Value>(
 /// Makes the node put back the jobs of this queue that it still holds when it leaves. The group would
 /// count an attempt for each, as after a crash.
 pub(super) fn put_back_on_leaving<T: Value>(port: &Port<WorkKind<T>>) {
-    let (core, field) = (port.store().core(), port.field());
+    let core = port.store().core();
+    let field = port.field();
     if !port.store().is_first_take(field) {
         return;
     }
-    let (store, leaving) = (Arc::downgrade(port.store()), core.shutdown().leaving());
+    let store = Arc::downgrade(port.store());
+    let leaving = core.shutdown().leaving();
     core.tasks().spawn("collections.put-back", async move {
         let _last_work = leaving.await;
         let Some(store) = store.upgrade() else { return };
@@ -225,7 +227,8 @@ impl<T: Value> Drop for Job<T> {
         if !self.is_held {
             return;
         }
-        let (store, work) = (self.port.store(), self.work.clone());
+        let store = self.port.store();
+        let work = self.work.clone();
         let is_interrupted = store.core().shutdown().has_started() && !thread::panicking();
         let command = match self.is_seen && !is_interrupted {
             true => self.command(op::GIVE_BACK, Some(Duration::ZERO)),

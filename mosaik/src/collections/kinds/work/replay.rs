@@ -81,7 +81,8 @@ impl<T: Value> WorkState<T> {
         search: &mut ElementSearch,
     ) -> Result<(), Malformed> {
         let CommandContext { input, at, response, events } = step;
-        let (mut rest, mut note) = (input, CommandReader(note));
+        let mut rest = input;
+        let mut note = CommandReader(note);
         match rest.byte()? {
             op::TAKE => {
                 let first = (note.number()?, note.number()?);
@@ -110,7 +111,8 @@ impl<T: Value> WorkState<T> {
                 self.step(CommandContext { input: CommandReader(&command), at, response, events })
             }
             op::PUSH | op::EXTEND => {
-                let (first_id, start) = (note.number()?, self.next);
+                let first_id = note.number()?;
+                let start = self.next;
                 self.step(CommandContext { input, at, response, events })?;
                 for id in start..self.next {
                     let Some(job) = self.jobs.get_mut(&id) else { continue };
@@ -142,7 +144,8 @@ impl<T: Value> WorkState<T> {
             self.jobs.iter().for_each(|(id, job)| add_identities(&mut index, *id, job));
             index
         };
-        let (index, mut from) = (search.jobs.get_or_insert_with(all), 0);
+        let index = search.jobs.get_or_insert_with(all);
+        let mut from = 0;
         while let Some(&(_, id)) = index.range((sum, from)..=(sum, NO_JOB)).next() {
             match self.jobs.get(&id) {
                 Some(job) if fits(job.phase) => return Some(id),

@@ -112,7 +112,9 @@ impl<T: Value> WorkState<T> {
         step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
         let CommandContext { mut input, at, response, events } = step;
-        let (life, number, lease) = (input.number()?, input.number()?, input.number()?);
+        let life = input.number()?;
+        let number = input.number()?;
+        let lease = input.number()?;
         input.finish()?;
         let next =
             job.and_then(|(id, reported_id)| Some((id, reported_id, self.jobs.get(&id)?.clone())));
@@ -137,7 +139,8 @@ impl<T: Value> WorkState<T> {
         step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
         let CommandContext { mut input, at, response, events } = step;
-        let (id, number) = (input.number()?, input.number()?);
+        let id = input.number()?;
+        let number = input.number()?;
         let has_span = op == op::GIVE_BACK || op == op::PROLONG;
         let later = if has_span { at.later(input.number()?) } else { None };
         input.finish()?;

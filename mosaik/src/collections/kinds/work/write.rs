@@ -99,7 +99,8 @@ impl<T: Value> WorkQueue<T, true> {
     }
 
     async fn take_next(&self, lease: Duration) -> Result<Job<T>, Error<()>> {
-        let (store, inbox) = (self.port.store(), self.port.shared::<JobInbox<T>>());
+        let store = self.port.store();
+        let inbox = self.port.shared::<JobInbox<T>>();
         let ended = store.core().tasks().token();
         let mut versions = store.published().watch();
         let waiter = inbox.wait(micros(lease));
@@ -147,8 +148,10 @@ impl<T: Value> WorkQueue<T, true> {
     /// Requests the next job for the waiting callers. A caller can be cancelled at any time without
     /// losing the job: a separate task takes it, and puts it back if no caller claims it.
     fn request_job(&self, lease: Duration, inbox: &Arc<JobInbox<T>>, work: WorkGuard) {
-        let (store, field) = (self.port.store().clone(), self.port.field());
-        let (assignment, requested_at) = (store.next_assignment(), Instant::now());
+        let store = self.port.store().clone();
+        let field = self.port.field();
+        let assignment = store.next_assignment();
+        let requested_at = Instant::now();
         put_back_on_leaving(&self.port);
         let command = self.port.encode(|out| {
             out.extend_from_slice(&[op::TAKE]);
@@ -260,7 +263,8 @@ impl JobRequest {
                 Err(StoreCallError::Pending(call)) => response = call.wait().await,
                 Err(StoreCallError::Unknown(by)) => {
                     // Once the local state has caught up with the group, it shows the assignment.
-                    let (reached, online) = (self.when.reaches(Version(by)), self.when.online());
+                    let reached = self.when.reaches(Version(by));
+                    let online = self.when.online();
                     let caught_up = try_join(reached.or_ended(), online.or_ended()).await;
                     caught_up.map_err(|_| Error::NetworkDown)?;
                     let root = self.published.load();

@@ -79,7 +79,8 @@ struct Versions {
 }
 
 static VERSIONS: LazyLock<Versions> = LazyLock::new(|| {
-    let (old, new) = (declared_formats(0, &OLD).for_reader(true), declared_formats(0, &NEW));
+    let old = declared_formats(0, &OLD).for_reader(true);
+    let new = declared_formats(0, &NEW);
     let bind = |ours: &DeclaredFormats, agreed| Arc::new(ours.bind(agreed).expect("it holds it"));
     Versions { writer: bind(&new, &old.own), reader: bind(&old, &new.own), new }
 });
@@ -122,7 +123,8 @@ fn take_command(command: &[u8]) -> bool {
     let Versions { writer, reader, .. } = &*VERSIONS;
     let (up, down) = writer.machine_translations().expect("the formats differ");
     let Ok(translated) = up.commands([command], Lossless) else { return false };
-    let (mut old, mut new) = (filled(), member(&NEW));
+    let mut old = filled();
+    let mut new = member(&NEW);
     let state = up.whole_state(&old.snapshot(), Lossless).expect("it was encoded");
     new.machine.set_format(writer);
     assert!(new.restore(&state, Index(7)));
@@ -175,7 +177,8 @@ pub(super) fn decoders() -> [Decoder; 3] {
     let mut states = Decoder::new("collections/translated-state", take_state);
     for (field, samples) in (0..).zip(samples()) {
         for sample in samples {
-            let (alone, mut old) = (command(field as usize, &sample), filled());
+            let alone = command(field as usize, &sample);
+            let mut old = filled();
             let MachineResponse::Applied(reply) = old.apply(&calls([&alone])).remove(0).1 else {
                 continue;
             };

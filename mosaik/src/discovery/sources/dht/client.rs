@@ -73,7 +73,8 @@ impl MainlineClient {
         let (opened, opens) = oneshot::channel();
         // Name resolution may hang, which on a runtime thread would keep the program from exiting.
         thread::Builder::new().name("mosaik-dht-open".into()).spawn(move || {
-            let (mut addresses, mut unusable) = (Vec::new(), Vec::new());
+            let mut addresses = Vec::new();
+            let mut unusable = Vec::new();
             for node in nodes {
                 match resolve(&node) {
                     Ok(resolved) => addresses.extend(resolved),

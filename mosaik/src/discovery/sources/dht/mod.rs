@@ -34,7 +34,8 @@ use crate::{
 /// Looks up a random key through these nodes, or the public ones. The error says why none answered.
 #[cfg(feature = "cli")]
 pub(crate) async fn probe_dht(nodes: Vec<String>) -> Result<(), String> {
-    let (mut client, seeds) = (MainlineClient::new(nodes), [Random::from_system().bytes()]);
+    let mut client = MainlineClient::new(nodes);
+    let seeds = [Random::from_system().bytes()];
     match AssertUnwindSafe(client.read(&seeds)).catch_unwind().await {
         Ok(read) => read.map(drop).map_err(|error| error.to_string()),
         Err(panic) => Err(panic_text(&*panic).to_owned()),

@@ -50,8 +50,10 @@ impl LocalDirectory {
 
     pub(super) fn with_bases(bases: Vec<PathBuf>, network: &NetworkId, me: PeerId) -> Self {
         let registrations = LocalRegistrations { held: vec![None; bases.len()], has_left: false };
-        let (name, registrations) = (directory_name(network), Mutex::new(registrations));
-        let (writing, is_doubled) = (Mutex::default(), AtomicBool::new(false));
+        let name = directory_name(network);
+        let registrations = Mutex::new(registrations);
+        let writing = Mutex::default();
+        let is_doubled = AtomicBool::new(false);
         Self { bases, name, me, registrations, writing, is_doubled }
     }
 
@@ -68,7 +70,8 @@ impl LocalDirectory {
             }
             registrations.held.clone()
         };
-        let (mut is_held, mut failed) = (false, None);
+        let mut is_held = false;
+        let mut failed = None;
         for (at, registration) in held.into_iter().enumerate() {
             match self.keep_one(at, registration, entry) {
                 Ok(kept) => is_held |= kept != RegistrationStatus::Gone,

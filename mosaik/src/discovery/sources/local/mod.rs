@@ -102,7 +102,8 @@ async fn run(directory: Arc<LocalDirectory>, mut rng: StdRng, reach: PeerConnect
 
 /// Publishes this node's current record in the local directories.
 async fn keep(directory: &Arc<LocalDirectory>, reach: &PeerConnector) {
-    let (directory, shared) = (directory.clone(), reach.shared().clone());
+    let directory = directory.clone();
+    let shared = reach.shared().clone();
     let keep = move || directory.keep(&shared.local());
     if let Some(Err(error)) = reach.book.tasks.blocking("discovery.local.keep", keep).await {
         tracing::debug!(%error, "failed to register in the local discovery directory");
@@ -114,7 +115,8 @@ async fn entries(
     directory: &Arc<LocalDirectory>,
     reach: &PeerConnector,
 ) -> io::Result<Vec<SignedPeerEntry>> {
-    let (directory, shared) = (directory.clone(), reach.shared().clone());
+    let directory = directory.clone();
+    let shared = reach.shared().clone();
     let read = move || directory.entries(&shared);
     let entries = reach.book.tasks.blocking("discovery.local.read", read).await;
     entries.unwrap_or_else(|| Ok(Vec::new()))

@@ -96,8 +96,10 @@ impl LocalRegistration {
     pub(super) fn open(base: &Path, name: &str, me: PeerId) -> io::Result<Self> {
         let parent = open_private(CWD, base)?;
         let directory = open_private(&parent, Path::new(name))?;
-        let (path, name) = (base.join(name), name.to_owned());
-        let (lock, published) = (OnceLock::new(), Mutex::default());
+        let path = base.join(name);
+        let name = name.to_owned();
+        let lock = OnceLock::new();
+        let published = Mutex::default();
         let mut this = Self { path, name, parent, directory, me, lock, published };
         for attempt in 0..OPEN_TRIES {
             match this.take_own_lock() {

@@ -60,11 +60,14 @@ impl PeerSource for MdnsSource {
     fn run(self: Box<Self>, reach: PeerConnector) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let service = MdnsService::new(&mdns_label(reach.shared().network_id()));
-            let (mut rng, mut addresses) = (self.0, reach.transport.addr());
+            let mut rng = self.0;
+            let mut addresses = reach.transport.addr();
             while let Some(lan) = next_lan(&mut addresses).await {
                 let served = match Sockets::open() {
                     Ok(sockets) => {
-                        let (service, reach, rng) = (&service, &reach, &mut rng);
+                        let service = &service;
+                        let reach = &reach;
+                        let rng = &mut rng;
                         MdnsResponder { service, reach, sockets, lan, rng }
                             .run(&mut addresses)
                             .await

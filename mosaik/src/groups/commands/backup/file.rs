@@ -84,11 +84,13 @@ impl BackupFile {
 
     pub(super) fn decode_log(mut body: Bytes) -> Option<(Option<Bytes>, LogEntries)> {
         let next = |body: &mut Bytes| {
-            let (term, length) = (body.try_get_u64_le().ok()?, body.try_get_u64_le().ok()?);
+            let term = body.try_get_u64_le().ok()?;
+            let length = body.try_get_u64_le().ok()?;
             let length = usize::try_from(length).ok().filter(|length| *length <= body.len())?;
             Some((Term(term), body.split_to(length)))
         };
-        let (snapshot, mut entries) = (next(&mut body)?.1, Vec::new());
+        let snapshot = next(&mut body)?.1;
+        let mut entries = Vec::new();
         while !body.is_empty() {
             entries.push(next(&mut body).map(|(term, content)| (term, LogPayload(content)))?);
         }
@@ -103,12 +105,15 @@ impl BackupFile {
         let mut fields = header
             .strip_prefix(MAGIC)
             .ok_or(BackupError::Damaged("it is not a backup of mosaik"))?;
-        let (found, version, mut schema) = (fields.get_u32_le(), fields.get_u32_le(), [0; 32]);
+        let found = fields.get_u32_le();
+        let version = fields.get_u32_le();
+        let mut schema = [0; 32];
         if !(1..=VERSION).contains(&found) {
             return Err(BackupError::FormatVersion { found, supported: VERSION });
         }
         fields.copy_to_slice(&mut schema);
-        let (index, length) = (Index(fields.get_u64_le()), fields.get_u64_le());
+        let index = Index(fields.get_u64_le());
+        let length = fields.get_u64_le();
         if length > MAX_TRANSFER_BYTES {
             return Err(BackupError::Damaged("it claims more than 2 TiB"));
         }
@@ -119,7 +124,9 @@ impl BackupFile {
             return Err(BackupError::Damaged("its checksum is wrong"));
         }
         let machine = MachineFormat { version, schema: UniqueId::from_bytes(schema) };
-        let (mut body, mut kind, mut format) = (Bytes::from(state), found, None);
+        let mut body = Bytes::from(state);
+        let mut kind = found;
+        let mut format = None;
         if found == VERSION {
             let prefix = take_format(&mut body).filter(|(_, format)| format.machine == machine);
             let prefix = prefix.ok_or(BackupError::Damaged("its types are malformed"))?;
@@ -138,7 +145,8 @@ pub(super) fn check_size(bytes: u64, limit: u64) -> Result<(), BackupError> {
 }
 
 fn take_format(body: &mut Bytes) -> Option<(u8, Arc<Format>)> {
-    let (kind, length) = (body.try_get_u8().ok()?, body.try_get_u32_le().ok()? as usize);
+    let kind = body.try_get_u8().ok()?;
+    let length = body.try_get_u32_le().ok()? as usize;
     let format = Format::decode(body.get(..length)?).filter(|_| matches!(kind, 1 | 2))?;
     body.advance(length);
     Some((kind, format))

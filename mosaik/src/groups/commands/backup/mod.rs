@@ -78,8 +78,9 @@ pub(crate) async fn encode_backup(
     let format = format_of(core, &snapshot, version, base).ok_or(BackupError::Offline)?;
     // A local backup rescues what there is.
     if consistency == Consistency::Strong && !core.config().is_collection() {
-        let (declared, format, state) =
-            (core.config().formats.clone(), format.clone(), state.clone());
+        let declared = core.config().formats.clone();
+        let format = format.clone();
+        let state = state.clone();
         let check = move || declared.check_state(&declared.bind(&format).ok()?, &state).err();
         if let Some(error) = core.tasks().blocking("groups.backup", check).await.flatten() {
             return Err(unreadable(error));
@@ -152,7 +153,8 @@ pub(crate) async fn restore(
     let format = core.config().check_format(file.machine, file.format.clone(), || None)?;
     let node = core.tasks().until_cancelled(node_with(core, Consistency::Strong)).await;
     let node = node.ok_or(BackupError::GroupTerminated)??;
-    let (log, member) = (core.formats().log().ok_or(BackupError::Offline)?, core.clone());
+    let log = core.formats().log().ok_or(BackupError::Offline)?;
+    let member = core.clone();
     let prepared =
         core.tasks().blocking("groups.restore", move || convert(&member, file, format, &log));
     let (backup, time) = prepared.await.ok_or(BackupError::GroupTerminated)??;
@@ -191,7 +193,8 @@ async fn replicate(
         _ => BackupError::Offline,
     })?;
     let applied = async {
-        let (mut last, mut sent) = (Index::zero(), 0);
+        let mut last = Index::zero();
+        let mut sent = 0;
         for part in backup.parts() {
             sent += part.len();
             match log_backup_part(core, node, part).await {
@@ -210,7 +213,8 @@ async fn replicate(
             .ok()
             .map(drop)
     };
-    let (mut seen, term) = (core.leader_status().subscribe(), node.current_view().term);
+    let mut seen = core.leader_status().subscribe();
+    let term = node.current_view().term;
     tokio::select! {
         _ = timeout(core.limit() + transmission_limit(backup.size()), applied) => {}
         _ = seen.wait_for(|seen| !seen.online || seen.term > term) => {}

@@ -37,8 +37,9 @@ pub(crate) struct Autopilot {
 
 impl Autopilot {
     pub(crate) fn new(settings: Settings) -> Self {
-        let (health, deferred_removals, needed) =
-            (Health::default(), BTreeMap::new(), BTreeSet::new());
+        let health = Health::default();
+        let deferred_removals = BTreeMap::new();
+        let needed = BTreeSet::new();
         Self { settings, health, deferred_removals, needed, transferred: None, opened_by: None }
     }
 

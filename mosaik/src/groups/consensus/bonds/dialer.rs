@@ -50,7 +50,8 @@ impl BondDialerHandle {
 }
 
 pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
-    let (nudge, stop) = (Arc::new(Notify::new()), group.tasks.token().child_token());
+    let nudge = Arc::new(Notify::new());
+    let stop = group.tasks.token().child_token();
     let dialer = BondDialer {
         peer,
         nudge: nudge.clone(),
@@ -58,7 +59,8 @@ pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
         stop: stop.clone(),
         backoff: Backoff::new(PAUSE, LONGEST_PAUSE),
     };
-    let (was_refused, tasks) = (dialer.was_refused.clone(), group.tasks.for_peer(&peer));
+    let was_refused = dialer.was_refused.clone();
+    let tasks = group.tasks.for_peer(&peer);
     // The task handles cancellation itself, to close the bond gracefully.
     tasks.spawn_uncancelled("groups.seek", async move { dialer.run(group).await });
     BondDialerHandle { nudge, was_refused, _stop: stop.drop_guard() }

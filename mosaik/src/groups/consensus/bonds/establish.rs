@@ -79,7 +79,8 @@ struct EstablishedBond {
 impl LocalBondHello {
     fn new(group: &Arc<BondGroup>, link: &Link) -> Self {
         let me = group.me();
-        let (number, log_slot) = (group.number(link.peer()), link.reserve_log());
+        let number = group.number(link.peer());
+        let log_slot = link.reserve_log();
         let mut agreement = group.agreement.clone();
         if group.formats.as_ref().is_some_and(|formats| formats.has_evolved()) {
             // Makes a release without formats refuse the bond, even if it has this node's types.
@@ -166,7 +167,8 @@ fn release_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
 /// outsider, which says nothing about this node's place in the group.
 pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStream, CloseReason> {
     if is_of_earlier_release(&link) {
-        let (ours, theirs) = (VERSION.to_string(), link.version().to_string());
+        let ours = VERSION.to_string();
+        let theirs = link.version().to_string();
         let mismatch = Mismatch { field: Mismatch::PROTOCOL, ours, theirs, detail: None };
         group.differs(link.peer(), mismatch, None).await;
         return Err(CloseReason::UnsupportedVersion);
@@ -352,8 +354,9 @@ impl BondHandshake {
             let Err(detail) = verdict else {
                 return Ok(None);
             };
-            let (field, ours, theirs) =
-                (Mismatch::SCHEMA, ours.own.to_string(), theirs.own.to_string());
+            let field = Mismatch::SCHEMA;
+            let ours = ours.own.to_string();
+            let theirs = theirs.own.to_string();
             mismatch.get_or_insert(Mismatch { field, ours, theirs, detail: None }).detail = detail;
         }
         let Some(mut mismatch) = mismatch else { return Ok(None) };

@@ -248,7 +248,8 @@ impl BondGroup {
         let permits = self.events.reserve_many(2).await;
         let mut permits = permits.map_err(|_| CloseReason::GracefulShutdown)?;
         let mut bonds = self.bonds.lock();
-        let (peer, state) = (bond.peer(), bond.state());
+        let peer = bond.peer();
+        let state = bond.state();
         let smaller = self.local.min(peer);
         match bonds.get(&peer).map(BondHandle::state) {
             Some(old) if !old.is_over() && old.opener == smaller && state.opener != smaller => {
@@ -283,7 +284,8 @@ impl BondGroup {
         status: Bytes,
     ) -> Result<BondHandle, HandlerGone> {
         let mut permits = self.events.reserve_many(2).await.map_err(|_| HandlerGone)?;
-        let (peer, state) = (bond.peer(), bond.state().clone());
+        let peer = bond.peer();
+        let state = bond.state().clone();
         let renamed = BondHandle::new(MemberId::new(&peer, session), observer, status, state);
         let mut bonds = self.bonds.lock();
         if let Some(current) = bonds.get_mut(&peer).filter(|current| current.is_same(bond)) {

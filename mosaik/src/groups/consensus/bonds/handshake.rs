@@ -77,7 +77,8 @@ impl Mismatch {
     }
 
     fn of(field: &'static str, ours: impl Display, theirs: impl Display) -> Option<Self> {
-        let (ours, theirs) = (ours.to_string(), theirs.to_string());
+        let ours = ours.to_string();
+        let theirs = theirs.to_string();
         (ours != theirs).then(|| Self {
             field,
             ours: shown(ours),

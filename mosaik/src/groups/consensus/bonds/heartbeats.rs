@@ -119,7 +119,9 @@ pub(super) async fn run(shared: Arc<BondRegistryState>, interval: Duration) {
             (rounds, quiet) = (current.into_iter().map(keep).collect(), state);
         }
         for (peer, round) in &rounds {
-            let (round, registry, is_quiet) = (round.clone(), shared.clone(), quiet.is_some());
+            let round = round.clone();
+            let registry = shared.clone();
+            let is_quiet = quiet.is_some();
             shared.tasks.for_peer(peer).spawn("groups.heartbeat", async move {
                 // A failed heartbeat counts as unacknowledged.
                 let _ = timeout(
@@ -138,7 +140,8 @@ fn collect(
     interval: Duration,
     now: Instant,
 ) -> Option<(BTreeMap<PeerId, HeartbeatRound>, Option<QuietState>)> {
-    let (mut rounds, mut quiet) = (BTreeMap::new(), Some(QuietState::new(shared)));
+    let mut rounds = BTreeMap::new();
+    let mut quiet = Some(QuietState::new(shared));
     for (group, served) in shared.groups_with(interval)? {
         served.tick(now, &mut |member, heartbeat| {
             let Some(state) = group.state_of(&member) else { return };
@@ -243,8 +246,10 @@ fn accept(
     peer: PeerId,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
-    let (mut refused, bonds) = (BTreeSet::new(), (peer, 0)..=(peer, u64::MAX));
-    let (mut quiet, is_repeated) = (QuietState::new(shared), request.heartbeats.is_empty());
+    let mut refused = BTreeSet::new();
+    let bonds = (peer, 0)..=(peer, u64::MAX);
+    let mut quiet = QuietState::new(shared);
+    let is_repeated = request.heartbeats.is_empty();
     let mut numbers = shared.numbers.lock();
     let mut lists = numbers.range(bonds.clone()).filter_map(|(_, known)| known.heartbeat.as_ref());
     let list = match lists.find(|(list, _)| list.number == request.list) {

@@ -99,7 +99,8 @@ impl<M> Bonds<M> {
     }
 
     fn bond(&self, bonded: &BondedPeer) -> Option<Bond<M>> {
-        let (bond, entry) = (bonded.bond.clone(), bonded.entry.clone()?);
+        let bond = bonded.bond.clone();
+        let entry = bonded.entry.clone()?;
         Some(Bond { bond, entry, discovery: self.discovery.clone(), of: PhantomData })
     }
 }
@@ -115,7 +116,8 @@ impl<M> Default for Bonds<M> {
 
 impl<M> Clone for Bonds<M> {
     fn clone(&self) -> Self {
-        let (list, discovery) = (self.list.clone(), self.discovery.clone());
+        let list = self.list.clone();
+        let discovery = self.discovery.clone();
         Self { list, discovery, ended: self.ended.clone(), of: PhantomData }
     }
 }
@@ -177,7 +179,8 @@ impl<M> Bond<M> {
 
 impl<M> Clone for Bond<M> {
     fn clone(&self) -> Self {
-        let (bond, entry) = (self.bond.clone(), self.entry.clone());
+        let bond = self.bond.clone();
+        let entry = self.entry.clone();
         Self { bond, entry, discovery: self.discovery.clone(), of: PhantomData }
     }
 }

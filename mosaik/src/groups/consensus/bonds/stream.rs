@@ -34,7 +34,8 @@ impl BondStream {
     /// Serves the bond until it ends, then removes it from the group.
     pub(super) async fn run(self) -> CloseReason {
         let Self { group, bond, mut reader, mut writer, mut frames, log_slot } = self;
-        let (state, from) = (bond.state().clone(), bond.member());
+        let state = bond.state().clone();
+        let from = bond.member();
         let tasks = group.tasks.for_peer(&bond.peer()).child();
         let _ending = (tasks.cancel_on_drop(), state.ended.clone().drop_guard());
         let reason = tokio::select! {

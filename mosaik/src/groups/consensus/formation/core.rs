@@ -247,7 +247,8 @@ impl Formation {
             Input::Candidates(candidates) => self.peers.candidates = candidates,
             Input::Dead(dead) => self.peers.dead = dead,
             Input::Bonded { peer, status } | Input::Status { from: peer, status } => {
-                let (of, winner) = (status.incarnation, status.yielded_to);
+                let of = status.incarnation;
+                let winner = status.yielded_to;
                 let leads = status.leads_open();
                 if self.config.is_on_disk {
                     self.peers.allow_return(&peer);
@@ -377,7 +378,8 @@ impl Formation {
         if matches!(self.phase, Some(Phase::Parting(_))) {
             return;
         }
-        let (status, due) = (self.status(), self.status_due.take());
+        let status = self.status();
+        let due = self.status_due.take();
         if let Some((last_status, at)) = &self.last_status {
             let only_index =
                 *last_status == FormationStatus { index: last_status.index, ..status.clone() };

@@ -78,7 +78,8 @@ impl Formation {
 
     /// Returns the time at which this node founds, or `None` while it must not.
     fn founding_time(&mut self, idle_since: Instant) -> Option<Instant> {
-        let (ready_since, quorum) = (self.ready_since?, self.founding_quorum());
+        let ready_since = self.ready_since?;
+        let quorum = self.founding_quorum();
         let is_blocked = self.peers.any_inside(quorum, self.config.strict.unwrap_or(1))
             || self.peers.founders().count() < self.veto.founders
             || self.check_founder_limit()

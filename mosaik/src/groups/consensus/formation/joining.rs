@@ -45,7 +45,8 @@ impl Formation {
             return Phase::Member(MemberPhase::new(incarnation));
         }
         if let Some((leader, status)) = self.peers.leader_of(incarnation) {
-            let (leader, yielded) = (*leader, status.yielded_to.is_some());
+            let leader = *leader;
+            let yielded = status.yielded_to.is_some();
             if yielded {
                 return Phase::Parting(self.abandon(incarnation, None, DiscardReason::NotJoined));
             }

@@ -161,7 +161,8 @@ impl Formation {
         let dissolve_at =
             since + self.spread + self.config.dissolve_after * (1 << earlier.min(MAX_DOUBLINGS));
         let gathered_at = since + self.config.gather_for;
-        let (membership, is_gathered) = (&view.membership, self.now >= gathered_at);
+        let membership = &view.membership;
+        let is_gathered = self.now >= gathered_at;
         let voters = membership.voters();
         let is_uniform = membership.committed && membership.configs.len() == 1;
         let is_stored = is_uniform && voters.is_subset(&view.stored_by);
@@ -228,7 +229,8 @@ impl Formation {
         for (peer, member) in strays {
             let due = state.removal_sent_at.get(&member).map(|at| *at + self.config.retry);
             if due.is_none_or(|due| self.now >= due) {
-                let (term, at) = (view.term, view.membership.at);
+                let term = view.term;
+                let at = view.membership.at;
                 self.send(peer, Message::Removed { incarnation, member, term, at });
                 state.removal_sent_at.insert(member, self.now);
             }

@@ -43,7 +43,8 @@ impl ContestScore {
         types: Ordering,
     ) -> bool {
         let rank = |score: &Self, own: &HistorySummary, rival: &HistorySummary, is_newer: bool| {
-            let (loss, id) = (own.loss_against(rival), score.incarnation);
+            let loss = own.loss_against(rival);
+            let id = score.incarnation;
             (
                 loss.unwrap_or(0),
                 is_newer,

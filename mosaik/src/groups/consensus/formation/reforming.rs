@@ -120,7 +120,8 @@ impl Formation {
     }
 
     fn update_loss(&self, before: Option<QuorumLoss>, view: &FormationView) -> QuorumLoss {
-        let (ours, now) = (view.incarnation, self.now);
+        let ours = view.incarnation;
+        let now = self.now;
         let new = QuorumLoss {
             since: now,
             electable_since: None,

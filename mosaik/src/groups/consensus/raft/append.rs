@@ -111,7 +111,9 @@ fn take_entry(message: &mut Bytes, index: u64) -> Result<Entry, RaftServeError> 
     if message.len() < ENTRY_HEAD {
         return Err(RaftServeError::Malformed);
     }
-    let (term, kind, len) = (message.get_u64_le(), message.get_u8(), message.get_u32_le());
+    let term = message.get_u64_le();
+    let kind = message.get_u8();
+    let len = message.get_u32_le();
     let len = usize::try_from(len).map_err(|_| RaftServeError::Malformed)?;
     if len > message.len() {
         return Err(RaftServeError::Malformed);

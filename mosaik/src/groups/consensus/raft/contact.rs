@@ -104,7 +104,8 @@ impl Contact {
             term: 0,
             followers: BTreeMap::new(),
         };
-        let (state, is_stalled) = (Mutex::new(state), AtomicBool::new(false));
+        let state = Mutex::new(state);
+        let is_stalled = AtomicBool::new(false);
         Self { me, lease, state, is_stalled, changed: Notify::new() }
     }
 
@@ -281,7 +282,8 @@ impl Contact {
 impl RaftNode {
     /// Returns true if this member leads with a quorum, or is in contact with a leader that does.
     pub(crate) fn is_in_touch(&self) -> bool {
-        let (view, contact) = (self.current_view(), self.contact());
+        let view = self.current_view();
+        let contact = self.contact();
         match view.role {
             Role::Leader => contact.has_quorum(&view, Instant::now(), |follower| follower.promised),
             Role::Follower | Role::Learner => {
@@ -294,7 +296,8 @@ impl RaftNode {
     /// Returns true if this member expects heartbeats or responses from `member`, and they have
     /// stopped. Only a leader and its followers exchange them.
     pub(crate) fn is_silent(&self, member: &MemberId) -> bool {
-        let (view, contact) = (self.current_view(), self.contact());
+        let view = self.current_view();
+        let contact = self.contact();
         if view.role == Role::Leader {
             let last = contact.follower(view.term.0, member).responded.max(view.led_since);
             return !contact.is_fresh(last, Instant::now());
@@ -305,7 +308,8 @@ impl RaftNode {
     /// Checks the leases; a leader calls `send` for each other member. Must run in each heartbeat
     /// interval, unless the group is unchanged and its [stamps](Self::stamps) are fresh.
     pub(crate) fn tick(&self, now: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {
-        let (view, contact) = (self.current_view(), self.contact());
+        let view = self.current_view();
+        let contact = self.contact();
         if view.is_healthy != contact.is_healthy(&view, now) {
             contact.changed.notify_one();
         }
@@ -375,7 +379,8 @@ impl RaftNode {
 
     /// Returns the stamps that keep this member healthy, or `None` if it needs [`Self::tick`].
     pub(crate) fn stamps(&self) -> Option<Vec<LeaseStamp>> {
-        let (view, contact) = (self.current_view(), self.contact());
+        let view = self.current_view();
+        let contact = self.contact();
         let others = view.members.iter().filter(|member| **member != contact.me);
         match view.role {
             _ if !view.is_healthy => None,
@@ -397,7 +402,8 @@ impl RaftNode {
     /// Renews openraft's own lease after a pause, since it takes no write without one. Its
     /// heartbeats are answered from the [`Contact`], so this costs no round trip.
     pub(super) async fn renew_lease(&self) {
-        let (mut metrics, half) = (self.raft().metrics(), self.contact().lease / 2);
+        let mut metrics = self.raft().metrics();
+        let half = self.contact().lease / 2;
         let is_stale = |metrics: &openraft::RaftMetrics<Types>| {
             metrics.last_quorum_acked.is_some_and(|at| at.into_inner().elapsed() > half)
         };

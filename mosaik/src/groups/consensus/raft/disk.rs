@@ -64,7 +64,8 @@ pub(super) fn load(
     page_bytes: usize,
     logged: watch::Sender<LogEndTracker>,
 ) -> Result<(RaftLog, LatestSnapshot), RaftServeError> {
-    let (mut log, latest) = (RaftLog::new(page_bytes, logged), LatestSnapshot::default());
+    let mut log = RaftLog::new(page_bytes, logged);
+    let latest = LatestSnapshot::default();
     let Some(StoredLog { disk, member, snapshot, .. }) = stored else { return Ok((log, latest)) };
     let mut purged = None;
     if let Some((stored, bytes)) = member.snapshot.zip(snapshot) {

@@ -81,7 +81,8 @@ pub(super) struct AppendReceiver {
 
 impl AppendReceiver {
     pub(super) fn new(node: RaftNode, source: MessageSource, sender: AppendOrigin) -> Self {
-        let (validator, pending) = (AppendValidator::new(node.log().clone()), VecDeque::new());
+        let validator = AppendValidator::new(node.log().clone());
+        let pending = VecDeque::new();
         Self { node, source, sender, validator, waiting: None, ended: None, pending }
     }
 
@@ -114,7 +115,8 @@ impl AppendReceiver {
             None if self.ended.is_some() => Poll::Ready(None),
             None => Poll::Pending,
             Some(first) => {
-                let (leader, answer) = (first.leader, ready!(first.poll(cx)));
+                let leader = first.leader;
+                let answer = ready!(first.poll(cx));
                 self.pending.pop_front();
                 if matches!(answer, Ok(Ok(_))) {
                     self.node.contact().record_leader_contact(leader);
@@ -159,7 +161,8 @@ impl AppendReceiver {
 
     /// Submits a request. The first poll enqueues it in openraft, which keeps the stream's order.
     fn submit(&mut self, request: AppendRequest, is_impossible: bool, cx: &mut Context<'_>) {
-        let (leader, previous) = (request.vote.leader_id.voted_for, request.prev_log_id);
+        let leader = request.vote.leader_id.voted_for;
+        let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let node = self.node.clone();
         let response =

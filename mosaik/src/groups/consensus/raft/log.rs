@@ -104,7 +104,9 @@ pub(super) fn content_len(entry: &Entry) -> usize {
 impl RaftLog {
     /// Creates an empty log.
     pub(super) fn new(page_bytes: usize, watched: watch::Sender<LogEndTracker>) -> Self {
-        let (inner, committed, given_up) = (Arc::default(), Arc::default(), Arc::default());
+        let inner = Arc::default();
+        let committed = Arc::default();
+        let given_up = Arc::default();
         let log = Self { inner, committed, given_up, page_bytes, watched, disk: None };
         log.publish(Cursor::zero());
         log

@@ -295,7 +295,9 @@ impl RaftStateMachine<Types> for Machine {
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        let (mut commands, mut bytes, mut begun) = (0, 0, Instant::now());
+        let mut commands = 0;
+        let mut bytes = 0;
+        let mut begun = Instant::now();
         // The proposals that wait for these entries.
         let mut responders = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
@@ -361,7 +363,8 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        let (current, tasks) = (self.current.clone(), self.tasks.clone());
+        let current = self.current.clone();
+        let tasks = self.tasks.clone();
         Builder::Draft { draft: self.draft().map(Box::new), current, tasks }
     }
 

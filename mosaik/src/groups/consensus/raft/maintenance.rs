@@ -76,7 +76,8 @@ impl MaintenanceTask {
         let mut snapshotting: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
         let mut delayed_purge: Option<(PurgePlan, Instant)> = None;
         let mut busy = false;
-        let (mut election_delay, mut plan) = (self.draw_election_delay(), ElectionPlan::Never);
+        let mut election_delay = self.draw_election_delay();
+        let mut plan = ElectionPlan::Never;
         loop {
             let before = std::mem::replace(&mut plan, self.plan_election(election_delay));
             self.raft
@@ -206,7 +207,8 @@ impl MaintenanceTask {
             }
             None => return None,
         };
-        let (length, limit) = (snapshot.snapshot.bytes.len() as u64, self.limits.sent_snapshot);
+        let length = snapshot.snapshot.bytes.len() as u64;
+        let limit = self.limits.sent_snapshot;
         if length > limit {
             tracing::error!(
                 length,

@@ -255,11 +255,13 @@ impl From<WireTransferResponse> for TransferLeaderResponse<Types> {
         match answer {
             WireTransferResponse::Taken => Ok(()),
             WireTransferResponse::VoteChanged { expected, actual } => {
-                let (expected, actual) = (expected.into(), actual.into());
+                let expected = expected.into();
+                let actual = actual.into();
                 Err(TransferLeaderError::VoteChanged { expected, actual })
             }
             WireTransferResponse::LogBehind { expected, actual } => {
-                let (expected, actual) = (expected.map(Into::into), actual.map(Into::into));
+                let expected = expected.map(Into::into);
+                let actual = actual.map(Into::into);
                 Err(TransferLeaderError::LogNotFlushed { expected, actual })
             }
         }

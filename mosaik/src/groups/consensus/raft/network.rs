@@ -152,7 +152,8 @@ impl Client {
     }
 
     async fn heartbeat(&self, request: AppendRequest, limit: Duration) -> AppendResult {
-        let (to, vote) = (self.address.to, request.vote);
+        let to = self.address.to;
+        let vote = request.vote;
         // The last shared heartbeat stands in for a request, so reads must not rely on this result.
         let answer = match self.network.contact.is_following(vote.leader_id.term, &to) {
             true => Ok(Ok(None)),
@@ -184,7 +185,8 @@ impl Client {
 
     async fn request_pre_vote(&self, request: VoteRequest<Types>) -> Option<VoteResponse<Types>> {
         let (RaftSender { votes, wire, log, contact, .. }, to) = (&*self.network, self.address.to);
-        let (before, started) = (log.vote(), Instant::now());
+        let before = log.vote();
+        let started = Instant::now();
         if votes.granted_at(to, request.vote).is_some_and(|at| !contact.has_leader_since(at)) {
             return Some(VoteResponse::new(self.no_vote(), None, true));
         }
@@ -238,7 +240,8 @@ impl Client {
     /// A new leader's openraft starts in the middle of the log, and would send its whole second half
     /// before it commits anything. [`Replication`] leaves out what is acknowledged.
     async fn find_match(&mut self, first: &AppendRequest) -> Option<()> {
-        let (network, vote) = (self.network.clone(), first.vote);
+        let network = self.network.clone();
+        let vote = first.vote;
         let is_known =
             network.contact.follower(vote.leader_id.term, &self.address.to).matched.is_some();
         let is_small = || first.entries.iter().map(content_len).sum::<usize>() < PROBE_BYTES;
@@ -272,7 +275,8 @@ impl Client {
             stream.ended().await;
             *idle = None;
         }
-        let (network, log) = (&self.network, &self.network.log);
+        let network = &self.network;
+        let log = &self.network.log;
         sleep(network.timing.heartbeat).await;
         let vote =
             log.vote().filter(|vote| vote.committed && vote.leader_id.voted_for == network.me)?;
@@ -334,8 +338,9 @@ impl NetStreamAppend<Types> for Client {
                 Some(commit) = self.lost_commit() => Some(commit),
             };
             let Some(first) = first else { return Ok(none()) };
-            let (me, to, limit) =
-                (self.network.me, self.address.to, self.network.timing.append_limit());
+            let me = self.network.me;
+            let to = self.address.to;
+            let limit = self.network.timing.append_limit();
             let error =
                 move |error: WireError| rpc_error(error, RPCTypes::AppendEntries, me, to, limit);
             Box::pin(self.find_match(&first)).await;
@@ -420,9 +425,11 @@ impl NetSnapshot<Types> for Client {
         let head = SnapshotHeader::new(self.address, &vote, &snapshot);
         let RaftSnapshot { meta, snapshot: body } = snapshot;
         let limit = option.hard_ttl();
-        let (exchange, last) = (self.exchange(vote), meta.last_log_id);
-        let (contact, term, to) =
-            (self.network.contact.clone(), vote.leader_id.term, self.address.to);
+        let exchange = self.exchange(vote);
+        let last = meta.last_log_id;
+        let contact = self.network.contact.clone();
+        let term = vote.leader_id.term;
+        let to = self.address.to;
         contact.update(term, to, |it| it.snapshot = last.map(|id| id.index));
         let on_sent = move |bytes| contact.update(term, to, |it| it.received += bytes as u64);
         let sent =

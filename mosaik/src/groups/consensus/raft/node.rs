@@ -109,7 +109,8 @@ impl RaftNode {
         let NodeParts { me, incarnation, timing, patience, limits, .. } = parts;
         let NodeParts { replicated, wire, seed, tasks, logged, .. } = parts;
         let tasks = tasks.child();
-        let (appended, calls) = (logged.subscribe(), ApplyCounter::default());
+        let appended = logged.subscribe();
+        let calls = ApplyCounter::default();
         let stall = StallDetector::new(calls.clone(), timing.stall_limit());
         let (mut log, current) = disk::load(parts.stored, limits.page_bytes, logged)
             .map_err(|_| StateError("a stored log entry is malformed".into()))?;
@@ -314,7 +315,8 @@ impl RaftNode {
     /// Returns the end of the log as far as `view` describes it. If the log has a later membership,
     /// the result is an earlier index, at which [`Self::seal`] fails.
     pub(crate) fn log_end_of(&self, view: &RaftView) -> Option<u64> {
-        let (end, known) = (self.log_end(), Some(view.members.at));
+        let end = self.log_end();
+        let known = Some(view.members.at);
         if self.0.log.last_membership() > known { known } else { end }
     }
 

@@ -59,7 +59,8 @@ impl RaftNode {
         let _running = timeout(self.timing().heartbeat, pin!(self.rounds().running.lock())).await;
         self.rounds().next.lock().take();
         let vote = self.log().vote().filter(|vote| vote.committed)?;
-        let (leader, reader) = (vote.leader_id.voted_for, self.me());
+        let leader = vote.leader_id.voted_for;
+        let reader = self.me();
         if leader == reader {
             return self.confirmed_index(vote, reader).await;
         }

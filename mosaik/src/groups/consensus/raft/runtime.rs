@@ -31,7 +31,8 @@ struct Task {
 
 impl Task {
     fn new(seed: u64, silence: LogSilencer) -> Self {
-        let (seed, moments) = (Cell::new(seed), Cell::new(0));
+        let seed = Cell::new(seed);
+        let moments = Cell::new(0);
         Self { seed, started: TokioInstant::now(), moments, silence }
     }
 

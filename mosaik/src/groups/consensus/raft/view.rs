@@ -99,8 +99,8 @@ pub(crate) struct RaftView {
 impl RaftView {
     /// Builds a view from openraft's metrics; `before` is the last published view.
     pub(super) fn new(metrics: &RaftServerMetrics<Types>, before: &Self) -> Self {
-        let (effective, committed) =
-            (&metrics.membership_config, &metrics.committed_membership_config);
+        let effective = &metrics.membership_config;
+        let committed = &metrics.committed_membership_config;
         let role = match metrics.state {
             ServerState::Learner => Role::Learner,
             ServerState::Follower => Role::Follower,

@@ -229,7 +229,8 @@ impl<M: StateMachine> CommandSender<M> {
                 return Err(CommandError::TooMany { commands: commands(), limit: MAX_COMMANDS });
             }
             Err(InvalidCall::TooLarge(size)) => {
-                let (commands, limit) = (commands(), MAX_COMMAND_BYTES);
+                let commands = commands();
+                let limit = MAX_COMMAND_BYTES;
                 return Err(CommandError::TooLarge { commands, size, limit });
             }
         };

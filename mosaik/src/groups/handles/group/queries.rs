@@ -119,7 +119,8 @@ impl<M: StateMachine> Group<M> {
         let applied = changes(core.applied_watch().subscribe());
         // A new incarnation may have a different state at the same position.
         let changes = stream::select(applied, changes(core.leader_status().subscribe()));
-        let (published, ended) = (self.shared().published().clone(), core.tasks().token().clone());
+        let published = self.shared().published().clone();
+        let ended = core.tasks().token().clone();
         Watching::new(move || published.read(|state, _| view(state)), changes, ended)
     }
 }

@@ -144,7 +144,8 @@ impl Queue {
             // The waiter is dropped: the group has ended.
             return Ok(SubmittedCall { queue: self.clone(), id: 0, outcome, is_resolved: true });
         }
-        let (is_first, is_news) = (calls.next_expiry().is_none(), !calls.has_work());
+        let is_first = calls.next_expiry().is_none();
+        let is_news = !calls.has_work();
         let id = calls.push(call, kind, waiter, until);
         drop(calls);
         if is_first {
@@ -251,7 +252,8 @@ impl Queue {
 
     pub(crate) fn take(&self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
         let mut calls = self.calls.lock();
-        let (batch, refused) = (calls.take(max_calls, max_bytes), calls.take_refused());
+        let batch = calls.take(max_calls, max_bytes);
+        let refused = calls.take_refused();
         drop(calls);
         if let Some(batch) = &batch {
             self.is_busy.store(batch.calls > 1, Ordering::Relaxed);

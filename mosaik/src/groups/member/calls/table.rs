@@ -285,7 +285,8 @@ impl<W> CallTable<W> {
         let session = self.session?;
         let mut run =
             RunBuilder::new(session, first, self.lowest).in_generation(self.format.generation);
-        let (mut calls, mut bytes) = (0, 0);
+        let mut calls = 0;
+        let mut bytes = 0;
         while calls < max_calls {
             if self.given == self.sent.len() && (self.given >= self.window || !self.promote()) {
                 break;

@@ -171,7 +171,8 @@ impl Confirmation {
         source: Option<StateSource>,
         me: MemberId,
     ) -> bool {
-        let (before, last) = (self.leading(), self.applied);
+        let before = self.leading();
+        let last = self.applied;
         if !self.adopt(LeadingBuild { number, build, after: last }) {
             return false;
         }

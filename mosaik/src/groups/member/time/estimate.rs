@@ -104,7 +104,8 @@ impl TimeEstimate {
             let earliest = clocks.known.first().map_or(Duration::ZERO, |clock| clock.time);
             return clocks.nearest(earliest).max(self.logged);
         };
-        let (running, slew) = (base + (now - at), (now - at) / SLEW);
+        let running = base + (now - at);
+        let slew = (now - at) / SLEW;
         match clocks.nearest(running) {
             agreed if agreed.abs_diff(running) > MAX_SLEWED => {
                 let steady = clocks.reached(|clock| clock.is_steady);

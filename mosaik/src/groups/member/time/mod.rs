@@ -61,7 +61,8 @@ impl TimeReport {
     }
 
     fn log(&self, core: &MemberState) {
-        let (group, name) = (core.config().id.fmt_short(), &core.config().title.name);
+        let group = core.config().id.fmt_short();
+        let name = &core.config().title.name;
         for (peer, seconds) in &self.skewed {
             tracing::warn!(%group, peer = %peer.fmt_short(), seconds, "{name} ignores a member's clock, which differs from its time; correct the wrong one");
         }
@@ -145,7 +146,8 @@ impl GroupClock {
             unknown + usize::from(self.is_reformed.load(Relaxed) && bonds().next().is_none());
         let mut estimate = self.estimate.lock();
         // In this order, a pause between the two cannot set the time back.
-        let (now, own) = (Instant::now(), core.discovery().date().timestamp_micros());
+        let now = Instant::now();
+        let own = core.discovery().date().timestamp_micros();
         let own = Duration::from_micros(u64::try_from(own).unwrap_or(0));
         // A member of an earlier release gives no readings, and counts as agreeing with this one.
         let readings = bonds().map(|it| (it.peer(), it.clock())).chain([(core.local(), None)]);

@@ -79,7 +79,8 @@ impl<'a> AnnotationReader<'a> {
 
     /// Appends these trace contexts of `calls` calls, with or without the leader's mark.
     pub(super) fn write_marked(mut self, calls: u32, is_accepted: bool, out: &mut BytesMut) {
-        let (mark, first) = (if is_accepted { ACCEPTED } else { 0 }, self.next());
+        let mark = if is_accepted { ACCEPTED } else { 0 };
+        let first = self.next();
         match first.and_then(|it| Some((it, *it.get(FLAGS_AT)?))) {
             Some((context, flags)) => {
                 varint::put(out, context.len() as u64);

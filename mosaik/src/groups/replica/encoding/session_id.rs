@@ -11,7 +11,8 @@ pub(crate) struct SessionId(pub(crate) u64);
 impl SessionId {
     /// Returns the session for calls that no process has made. Equal sources yield equal ids.
     pub(crate) fn derive(source: &impl Serialize) -> Self {
-        let (mut id, source) = ([0; 8], crate::schema::encode(source).unwrap_or_default());
+        let mut id = [0; 8];
+        let source = crate::schema::encode(source).unwrap_or_default();
         blake3::Hasher::new().update(&source).finalize_xof().fill(&mut id);
         Self(u64::from_le_bytes(id))
     }

@@ -101,12 +101,14 @@ impl FormatRefusal {
                 format!("the program {ours} needs `compatible_with = {other}` or `migrate`{unset}")
             }
             Self::Unreadable(RoleIncompatibility(role, it)) => {
-                let (path, advice) = (&it.path, it.advice);
+                let path = &it.path;
+                let advice = it.advice;
                 let sides = format!("{} {ours} and {} {theirs}", it.reader, it.writer);
                 format!("in the {role}, {path} is {sides}; {advice}, {migrate}")
             }
             Self::Unwritable(RoleIncompatibility(role, it)) => {
-                let (path, advice) = (&it.path, it.advice);
+                let path = &it.path;
+                let advice = it.advice;
                 let sides = format!("{} {ours} and {} {theirs}", it.writer, it.reader);
                 format!("in the {role}, {path} is {sides}; {advice}, {migrate}")
             }
@@ -203,7 +205,8 @@ impl DeclaredFormats {
     /// Finds the newest declaration that holds all of a format, which may be untrusted. Failing that, a
     /// reader binds it partly.
     pub(crate) fn bind(&self, agreed: &Arc<Format>) -> Result<FormatBinding, FormatRefusal> {
-        let (ours, theirs) = (self.own.version(), agreed.version());
+        let ours = self.own.version();
+        let theirs = agreed.version();
         let whole = (0..self.earlier.len()).map(Some).chain([None]).rev().map(|at| (at, false));
         let partial = (*self.role.lock() != FormatRole::Writer).then_some((None, true));
         let mut refusal = None;

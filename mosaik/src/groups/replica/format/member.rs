@@ -142,7 +142,8 @@ impl MemberFormats {
 
     pub(crate) fn set_log(&self, log: Option<LogFormats>) {
         self.state.lock().log = log.map(|log| {
-            let (base, agreed) = (log.base.id(), log.binding.agreed.id());
+            let base = log.base.id();
+            let agreed = log.binding.agreed.id();
             let claim = LogClaim { base, agreed, generation: log.generation };
             (log, claim)
         });
@@ -264,7 +265,8 @@ impl MemberFormats {
     }
 
     pub(crate) fn status(&self) -> Option<UpgradeStatus> {
-        let (agreed, own) = (self.log()?.binding.agreed.clone(), &self.declared.own);
+        let agreed = self.log()?.binding.agreed.clone();
+        let own = &self.declared.own;
         Some(UpgradeStatus {
             agreed_version: agreed.version(),
             agreed_types: agreed.id().to_string(),

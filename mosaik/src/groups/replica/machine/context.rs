@@ -226,7 +226,8 @@ impl ApplyContext {
     /// if the command runs for the first time, or if the response does not decode as an `R`.
     #[must_use]
     pub fn replayed<R: DeserializeOwned>(&self) -> Option<R> {
-        let (zone, response) = (self.first_execution()?.zone, self.first_response()?);
+        let zone = self.first_execution()?.zone;
+        let response = self.first_response()?;
         sealed::within(zone, || schema::decode(response)).ok()
     }
 

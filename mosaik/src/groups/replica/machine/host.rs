@@ -401,7 +401,8 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
 
     fn on_upgrade(&mut self) -> Result<(), String> {
         let Some(on_upgrade) = M::__on_upgrade() else { return Ok(()) };
-        let (state, index) = (self.published.view().state.clone(), self.published.index());
+        let state = self.published.view().state.clone();
+        let index = self.published.index();
         let upgraded = guarded(|| {
             let mut state = M::clone(&state);
             on_upgrade(&mut state);

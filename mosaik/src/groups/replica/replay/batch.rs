@@ -86,8 +86,8 @@ pub(super) struct BatchBuilder {
 
 impl BatchBuilder {
     pub(super) fn new(floor: Index, resumed: Option<(SessionId, PeerId)>) -> Self {
-        let (callers, resumed) =
-            (resumed.into_iter().collect(), resumed.map(|(session, _)| session));
+        let callers = resumed.into_iter().collect();
+        let resumed = resumed.map(|(session, _)| session);
         let open = ReplayBatch { floor, callers, resumed, ..ReplayBatch::default() };
         Self { full: Vec::new(), open, calls: Vec::new() }
     }

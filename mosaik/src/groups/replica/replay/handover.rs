@@ -113,8 +113,8 @@ impl HandoverPlanner<'_> {
 
     /// Returns the missing calls from the journal, with a gap for those that it lacks.
     fn replay(&self) -> BatchBuilder {
-        let (mut batches, mut missing) =
-            (self.builder(self.ours.index), self.ours.missing_in(self.theirs));
+        let mut batches = self.builder(self.ours.index);
+        let mut missing = self.ours.missing_in(self.theirs);
         for call in self.state.history.journal.calls().take_while(|_| self.is_replayable()) {
             let RecordedCall { session, sequence, .. } = call;
             let due = missing.get_mut(&session).filter(|due| due.sequences.contains(&sequence));

@@ -254,7 +254,8 @@ impl RecordedCall<'_> {
             Some(RecordedResponse::Applied(reply)) => translation.reply(&commands, reply).ok(),
             _ => None,
         };
-        let (first, revised) = (reply(Some(self.first)), reply(self.revised));
+        let first = reply(Some(self.first));
+        let revised = reply(self.revised);
         Ok(take(&RecordedCall {
             commands: &encode_commands(&commands),
             note: &note,

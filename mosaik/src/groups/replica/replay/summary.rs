@@ -88,7 +88,8 @@ impl HistorySummary {
             let commands = commands.max(sequences.end - sequences.start);
             missing.insert(*session, MissingCalls { sequences, commands, unrecorded });
         }
-        let (session, count) = (SessionId::derive(&self.forgotten), self.forgotten.count);
+        let session = SessionId::derive(&self.forgotten);
+        let count = self.forgotten.count;
         if count > 0 && !is_forgotten_common && !other.marks.contains_key(&session) {
             let sequences = 1..count.saturating_add(1);
             missing.insert(session, MissingCalls { sequences, commands: count, unrecorded: count });

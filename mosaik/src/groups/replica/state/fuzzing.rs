@@ -156,7 +156,8 @@ pub(super) fn items() -> Vec<LogPayload> {
 pub(crate) fn decoders() -> Vec<Decoder> {
     let mut items_decoder = Decoder::new("groups/item", |bytes| {
         let item = LogPayload(Bytes::copy_from_slice(bytes));
-        let (mut replica, mut out) = (replica(), Vec::new());
+        let mut replica = replica();
+        let mut out = Vec::new();
         let open = Control::OpenSession { session: SESSION, peer: peer() };
         let _ = replica.apply(Term(1), &LogPayload::control(0, &open), &mut out);
         match replica.apply(Term(1), &item, &mut out) {
@@ -195,7 +196,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(run(1, &[&[Line::Write(1)], &[Line::Write(2), Line::Panic]]).bytes().to_vec())
     .sample(run(u64::MAX - 9, &[&[Line::Write(u32::MAX)]]).bytes().to_vec());
     let mut snapshots = Decoder::new("groups/snapshot", |bytes| {
-        let (mut replica, mut out) = (replica(), Vec::<ApplyOutcome>::new());
+        let mut replica = replica();
+        let mut out = Vec::<ApplyOutcome>::new();
         let restored = replica.restore(bytes, &mut out).is_ok();
         for item in items() {
             let _ = replica.apply(Term(2), &item, &mut out);
@@ -220,7 +222,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
 
 /// Returns entries of a client, a key and a timer.
 pub(super) fn service_items() -> [LogPayload; 3] {
-    let (session, command) = (SessionId(99), schema::encode(&Line::Write(9)).unwrap_or_default());
+    let session = SessionId(99);
+    let command = schema::encode(&Line::Write(9)).unwrap_or_default();
     let mut keyed = RunBuilder::new(session, 1, 1);
     keyed.push(&command);
     keyed.key_last(&crate::groups::replica::encoding::key::CallKey {

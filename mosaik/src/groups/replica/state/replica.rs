@@ -187,7 +187,8 @@ impl Replica {
         if let Some(savepoint) = &mut self.savepoint {
             savepoint.push(term, item);
         }
-        let (commands, binding) = (item.commands(), self.machine.binding());
+        let commands = item.commands();
+        let binding = self.machine.binding();
         self.ctx.set_format(binding.agreed.version(), binding.up.is_none());
         let before = self.status.applied;
         self.status.time_us = self.status.time_us.max(item.time_us());

@@ -64,7 +64,8 @@ impl StartState {
         version: u32,
         generation: u8,
     ) -> Self {
-        let (has_services, indices) = (!services.is_empty(), index.next().0);
+        let has_services = !services.is_empty();
+        let indices = index.next().0;
         let with_services = || {
             let mut out =
                 BytesMut::from(if services.has_hashed_keys() { HAS_HASHED_KEYS } else { &[] });
@@ -150,8 +151,10 @@ impl<'a> StartPart<'a> {
     /// Decodes a part; `None` if it is malformed or exceeds the limits.
     pub(super) fn parse(body: &'a [u8]) -> Option<Self> {
         let (digest, mut bytes) = body.split_first_chunk::<32>()?;
-        let (number, parts) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
-        let (version, indices) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u64_le().ok()?);
+        let number = bytes.try_get_u32_le().ok()?;
+        let parts = bytes.try_get_u32_le().ok()?;
+        let version = bytes.try_get_u32_le().ok()?;
+        let indices = bytes.try_get_u64_le().ok()?;
         let (indices, generation) = split_generation(indices);
         let (generation, has_services) =
             (generation & !HAS_SERVICES, generation & HAS_SERVICES != 0);

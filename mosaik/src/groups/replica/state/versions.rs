@@ -181,7 +181,8 @@ impl VersionedMachine {
         &mut self,
         formats: impl Iterator<Item = &'a Arc<Format>>,
     ) {
-        let (declared, agreed) = (self.declared.clone(), self.binding.agreed.clone());
+        let declared = self.declared.clone();
+        let agreed = self.binding.agreed.clone();
         let mut earlier = formats.filter_map(|it| declared.translation(it, &agreed).ok()?);
         (**self).set_earlier_formats(&mut earlier);
     }
@@ -193,7 +194,8 @@ impl VersionedMachine {
         to: &Arc<Format>,
         index: Index,
     ) -> Result<Option<String>, RestoreError> {
-        let (from, next) = (self.binding.clone(), self.bind(to)?);
+        let from = self.binding.clone();
+        let next = self.bind(to)?;
         if to.has_hook && (next.up.is_some() || !self.declared.holder(&next).has_hook) {
             let advice =
                 format!("the log holds a switch to {to} with `on_upgrade`: run that program once");

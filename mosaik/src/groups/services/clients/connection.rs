@@ -154,7 +154,8 @@ impl ClientConnection {
         health: ClientHealth,
     ) -> Self {
         let config = core.config();
-        let (name, deltas) = (config.title.name.clone(), core.discovery().group_members(config.id));
+        let name = config.title.name.clone();
+        let deltas = core.discovery().group_members(config.id);
         let members = functions.handler_pool(name, deltas, config.validators.clone(), config.zone);
         let [greetings, calls] =
             [GREETING, CALLS].map(|it| members.caller(function_id(&config.id, it)));
@@ -194,7 +195,8 @@ impl ClientConnection {
         if proof_of(MEMBER_PROOF).is_some_and(|ours| !proof.is_some_and(|it| it.equals(&ours))) {
             return Err(ClientError::Unproved);
         }
-        let (mut status, config) = (status.ok_or(ClientError::Offline)?, self.core.config());
+        let mut status = status.ok_or(ClientError::Offline)?;
+        let config = self.core.config();
         if config.quorum != Quorum::Elastic && !status.is_strict {
             return Err(ClientError::NotStrict);
         }
@@ -215,7 +217,8 @@ impl ClientConnection {
         mut fits: impl FnMut(&MemberContact) -> bool,
     ) -> Result<MemberContact, ClientError> {
         let consensus = self.core.config().consensus();
-        let (mut greetings, mut error) = (FuturesUnordered::new(), None);
+        let mut greetings = FuturesUnordered::new();
+        let mut error = None;
         let mut named = None;
         loop {
             let next = named.take().filter(|leader| !skipped.contains(leader));
@@ -278,7 +281,8 @@ impl ClientConnection {
             Backoff::new(RETRY_PAUSE, self.core.config().consensus().heartbeat_interval);
         let mut limits = Backoff::new(limit, Duration::MAX);
         // The members that cannot answer, and the reason of the last.
-        let (mut unable, mut reason) = (Vec::new(), None);
+        let mut unable = Vec::new();
+        let mut reason = None;
         // The members that have lacked the function once, as one that stops or starts does.
         let mut suspects = BTreeSet::new();
         loop {

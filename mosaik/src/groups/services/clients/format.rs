@@ -24,7 +24,8 @@ pub(super) struct ClientFormat {
 
 impl ClientFormat {
     pub(super) fn new(config: &GroupConfig, agreed: &Arc<Format>) -> Self {
-        let (declared, own) = (&config.formats, &config.formats.own);
+        let declared = &config.formats;
+        let own = &config.formats.own;
         let translations = translations(declared, agreed);
         let refusal = translations.as_ref().err().map(|difference| match own.version() {
             version if version > agreed.version() => (

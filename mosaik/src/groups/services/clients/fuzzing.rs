@@ -31,10 +31,11 @@ use crate::{
 };
 
 pub(crate) fn decoders() -> Vec<Decoder> {
-    let (peer, format) =
-        (iroh::SecretKey::from_bytes(&[7; 32]).public(), DeclaredFormats::unknown().own);
+    let peer = iroh::SecretKey::from_bytes(&[7; 32]).public();
+    let format = DeclaredFormats::unknown().own;
     let proof = Some(KeyProof::new(CLIENT_PROOF, &GroupKey::from_secret("key"), &peer, &peer));
-    let (incarnation, id) = (IncarnationId::new(7, [7; 16]), format.id());
+    let incarnation = IncarnationId::new(7, [7; 16]);
+    let id = format.id();
     let status = ServingStatus {
         leader: peer,
         term: Term(7),

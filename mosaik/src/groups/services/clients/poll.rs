@@ -21,8 +21,8 @@ pub(crate) fn poll_limit(core: &GroupCaller) -> Duration {
 
 /// Waits a while for `has_news`. Returns `None` if the member is offline, and so may lack some.
 pub(crate) async fn wait_for_news(core: &MemberState, has_news: impl Fn() -> bool) -> Option<()> {
-    let (mut applied, mut seen) =
-        (core.applied_watch().subscribe(), core.leader_status().subscribe());
+    let mut applied = core.applied_watch().subscribe();
+    let mut seen = core.leader_status().subscribe();
     let is_online = async {
         while !has_news() {
             tokio::select! {
@@ -58,7 +58,8 @@ impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
     ) -> Self {
         let caller = core.clone();
         let poll = move |request: Req| {
-            let (serve, caller) = (serve.clone(), caller.clone());
+            let serve = serve.clone();
+            let caller = caller.clone();
             let response = async move {
                 loop {
                     match serve(request.clone()).await {
@@ -87,11 +88,13 @@ impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
         Req: Sent,
         Res: Sent,
     {
-        let (connection, core) = (client.connection.clone(), client.connection.core.clone());
+        let connection = client.connection.clone();
+        let core = client.connection.core.clone();
         let caller = Arc::new(connection.caller(function));
 
         let poll = move |request: Req| {
-            let (connection, caller) = (connection.clone(), caller.clone());
+            let connection = connection.clone();
+            let caller = caller.clone();
             async move { connection.call(&caller, &request, limit).await }.boxed()
         };
         Self { core, poll: Box::new(poll), _owner: client }

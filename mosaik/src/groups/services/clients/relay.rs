@@ -75,8 +75,8 @@ pub(crate) async fn call_leader<Req: Sent, Res: Sent>(
 
 /// Serves [`ClientRequest::Probe`].
 pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientResponse> {
-    let (node, mut seen) =
-        (core.node().filter(|_| !core.is_observer())?, core.leader_status().subscribe());
+    let node = core.node().filter(|_| !core.is_observer())?;
+    let mut seen = core.leader_status().subscribe();
     // A leader that shows no clock is of a release that takes no forwarded requests.
     let leader = node.current_view().leader?;
     core.bond_with(&leader)?.clock()?;

@@ -123,7 +123,8 @@ struct ClientSender {
 impl ClientSender {
     async fn run(mut self) {
         let connection = self.connection.clone();
-        let (core, queue) = (&connection.core, connection.core.queue());
+        let core = &connection.core;
+        let queue = connection.core.queue();
         let consensus = core.config().consensus();
         let mut backoff = Backoff::new(RETRY_PAUSE, consensus.heartbeat_interval / 2);
         loop {
@@ -157,8 +158,10 @@ impl ClientSender {
 
     /// Finds the leader, and opens the session or sends calls.
     async fn step(&mut self) -> Result<(), ClientError> {
-        let (leader, core) = (self.find_leader().await?, self.connection.core.clone());
-        let (queue, incarnation) = (core.queue(), leader.status.incarnation);
+        let leader = self.find_leader().await?;
+        let core = self.connection.core.clone();
+        let queue = core.queue();
+        let incarnation = leader.status.incarnation;
         if self.session.is_some_and(|(opened_in, _)| opened_in != incarnation) {
             self.end_session();
         }
@@ -175,7 +178,8 @@ impl ClientSender {
             }
             Some(_) => queue.rewind(),
             None => {
-                let (generation, down) = (leader.status.generation, leader.format.down());
+                let generation = leader.status.generation;
+                let down = leader.format.down();
                 queue.update(|calls, _| {
                     calls.set_format(generation, down);
                     calls.protect_fields_of(leader.format.up());
@@ -243,8 +247,8 @@ impl ClientSender {
 
     async fn open_session(&mut self, leader: &MemberContact) -> Result<(), ClientError> {
         let core = self.connection.core.clone();
-        let (incarnation, nonce) =
-            (leader.status.incarnation, u64::from_le_bytes(core.random().bytes()));
+        let incarnation = leader.status.incarnation;
+        let nonce = u64::from_le_bytes(core.random().bytes());
         let open = ClientRequest::Open { incarnation, nonce };
         let response = tokio::select! {
             biased;

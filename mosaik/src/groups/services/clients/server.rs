@@ -128,7 +128,8 @@ impl ClientAccess {
         let require: Require = Arc::new(move |peer| access.admits(peer));
         let access = self.clone();
         self.add(name, Some(require), REQUEST_BYTES, move |request, context: CallContext| {
-            let (access, client) = (access.clone(), *context.caller().id());
+            let access = access.clone();
+            let client = *context.caller().id();
             // A reader that has just begun to tail would have to join again to answer.
             let core = access.core.upgrade().filter(|it| !it.is_observer() || it.node().is_some());
             let response = core.map(|_| serve(request, client));
@@ -209,7 +210,8 @@ fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> 
 
 /// Serves the greetings and the calls of a member's clients.
 pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<ClientAccess> {
-    let (core, functions) = (Arc::downgrade(core), functions.clone());
+    let core = Arc::downgrade(core);
+    let functions = functions.clone();
     let access =
         Arc::new(ClientAccess { core: core.clone(), functions, greeted: Mutex::default() });
     let greeter = access.clone();
@@ -219,7 +221,8 @@ pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<Clien
     });
     let limits = Arc::new((UncommittedLimit::new(), Arc::new(Semaphore::new(MAX_EVALUATED))));
     access.serve(CALLS, move |request: Bytes, client| {
-        let (core, limits) = (core.upgrade(), limits.clone());
+        let core = core.upgrade();
+        let limits = limits.clone();
         async move {
             let core = core?;
             let response = match respond(&core, &limits, client, &request).await {
@@ -379,7 +382,8 @@ async fn log(
     let permits = uncommitted.reserve(&payload).await?;
     let collector = core.service::<ClientOutcomes>().collect(session);
     let last = node.propose_holding(payload, permits).await?.committed().await?.index();
-    let (mut outcomes, mut bytes) = (Vec::new(), 0);
+    let mut outcomes = Vec::new();
+    let mut bytes = 0;
     let mut known: Option<(Arc<Format>, FormatId)> = None;
     for (mut outcome, format) in select_outcomes(collector.finish(), &calls) {
         if let ApplyOutcomeKind::Executed(reply) | ApplyOutcomeKind::Repeated(reply) = &outcome.kind

@@ -254,7 +254,8 @@ impl<S: OutboxItem> OutboxSource<S> {
             access.serve(&lease::function_name(name), move |request, _| {
                 source.clone().lease(request)
             });
-            let (source, zone) = (self.clone(), core.config().zone);
+            let source = self.clone();
+            let zone = core.config().zone;
             access.serve(&encoded_function_name(name), move |request, _| {
                 source
                     .clone()
@@ -348,7 +349,8 @@ impl<S: OutboxItem> OutboxSource<S> {
         } else {
             wait_until_current(&core).await?;
         }
-        let (outbox, mut bytes) = ((self.current)(), 0);
+        let outbox = (self.current)();
+        let mut bytes = 0;
         let after = after.unwrap_or(outbox.end());
         #[cfg(any(test, feature = "faults"))]
         let after = match crate::test_hooks::faults::is_present(

@@ -64,7 +64,8 @@ impl OutboxRetention {
     /// Returns the offset up to which the measured outbox must be trimmed now, and the time at which age
     /// alone makes that necessary.
     fn due<T: Clone>(&self, outbox: &Outbox<T>, now_us: u64) -> (Offset, Option<u64>) {
-        let (mut until, mut next_us) = (outbox.trimmed(), None);
+        let mut until = outbox.trimmed();
+        let mut next_us = None;
         let with_slack = |limit: u64| limit.saturating_add(limit / SLACK);
         for limit in &self.limits {
             match *limit {

@@ -69,9 +69,11 @@ pub(crate) async fn serve(
     functions: Functions,
     mut is_observer: bool,
 ) -> Result<(), FailureCause> {
-    let (core, leave) = (parts.core.clone(), parts.leave.clone());
+    let core = parts.core.clone();
+    let leave = parts.leave.clone();
     let mut members = AnnouncedMembers::new(core.clone());
-    let (mut shown, mut end) = (None, TailEnd::Requested);
+    let mut shown = None;
+    let mut end = TailEnd::Requested;
     while !leave.is_cancelled() && !core.is_leaving() {
         if is_observer {
             tokio::select! {

@@ -83,10 +83,14 @@ impl KeptSnapshots {
 
 /// Serves tailing readers until the member ends.
 pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
-    let (core, members) = (Arc::downgrade(core), access.clone());
-    let (kept, warning) = (Arc::<KeptSnapshots>::default(), Once::new());
+    let core = Arc::downgrade(core);
+    let members = access.clone();
+    let kept = Arc::<KeptSnapshots>::default();
+    let warning = Once::new();
     access.serve_uncounted(TAIL, move |request: Bytes, reader| {
-        let (core, access, kept) = (core.upgrade(), members.clone(), kept.clone());
+        let core = core.upgrade();
+        let access = members.clone();
+        let kept = kept.clone();
         let is_admitted = access.admits_as_member(&reader);
         let has_capacity = core.as_ref().filter(|_| is_admitted).is_some_and(|core| {
             let has_capacity = core.service::<ServedReaders>().admit(reader, Instant::now());
@@ -167,8 +171,10 @@ async fn start(
     if agreement(core.config()).differs_from(theirs).is_some_and(|it| !it.is_of_format()) {
         return Some(TailResponse::Mismatch);
     }
-    let (node, log) = (serving_node(core)?, core.formats().log()?);
-    let (snapshot, incarnation) = (node.export_snapshot(), node.incarnation());
+    let node = serving_node(core)?;
+    let log = core.formats().log()?;
+    let snapshot = node.export_snapshot();
+    let incarnation = node.incarnation();
     if covering.is_some_and(|it| it.incarnation == incarnation && it.index > snapshot.next) {
         if node.applied().entry >= Some(snapshot.next) && kept.may_make(Instant::now()) {
             node.snapshot().await.ok()?;
@@ -204,7 +210,8 @@ async fn entries(
             () = sleep(WAIT) => {}
         }
     }
-    let (node, seen) = (serving_node(core)?, *seen.borrow());
+    let node = serving_node(core)?;
+    let seen = *seen.borrow();
     let is_same = node.incarnation() == from.incarnation;
     Some(match is_same.then(|| node.applied_page(from.index, PAGE_BYTES)).flatten() {
         Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term },

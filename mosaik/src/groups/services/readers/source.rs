@@ -72,7 +72,8 @@ impl TailSource {
         }
         let member = self.member().await?;
         let request = &TailEnvelope { request: request.clone(), reads_hashed_keys: true };
-        let (started, limit) = (Instant::now(), WAIT + self.patience.peek());
+        let started = Instant::now();
+        let limit = WAIT + self.patience.peek();
         let response = tokio::select! {
             response = exchange(&self.caller, member, request, limit) => response,
             () = self.connection.members.lost(member) => Err(ClientError::NoMembers),

@@ -48,7 +48,8 @@ impl TailStatus {
     /// Takes a stale reader offline, and reports an outage that lasts. Cancel safe.
     pub(super) async fn watch(&mut self) -> Infallible {
         let Some(since) = self.stale_since else { return pending().await };
-        let (core, config) = (&self.core, self.core.config());
+        let core = &self.core;
+        let config = self.core.config();
         if core.leader_status().borrow().is_serving {
             sleep_until(since + config.consensus().lease()).await;
             core.set_leader_status(LeaderStatus::default());

@@ -103,7 +103,8 @@ impl LogTail {
         mut self,
         end: impl Future,
     ) -> Result<(TailEnd, Option<IncarnationId>), FailureCause> {
-        let (mut end, mut freezes) = (pin!(end), self.core.reader().serve_freezes());
+        let mut end = pin!(end);
+        let mut freezes = self.core.reader().serve_freezes();
         while self.refusals < MAX_REFUSALS {
             let request = self.next_request();
             let response = tokio::select! {
@@ -295,7 +296,8 @@ impl LogTail {
 
     /// Shows a new replica to the handles, unless they would go back in the log that they have read.
     fn reveal(&mut self, applier: &mut ReplicaApplier, incarnation: IncarnationId) {
-        let (flags, is_same) = (applier.flags(), self.shown == Some(incarnation));
+        let flags = applier.flags();
+        let is_same = self.shown == Some(incarnation);
         let is_behind = applier.index() < self.core.applied().index();
         if flags.is_revealed || is_same && is_behind {
             return;

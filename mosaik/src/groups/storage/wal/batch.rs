@@ -91,8 +91,9 @@ impl<'a> SegmentBytes<'a> {
             let is_torn = sectors(offset, header).any(is_zeros);
             return if is_torn { BatchRead::Unwritten } else { BatchRead::Damaged };
         };
-        let (length, zeros, from) =
-            (fields.get_u64_le(), fields.get_u32_le(), offset + HEADER_BYTES);
+        let length = fields.get_u64_le();
+        let zeros = fields.get_u32_le();
+        let from = offset + HEADER_BYTES;
         match self.part(from, length) {
             Some(body) if checksum(self.start + offset as u64, body) == fields => {
                 let end = from + body.len();

@@ -64,7 +64,8 @@ impl WalHead {
 
     fn decode_fields(version: u32, body: &[u8]) -> Option<Self> {
         let (owner, mut rest) = body.split_first_chunk()?;
-        let (first, end) = (rest.try_get_u64_le().ok()?, rest.try_get_u64_le().ok()?);
+        let first = rest.try_get_u64_le().ok()?;
+        let end = rest.try_get_u64_le().ok()?;
         let plain_end = if version < 4 { u64::MAX } else { rest.try_get_u64_le().ok()? };
         Some(Self { version, owner: PeerId::from_bytes(owner).ok()?, first, end, plain_end })
     }

@@ -106,14 +106,16 @@ impl Wal {
         start: u64,
         body: &[u8],
     ) -> io::Result<()> {
-        let (folder, offset) = (&self.folder.path, (self.head.end - start) as usize);
+        let folder = &self.folder.path;
+        let offset = (self.head.end - start) as usize;
         disk_step("before-append", folder)?;
         segment.write_at(offset, &batch::header(start, offset, body)).await?;
         disk_step("within-append", folder)?;
         segment.write_at(offset + HEADER_BYTES, body).await?;
         // An fsync is faster if the file has not grown. So a segment that is not small is extended by
         // zeros ahead of small batches.
-        let (used, full) = (offset + HEADER_BYTES + body.len(), segment_bytes(&self.folder.disk));
+        let used = offset + HEADER_BYTES + body.len();
+        let full = segment_bytes(&self.folder.disk);
         let padding = (full / 16).max(1 << 10);
         if (self.padded.max(padding)..full).contains(&used) && body.len() < padding / 16 {
             self.padded = full.min(used + padding);

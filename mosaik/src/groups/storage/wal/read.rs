@@ -139,7 +139,8 @@ fn read_segment(
         read_around_bad_sectors(file.size()?, |offset, bytes| file.read_at(offset, bytes))
     });
     let bytes = bytes.map_err(StorageError::io(&path))?;
-    let (segment, mut content) = (SegmentBytes { start, bytes: &bytes }, WalContent::default());
+    let segment = SegmentBytes { start, bytes: &bytes };
+    let mut content = WalContent::default();
     let mut offset = 0;
     while offset < segment_bytes(&folder.disk) {
         let position = start + offset as u64;

@@ -52,13 +52,16 @@ pub(in crate::groups::worker) fn spawn_hashing(
     me: MemberId,
     mut checkpoints: mpsc::Receiver<Arc<QueuedCheckpoint>>,
 ) {
-    let (core, reports) = (cx.core.clone(), cx.reports.clone());
-    let (new_replica, base) = (cx.replica_factory.clone(), cx.base_format());
+    let core = cx.core.clone();
+    let reports = cx.reports.clone();
+    let new_replica = cx.replica_factory.clone();
+    let base = cx.base_format();
     cx.core.tasks().spawn("groups.checkpoints", async move {
         while let Some(frozen) =
             checkpoints.recv().await.and_then(|it| it.lock().take().map(Box::new))
         {
-            let (own, clone_time) = (frozen.own, frozen.clone_time.clone());
+            let own = frozen.own;
+            let clone_time = frozen.clone_time.clone();
             let stored =
                 frozen.stored.map(|it| (it.state, Box::new(new_replica().with_base(base.clone()))));
             let member = core.clone();

@@ -134,7 +134,8 @@ impl Leadership {
         checkpoints: &Checkpoints,
         to: MemberId,
     ) -> bool {
-        let (now, hash_time) = (Instant::now(), checkpoints.hash_time());
+        let now = Instant::now();
+        let hash_time = checkpoints.hash_time();
         let successor = peers.results_of(&to).filter(|it| !it.differs && !it.is_exact);
         let Some(successor) = successor.filter(|_| hash_time > cx.core.limit()) else {
             return false;

@@ -69,7 +69,8 @@ impl StateLoader {
         if self.running.strong_count() > 0 {
             return Some(TICK);
         }
-        let (node, now) = (active.node(), Instant::now());
+        let node = active.node();
+        let now = Instant::now();
         let results = cx.core.results();
         let state = results.read(|it| it.confirmation.clone());
         let leader = results

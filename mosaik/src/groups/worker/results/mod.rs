@@ -196,7 +196,8 @@ impl ResultsKeeper {
         else {
             return;
         };
-        let (group, name) = (cx.group(), cx.name());
+        let group = cx.group();
+        let name = cx.name();
         if range.is_of_other_build {
             return tracing::info!(%group, %index, "{name} has other results with this build than were acknowledged, \
                 and does not answer from them");

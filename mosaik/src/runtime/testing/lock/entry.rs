@@ -83,8 +83,10 @@ impl LockEntry {
     pub(super) fn read(outline: &Outline) -> Result<Self, InvalidLine> {
         let title = outline.text.strip_suffix('"').and_then(|text| text.split_once(" \""));
         let (kind, name) = title.ok_or_else(|| outline.invalid())?;
-        let (mut id, mut version) = (UniqueId::from(name), 0);
-        let (mut parts, mut layouts) = (Vec::new(), Vec::new());
+        let mut id = UniqueId::from(name);
+        let mut version = 0;
+        let mut parts = Vec::new();
+        let mut layouts = Vec::new();
         let layout = |line| read_layout(line).map(|(role, layout)| (role, Arc::new(layout)));
         for line in &outline.children {
             match line.text.split_once(' ') {

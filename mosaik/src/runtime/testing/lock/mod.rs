@@ -95,7 +95,8 @@ pub fn check(
         let wanted = verdicts.iter().filter(|verdict| is_wanted(verdict));
         wanted.map(|(Ok(text) | Err(text))| format!("- {text}\n")).collect()
     };
-    let (changes, refusals) = (list(|_| true), list(Result::is_err));
+    let changes = list(|_| true);
+    let refusals = list(Result::is_err);
     if !refusals.is_empty() && !is_forced {
         return Err(format!(
             "these changes cannot be rolled out:\n{refusals}If no node and no stored data has the \

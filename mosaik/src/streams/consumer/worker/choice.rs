@@ -54,7 +54,8 @@ impl Choice {
 
     /// Adds or updates an eligible producer.
     pub(super) fn insert(&mut self, entry: PeerEntry, rtt: Option<Duration>) {
-        let (peer, rank) = (*entry.id(), self.preferences.rank(&entry));
+        let peer = *entry.id();
+        let rank = self.preferences.rank(&entry);
         let distance = match self.preferences.is_spread() {
             true => {
                 let [a, b, c, d, ..] = *self.consumer.derive(peer.as_bytes()).as_bytes();

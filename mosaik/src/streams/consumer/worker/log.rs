@@ -57,7 +57,8 @@ impl ConsumerLog {
             return;
         }
         self.logged.push((*producer, discriminant(error)));
-        let (stream, producer) = (&self.stream, producer.fmt_short());
+        let stream = &self.stream;
+        let producer = producer.fmt_short();
         let advice = advice.map(|advice| format!("{advice}; or ")).unwrap_or_default();
         tracing::warn!("\"{stream}\" is not received from {producer}: {error}; {advice}{remedy}");
     }

@@ -78,7 +78,9 @@ impl SubscriptionTable {
         attempts: u32,
         task: Tasks,
     ) -> (u64, watch::Receiver<Option<PeerEntry>>, ProducerDialRace) {
-        let (number, id, dial) = (self.next_number, *entry.id(), ProducerDialRace::default());
+        let number = self.next_number;
+        let id = *entry.id();
+        let dial = ProducerDialRace::default();
         self.next_number += 1;
         let (peer, receiver) = watch::channel(Some(entry.clone()));
         let handle =

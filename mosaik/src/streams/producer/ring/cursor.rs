@@ -134,7 +134,8 @@ impl RingCursor {
         capacity: Window,
     ) -> (Vec<ShareGroupFrame>, u64) {
         let skip = usize::try_from(self.next - log.first).unwrap_or(usize::MAX);
-        let (mut frames, mut bytes) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut bytes = 0;
         'segments: for segment in log.segments.iter_mut().skip(skip) {
             let (mut rest, _) = segment.rest(self.taken);
             let before = self.taken.frames;

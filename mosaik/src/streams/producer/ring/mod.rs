@@ -232,7 +232,9 @@ impl FrameRing {
 
     /// Releases unneeded segments, and recomputes the limits.
     fn roll(&mut self) {
-        let (mut keep, mut owed, mut untaken) = (self.log.end(), self.log.end(), self.log.end());
+        let mut keep = self.log.end();
+        let mut owed = self.log.end();
+        let mut untaken = self.log.end();
         for cursor in &self.cursors {
             keep = keep.min(cursor.unacknowledged);
             untaken = untaken.min(cursor.next);

@@ -103,7 +103,8 @@ impl CcaEvidence {
 
     /// Reads the claims without verifying them.
     pub(super) fn claims(&self) -> Option<TokenClaims> {
-        let (platform, realm) = (self.platform.claims()?, self.realm.claims()?);
+        let platform = self.platform.claims()?;
+        let realm = self.realm.claims()?;
         let measurement = |value: &Value| Some(RealmMeasurement::new(value.as_bytes()?.clone()));
         let lifecycle = platform.get(LIFECYCLE)?.as_integer()?;
         let components = platform.get(COMPONENTS)?.as_array().filter(|it| !it.is_empty())?;

@@ -80,7 +80,8 @@ impl Endorsements {
         requests.extend(self.table.read().intel.expiring(soon));
         #[cfg(feature = "snp")]
         requests.extend(self.table.read().amd.expiring(soon));
-        let (mut fetched, mut failure) = (0, None);
+        let mut fetched = 0;
+        let mut failure = None;
         for request in requests {
             let content = source.fetch(&request).await;
             let content = content.map_err(|reason| EndorsementError::NotFetched {

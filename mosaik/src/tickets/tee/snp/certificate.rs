@@ -64,7 +64,8 @@ impl Certificate {
 
     /// Returns the processor's id as reports have it: Turin's 8 bytes are padded. A VLEK has none.
     pub(super) fn chip_id(&self) -> Option<[u8; 64]> {
-        let (id, mut padded) = (self.extension(&CHIP_ID)?, [0; 64]);
+        let id = self.extension(&CHIP_ID)?;
+        let mut padded = [0; 64];
         padded.get_mut(..id.len())?.copy_from_slice(id);
         Some(padded)
     }
@@ -136,7 +137,8 @@ impl RevocationList {
 
     /// Returns true if `issuer` has signed the list. Warns once if the list only claims so.
     pub(in crate::tickets::tee) fn is_signed_by(&self, issuer: &Certificate) -> bool {
-        let (list, issuer) = (&self.parsed.tbs_cert_list, &issuer.parsed.tbs_certificate);
+        let list = &self.parsed.tbs_cert_list;
+        let issuer = &issuer.parsed.tbs_certificate;
         let key = issuer.subject_public_key_info.subject_public_key.raw_bytes();
         let key = UnparsedPublicKey::new(&RSA_PSS_2048_8192_SHA384, key);
         if list.issuer != issuer.subject {

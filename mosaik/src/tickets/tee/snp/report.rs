@@ -38,7 +38,8 @@ impl SnpReport {
         let report = AttestationReport::from_bytes(bytes).map_err(|_| TeeRefusal::Malformed)?;
         // The library verifies what it writes, which need not be what it has read.
         let is_whole = report.to_bytes().is_ok_and(|again| again.as_ref() == bytes);
-        let (r, s) = (report.signature.r(), report.signature.s());
+        let r = report.signature.r();
+        let s = report.signature.s();
         let is_signed_once = r[SCALAR..].iter().chain(&s[SCALAR..]).all(|byte| *byte == 0);
         if !is_whole || !is_signed_once || report.sig_algo != SIGNATURE_ALGORITHM {
             return Err(TeeRefusal::Malformed);
@@ -170,7 +171,8 @@ fn entry(table: &[u8], name: [u8; 16]) -> Option<&[u8]> {
     let mut entries = table.chunks_exact(24).take_while(|entry| entry[..16] != [0; 16]);
     let entry = entries.find(|entry| entry[..16] == name)?;
     let number = |bytes: &[u8]| usize::try_from(u32::from_le_bytes(bytes.try_into().ok()?)).ok();
-    let (start, length) = (number(&entry[16..20])?, number(&entry[20..24])?);
+    let start = number(&entry[16..20])?;
+    let length = number(&entry[20..24])?;
     table.get(start..start.checked_add(length)?)
 }
 

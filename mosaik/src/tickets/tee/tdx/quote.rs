@@ -171,7 +171,8 @@ impl PackedQuote {
             chain.as_bytes(),
         ]
         .concat();
-        let (kind, size) = (QE_REPORT.to_le_bytes(), length(&enclave)?);
+        let kind = QE_REPORT.to_le_bytes();
+        let size = length(&enclave)?;
         let data = [&self.signature[..], &self.key, &kind, &size, &enclave].concat();
         let quote = [&self.signed[..], &length(&data)?, &data].concat();
         let quote = Quote::parse(&quote).ok()?;

@@ -46,10 +46,12 @@ impl World {
     }
 
     fn next_request(&mut self, host: usize) -> Option<LogPayload> {
-        let (time_us, is_late) = (self.time_us(), self.now > self.writes_end());
+        let time_us = self.time_us();
+        let is_late = self.now > self.writes_end();
         let raft =
             self.rafts[host].as_ref().filter(|it| it.is_revealed && !self.hosts[host].observer)?;
-        let (peer, client) = (self.hosts[host].peer, &mut self.hosts[host].client);
+        let peer = self.hosts[host].peer;
+        let client = &mut self.hosts[host].client;
         let before = std::mem::replace(&mut client.version, raft.replica.index());
         if client.version < before && self.plan.replays() {
             self.broken = Some(format!("host {host}: version {} after {before}", client.version));
@@ -69,7 +71,8 @@ impl World {
         if client.session == SessionId(0) {
             client.session = SessionId(self.rng.random());
         }
-        let (session, sequence) = (client.session, client.completed + 1);
+        let session = client.session;
+        let sequence = client.completed + 1;
         if raft.replica.session(session).is_none() {
             return Some(LogPayload::control(time_us, &Control::OpenSession { session, peer }));
         }

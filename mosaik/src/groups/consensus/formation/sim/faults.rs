@@ -42,7 +42,8 @@ impl World {
         match self.rng.random_range(0..6) {
             0 | 1 => self.split(),
             2 => {
-                let (a, b) = (self.rng.random_range(0..hosts), self.rng.random_range(0..hosts));
+                let a = self.rng.random_range(0..hosts);
+                let b = self.rng.random_range(0..hosts);
                 if a != b {
                     self.note(|| format!("nothing gets from {a} to {b}"));
                     self.cut.insert((a, b));
@@ -79,7 +80,8 @@ impl World {
     /// Drops all that a crash destroys, and tells the oracle of last copies.
     pub(super) fn lose_memory(&mut self, host: usize) {
         let lost = self.copy_of(host);
-        let (raft, crashed) = (self.rafts[host].take(), &mut self.hosts[host]);
+        let raft = self.rafts[host].take();
+        let crashed = &mut self.hosts[host];
         crashed.stored =
             crashed.stored.take().or(raft).filter(|_| self.plan.is_on_disk && !crashed.is_dead);
         (crashed.retained, crashed.handover, crashed.client) = Default::default();
@@ -104,7 +106,8 @@ impl World {
     pub(super) fn strike_soon(&mut self, hosts: &[usize]) {
         self.split_soon(if self.plan.strict.is_some() { 0.15 } else { 0.05 });
         if self.plan.restarts && self.rng.random_bool(0.05) {
-            let (at, host) = (self.soon(200), hosts[self.rng.random_range(0..hosts.len())]);
+            let at = self.soon(200);
+            let host = hosts[self.rng.random_range(0..hosts.len())];
             self.push(at, Event::Crash { host });
         }
     }

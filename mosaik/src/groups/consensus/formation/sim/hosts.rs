@@ -108,7 +108,8 @@ impl World {
                 self.oracle.vanished_winners += u64::from(self.hosts[host].has_yielded);
                 self.oracle.reformings += 1;
                 self.strike_soon(&[host]);
-                let (at, member) = (self.soon(60), self.me(host));
+                let at = self.soon(60);
+                let member = self.me(host);
                 self.push(
                     at,
                     Event::Start { host, member, incarnation, is_founder: true, snapshot },
@@ -124,16 +125,19 @@ impl World {
             Effect::Discard { incarnation, retain, reason } => {
                 self.hosts[host].has_yielded = matches!(reason, DiscardReason::Yielded { .. });
                 self.stop_raft(host, retain);
-                let (at, life) = (self.soon(200), self.hosts[host].life);
+                let at = self.soon(200);
+                let life = self.hosts[host].life;
                 self.push(at, Event::Drop { host, life, incarnation, only_at: None });
             }
             Effect::Abandon { incarnation, log_end, .. } => {
-                let (at, life) = (self.soon(200), self.hosts[host].life);
+                let at = self.soon(200);
+                let life = self.hosts[host].life;
                 self.push(at, Event::Drop { host, life, incarnation, only_at: Some(log_end) });
             }
             Effect::Propose(proposal) => {
                 let control = self.control(host, proposal);
-                let (at, member) = (self.soon(60), self.me(host));
+                let at = self.soon(60);
+                let member = self.me(host);
                 self.push(
                     at,
                     Event::Propose {

@@ -83,7 +83,8 @@ impl World {
         let from = self.hosts[host].peer;
         let delay = Duration::from_millis(self.rng.random_range(1..60));
         let at = self.in_order(host, other, delay);
-        let (life, input) = (self.hosts[other].life, Input::Status { from, status });
+        let life = self.hosts[other].life;
+        let input = Input::Status { from, status };
         self.push(at, Event::Deliver { host: other, life, bond: Some((host, number)), input });
     }
 
@@ -121,7 +122,8 @@ impl World {
             };
             let at = self.in_order(other, host, Duration::from_millis(5));
             let peer = self.hosts[other].peer;
-            let (life, input) = (self.hosts[host].life, Input::Bonded { peer, status });
+            let life = self.hosts[host].life;
+            let input = Input::Bonded { peer, status };
             self.push(at, Event::Deliver { host, life, bond: Some((other, number)), input });
         }
     }

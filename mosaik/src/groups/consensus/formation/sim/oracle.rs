@@ -83,8 +83,8 @@ impl CommandOracle {
         if !may_drop && !gone.is_empty() {
             return Err(format!("acknowledged commands are gone: {gone:?}"));
         }
-        let (gone, reported) =
-            (&gone - &self.discarded, self.reports.values().map(|it| it.1).sum());
+        let gone = &gone - &self.discarded;
+        let reported = self.reports.values().map(|it| it.1).sum();
         if !gone.is_subset(&self.in_gaps) || gone.len() as u64 > reported {
             return Err(format!("commands vanished, with {reported} reported: {gone:?}"));
         }

@@ -58,7 +58,8 @@ impl Plan {
     /// More hosts than a quorum of three allows, of which up to two lack the setting.
     pub(super) fn expected_founders(seed: u64) -> Self {
         let hosts = 6 + (seed % 5) as usize;
-        let (expecting, restarts) = (hosts - (seed % 3) as usize, seed % 7 < 2);
+        let expecting = hosts - (seed % 3) as usize;
+        let restarts = seed % 7 < 2;
         Self { strict: Some(3), hosts, expecting, restarts, ..Self::strict(seed) }
     }
 

@@ -85,7 +85,8 @@ impl RaftLogState {
     /// Returns the first index from which the entries before `end` are within the lag limits, apart
     /// from `extra` bytes of content.
     fn first_within(&self, end: u64, mut extra: usize, limits: &RaftLimits) -> u64 {
-        let (mut entries, mut bytes) = (0, 0);
+        let mut entries = 0;
+        let mut bytes = 0;
         let beyond = self.entries.range(..self.clamped(end)).rfind(|slot| {
             if extra > 0 {
                 let cost = content_len(&slot.entry).max(slot.size() / MAX_EXTRA_SNAPSHOTS);

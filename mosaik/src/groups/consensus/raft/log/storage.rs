@@ -84,7 +84,8 @@ impl RaftLogStorage<Types> for RaftLog {
         // Before the write, so that the previous leader's heartbeats are refused during it.
         let before = self.inner.lock().vote.replace(*vote);
         if before.is_none_or(|before| before.leader_id != vote.leader_id) {
-            let (term, candidate) = (vote.leader_id.term, vote.leader_id.voted_for);
+            let term = vote.leader_id.term;
+            let candidate = vote.leader_id.voted_for;
             let started = Instant::now();
             self.write(StoredChange::Vote { term, candidate }).await?;
             self.inner.lock().voted_until = Some(Instant::now() + started.elapsed());

@@ -121,8 +121,8 @@ impl Replica {
         (mut traces, mut keys): (AnnotationReader<'_>, AnnotationReader<'_>),
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), MachinePanic> {
-        let (is_reported, mut recorded) =
-            (self.reports_to(id), (self.replay_limit > 0).then_some(calls));
+        let is_reported = self.reports_to(id);
+        let mut recorded = (self.replay_limit > 0).then_some(calls);
         let Self { machine, status, panics, ctx, refused, replay_limit, span_ids, .. } = self;
         let ReplicaStatus { sessions, history, time_us, services, .. } = status;
         let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
@@ -163,7 +163,8 @@ impl Replica {
         let format = machine.binding().agreed.clone();
         while let Some(call) = calls.split_first() {
             let _span = span_ids.and_then(|ids| enter_span(&ids, ctx.index(), traces.next()?));
-            let (commands, key) = (call.count_commands(), keys.next().and_then(CallKey::decode));
+            let commands = call.count_commands();
+            let key = keys.next().and_then(CallKey::decode);
             let key = key.map(|key| KeyedCall {
                 key,
                 commands: call,

@@ -68,7 +68,8 @@ impl Replica {
         self.machine.set_earlier_formats(self.status.switches.formats());
         let caller = |session| batch.callers.get(&session).copied();
         if let Some((session, peer)) = batch.resumed.and_then(|it| Some((it, caller(it)?))) {
-            let (next, now) = (self.history().next(session), self.index());
+            let next = self.history().next(session);
+            let now = self.index();
             self.status.sessions.resume(session, peer, next, now);
         }
         let id = ReportId { time_us: self.status.time_us, digest: SessionId::derive(batch).0 };
@@ -81,7 +82,8 @@ impl Replica {
             #[cfg(any(test, feature = "faults"))]
             if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SkipsReplay)
             {
-                let (session, sequences) = (call.session, call.sequence..call.sequence + 1);
+                let session = call.session;
+                let sequences = call.sequence..call.sequence + 1;
                 self.skip_gap(&CallGap { session, sequences, is_rebuilt: false }, caller);
             }
             let response = if self.lacks(batch, &call) {
@@ -133,7 +135,8 @@ impl Replica {
         commands: CallsReader<'_>,
         caller: PeerId,
     ) -> Result<MachineResponse, MachinePanic> {
-        let (index, count) = (self.ctx.index(), commands.count_commands());
+        let index = self.ctx.index();
+        let count = commands.count_commands();
         self.end_restoring();
         let mut response = MachineResponse::Undecodable;
         if let Some((_, message)) = self.panics.range(index..index + count).next() {
@@ -156,8 +159,8 @@ impl Replica {
             session.continue_at(call.sequence);
             session.keep(index, response.clone());
         }
-        let (history, now_us) =
-            (&mut self.status.history, self.status.time_us.max(call.time_us.saturating_add(1)));
+        let history = &mut self.status.history;
+        let now_us = self.status.time_us.max(call.time_us.saturating_add(1));
         history.include(
             (call.session, caller),
             call.sequence..call.sequence + 1,
@@ -195,7 +198,8 @@ impl Replica {
         now: &MachineResponse,
         report: &mut ReplayReport,
     ) -> u64 {
-        let (before, after) = (call.response(), RecordedResponse::from(now));
+        let before = call.response();
+        let after = RecordedResponse::from(now);
         if after == RecordedResponse::Refused && before != after {
             let reason = DropReason::Refused { index: call.index };
             report.dropped.push(DroppedCalls { caller, calls: 1, reason });
