@@ -2,10 +2,11 @@
 
 use std::{
     any::Any,
+    collections::BTreeSet,
     panic::AssertUnwindSafe,
     pin::pin,
     sync::{
-        Arc, Once, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -33,6 +34,7 @@ use crate::{
     system::tasks::{panic_text, timeout, timeout_at},
     telemetry::{self, Metered, Sample},
     transport::{CloseReason, Exchange, MessageSender, RequestError},
+    util::sync::Mutex,
 };
 
 /// Runs the user's function on an encoded request.
@@ -54,18 +56,18 @@ pub(super) fn encode_response<T: Sent>(
     sealed::within(zone, || CallResponseKind::Done.with(&response)).map(FunctionOutput::Response)
 }
 
-/// Logs the first request that a function refuses for its content.
+/// Logs the first request that a function refuses for each reason.
 pub(super) struct RefusalLog {
     function: Arc<str>,
-    logged: Once,
+    logged: Mutex<BTreeSet<&'static str>>,
 }
 
 impl RefusalLog {
-    pub(super) fn refuse(&self, caller: &PeerId, reason: &str) -> CloseReason {
-        self.logged.call_once(|| {
+    pub(super) fn refuse(&self, caller: &PeerId, reason: &'static str) -> CloseReason {
+        if self.logged.lock().insert(reason) {
             let peer = caller.fmt_short();
             tracing::warn!(%peer, "{} refuses a request of a peer: {reason}", self.function);
-        });
+        }
         CloseReason::ProtocolViolation
     }
 }
@@ -151,7 +153,7 @@ impl ServedFunction {
     {
         let serve = Arc::new(serve);
         let types = Res::schema();
-        let refusals = Arc::new(RefusalLog { function: name.clone(), logged: Once::new() });
+        let refusals = Arc::new(RefusalLog { function: name.clone(), logged: Mutex::default() });
         Self {
             id,
             name,

@@ -113,6 +113,15 @@ pub(super) async fn log_timer(
 #[derive(Default)]
 pub(crate) struct TimerDeadlines(pub(crate) Mutex<BTreeMap<&'static str, Option<u64>>>);
 
+impl TimerDeadlines {
+    /// A deadline that panics counts as due since its first panic.
+    fn set(&self, timer: &'static str, deadline: &Result<Option<u64>, String>, now_us: u64) {
+        let mut all = self.0.lock();
+        let known = all.entry(timer).or_default();
+        *known = deadline.clone().unwrap_or(Some(known.unwrap_or(now_us).min(now_us)));
+    }
+}
+
 /// The timers of a state machine, as one leader runs them.
 pub(crate) struct TimerSchedule<M: StateMachine> {
     core: Arc<MemberState>,
@@ -183,11 +192,7 @@ impl<M: StateMachine> TimerSchedule<M> {
             return Some(pause);
         }
         let deadline = self.deadline(timer, now_us);
-        self.core
-            .service::<TimerDeadlines>()
-            .0
-            .lock()
-            .insert(name, deadline.clone().ok().flatten());
+        self.core.service::<TimerDeadlines>().set(name, &deadline, now_us);
         let due_us = match deadline {
             Ok(Some(due_us)) if due_us <= now_us => due_us,
             Ok(later) => {

@@ -44,6 +44,10 @@ impl LinkEstimate {
             self.latency = round_trip;
             return;
         }
+        // A larger request that is much faster shows that the sample was of a stall.
+        if round_trip < self.latency / 2 {
+            self.latency = Duration::ZERO;
+        }
         let transmission = round_trip.saturating_sub(self.latency);
         let in_time =
             bytes as f64 * limit.saturating_sub(self.latency).div_duration_f64(2 * transmission);
@@ -147,5 +151,11 @@ mod tests {
             link.max_bytes / 1024
         };
         assert_eq!([settled(1200, 100_000), settled(0, 200), settled(0, 10)], [1024, 195, 64]);
+
+        let mut link = LinkEstimate::new();
+        for (bytes, ms) in [(1, 5000), (MIN_REQUEST_BYTES, 10)] {
+            link.on_response(bytes, Duration::from_millis(ms), Duration::from_secs(2));
+        }
+        assert_eq!(link.max_bytes, 2 * MIN_REQUEST_BYTES);
     }
 }

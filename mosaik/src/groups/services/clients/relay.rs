@@ -15,6 +15,7 @@ use crate::{
         MemberState, RequestRefusal,
         commands::{applier::ReplicaApplier, request_error::GroupRequestError},
         consensus::raft::transmission_limit,
+        member::calls::SLOW_COMMIT,
         replica::{encoding::session_id::SessionId, state::ApplyOutcome},
         types::index::Term,
     },
@@ -93,7 +94,7 @@ pub(super) async fn forward(
     client: PeerId,
     request: Bytes,
 ) -> Result<ClientResponse, GroupRequestError> {
-    let limit = core.limit().saturating_add(transmission_limit(request.len()));
+    let limit = core.limit().max(SLOW_COMMIT).saturating_add(transmission_limit(request.len()));
     exchange(core, &ClientRequest::Forwarded { client, request }, limit).await
 }
 
