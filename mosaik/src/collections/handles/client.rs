@@ -13,7 +13,7 @@ pub struct Writes<C>(pub(crate) C);
 /// [guide](crate::guide::services#clients).
 ///
 /// A read asks a member, and sees every write that was acknowledged before it. Its error is
-/// [`Error::Offline`] if none answers within `query_timeout`.
+/// [`Error::Offline`](crate::collections::Error::Offline) if none answers within `query_timeout`.
 #[derive(Clone, Debug)]
 pub struct CollectionClient<C>(pub(crate) Writes<C>);
 

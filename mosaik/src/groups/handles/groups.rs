@@ -95,7 +95,7 @@ impl Groups {
     }
 
     /// Leaves all groups gracefully, and sends the clients' last calls.
-    /// A member gives up at [`Shutdown::leave_by`], unless its disk hangs.
+    /// A member gives up at `Shutdown::leave_by`, unless its disk hangs.
     pub(crate) async fn depart(&self) {
         self.0.depart().await;
     }

@@ -62,6 +62,32 @@ type AnyHandle = dyn Any + Send + Sync;
 /// Creates a state machine in its initial state, for the next incarnation.
 pub(crate) type MachineFactory = Box<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>;
 
+/// The dependencies of `Groups`.
+#[derive(Debug)]
+pub(crate) struct GroupsParts {
+    /// Must not be listening yet, because the bond handlers are still to be registered.
+    pub(crate) transport: Transport,
+    pub(crate) discovery: Discovery,
+    pub(crate) functions: Functions,
+    /// Cancelled before the connections are closed.
+    pub(crate) tasks: Tasks,
+    pub(crate) clock: Clock,
+    pub(crate) random: Random,
+    pub(crate) config: Config,
+    /// The id of the program's build.
+    pub(crate) build: Arc<str>,
+    /// The storage of groups that name none.
+    pub(crate) storage: Storage,
+    /// `None` without a data directory.
+    pub(crate) store: Option<DiskStore>,
+    pub(crate) local: PeerId,
+    pub(crate) network_id: NetworkId,
+    pub(crate) telemetry: Meters,
+    pub(crate) zones: Zones,
+    pub(crate) readiness: Readiness,
+    pub(crate) shutdown: Shutdown,
+}
+
 /// The parts from which the handle of a new member is built.
 pub(crate) struct NewMemberParts {
     pub(crate) core: Arc<MemberState>,
@@ -486,30 +512,4 @@ fn start_services<M: StateMachine>(member: &Arc<TypedMember<M>>, access: &Arc<Cl
         let new_schedule = move || TimerSchedule::new(core.clone(), state.clone());
         run_on_leader(member.core(), "groups.timers", new_schedule);
     }
-}
-
-/// The dependencies of [`Groups`].
-#[derive(Debug)]
-pub(crate) struct GroupsParts {
-    /// Must not be listening yet, because the bond handlers are still to be registered.
-    pub(crate) transport: Transport,
-    pub(crate) discovery: Discovery,
-    pub(crate) functions: Functions,
-    /// Cancelled before the connections are closed.
-    pub(crate) tasks: Tasks,
-    pub(crate) clock: Clock,
-    pub(crate) random: Random,
-    pub(crate) config: Config,
-    /// The id of the program's build.
-    pub(crate) build: Arc<str>,
-    /// The storage of groups that name none.
-    pub(crate) storage: Storage,
-    /// `None` without a data directory.
-    pub(crate) store: Option<DiskStore>,
-    pub(crate) local: PeerId,
-    pub(crate) network_id: NetworkId,
-    pub(crate) telemetry: Meters,
-    pub(crate) zones: Zones,
-    pub(crate) readiness: Readiness,
-    pub(crate) shutdown: Shutdown,
 }

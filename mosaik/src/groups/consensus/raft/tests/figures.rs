@@ -1,5 +1,5 @@
 //! What a cluster in one process does, with nothing but channels between its members. Run by hand:
-//! `cargo test --release -p mosaik --lib groups::raft::tests::figures -- --ignored --nocapture`.
+//! `cargo test --release -p mosaik --lib groups::consensus::raft::tests::figures -- --ignored --nocapture`.
 
 use std::time::{Duration, Instant};
 
