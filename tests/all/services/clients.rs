@@ -1,6 +1,6 @@
 //! Clients of a state machine.
 
-use std::{num::NonZeroU8, time::Duration};
+use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use mosaik::{
@@ -381,17 +381,20 @@ async fn burst_waits_on_a_link_that_carries_no_full_request_in_time(nodes: [Netw
 
     client.clear().await.unwrap();
     try_join_all((0..300).map(|_| client.insert(0, value.clone()))).await.unwrap();
-    for member in &maps[..2] {
+    for member in &maps {
         try_join_all((0..300).map(|_| member.insert(0, value.clone()))).await.unwrap();
     }
 }
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn refused_read_of_a_collection_has_its_cause(nodes: [Network; 4]) {
-    let _maps = super::open(&nodes, |node| Map::<NonZeroU8, u8>::new(node, "map"), Map::when).await;
-    let client = Map::<u8, u8>::client(&nodes[3], "map");
-    assert_eq!(client.get(&1).await, Ok(None));
-    assert_eq!(client.get(&0).await, Err(Error::Request((), RequestRefusal::Unreadable)));
+    let _maps = super::open(&nodes, |node| Map::<Bytes, u8>::new(node, "map"), Map::when).await;
+    let client = Map::<Bytes, u8>::client(&nodes[3], "map");
+    assert_eq!(client.get(&Bytes::new()).await, Ok(None));
+    assert_eq!(
+        client.get(&vec![0; 10 << 20].into()).await,
+        Err(Error::Request((), RequestRefusal::TooLarge))
+    );
 }
 
 #[mosaik::group_state("tests.lengths", quorum = 1)]

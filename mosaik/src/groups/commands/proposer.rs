@@ -26,7 +26,7 @@ use crate::groups::{
         raft::{RaftNode, Role, WireError, transmission_limit},
     },
     member::{
-        calls::{Batch, BatchSender, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, send_batches},
+        calls::{Batch, BatchSender, MAX_BATCH_CALLS, send_batches},
         state::MemberState,
     },
     replica::state::{Control, LogPayload},
@@ -180,20 +180,23 @@ impl Proposer {
                 return Ok(());
             }
             while uncommitted.len() < MAX_UNCOMMITTED
-                && let Some(batch) = queue.take(MAX_BATCH_CALLS, MAX_ENTRY_BYTES)
+                && let Some(batch) = queue.take(MAX_BATCH_CALLS, queue.max_batch_bytes())
             {
                 if batch.run.has_keys() {
                     Box::pin(super::key_limits::prepare_for_keys(&self.core, node)).await?;
                 }
                 let CheckedRun { payload, has_refusal } =
                     super::acceptance::accept_run(&self.core, self.core.now_us(), &batch.run);
+                let proposed_at = Instant::now();
                 let mut proposal = node.propose(payload).await?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await?.index();
                     if !has_refusal {
                         queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
                     }
-                    proposal.committed().await
+                    proposal.committed().await.inspect(|_| {
+                        queue.on_round_trip(&batch, proposed_at.elapsed(), self.core.limit())
+                    })
                 });
             }
             tokio::select! {

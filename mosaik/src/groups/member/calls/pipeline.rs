@@ -31,7 +31,7 @@ const SMALL_REQUEST_BYTES: usize = 8 * 1024;
 #[derive(Debug)]
 pub(super) struct LinkEstimate {
     latency: Duration,
-    max_bytes: usize,
+    pub(super) max_bytes: usize,
 }
 
 impl LinkEstimate {
@@ -39,7 +39,7 @@ impl LinkEstimate {
         Self { latency: Duration::ZERO, max_bytes: MIN_REQUEST_BYTES }
     }
 
-    fn on_response(&mut self, bytes: usize, round_trip: Duration, limit: Duration) {
+    pub(super) fn on_response(&mut self, bytes: usize, round_trip: Duration, limit: Duration) {
         if bytes < SMALL_REQUEST_BYTES {
             self.latency = round_trip;
             return;
@@ -100,7 +100,7 @@ pub(crate) async fn send_batches<S: BatchSender>(
         if queue.session().is_none() || !is_open && under_way.is_empty() {
             return Ok(());
         }
-        let max_bytes = queue.link.lock().max_bytes;
+        let max_bytes = queue.max_batch_bytes();
         let has_capacity = under_way.len() < MAX_FORWARDS as usize && bytes_under_way < max_bytes;
         let overlaps_at = next_at.filter(|_| is_open && has_capacity);
         let may_send = under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
@@ -126,7 +126,7 @@ pub(crate) async fn send_batches<S: BatchSender>(
                 }
                 spacing = Some(round_trip / MAX_FORWARDS);
                 bytes_under_way -= batch.run.bytes().len();
-                queue.link.lock().on_response(batch.run.bytes().len(), round_trip, limit);
+                queue.on_round_trip(&batch, round_trip, limit);
             }
             () = queue.woken(), if may_send => {}
             Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if !may_send => {}

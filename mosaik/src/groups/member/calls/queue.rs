@@ -95,7 +95,7 @@ pub(crate) struct Queue {
     panics: Mutex<PanicThrottle>,
     /// The last time at which the group has completed a call.
     progressed_at: Mutex<Option<Instant>>,
-    pub(super) link: Mutex<LinkEstimate>,
+    link: Mutex<LinkEstimate>,
 }
 
 impl Queue {
@@ -262,6 +262,15 @@ impl Queue {
             self.update(|_, notifications| *notifications = refused);
         }
         batch
+    }
+
+    pub(crate) fn max_batch_bytes(&self) -> usize {
+        self.link.lock().max_bytes
+    }
+
+    /// Sizes the next batches by the time that this one took. `limit` is the timeout of a call.
+    pub(crate) fn on_round_trip(&self, batch: &Batch, time: Duration, limit: Duration) {
+        self.link.lock().on_response(batch.run.bytes().len(), time, limit);
     }
 
     pub(crate) fn set_refuses_keys(&self, refuses: bool) {
