@@ -187,15 +187,11 @@ fn impl_that_is_not_inherent_passes_through() {
 /// Whatever `Group` can do must not be hidden.
 #[test]
 fn the_methods_of_a_group_are_known() {
-    let groups = Path::new(env!("CARGO_MANIFEST_DIR")).join("../mosaik/src/groups");
+    let groups = Path::new(env!("CARGO_MANIFEST_DIR")).join("../mosaik/src/groups/handles");
     let parts =
         fs::read_dir(groups.join("group")).expect("the methods are in files of a directory");
     let parts = parts.map(|part| part.expect("the directory can be read").path());
-    let files = parts.chain([
-        groups.join("group.rs"),
-        groups.join("link.rs"),
-        groups.join("backup/mod.rs"),
-    ]);
+    let files = parts.chain([groups.join("link.rs")]);
     let methods = files.flat_map(methods_of_group).collect::<Vec<_>>();
     assert!(methods.len() > 15, "the methods are elsewhere: only {methods:?} are seen");
     // Newer than a release, whose programs may use these names. The user's method wins.
