@@ -101,7 +101,8 @@ pub(crate) async fn send_batches<S: BatchSender>(
             return Ok(());
         }
         let max_bytes = queue.max_batch_bytes();
-        let has_capacity = under_way.len() < MAX_FORWARDS as usize && bytes_under_way < max_bytes;
+        let has_capacity = under_way.len() < MAX_FORWARDS as usize
+            && bytes_under_way < max_bytes.max(MAX_FORWARDS as usize * OVERLAPPED_BYTES);
         let overlaps_at = next_at.filter(|_| is_open && has_capacity);
         let may_send = under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
         if may_send && let Some(batch) = queue.take(MAX_BATCH_CALLS, max_bytes) {
