@@ -1,4 +1,8 @@
 //! Wire types: their traits, encoding and schemas.
+//!
+//! A type has two descriptions, and the encoding of each is part of the protocols. A [`Schema`] is cheap
+//! to trace, and says whether two types are equal. A layout (`evolution`) adds aliases, defaults and sets,
+//! which take many runs of the type's code to find, and lacks the names of newtypes, which reports show.
 
 mod canonical;
 mod codec;

@@ -3,7 +3,7 @@
 //! A stand-alone collection is a store with one field; a replicated struct is a store with several.
 //! Handles are [ports](port::Port): a store, and the number of a field.
 //!
-//! A file imports only from those that come before it here:
+//! The files, from the lowest:
 //! - the interface of a kind: `expiry`, `jobs`, `rows`, `kind`;
 //! - the state: `refusal`, `change_buffer`, `field`, `root`, `spec`;
 //! - the state machine: `wire`, `replay`, `transaction`, `stored_format`, `machine`, `migration`;

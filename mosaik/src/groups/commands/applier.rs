@@ -15,7 +15,7 @@ use crate::{
         member::{
             calls::{ClientOutcomes, PanicBreaker},
             results::ResultsState,
-            state::MemberState,
+            state::{AppliedWriter, MemberState},
         },
         replica::{
             encoding::session_id::SessionId,
@@ -66,6 +66,7 @@ pub(crate) struct ReplicaApplier {
     /// False until the log has added this member: it is then at least as far as its earlier replica.
     is_revealed: bool,
     core: Arc<MemberState>,
+    writer: AppliedWriter,
     random: Random,
     /// The client session of this node's calls.
     session: SessionId,
@@ -94,11 +95,12 @@ impl ReplicaApplier {
     pub(crate) fn new(
         mut replica: Replica,
         me: MemberId,
-        core: Arc<MemberState>,
+        writer: AppliedWriter,
         random: Random,
         channels: ReplicaApplierChannels,
         tracker: Option<ResultsTracker>,
     ) -> Self {
+        let core = writer.member().clone();
         let session = core.session();
         replica.report_to(session);
         replica.trace_as(*core.tasks().ids());
@@ -107,6 +109,7 @@ impl ReplicaApplier {
             me,
             is_revealed: false,
             core,
+            writer,
             random,
             session,
             channels,
@@ -119,13 +122,14 @@ impl ReplicaApplier {
     }
 
     /// Creates an applier that reports to no worker, and whose owner reveals it.
-    pub(crate) fn outside_raft(replica: Replica, core: Arc<MemberState>) -> Self {
+    pub(crate) fn outside_raft(replica: Replica, writer: AppliedWriter) -> Self {
+        let core = writer.member();
         let (flags, sessions) = Default::default();
         let channels = ReplicaApplierChannels { flags, sessions };
         core.results().begin(Default::default());
         let me = MemberId::new(&core.local(), 0);
         let random = core.random().clone();
-        Self::new(replica, me, core, random, channels, None)
+        Self::new(replica, me, writer, random, channels, None)
     }
 
     pub(crate) fn flags(&self) -> IncarnationFlags {
@@ -143,7 +147,7 @@ impl ReplicaApplier {
         self.core.results().update(|state| state.shows_unconfirmed = false);
         let applied = self.replica.applied();
         // Reports the earlier state as reverted, without showing a lower index.
-        self.core.update_applied(|known| known.set(Cursor::zero()) | known.set(applied));
+        self.writer.update_applied(|known| known.set(Cursor::zero()) | known.set(applied));
         self.publish_state();
     }
 
@@ -171,9 +175,9 @@ impl ReplicaApplier {
         }
         if self.is_revealed {
             self.publish_format();
-            self.core.set_origin(self.replica.origin());
+            self.writer.set_origin(self.replica.origin());
             let applied = self.replica.applied();
-            self.core.update_applied(|known| known.set(applied) || is_reset);
+            self.writer.update_applied(|known| known.set(applied) || is_reset);
             self.deliver_outcomes();
             if self.replica.take_report_signal() {
                 super::reports::emit(&self.core, self.replica.history());
@@ -225,7 +229,7 @@ impl ReplicaApplier {
         }
         formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
         // A switch takes no index, but may change the state, and so a timer's deadline.
-        self.core.update_applied(|_| true);
+        self.writer.update_applied(|_| true);
         if is_same {
             return;
         }

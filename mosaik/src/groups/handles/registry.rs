@@ -29,7 +29,7 @@ use crate::{
         member::{
             caller::GroupCallerParts,
             results::MemberResults,
-            state::{MemberState, OperationRequest},
+            state::{MemberState, MemberWriter, OperationRequest},
             typed::TypedMember,
         },
         replica::{
@@ -360,11 +360,10 @@ impl Registry {
         &self,
         config: GroupConfig,
         tasks: Tasks,
-    ) -> (Arc<MemberState>, mpsc::Receiver<OperationRequest>) {
+    ) -> (MemberWriter, mpsc::Receiver<OperationRequest>) {
         let health = MemberHealth::new(&config, &self.readiness, self.telemetry.clone());
         let results = MemberResults::new(self.build.clone(), &config, self.functions.clone());
-        let (core, operations) = MemberState::new(self.new_caller(config, tasks), health, results);
-        (Arc::new(core), operations)
+        MemberState::create(self.new_caller(config, tasks), health, results)
     }
 
     fn new_caller(&self, config: GroupConfig, tasks: Tasks) -> Arc<GroupCaller> {
@@ -389,7 +388,8 @@ impl Registry {
         let leave = self.leaving.child_token();
         let network_id = self.network_id;
         let tasks = self.tasks.for_group(&config.id);
-        let (core, operations) = self.new_member(config.clone(), tasks.child());
+        let (writer, operations) = self.new_member(config.clone(), tasks.child());
+        let core = writer.member().clone();
         if let Some(store) = &self.store {
             core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
         }
@@ -410,6 +410,7 @@ impl Registry {
         };
         let parts = WorkerParts {
             core: core.clone(),
+            writer,
             replica_factory: core.replica_factory.get_or_init(|| Arc::new(replica_factory)).clone(),
             store: self.store.clone().filter(|_| config.storage == Storage::Disk),
             operations,
@@ -468,7 +469,7 @@ impl Registry {
         cause: FailureCause,
         begin: impl FnOnce(NewMemberParts) -> H,
     ) -> H {
-        let (core, _) = self.new_member(config, self.tasks.child());
+        let core = self.new_member(config, self.tasks.child()).0.member().clone();
         core.end(cause);
         let gone = core.tasks().token().clone();
         let failed = JoinedGroup { handle: Weak::<()>::new(), core: Arc::downgrade(&core), gone };

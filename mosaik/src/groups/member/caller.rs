@@ -74,8 +74,8 @@ pub(crate) struct GroupCaller {
     local: PeerId,
     discovery: Discovery,
     queue: Arc<Queue>,
-    /// Written by a client's sender, or else through `MemberState::set_leader_status`.
-    pub(crate) leader_status: watch::Sender<LeaderStatus>,
+    /// Written by a client's sender, or else through `MemberWriter::set_leader_status`.
+    pub(super) leader_status: watch::Sender<LeaderStatus>,
     pub(crate) reader: ReaderControl,
     failure: OnceLock<GroupFailure>,
     shutdown: Shutdown,

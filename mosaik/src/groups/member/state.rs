@@ -1,5 +1,7 @@
 //! The state shared by a group's handles, its worker and its apply task.
 
+mod writers;
+
 use std::{
     ops::Deref,
     sync::{
@@ -11,8 +13,9 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
+pub(crate) use self::writers::{AppliedWriter, MemberWriter};
 use super::{
-    caller::LeaderStatus, content::CollectionContent, meter::MemberCounters, reader::ReaderControl,
+    content::CollectionContent, meter::MemberCounters, reader::ReaderControl,
     results::MemberResults, services::ServiceList, time::GroupClock,
 };
 use crate::{
@@ -66,6 +69,8 @@ pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), Operat
 
 /// The part of a member's shared state that does not depend on the state machine's type. A feature keeps
 /// its own state in a [service](Self::service).
+///
+/// A tailing reader has one too, because it becomes an observer and a writer behind the same handles.
 #[derive(derive_more::Debug)]
 #[debug("MemberState({caller:?})")]
 pub(crate) struct MemberState {
@@ -106,11 +111,12 @@ impl Deref for MemberState {
 }
 
 impl MemberState {
-    pub(crate) fn new(
+    /// Creates a member, and returns the ends of its channels that its task holds.
+    pub(crate) fn create(
         caller: Arc<GroupCaller>,
         health: MemberHealth,
         results: MemberResults,
-    ) -> (Self, mpsc::Receiver<OperationRequest>) {
+    ) -> (MemberWriter, mpsc::Receiver<OperationRequest>) {
         let (operations, requests) = mpsc::channel(OPERATIONS);
         let core = Self {
             caller,
@@ -133,7 +139,7 @@ impl MemberState {
             storage_error: ArcSwapOption::empty(),
             health,
         };
-        (core, requests)
+        (MemberWriter(Arc::new(core)), requests)
     }
 
     pub(crate) fn caller(&self) -> Arc<GroupCaller> {
@@ -151,19 +157,6 @@ impl MemberState {
 
     pub(crate) fn bonds(&self) -> WatchReader<'_, Arc<Vec<BondedPeer>>> {
         WatchReader::new(&self.bonds)
-    }
-
-    /// Publishes the current bonds. A peer's record is kept as long as its bond lasts.
-    pub(crate) fn set_bonds(&self, bonds: Vec<BondHandle>) {
-        let catalog = self.discovery().catalog();
-        let before = self.bonds.borrow().clone();
-        let kept =
-            |bond: &BondHandle| before.iter().find(|it| it.bond.id() == bond.id())?.entry.clone();
-        let bonded = |bond: BondHandle| {
-            let entry = catalog.get_signed(&bond.peer()).cloned();
-            BondedPeer { entry: entry.or_else(|| kept(&bond)), bond }
-        };
-        self.bonds.send_replace(Arc::new(bonds.into_iter().map(bonded).collect()));
     }
 
     /// The bond with a member, if there is one.
@@ -241,10 +234,6 @@ impl MemberState {
         self.node.load_full()
     }
 
-    pub(crate) fn set_node(&self, node: Option<Arc<RaftNode>>) {
-        self.node.store(node);
-    }
-
     /// Returns the state of the voters, or `None` while this node knows no membership. A voter has
     /// failed if it is not bonded or, between the leader and a follower, is silent.
     pub(crate) fn redundancy(&self) -> Option<Redundancy> {
@@ -258,20 +247,6 @@ impl MemberState {
     /// member knows it; 0 also if it is lost. See [`Self::redundancy`].
     pub(crate) fn tolerated_failures(&self) -> Option<usize> {
         self.redundancy().map(|it| it.tolerated_failures)
-    }
-
-    /// Publishes the status that the application sees, and emits events for its changes.
-    pub(crate) fn set_leader_status(&self, now: LeaderStatus) {
-        let before = self.leader_status.send_replace(now);
-        self.counts.record_status_change(&before, &now);
-        if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
-            self.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
-        }
-        match (before.online, now.online) {
-            (false, true) => self.emit(GroupEvent::Online),
-            (true, false) => self.emit(GroupEvent::Offline),
-            _ => {}
-        }
     }
 
     /// Makes a collection's entries readable for operators. Called once, before the member is shared.
@@ -295,16 +270,6 @@ impl MemberState {
         WatchReader::new(&self.applied)
     }
 
-    /// Only the applier calls this. Watchers wake if `change` returns true.
-    pub(crate) fn update_applied(&self, change: impl FnOnce(&mut LogEndTracker) -> bool) {
-        self.applied.send_if_modified(change);
-    }
-
-    /// Returns the channel on which the log publishes its end.
-    pub(crate) fn logged_writer(&self) -> watch::Sender<LogEndTracker> {
-        self.logged.clone()
-    }
-
     pub(crate) fn logged_watch(&self) -> WatchReader<'_, LogEndTracker> {
         WatchReader::new(&self.logged)
     }
@@ -321,18 +286,11 @@ impl MemberState {
         **self.origin.load()
     }
 
-    pub(crate) fn set_origin(&self, origin: StateOrigin) {
-        if self.origin() != origin {
-            self.origin.store(Arc::new(origin));
-        }
-    }
-
     pub(crate) fn storage_error(&self) -> Option<StorageError> {
         self.storage_error.load().as_deref().cloned()
     }
 
-    /// Publishes the state of the member's storage. Returns true, and emits an event, for a new error.
-    pub(crate) fn set_storage_error(&self, error: Option<StorageError>) -> bool {
+    fn set_storage_error(&self, error: Option<StorageError>) -> bool {
         let before = self.storage_error.swap(error.clone().map(Arc::new));
         let new = error.filter(|error| before.as_deref() != Some(error));
         new.map(|error| self.emit(GroupEvent::StorageFailed(error))).is_some()
@@ -357,7 +315,7 @@ impl MemberState {
             self.caller.set_failure(&failure);
         }
         self.health.end(failure);
-        self.set_node(None);
+        self.node.store(None);
         self.caller.close();
         self.handlers.lock().clear();
         self.events.close();

@@ -2,20 +2,18 @@
 
 use tokio::time::Instant;
 
-use super::{
-    context::WorkerContext,
-    incarnation::ActiveIncarnation,
-    outages::{self, OutsiderView},
-    peers::KnownPeers,
-    spec,
-};
+use super::{context::WorkerContext, incarnation::ActiveIncarnation, peers::KnownPeers, spec};
 use crate::{
     groups::{
         consensus::{
             formation::{Formation, wanted_voters},
             raft::{RaftView, Role},
         },
-        health::{outage::Outage, status::Unready},
+        health::{
+            diagnosis::{OutsiderView, outside_incarnation, quorum_lost},
+            outage::Outage,
+            status::Unready,
+        },
         member::{
             caller::LeaderStatus,
             results::{CLOSED, ResultsState},
@@ -43,7 +41,7 @@ impl Availability<'_> {
     /// Publishes the state that the application sees, and emits events for its changes.
     pub(super) fn publish_status(&self) {
         let now = self.active.map_or_else(LeaderStatus::default, |it| self.status(it));
-        self.cx.core.set_leader_status(now);
+        self.cx.writer.set_leader_status(now);
     }
 
     fn status(&self, active: &ActiveIncarnation) -> LeaderStatus {
@@ -182,7 +180,7 @@ impl Availability<'_> {
             strict: spec::strict(self.cx.config()),
             founding_quorum: formation.founding_quorum(),
         };
-        outages::outside_incarnation(self.peers, view, Instant::now())
+        outside_incarnation(&self.peers.summary(Instant::now()), view)
     }
 
     /// Returns an outage if a group on disk has resumed with a higher strict quorum than it has voters.
@@ -204,7 +202,46 @@ impl Availability<'_> {
         let configs = active.view().members.configs.clone();
         configs.iter().find_map(|voters| {
             let is_reachable = |voter: &&_| **voter == me || self.cx.is_bonded(voter);
-            outages::quorum_lost(voters.iter().filter(is_reachable).count(), voters.len())
+            quorum_lost(voters.iter().filter(is_reachable).count(), voters.len())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::{
+        consensus::formation::{FormationStatus, FoundingQuorum, NO_CAPACITY},
+        worker::samples::{incarnation, peer, status},
+    };
+
+    #[test]
+    fn strict_group_reports_missing_and_disagreeing_founders() {
+        let (mut peers, now) = (KnownPeers::default(), Instant::now());
+        let view = OutsiderView { strict: Some(3), ..OutsiderView::default() };
+        peers.on_status(peer(1), status(1, None));
+        assert_eq!(outside_incarnation(&peers.summary(now), OutsiderView::default()), None);
+        let too_few = Outage::TooFewFounders { founders: 2, needed: 3 };
+        assert_eq!(outside_incarnation(&peers.summary(now), view), Some(too_few));
+        let founding_quorum = FoundingQuorum::Members(4);
+        peers.on_status(peer(2), FormationStatus { founding_quorum, ..status(2, None) });
+        let disagree = Outage::FoundersDisagree { founders: 2, needed: 3, others: 1 };
+        assert_eq!(outside_incarnation(&peers.summary(now), view), Some(disagree));
+        peers.on_status(peer(2), status(2, None));
+        assert_eq!(outside_incarnation(&peers.summary(now), view), None);
+    }
+
+    #[test]
+    fn recent_lack_of_capacity_takes_precedence_over_a_lost_quorum() {
+        let (mut peers, now, view) =
+            (KnownPeers::default(), Instant::now(), OutsiderView::default());
+        peers.on_status(peer(1), status(1, Some(incarnation(1))));
+        peers.on_no_capacity(peer(2), now);
+        assert_eq!(
+            outside_incarnation(&peers.summary(now), view),
+            Some(Outage::NotAdmitted { by: peer(2) })
+        );
+        let lost = Outage::QuorumLost { left: 1, voters: 3, needed: 2 };
+        assert_eq!(outside_incarnation(&peers.summary(now + NO_CAPACITY), view), Some(lost));
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     groups::{
         commands::{notices::WorkerNotice, requests::encode},
         consensus::{bonds::GroupBonds, raft::RaftNode},
-        member::state::MemberState,
+        member::state::{MemberState, MemberWriter},
         replica::{
             config::GroupConfig,
             format::Format,
@@ -25,6 +25,7 @@ use crate::{
 /// does I/O takes them as an argument.
 pub(super) struct WorkerContext {
     pub(super) core: Arc<MemberState>,
+    pub(super) writer: MemberWriter,
     pub(super) replica_factory: ReplicaFactory,
     pub(super) bonds: GroupBonds,
     pub(super) discovery: Discovery,
@@ -62,7 +63,7 @@ impl WorkerContext {
     }
 
     pub(super) fn publish_bonds(&self) {
-        self.core.set_bonds(self.bonds.bonds());
+        self.writer.set_bonds(self.bonds.bonds());
     }
 
     /// Sends a notice over every bond that can take it.

@@ -263,7 +263,7 @@ impl Worker {
     /// Stops the member as a crash would, so that the others go on without it.
     pub(super) async fn suspend(&mut self) {
         self.stop_node().await;
-        self.cx.core.set_bonds(Vec::new());
+        self.cx.writer.set_bonds(Vec::new());
         for peer in self.peers.statuses().keys() {
             self.cx.core.emit(GroupEvent::Unbonded(*peer));
         }

@@ -32,7 +32,6 @@ mod members;
 mod node;
 mod opening;
 mod operations;
-mod outages;
 mod peers;
 mod persistence;
 mod refusals;
@@ -67,7 +66,6 @@ use self::{
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
     node::LocalRaft,
-    outages::OutageReporter,
     peers::KnownPeers,
     persistence::Persistence,
     results::{HashedCheckpoint, ResultsInputs, ResultsKeeper},
@@ -85,7 +83,7 @@ use super::{
         grid::TickGrid,
         pacing::PACED_GROUPS,
     },
-    health::outage::Outage,
+    health::{outage::Outage, reporter::OutageReporter},
     member::state::OperationRequest,
     replica::state::ReplicaFactory,
     types::{
@@ -442,7 +440,10 @@ impl Worker {
     /// Reports the current outage, if a report is due. Returns its warning for as long as it lasts.
     fn report_outage(&mut self) -> Option<String> {
         if self.cx.is_online() {
-            if let Some(pause) = self.outages.check_redundancy(&self.cx) {
+            // Observers leave the warning to the others.
+            if let Some(state) = self.cx.core.redundancy().filter(|_| !self.cx.core.is_observer())
+                && let Some(pause) = self.outages.check_redundancy(self.cx.config(), &state)
+            {
                 self.ticks.within(pause);
             }
             self.outages.clear();
@@ -463,7 +464,10 @@ impl Worker {
                 && self.cx.core.health().age() < QUEUED_FOR
         };
         let outage = self.availability().outage(&self.formation).filter(|it| !is_queued(it));
-        let warning = self.outages.report(&self.cx, outage, founds);
+        let cx = &self.cx;
+        let is_strict = spec::strict(cx.config()).is_some() || results::awaits_other_state(cx);
+        let warning =
+            self.outages.report(cx.config(), outage, founds, is_strict, |it| cx.core.emit(it));
         let too_many = self.formation.has_too_many_founders().then(|| {
             format!("{}: too many nodes would found it; set `expected_founders`", self.cx.name())
         });

@@ -110,7 +110,7 @@ impl LocalRaft {
         let mut applier = ReplicaApplier::new(
             replica,
             me,
-            cx.core.clone(),
+            cx.writer.applied_writer(),
             cx.random.clone(),
             channels,
             Some(tracker),
@@ -130,13 +130,13 @@ impl LocalRaft {
             stored,
             initial: log_start.take_snapshot(),
             seed: u64::from_le_bytes(cx.random.bytes()),
-            logged: cx.core.logged_writer(),
+            logged: cx.writer.logged_writer(),
             tasks: cx.core.tasks().child(),
         });
         let node = started.await.map_err(|error| StorageError::Machine(error.0))?;
         cx.core.results().update(|state| state.has_started = true);
-        cx.core.set_node(Some(Arc::new(node.clone())));
-        cx.bonds.serve(Some(Arc::new(node.clone())));
+        cx.writer.set_node(Some(Arc::new(node.clone())));
+        cx.bonds.serve(node.clone());
         spawn_hashing(cx, me, checkpoints);
         let is_founder = matches!(log_start, LogStart::Founded);
         self.active = Some(ActiveIncarnation::new(
@@ -153,8 +153,8 @@ impl LocalRaft {
     /// Shuts the Raft node down, and waits until its replica is gone.
     pub(super) async fn stop(&mut self, cx: &WorkerContext, log: Option<&MemberDisk>) {
         let node = cx.core.node();
-        cx.bonds.serve(None);
-        cx.core.set_node(None);
+        cx.bonds.stop_serving();
+        cx.writer.set_node(None);
         cx.core.results().update(|state| state.has_started = false);
         self.active = None;
         if let Some(node) = &node {

@@ -12,6 +12,7 @@ use crate::{
             bonds::Mismatch,
             formation::{FormationStatus, NO_CAPACITY},
         },
+        health::diagnosis::PeerStatuses,
         member::results::ResultsClaim,
         replica::format::FormatClaim,
         types::ids::{IncarnationId, MemberId},
@@ -129,9 +130,9 @@ impl KnownPeers {
         self.no_capacity = Some((peer, now));
     }
 
-    /// Returns the peer that has recently refused a bond for lack of capacity.
-    pub(super) fn full_peer(&self, now: Instant) -> Option<PeerId> {
-        self.no_capacity.filter(|(_, at)| now < *at + NO_CAPACITY).map(|(peer, _)| peer)
+    pub(super) fn summary(&self, now: Instant) -> PeerStatuses<'_> {
+        let full = self.no_capacity.filter(|(_, at)| now < *at + NO_CAPACITY).map(|(peer, _)| peer);
+        PeerStatuses { bonded: &self.statuses, candidates: self.candidates.len(), full }
     }
 
     /// Returns the highest command count that a member of the incarnation has reported.

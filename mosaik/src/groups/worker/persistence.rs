@@ -227,7 +227,7 @@ impl Persistence {
     pub(super) async fn on_online(&mut self, cx: &WorkerContext, node: &RaftNode) -> bool {
         if let Some(store) = self.store.as_ref().filter(|_| self.damage.take().is_some()) {
             tracing::info!(group = %cx.group(), "{} has rejoined, with the state of its other members", cx.name());
-            cx.core.set_storage_error(None);
+            cx.writer.set_storage_error(None);
             store.forget_loss(cx.config().group_id()).await;
         }
         let Some(log) = self.log.clone() else { return true };

@@ -27,7 +27,7 @@ use crate::{
         health::status::{FailureCause, Unready},
         member::{
             meter::Meter,
-            state::{MemberState, OperationRequest},
+            state::{MemberState, MemberWriter, OperationRequest},
         },
         storage::DiskStore,
         types::ids::MemberId,
@@ -46,6 +46,7 @@ const LONGEST_SUSPENSION: Duration = Duration::from_secs(30);
 /// The dependencies of a member's worker.
 pub(crate) struct WorkerParts {
     pub(crate) core: Arc<MemberState>,
+    pub(crate) writer: MemberWriter,
     pub(crate) replica_factory: ReplicaFactory,
     pub(crate) operations: mpsc::Receiver<OperationRequest>,
     pub(crate) bonds: BondRegistry,
@@ -133,7 +134,7 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
         let work = async {
             Box::pin(worker.resume()).await?;
             let damage = worker.persistence.damage().cloned();
-            if core.set_storage_error(damage.clone())
+            if parts.writer.set_storage_error(damage.clone())
                 && let Some(error) = damage
             {
                 tracing::warn!(%group, %error, "the member has lost its state, and is offline until the other voters have a leader");
@@ -161,7 +162,7 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
             }
             _ if core.tasks().token().is_cancelled() => return Ok(()),
             Ok(WorkerExit::Failed(error)) => {
-                if core.set_storage_error(Some(error.clone())) {
+                if parts.writer.set_storage_error(Some(error.clone())) {
                     tracing::error!(%group, %error, "the member is offline until it can store its log again");
                 }
                 let reason = format!("{} cannot store its log: {error}", core.config().title.name);
@@ -239,6 +240,7 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
     let peers = discovery.group_peers(*core.config().group_id());
     let cx = WorkerContext {
         core: core.clone(),
+        writer: parts.writer.clone(),
         replica_factory: parts.replica_factory.clone(),
         bonds,
         discovery: discovery.clone(),

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::{Sink, Stream};
 use tokio::time::timeout;
 
-use super::{bond::BondState, raft_handler::RaftHandler, traffic::Traffic};
+use super::{ServedNode, bond::BondState, traffic::Traffic};
 use crate::{
     groups::{consensus::raft::WireError, types::ids::MemberId},
     transport::{
@@ -140,7 +140,7 @@ pub(super) async fn open(
 
 /// Serves an append stream that a member has opened, until it ends.
 pub(super) async fn serve(
-    served: Option<Arc<dyn RaftHandler>>,
+    served: Option<Arc<ServedNode>>,
     from: MemberId,
     traffic: Arc<Traffic>,
     send: SendStream,
@@ -152,8 +152,12 @@ pub(super) async fn serve(
         sink.reset(CloseReason::GroupRefused);
         return source.stop(CloseReason::GroupRefused);
     };
-    if sink.push(Bytes::new()).is_ok() && sink.writer.flush().await.is_ok() {
-        served.serve_append(from, source, sink).await;
+    if sink.push(Bytes::new()).is_ok()
+        && sink.writer.flush().await.is_ok()
+        && let Err(error) =
+            Box::pin(served.serve_append(from, Box::pin(source), Box::pin(sink))).await
+    {
+        tracing::debug!(%error, "an append stream has failed");
     }
 }
 

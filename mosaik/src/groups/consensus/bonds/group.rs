@@ -14,10 +14,10 @@ use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 
 use super::{
+    ServedNode,
     bond::{BondEvent, BondHandle, BondState},
     handshake::{Agreement, Mismatch},
     protocol::BondMessage,
-    raft_handler::{CurrentRaftHandler, HandlerGone, RaftHandler},
     registry::{BondNumber, BondRegistryState},
     traffic::Traffic,
 };
@@ -123,7 +123,7 @@ pub(super) struct BondGroup {
     bonds: Mutex<BTreeMap<PeerId, BondHandle>>,
     changes: watch::Sender<()>,
     me: Mutex<LocalMemberIdentity>,
-    serving: ArcSwapOption<CurrentRaftHandler>,
+    serving: ArcSwapOption<ServedNode>,
     /// The peers with an outgoing handshake in progress.
     opening: Mutex<BTreeSet<PeerId>>,
 }
@@ -169,17 +169,17 @@ impl BondGroup {
     }
 
     /// Returns the current Raft node.
-    pub(super) fn served(&self) -> Option<Arc<dyn RaftHandler>> {
-        self.serving.load().as_ref().map(|serving| serving.0.clone())
+    pub(super) fn served(&self) -> Option<Arc<ServedNode>> {
+        self.serving.load_full()
     }
 
-    pub(super) fn serve(&self, served: Option<Arc<dyn RaftHandler>>) {
-        self.serving.store(served.map(|served| Arc::new(CurrentRaftHandler(served))));
+    pub(super) fn serve(&self, served: Option<Arc<ServedNode>>) {
+        self.serving.store(served);
         self.shared.start_heartbeats(self);
     }
 
     /// Returns the Raft node, if it takes part in heartbeats.
-    pub(super) fn heartbeat_handler(&self) -> Option<Arc<dyn RaftHandler>> {
+    pub(super) fn heartbeat_handler(&self) -> Option<Arc<ServedNode>> {
         self.was_bonded.load(Ordering::SeqCst).then(|| self.served())?
     }
 
@@ -282,8 +282,8 @@ impl BondGroup {
         session: u64,
         observer: bool,
         status: Bytes,
-    ) -> Result<BondHandle, HandlerGone> {
-        let mut permits = self.events.reserve_many(2).await.map_err(|_| HandlerGone)?;
+    ) -> Result<BondHandle, WorkerGone> {
+        let mut permits = self.events.reserve_many(2).await.map_err(|_| WorkerGone)?;
         let peer = bond.peer();
         let state = bond.state().clone();
         let renamed = BondHandle::new(MemberId::new(&peer, session), observer, status, state);
@@ -304,8 +304,8 @@ impl BondGroup {
         &self,
         bond: &BondHandle,
         status: Bytes,
-    ) -> Result<(), HandlerGone> {
-        let permit = self.events.reserve().await.map_err(|_| HandlerGone)?;
+    ) -> Result<(), WorkerGone> {
+        let permit = self.events.reserve().await.map_err(|_| WorkerGone)?;
         let bonds = self.bonds.lock();
         if bonds.get(&bond.peer()).is_some_and(|current| current.is_same(bond)) {
             permit.send(BondEvent::Status { from: bond.member(), status });
@@ -386,3 +386,7 @@ impl Drop for OutgoingHandshakeGuard<'_> {
         self.group.opening.lock().remove(&self.peer);
     }
 }
+
+/// The group's worker has ended.
+#[derive(Debug)]
+pub(super) struct WorkerGone;

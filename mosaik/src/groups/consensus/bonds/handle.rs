@@ -8,10 +8,10 @@ use std::{
 use bytes::Bytes;
 
 use super::{
+    ServedNode,
     bond::BondHandle,
     dialer::{self, BondDialerHandle},
     group::BondGroup,
-    raft_handler::RaftHandler,
     traffic::Traffic,
     wire::GroupWire,
 };
@@ -92,8 +92,12 @@ impl GroupBonds {
     }
 
     /// Sets the Raft node that serves other members' Raft requests; without one they are refused.
-    pub(crate) fn serve(&self, served: Option<Arc<dyn RaftHandler>>) {
-        self.group.serve(served);
+    pub(crate) fn serve(&self, node: impl Into<ServedNode>) {
+        self.group.serve(Some(Arc::new(node.into())));
+    }
+
+    pub(crate) fn stop_serving(&self) {
+        self.group.serve(None);
     }
 
     #[cfg(test)]

@@ -15,9 +15,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{
-    peer::SharedPeerState, protocol::encode, raft_handler::RaftHandler, registry::BondRegistryState,
-};
+use super::{ServedNode, peer::SharedPeerState, protocol::encode, registry::BondRegistryState};
 use crate::{
     groups::{
         consensus::raft::{Heartbeat, LeaseStamp},
@@ -60,7 +58,7 @@ struct HeartbeatRound {
     peer: Arc<SharedPeerState>,
     heartbeats: Vec<(u64, Heartbeat)>,
     /// For each heartbeat, the leader and its follower.
-    members: Vec<(Arc<dyn RaftHandler>, MemberId)>,
+    members: Vec<(Arc<ServedNode>, MemberId)>,
     list: u64,
     /// The time at which the last answered request was sent.
     stamp: LeaseStamp,
@@ -184,7 +182,7 @@ impl HeartbeatRound {
         let record_response = |accepted: Option<&LeaseStamp>| {
             for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
                 if response.refused.contains(bond) == accepted.is_none() {
-                    leader.on_heartbeat_response(*member, *heartbeat, accepted);
+                    leader.shared_answered(*member, *heartbeat, accepted);
                 }
             }
         };
@@ -283,7 +281,7 @@ fn accept(
     let count = refused.len() + listed.len();
     for (bond, group, heartbeat) in listed {
         let follower = group.and_then(|group| Some((group.served()?, group.member_of(&peer)?)));
-        match follower.filter(|(node, from)| node.accept_heartbeat(*from, heartbeat, &list.stamp)) {
+        match follower.filter(|(node, from)| node.accept_shared(*from, heartbeat, &list.stamp)) {
             // Shorter than the lease: no promise can end between the check and the renewal.
             Some((node, _)) => {
                 quiet = quiet.with(vec![list.stamp.clone()], node.timing().election_min)

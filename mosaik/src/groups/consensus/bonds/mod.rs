@@ -17,11 +17,9 @@ mod group;
 mod handle;
 mod handshake;
 mod heartbeats;
-mod node;
 mod peer;
 mod protocol;
 mod public;
-mod raft_handler;
 mod registry;
 mod requests;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -34,11 +32,7 @@ mod wire;
 
 pub use self::public::{Bond, Bonds};
 #[cfg(test)]
-pub(crate) use self::{
-    append::{AppendSink, AppendSource},
-    bond::BondSendError,
-    raft_handler::{HandlerGone, RaftHandler},
-};
+use self::{bond::BondSendError, tests::double::ServedNode};
 pub(crate) use self::{
     bond::{BondEvent, BondHandle},
     group::{BondTicketCheck, DiskWitness, GroupSpec, RequestHandler},
@@ -48,3 +42,5 @@ pub(crate) use self::{
     registry::{BondRegistry, BondRegistryParts},
     traffic::Traffic,
 };
+#[cfg(not(test))]
+use super::raft::RaftNode as ServedNode;

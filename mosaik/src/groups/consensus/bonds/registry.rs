@@ -12,13 +12,13 @@ use std::{
 use tokio::sync::mpsc;
 
 use super::{
+    ServedNode,
     bond::BondEvent,
     establish,
     group::{BondGroup, GroupSpec},
     handle::GroupBonds,
     heartbeats::{self, ReceivedList},
     peer::SharedPeerState,
-    raft_handler::RaftHandler,
     requests,
 };
 use crate::{
@@ -67,7 +67,7 @@ pub(super) struct BondRegistryState {
     intervals: Mutex<BTreeSet<Duration>>,
 }
 
-type ServedGroup = (Arc<BondGroup>, Arc<dyn RaftHandler>);
+type ServedGroup = (Arc<BondGroup>, Arc<ServedNode>);
 
 /// The state that a bond number in a request or heartbeat refers to.
 pub(super) struct NumberedBond {

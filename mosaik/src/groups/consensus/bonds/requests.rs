@@ -14,7 +14,7 @@ use super::{
 use crate::{
     groups::{
         MAX_TRANSFER_BYTES,
-        consensus::raft::{SYNC_LIMIT, WireError, transmission_limit},
+        consensus::raft::{RaftServeError, SYNC_LIMIT, WireError, transmission_limit},
         types::config::MAX_COMMAND_BYTES,
     },
     system::tasks::timeout,
@@ -114,6 +114,8 @@ enum BondServeError {
     Request(#[from] RequestError),
     #[error(transparent)]
     Snapshot(#[from] WireError),
+    #[error(transparent)]
+    Raft(#[from] RaftServeError),
     #[error("the member has too many requests under way")]
     Busy,
     #[error("it has not been served in time")]
@@ -187,8 +189,9 @@ async fn respond(
     let _lasting = exchange.accept_lasting().ok_or(Busy)?;
     match kind {
         RequestKind::Raft => {
-            let response = group.served().ok_or(Declined)?.serve_request(bond.member(), request);
-            timeout(SYNC_LIMIT, pin!(response)).await.or(Err(Timeout))?.or(Err(Declined))
+            let node = group.served().ok_or(Declined)?;
+            let mut response = Box::pin(node.answer(bond.member(), request));
+            Ok(timeout(SYNC_LIMIT, response.as_mut()).await.or(Err(Timeout))??)
         }
         RequestKind::Member => {
             let response = pin!((group.handler)(bond.member(), request));
@@ -210,9 +213,10 @@ async fn receive_snapshot(
 ) -> Result<Bytes, BondServeError> {
     let state = bond.state();
     let served = group.served().ok_or(BondServeError::Declined)?;
-    if length > MAX_TRANSFER_BYTES || !served.admits(bond.member(), &head, length) {
+    if length > MAX_TRANSFER_BYTES {
         return Err(BondServeError::Declined);
     }
+    served.admits(bond.member(), &head, length)?;
     let replaced = state.ended.child_token();
     state.snapshot.lock().replace(replaced.clone()).inspect(|earlier| earlier.cancel());
     let receive = async {
@@ -225,7 +229,7 @@ async fn receive_snapshot(
             body.extend_from_slice(&part);
         }
         group.traffic.received.add(body.len());
-        served.install(head, body.freeze()).await.or(Err(BondServeError::Declined))
+        Ok(served.install(head, body.freeze()).await?)
     };
     replaced.run_until_cancelled(receive).await.ok_or(BondServeError::Declined)?
 }

@@ -93,7 +93,12 @@ pub(crate) async fn serve(
                     () = members.until_too_few() => {}
                 }
             };
-            let tail = LogTail::new(core.clone(), parts.replica_factory.clone(), &functions, shown);
+            let tail = LogTail::new(
+                parts.writer.clone(),
+                parts.replica_factory.clone(),
+                &functions,
+                shown,
+            );
             (end, shown) = Box::pin(tail.run(must_join)).await?;
             if !leave.is_cancelled() {
                 core.formats().set_log(None);

@@ -1,21 +1,20 @@
 //! Derives whether a tailing reader is online, and publishes that to the application.
 
-use std::{convert::Infallible, future::pending, sync::Arc};
+use std::{convert::Infallible, future::pending};
 
 use tokio::time::{Instant, sleep_until};
 
 use crate::groups::{
-    MemberState,
     health::{
         outage::{Outage, OutageWatch},
         status::Unready,
     },
-    member::caller::LeaderStatus,
+    member::{caller::LeaderStatus, state::MemberWriter},
 };
 
 /// A reader is online while it has all that an online member has applied, or had it within a lease.
 pub(super) struct TailStatus {
-    core: Arc<MemberState>,
+    writer: MemberWriter,
     /// The time since which the reader may lack entries.
     stale_since: Option<Instant>,
     /// True if the last request has failed.
@@ -24,9 +23,9 @@ pub(super) struct TailStatus {
 }
 
 impl TailStatus {
-    pub(super) fn new(core: Arc<MemberState>) -> Self {
+    pub(super) fn new(writer: MemberWriter) -> Self {
         let stale_since = Some(Instant::now());
-        Self { core, stale_since, is_failing: false, outages: OutageWatch::default() }
+        Self { writer, stale_since, is_failing: false, outages: OutageWatch::default() }
     }
 
     pub(super) fn is_current(&self) -> bool {
@@ -36,8 +35,8 @@ impl TailStatus {
     pub(super) fn set_current(&mut self, status: LeaderStatus) {
         (self.stale_since, self.is_failing) = (None, false);
         self.outages.recovered();
-        self.core.set_leader_status(status);
-        self.core.health().set(None);
+        self.writer.set_leader_status(status);
+        self.writer.member().health().set(None);
     }
 
     pub(super) fn set_stale(&mut self, is_failing: bool) {
@@ -48,11 +47,11 @@ impl TailStatus {
     /// Takes a stale reader offline, and reports an outage that lasts. Cancel safe.
     pub(super) async fn watch(&mut self) -> Infallible {
         let Some(since) = self.stale_since else { return pending().await };
-        let core = &self.core;
-        let config = self.core.config();
+        let core = self.writer.member();
+        let config = core.config();
         if core.leader_status().borrow().is_serving {
             sleep_until(since + config.consensus().lease()).await;
-            core.set_leader_status(LeaderStatus::default());
+            self.writer.set_leader_status(LeaderStatus::default());
         }
         let outage = self.is_failing.then_some(Outage::NoVoters);
         let reason = match outage {
@@ -73,6 +72,6 @@ impl TailStatus {
 
 impl Drop for TailStatus {
     fn drop(&mut self) {
-        self.core.set_leader_status(LeaderStatus::default());
+        self.writer.set_leader_status(LeaderStatus::default());
     }
 }

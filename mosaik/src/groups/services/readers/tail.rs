@@ -13,7 +13,7 @@ use crate::{
         FailureCause, GroupEvent, LeaveReason, MemberState,
         commands::applier::ReplicaApplier,
         consensus::raft::{LogPage, ReplicatedState, StateError},
-        member::caller::LeaderStatus,
+        member::{caller::LeaderStatus, state::MemberWriter},
         replica::{
             format::Format,
             state::{ReplicaFactory, RestoreError, Step},
@@ -67,6 +67,7 @@ fn unfit(what: &str) -> TailError {
 /// A reader that follows the log without being a member.
 pub(super) struct LogTail {
     core: Arc<MemberState>,
+    writer: MemberWriter,
     replica_factory: ReplicaFactory,
     source: TailSource,
     status: TailStatus,
@@ -80,15 +81,17 @@ pub(super) struct LogTail {
 
 impl LogTail {
     pub(super) fn new(
-        core: Arc<MemberState>,
+        writer: MemberWriter,
         replica_factory: ReplicaFactory,
         functions: &Functions,
         shown: Option<IncarnationId>,
     ) -> Self {
+        let core = writer.member().clone();
         Self {
             source: TailSource::new(&core, functions),
-            status: TailStatus::new(core.clone()),
+            status: TailStatus::new(writer.clone()),
             core,
+            writer,
             replica_factory,
             phase: TailPhase::Starting(None),
             shown,
@@ -237,7 +240,8 @@ impl LogTail {
             return Ok(TailPhase::Loading(start, base, bytes));
         }
         let replica = (self.replica_factory)().with_base(base);
-        let mut applier = Box::new(ReplicaApplier::outside_raft(replica, self.core.clone()));
+        let mut applier =
+            Box::new(ReplicaApplier::outside_raft(replica, self.writer.applied_writer()));
         let restore = move || match bytes.is_empty() {
             true => Ok(applier),
             false if blake3::hash(&bytes) != start.hash => {

@@ -12,7 +12,7 @@ async fn open(a: &Member, to: MemberId) -> Result<(MessageSink, MessageSource), 
 async fn appends_and_responses_arrive_in_order_until_close() {
     let Pair { a, b, to_b, .. } = pair().await;
     assert!(matches!(open(&a, to_b.member()).await, Err(WireError::Unreachable(_))));
-    b.bonds.serve(Some(Arc::new(Toy::default())));
+    b.bonds.serve(Arc::new(Toy::default()));
     let (mut sink, mut source) = open(&a, to_b.member()).await.unwrap();
     let sizes = [0, 1, 70_000, 4, 300_000, 0, 1200];
     let message = |i: usize| Bytes::from(vec![i as u8; sizes[i % sizes.len()]]);
@@ -37,7 +37,7 @@ async fn appends_and_responses_arrive_in_order_until_close() {
 #[tokio::test(start_paused = true)]
 async fn small_append_completes_in_one_round_trip() {
     let Pair { a, b, to_b, .. } = pair().await;
-    b.bonds.serve(Some(Arc::new(Toy::default())));
+    b.bonds.serve(Arc::new(Toy::default()));
     let (mut sink, mut source) = open(&a, to_b.member()).await.unwrap();
     for _ in 0..50 {
         let begun = Instant::now();
@@ -51,7 +51,7 @@ async fn small_append_completes_in_one_round_trip() {
 async fn new_append_stream_replaces_the_previous_one() {
     let Pair { a, b, to_b, .. } = pair().await;
     let toy = Arc::new(Toy::default());
-    b.bonds.serve(Some(toy.clone()));
+    b.bonds.serve(toy.clone());
     let (mut first, mut responses) = open(&a, to_b.member()).await.unwrap();
     let (mut second, mut others) = open(&a, to_b.member()).await.unwrap();
     assert_eq!(toy.streams.load(Ordering::Relaxed), 2);
@@ -64,7 +64,7 @@ async fn new_append_stream_replaces_the_previous_one() {
 #[tokio::test(start_paused = true)]
 async fn appends_end_with_the_bond() {
     let Pair { a, b, to_b, .. } = pair().await;
-    b.bonds.serve(Some(Arc::new(Toy::default())));
+    b.bonds.serve(Arc::new(Toy::default()));
     let (_sink, mut source) = open(&a, to_b.member()).await.unwrap();
     to_b.close(CloseReason::Cancelled);
     assert!(matches!(soon(source.next()).await, Some(Err(_))));
@@ -73,7 +73,7 @@ async fn appends_end_with_the_bond() {
 #[tokio::test(start_paused = true)]
 async fn an_append_that_is_too_large_is_refused_here() {
     let Pair { a, b, to_b, .. } = pair().await;
-    b.bonds.serve(Some(Arc::new(Toy::default())));
+    b.bonds.serve(Arc::new(Toy::default()));
     let (mut sink, _source) = open(&a, to_b.member()).await.unwrap();
     let large = Bytes::from(vec![0; super::super::append::APPEND_LIMIT + 1]);
     assert!(matches!(sink.send(large).await, Err(WireError::Broken(_))));

@@ -190,7 +190,7 @@ async fn a_peer_has_a_limited_time_for_each_step_of_the_handshake() {
 #[tokio::test(start_paused = true)]
 async fn snapshots_are_validated_by_header_and_received_one_at_a_time() {
     let raw = raw().await;
-    raw.b.bonds.serve(Some(Arc::new(Toy::default())));
+    raw.b.bonds.serve(Arc::new(Toy::default()));
     let state = raw.session.bond.state();
     let offer = async |head: &'static str, length| {
         let header = encode(&RequestHeader {

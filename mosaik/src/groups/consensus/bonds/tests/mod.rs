@@ -1,6 +1,7 @@
 //! Members of groups over the simulated network, in virtual time, without Raft.
 
 mod appends;
+pub(super) mod double;
 mod establish;
 mod hostile;
 mod quic;
@@ -18,7 +19,7 @@ use std::{
 
 use bytes::Bytes;
 use chrono::DateTime;
-use futures::{FutureExt, SinkExt, StreamExt, future::BoxFuture};
+use futures::{FutureExt, SinkExt, StreamExt};
 use iroh::{EndpointAddr, SecretKey};
 use tokio::{
     sync::mpsc,
@@ -225,7 +226,7 @@ const STEP: Duration = Duration::from_millis(1700);
 
 /// Answers with what it is asked, a while later; echoes appends; keeps snapshots.
 #[derive(Debug, Default)]
-struct Toy {
+pub(crate) struct Toy {
     delay: Duration,
     gone: bool,
     /// The member to which it sends heartbeats.
@@ -235,66 +236,4 @@ struct Toy {
     visits: AtomicUsize,
     streams: AtomicUsize,
     snapshot: Arc<Mutex<Option<(Bytes, Bytes)>>>,
-}
-
-impl RaftHandler for Toy {
-    fn timing(&self) -> Timing {
-        Timing { heartbeat: LIMIT, election_min: LIMIT * 3, election_max: LIMIT * 5 }
-    }
-
-    fn stamps(&self) -> Option<Vec<LeaseStamp>> {
-        self.visits.fetch_add(1, Ordering::Relaxed);
-        self.stamp.lock().unwrap().clone().map(|stamp| vec![stamp])
-    }
-
-    fn tick(&self, _: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {
-        self.follower.inspect(|to| send(*to, Heartbeat { term: 1, has_quorum: true }));
-    }
-
-    fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, stamp: &LeaseStamp) -> bool {
-        self.on_heartbeat_response(from, heartbeat, Some(stamp));
-        !self.gone
-    }
-
-    fn on_heartbeat_response(&self, _: MemberId, _: Heartbeat, accepted: Option<&LeaseStamp>) {
-        self.visits.fetch_add(1, Ordering::Relaxed);
-        *self.stamp.lock().unwrap() = accepted.cloned();
-    }
-
-    fn serve_request(
-        &self,
-        _: MemberId,
-        request: Bytes,
-    ) -> BoxFuture<'static, Result<Bytes, HandlerGone>> {
-        let (delay, gone) = (self.delay, self.gone);
-        async move {
-            sleep(delay).await;
-            if gone { Err(HandlerGone) } else { Ok(request) }
-        }
-        .boxed()
-    }
-
-    fn serve_append(
-        &self,
-        _: MemberId,
-        source: AppendSource,
-        sink: AppendSink,
-    ) -> BoxFuture<'static, ()> {
-        self.streams.fetch_add(1, Ordering::Relaxed);
-        async move {
-            // Ends the sink when the source has ended.
-            let _ = source.forward(sink).await;
-        }
-        .boxed()
-    }
-
-    fn admits(&self, _: MemberId, head: &[u8], _: u64) -> bool {
-        head != b"stranger"
-    }
-
-    fn install(&self, head: Bytes, body: Bytes) -> BoxFuture<'static, Result<Bytes, HandlerGone>> {
-        *self.snapshot.lock().unwrap() = Some((head.clone(), body));
-        let gone = self.gone;
-        async move { if gone { Err(HandlerGone) } else { Ok(head) } }.boxed()
-    }
 }

@@ -40,7 +40,7 @@ async fn members_exchange_messages_over_quic() {
     let (to_b, to_a) = (a.up().await, b.up().await);
     assert_eq!(to_b.id(), to_a.id());
     let toy = Arc::new(Toy::default());
-    b.bonds.serve(Some(toy.clone()));
+    b.bonds.serve(toy.clone());
     let (wire, limit) = (a.bonds.wire(), Duration::from_secs(20));
     let vote = wire.request(to_b.member(), "vote".into(), limit).await;
     assert_eq!(vote.as_deref(), Ok(&b"vote"[..]));

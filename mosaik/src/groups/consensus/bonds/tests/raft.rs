@@ -132,7 +132,7 @@ impl Cluster {
             tasks: self.nodes[number].tasks.child(),
         });
         let node = node.await.unwrap();
-        bonds.serve(Some(Arc::new(node.clone())));
+        bonds.serve(node.clone());
         self.rafts.push(node);
         self.counts.push(count);
     }

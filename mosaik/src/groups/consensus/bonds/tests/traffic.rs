@@ -20,11 +20,11 @@ async fn requests_reach_the_current_handler_or_time_out() {
     let wire = a.bonds.wire();
     let send_request = || wire.request(to_b.member(), "vote".into(), LIMIT);
     assert!(matches!(send_request().await, Err(WireError::Unreachable(_))), "nobody serves");
-    b.bonds.serve(Some(Arc::new(Toy::default())));
+    b.bonds.serve(Arc::new(Toy::default()));
     assert_eq!(send_request().await.as_deref(), Ok(&b"vote"[..]));
-    b.bonds.serve(Some(Arc::new(Toy { gone: true, ..Toy::default() })));
+    b.bonds.serve(Arc::new(Toy { gone: true, ..Toy::default() }));
     assert!(matches!(send_request().await, Err(WireError::Unreachable(_))));
-    b.bonds.serve(Some(Arc::new(Toy { delay: LIMIT * 2, ..Toy::default() })));
+    b.bonds.serve(Arc::new(Toy { delay: LIMIT * 2, ..Toy::default() }));
     let begun = Instant::now();
     assert_eq!(send_request().await, Err(WireError::Timeout));
     assert_eq!(begun.elapsed(), LIMIT);
@@ -46,7 +46,7 @@ async fn requests_reach_the_current_handler_or_time_out() {
 #[tokio::test(start_paused = true)]
 async fn requests_beyond_the_concurrency_limit_are_refused() {
     let Pair { a, b, to_b, .. } = pair().await;
-    b.bonds.serve(Some(Arc::new(Toy { delay: LIMIT / 2, ..Toy::default() })));
+    b.bonds.serve(Arc::new(Toy { delay: LIMIT / 2, ..Toy::default() }));
     let wire = a.bonds.wire();
     let requested = (0..100).map(|_| wire.request(to_b.member(), "vote".into(), LIMIT));
     let responses = futures::future::join_all(requested).await;
@@ -64,8 +64,8 @@ async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
         a.set_peers(&[b.id]);
         let leader = Arc::new(Toy { follower: Some(a.up().await.member()), ..Toy::default() });
         b.up().await;
-        a.bonds.serve(Some(leader.clone()));
-        b.bonds.serve(Some(follower.clone()));
+        a.bonds.serve(leader.clone());
+        b.bonds.serve(follower.clone());
         groups.push((a, b, leader));
     }
     let without_lease = || -> Vec<usize> {
@@ -82,7 +82,7 @@ async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
     assert_eq!((after.messages - before.messages, after.bytes - before.bytes), (20, 20 * 4));
     assert_eq!((visits(), without_lease()), (visited, vec![]));
     // One group refuses, and the receiver has lost a part of the list.
-    groups[7].1.bonds.serve(Some(Arc::new(Toy { gone: true, ..Toy::default() })));
+    groups[7].1.bonds.serve(Arc::new(Toy { gone: true, ..Toy::default() }));
     let numbers = &groups[0].1.bonds.group().shared.numbers;
     numbers.lock().values_mut().next().unwrap().heartbeat = None;
     sleep(LIMIT * 5).await;
@@ -103,7 +103,7 @@ async fn a_snapshot_arrives_whole() {
         || wire.snapshot(to_b.member(), "head".into(), body.clone().into(), LIMIT, Box::new(drop));
     assert!(matches!(send().await, Err(WireError::Unreachable(_))), "nobody serves");
     let toy = Arc::new(Toy::default());
-    b.bonds.serve(Some(toy.clone()));
+    b.bonds.serve(toy.clone());
     assert_eq!(send().await.as_deref(), Ok(&b"head"[..]));
     assert_eq!(toy.snapshot.lock().unwrap().take(), Some(("head".into(), body.clone())));
     // A transfer that is given up is thrown away, and the next one goes on.
@@ -122,7 +122,7 @@ async fn a_snapshot_arrives_whole() {
 async fn interrupted_snapshot_fails_and_is_not_installed() {
     let Pair { nodes, a, b, to_b, .. } = pair().await;
     let toy = Arc::new(Toy::default());
-    b.bonds.serve(Some(toy.clone()));
+    b.bonds.serve(toy.clone());
     let wire = a.bonds.wire();
     let body = Bytes::from(vec![1; 50_000_000]);
     let sending = wire.snapshot(to_b.member(), "head".into(), body.into(), LIMIT, Box::new(drop));

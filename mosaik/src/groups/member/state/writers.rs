@@ -1,0 +1,95 @@
+//! The writing ends of a member's channels. A [`MemberState`] alone can only read them.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::MemberState;
+use crate::groups::{
+    StorageError,
+    consensus::{
+        bonds::{BondHandle, BondedPeer},
+        raft::RaftNode,
+    },
+    health::event::GroupEvent,
+    member::caller::LeaderStatus,
+    replica::state::StateOrigin,
+    types::log_end::LogEndTracker,
+};
+
+/// Publishes a member's place in its group. Only the member's task has one, as a worker or as a tailing
+/// reader.
+#[derive(Clone)]
+pub(crate) struct MemberWriter(pub(super) Arc<MemberState>);
+
+impl MemberWriter {
+    pub(crate) fn member(&self) -> &Arc<MemberState> {
+        &self.0
+    }
+
+    /// Publishes the current bonds. A peer's record is kept as long as its bond lasts.
+    pub(crate) fn set_bonds(&self, bonds: Vec<BondHandle>) {
+        let catalog = self.0.discovery().catalog();
+        let before = self.0.bonds.borrow().clone();
+        let kept =
+            |bond: &BondHandle| before.iter().find(|it| it.bond.id() == bond.id())?.entry.clone();
+        let bonded = |bond: BondHandle| {
+            let entry = catalog.get_signed(&bond.peer()).cloned();
+            BondedPeer { entry: entry.or_else(|| kept(&bond)), bond }
+        };
+        self.0.bonds.send_replace(Arc::new(bonds.into_iter().map(bonded).collect()));
+    }
+
+    pub(crate) fn set_node(&self, node: Option<Arc<RaftNode>>) {
+        self.0.node.store(node);
+    }
+
+    /// Publishes the status that the application sees, and emits events for its changes.
+    pub(crate) fn set_leader_status(&self, now: LeaderStatus) {
+        let before = self.0.leader_status.send_replace(now);
+        self.0.counts.record_status_change(&before, &now);
+        if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
+            self.0.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
+        }
+        match (before.online, now.online) {
+            (false, true) => self.0.emit(GroupEvent::Online),
+            (true, false) => self.0.emit(GroupEvent::Offline),
+            _ => {}
+        }
+    }
+
+    /// Returns the channel on which the log publishes its end.
+    pub(crate) fn logged_writer(&self) -> watch::Sender<LogEndTracker> {
+        self.0.logged.clone()
+    }
+
+    /// Returns the writer for the member's next applier, which must start after the last has ended.
+    pub(crate) fn applied_writer(&self) -> AppliedWriter {
+        AppliedWriter(self.0.clone())
+    }
+
+    /// Publishes the state of the member's storage. Returns true, and emits an event, for a new error.
+    pub(crate) fn set_storage_error(&self, error: Option<StorageError>) -> bool {
+        self.0.set_storage_error(error)
+    }
+}
+
+/// Publishes the position of a member's replica. Only its applier has one.
+pub(crate) struct AppliedWriter(Arc<MemberState>);
+
+impl AppliedWriter {
+    pub(crate) fn member(&self) -> &Arc<MemberState> {
+        &self.0
+    }
+
+    /// Watchers wake if `change` returns true.
+    pub(crate) fn update_applied(&self, change: impl FnOnce(&mut LogEndTracker) -> bool) {
+        self.0.applied.send_if_modified(change);
+    }
+
+    pub(crate) fn set_origin(&self, origin: StateOrigin) {
+        if self.0.origin() != origin {
+            self.0.origin.store(Arc::new(origin));
+        }
+    }
+}
