@@ -28,7 +28,7 @@ use crate::{
     eligibility::Require,
     id::{FunctionId, PeerId},
     schema::{
-        self, EncodeError, Fingerprint, Sent,
+        self, EncodeError, Fingerprint, Schema, Sent,
         sealed::{self, ZoneLabel},
     },
     system::tasks::{panic_text, timeout, timeout_at},
@@ -152,39 +152,55 @@ impl ServedFunction {
         Fut: Future<Output = Result<T, E>> + Send + 'static,
     {
         let serve = Arc::new(serve);
-        let types = Res::schema();
-        let refusals = Arc::new(RefusalLog { function: name.clone(), logged: Mutex::default() });
+
+        let refusals = Arc::new(RefusalLog { function: name, logged: Mutex::default() });
+        let log = refusals.clone();
+        let serve: Box<Serve> = Box::new(move |request, context| {
+            let serve = serve.clone();
+            let refusals = log.clone();
+            Box::pin(async move {
+                let decoded = sealed::within(zone, || schema::decode(&request));
+                // It may hold the packets that it came in.
+                drop(request);
+                let request = decoded.map_err(|_| {
+                    refusals.refuse(
+                        context.caller().id(),
+                        "this node's types cannot read its arguments",
+                    )
+                })?;
+                let served = match serve(request, context).await {
+                    Ok(response) => encode(response, zone),
+                    Err(error) => sealed::within(zone, || CallResponseKind::Failed.with(&error))
+                        .map(FunctionOutput::Response),
+                };
+                served.map_err(|_| CloseReason::HandlerFailure)
+            })
+        });
+        Self::encoded(
+            id,
+            &Res::schema(),
+            FunctionProfile::of::<Req, Res, E>(zone, None),
+            serve,
+            refusals,
+        )
+    }
+
+    fn encoded(
+        id: FunctionId,
+        types: &Schema,
+        profile: FunctionProfile,
+        serve: Box<Serve>,
+        refusals: Arc<RefusalLog>,
+    ) -> Self {
         Self {
             id,
-            name,
-            refusals: refusals.clone(),
+            name: refusals.function.clone(),
+            refusals,
             intent: None,
             types: types.fingerprint(),
             layout_id: prefix(&types.layout_id()),
-            profile: FunctionProfile::of::<Req, Res, E>(zone, None),
-            serve: Box::new(move |request, context| {
-                let serve = serve.clone();
-                let refusals = refusals.clone();
-                Box::pin(async move {
-                    let decoded = sealed::within(zone, || schema::decode(&request));
-                    // It may hold the packets that it came in.
-                    drop(request);
-                    let request = decoded.map_err(|_| {
-                        refusals.refuse(
-                            context.caller().id(),
-                            "this node's types cannot read its arguments",
-                        )
-                    })?;
-                    let served = match serve(request, context).await {
-                        Ok(response) => encode(response, zone),
-                        Err(error) => {
-                            sealed::within(zone, || CallResponseKind::Failed.with(&error))
-                                .map(FunctionOutput::Response)
-                        }
-                    };
-                    served.map_err(|_| CloseReason::HandlerFailure)
-                })
-            }),
+            profile,
+            serve,
             require: Vec::new(),
             validators: Vec::new(),
             permits: None,

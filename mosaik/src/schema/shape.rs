@@ -82,7 +82,7 @@ impl Schema {
     #[inline]
     pub(crate) fn check(&self, bytes: &[u8]) -> Result<(), String> {
         let Some((code, _)) = &self.layout.0 else { return Ok(()) };
-        (code.decode)(bytes).map_err(|(error, read)| match self.path_at(&bytes[..read], &error) {
+        code.decode(bytes).map_err(|(error, read)| match self.path_at(&bytes[..read], &error) {
             Some(path) => format!("`{path}`: {error}"),
             None => error.to_string(),
         })

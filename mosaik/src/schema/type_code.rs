@@ -1,45 +1,87 @@
-//! The code of a local type, for those who have only its schema.
+//! The code of a local type, with the type erased.
+//!
+//! A program has hundreds of types that travel. Only this file is compiled for each of them; the checks
+//! that use it are compiled once.
 
-use std::panic::catch_unwind;
+use std::{any::TypeId, panic::catch_unwind};
 
 use bytes::BytesMut;
+use serde::Serialize;
 
 use super::{
-    DecodeError, Sent, codec,
+    DecodeError, EncodeError, Sent,
     decode::BoundedDecoder,
     encode_canonical_into,
-    reflect::{EncodingPass, encoding_pass},
+    reflect::{TraceError, Tracer},
     sealed,
+    symmetry::ShapeChecker,
 };
 
-/// The error has the number of bytes that were read.
-type DecodeResult = Result<(), (DecodeError, usize)>;
+pub(super) trait ErasedValue {
+    fn write(&self, out: &mut BytesMut) -> Result<(), EncodeError>;
+
+    /// Returns false if the value cannot be serialized.
+    fn check(&self, checker: ShapeChecker<'_>) -> bool;
+}
+
+impl<T: Serialize> ErasedValue for T {
+    fn write(&self, out: &mut BytesMut) -> Result<(), EncodeError> {
+        encode_canonical_into(self, out)
+    }
+
+    fn check(&self, checker: ShapeChecker<'_>) -> bool {
+        self.serialize(checker).is_ok()
+    }
+}
+
+/// Encodes a value canonically, independent of `HashMap` order.
+pub(super) fn written(value: &dyn ErasedValue) -> Option<BytesMut> {
+    let mut bytes = BytesMut::new();
+    value.write(&mut bytes).ok().map(|()| bytes)
+}
+
+type ValueSink<'a> = &'a mut dyn FnMut(&dyn ErasedValue);
 
 #[derive(Clone, Copy)]
 pub(super) struct TypeCode {
-    pub(super) pass: EncodingPass,
-    pub(super) decode: fn(&[u8]) -> DecodeResult,
-    /// Decodes a sample, and encodes it again.
-    pub(super) round_trip: fn(&[u8]) -> Option<BytesMut>,
+    pub(super) id: TypeId,
+    pub(super) sample: fn(Tracer<'_>, ValueSink<'_>) -> Result<(), TraceError>,
+    read: fn(&mut BoundedDecoder<'_>, ValueSink<'_>) -> Result<(), DecodeError>,
 }
 
 impl TypeCode {
     pub(super) fn of<T: Sent>() -> Self {
-        Self { pass: encoding_pass::<T>, decode: decode::<T>, round_trip: round_trip::<T> }
+        Self { id: TypeId::of::<T>(), sample: sample::<T>, read: read::<T> }
+    }
+
+    /// Checks that the bytes are one value. The error has the number of bytes that were read.
+    pub(super) fn decode(&self, bytes: &[u8]) -> Result<(), (DecodeError, usize)> {
+        let mut decoder = BoundedDecoder::new(bytes);
+        let decoded = (self.read)(&mut decoder, &mut |_| {});
+        let read = bytes.len() - decoder.rest().len();
+        decoded.and_then(|()| decoder.finish()).map_err(|error| (error, read))
+    }
+
+    /// Decodes a value, and encodes it again.
+    pub(super) fn rewrite(&self, bytes: &[u8]) -> Option<BytesMut> {
+        self.decode(bytes).ok()?;
+        let mut again = None;
+        (self.read)(&mut BoundedDecoder::new(bytes), &mut |value| again = written(value)).ok()?;
+        again
+    }
+
+    /// Like [`Self::rewrite`], for a sample, on which the type may panic.
+    pub(super) fn round_trip(&self, bytes: &[u8]) -> Option<BytesMut> {
+        catch_unwind(|| sealed::locally(|| self.rewrite(bytes))).ok()?
     }
 }
 
-fn decode<T: Sent>(bytes: &[u8]) -> DecodeResult {
-    let mut decoder = BoundedDecoder::new(bytes);
-    let decoded = T::deserialize(&mut decoder);
-    let read = bytes.len() - decoder.rest().len();
-    decoded.and_then(|_| decoder.finish()).map_err(|error| (error, read))
+fn sample<T: Sent>(tracer: Tracer<'_>, sink: ValueSink<'_>) -> Result<(), TraceError> {
+    sink(&T::deserialize(tracer.building::<T>())?);
+    Ok(())
 }
 
-fn round_trip<T: Sent>(bytes: &[u8]) -> Option<BytesMut> {
-    let run = || {
-        let mut out = BytesMut::new();
-        encode_canonical_into(&codec::decode::<T>(bytes).ok()?, &mut out).ok().map(|()| out)
-    };
-    catch_unwind(|| sealed::locally(run)).ok()?
+fn read<T: Sent>(decoder: &mut BoundedDecoder<'_>, sink: ValueSink<'_>) -> Result<(), DecodeError> {
+    sink(&T::deserialize(decoder)?);
+    Ok(())
 }

@@ -141,12 +141,6 @@ impl Store {
     }
 }
 
-impl AsRef<Arc<MemberState>> for Store {
-    fn as_ref(&self) -> &Arc<MemberState> {
-        self.member()
-    }
-}
-
 impl fmt::Debug for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Store")

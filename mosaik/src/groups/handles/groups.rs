@@ -109,7 +109,7 @@ impl Groups {
     }
 
     /// Joins with the handle and the state machine factory that `begin` creates.
-    pub(crate) fn join_with<H: AsRef<Arc<MemberState>> + Send + Sync + 'static>(
+    pub(crate) fn join_with<H: Send + Sync + 'static>(
         &self,
         config: GroupConfig,
         begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),

@@ -39,8 +39,7 @@ use crate::{
         },
         services::{
             clients::{self, ClientAccess, ClientHandle, ClientHealth},
-            outbox, readers,
-            timers::{TimerSchedule, run_on_leader},
+            outbox, readers, timers,
         },
         storage::{DiskStore, StoredMember},
         types::{config::Config, error::storage::StorageError, key::GroupKey},
@@ -58,6 +57,9 @@ use crate::{
 
 /// A type-erased member handle: a `MemberHandle<M>`, or the handle of a collection.
 type AnyHandle = dyn Any + Send + Sync;
+
+/// Creates the handle of a new member. It is boxed so that the registry is not compiled for each type.
+type BeginMember<'a> = Box<dyn FnOnce(NewMemberParts) -> (Arc<AnyHandle>, MachineFactory) + 'a>;
 
 /// Creates a state machine in its initial state, for the next incarnation.
 pub(crate) type MachineFactory = Box<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>;
@@ -283,11 +285,27 @@ impl Registry {
 
     /// Returns the existing member's handle, or starts a member with the handle that `begin`
     /// creates.
-    pub(super) fn join_with<H: AsRef<Arc<MemberState>> + Send + Sync + 'static>(
+    pub(super) fn join_with<H: Send + Sync + 'static>(
         &self,
         config: GroupConfig,
         begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
     ) -> Result<Arc<H>, JoinError> {
+        let id = config.id;
+        let begin: BeginMember<'_> = Box::new(|parts| {
+            let (handle, factory) = begin(parts);
+            (Arc::new(handle), factory)
+        });
+        self.join_erased(config, TypeId::of::<H>(), begin)?
+            .downcast()
+            .or(Err(JoinError::TypeMismatch(id)))
+    }
+
+    fn join_erased(
+        &self,
+        config: GroupConfig,
+        handle_type: TypeId,
+        begin: BeginMember<'_>,
+    ) -> Result<Arc<AnyHandle>, JoinError> {
         if self.leaving.is_cancelled() || self.tasks.token().is_cancelled() {
             return Err(JoinError::NetworkGone);
         }
@@ -312,17 +330,17 @@ impl Registry {
                         gone: CancellationToken::new(),
                     };
                     let gone = succession.gone.clone();
-                    let handle = self.begin(config, begin, succession, is_member);
-                    let erased: Arc<AnyHandle> = handle.clone();
-                    let core = Arc::downgrade((*handle).as_ref());
-                    groups.insert(id, JoinedGroup { handle: Arc::downgrade(&erased), core, gone });
+                    let (handle, core) = self.begin(config, begin, succession, is_member);
+                    groups.insert(id, JoinedGroup { handle: Arc::downgrade(&handle), core, gone });
                     return Ok(handle);
                 }
             }
         };
-        let handle = existing.downcast::<H>().map_err(|_| JoinError::TypeMismatch(id))?;
+        if (*existing).type_id() != handle_type {
+            return Err(JoinError::TypeMismatch(id));
+        }
         match worker::agreement(core.config()).differs_from(&worker::agreement(&config)) {
-            None => Ok(handle),
+            None => Ok(existing),
             Some(Mismatch { field, ours: running, theirs: asked, .. }) => {
                 Err(JoinError::ConfigMismatch { field, running, asked })
             }
@@ -378,13 +396,13 @@ impl Registry {
     }
 
     /// `is_member` is false for a reader that begins by tailing a member.
-    fn begin<H>(
+    fn begin(
         &self,
         config: GroupConfig,
-        begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
+        begin: BeginMember<'_>,
         succession: WorkerSuccession,
         is_member: bool,
-    ) -> Arc<H> {
+    ) -> (Arc<AnyHandle>, Weak<MemberState>) {
         let leave = self.leaving.child_token();
         let network_id = self.network_id;
         let tasks = self.tasks.for_group(&config.id);
@@ -441,7 +459,7 @@ impl Registry {
         };
         let worker = self.members.track_future(worker);
         tasks.spawn_uncancelled("groups.worker", worker);
-        Arc::new(handle)
+        (handle, Arc::downgrade(&core))
     }
 
     /// Creates a handle to an already terminated member. Used when joining fails.
@@ -469,6 +487,10 @@ impl Registry {
         cause: FailureCause,
         begin: impl FnOnce(NewMemberParts) -> H,
     ) -> H {
+        begin(self.ended_member(config, cause))
+    }
+
+    fn ended_member(&self, config: GroupConfig, cause: FailureCause) -> NewMemberParts {
         let core = self.new_member(config, self.tasks.child()).0.member().clone();
         core.end(cause);
         let gone = core.tasks().token().clone();
@@ -477,7 +499,7 @@ impl Registry {
         groups.retain(|_, joined| joined.is_kept());
         groups.entry(core.config().id).or_insert(failed);
         drop(groups);
-        begin(NewMemberParts { core, leave: CancellationToken::new().drop_guard(), clients: None })
+        NewMemberParts { core, leave: CancellationToken::new().drop_guard(), clients: None }
     }
 
     pub(crate) fn client(&self, config: GroupConfig, key: Option<GroupKey>) -> Arc<ClientHandle> {
@@ -509,8 +531,5 @@ fn start_services<M: StateMachine>(member: &Arc<TypedMember<M>>, access: &Arc<Cl
     let state = member.published().clone();
     clients::serve_queries(access, member);
     outbox::start(&core, &state, access);
-    if !M::__timers().is_empty() {
-        let new_schedule = move || TimerSchedule::new(core.clone(), state.clone());
-        run_on_leader(member.core(), "groups.timers", new_schedule);
-    }
+    timers::start(&core, &state);
 }

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use bytes::Bytes;
+use chrono::{DateTime, Utc};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -122,12 +124,78 @@ impl TimerDeadlines {
     }
 }
 
-/// The timers of a state machine, as one leader runs them.
-pub(crate) struct TimerSchedule<M: StateMachine> {
-    core: Arc<MemberState>,
+/// Runs the timers of a state machine whenever this member leads.
+pub(crate) fn start<M: StateMachine>(core: &Arc<MemberState>, state: &PublishedState<M>) {
+    let mut timers = Vec::new();
+    for Timer { name, command, due } in M::__timers() {
+        let encoded = sealed::within(core.config().zone, || schema::encode(&command)).ok();
+        let due = match due {
+            TimerDue::At(at) => {
+                ErasedDue::At(Arc::new(TypedDeadline { state: state.clone(), command, at }))
+            }
+            TimerDue::Every(period) => ErasedDue::Every(period),
+        };
+        timers.push(ErasedTimer { name, command: encoded, due });
+    }
+    TimerSchedule::start(core, timers.into());
+}
+
+struct ErasedTimer {
+    name: &'static str,
+    /// A command without arguments cannot fail to be encoded.
+    command: Option<Bytes>,
+    due: ErasedDue,
+}
+
+enum ErasedDue {
+    At(Arc<dyn StateDeadline>),
+    Every(Duration),
+}
+
+/// A deadline that follows from the state. Both methods run the user's code.
+trait StateDeadline: Send + Sync {
+    fn next(&self) -> Option<DateTime<Utc>>;
+
+    /// See [`TimerSchedule::trial`].
+    fn count_runs(&self, ctx: ApplyContext) -> Option<u32>;
+}
+
+struct TypedDeadline<M: StateMachine> {
     state: PublishedState<M>,
+    command: M::Command,
+    at: fn(&M) -> Option<DateTime<Utc>>,
+}
+
+impl<M: StateMachine> StateDeadline for TypedDeadline<M> {
+    fn next(&self) -> Option<DateTime<Utc>> {
+        self.state.read(|state, _| (self.at)(state))
+    }
+
+    fn count_runs(&self, mut ctx: ApplyContext) -> Option<u32> {
+        let mut copy = Arc::unwrap_or_clone(self.state.current());
+        let due = (self.at)(&copy)?;
+        let started = Instant::now();
+        for runs in 1..=TRIAL_RUNS {
+            copy.apply(self.command.clone(), &ctx);
+            ctx.advance();
+            outbox::clear(&mut copy);
+            match (self.at)(&copy) {
+                Some(next) if next <= due || next == ctx.timestamp() => {}
+                _ => return Some(runs),
+            }
+            if started.elapsed() >= TRIAL_TIME {
+                break;
+            }
+        }
+        None
+    }
+}
+
+/// The timers of a state machine, as one leader runs them.
+struct TimerSchedule {
+    core: Arc<MemberState>,
     applied: watch::Receiver<LogEndTracker>,
-    timers: Vec<Timer<M>>,
+    timers: Arc<[ErasedTimer]>,
     /// The start of the last period that this leader has logged, by the timer's name.
     periods: BTreeMap<&'static str, u64>,
     /// The backup that was restored when `periods` began.
@@ -139,13 +207,18 @@ pub(crate) struct TimerSchedule<M: StateMachine> {
     runs_left: BTreeMap<&'static str, u32>,
 }
 
-impl<M: StateMachine> TimerSchedule<M> {
-    pub(crate) fn new(core: Arc<MemberState>, state: PublishedState<M>) -> Self {
+impl TimerSchedule {
+    fn start(core: &Arc<MemberState>, timers: Arc<[ErasedTimer]>) {
+        if !timers.is_empty() {
+            let member = core.clone();
+            run_on_leader(core, "groups.timers", move || Self::new(member.clone(), timers.clone()));
+        }
+    }
+
+    fn new(core: Arc<MemberState>, timers: Arc<[ErasedTimer]>) -> Self {
         let applied = core.applied_watch().subscribe();
-        let timers = M::__timers();
         Self {
             core,
-            state,
             applied,
             timers,
             periods: BTreeMap::new(),
@@ -157,17 +230,17 @@ impl<M: StateMachine> TimerSchedule<M> {
     }
 
     /// Returns a timer's next deadline, as a time in the log. The error is the message of a panic.
-    fn deadline(&self, timer: &Timer<M>, now_us: u64) -> Result<Option<u64>, String> {
+    fn deadline(&self, timer: &ErasedTimer, now_us: u64) -> Result<Option<u64>, String> {
         let ahead_us = self.core.clock().ahead_us();
-        Ok(match timer.due {
-            TimerDue::At(at) => guarded(|| self.state.read(|state, _| at(state)))?.map(|at| {
+        Ok(match &timer.due {
+            ErasedDue::At(at) => guarded(|| at.next())?.map(|at| {
                 // Rounded up, since the command compares it with a time in whole microseconds.
                 let is_between = at.timestamp_subsec_nanos() % 1000 != 0;
                 let date_us =
                     u64::try_from(at.timestamp_micros()).unwrap_or(0) + u64::from(is_between);
                 date_us.saturating_add(ahead_us)
             }),
-            TimerDue::Every(period) => {
+            ErasedDue::Every(period) => {
                 let period = u64::try_from(period.as_micros()).unwrap_or(u64::MAX).max(1);
                 let start = now_us - now_us.saturating_sub(ahead_us) % period;
                 let has_run = self.periods.get(timer.name).is_some_and(|last| *last >= start);
@@ -205,13 +278,11 @@ impl<M: StateMachine> TimerSchedule<M> {
                 );
             }
         };
-        let period = matches!(timer.due, TimerDue::Every(_))
+        let period = matches!(timer.due, ErasedDue::Every(_))
             .then(|| TimerPeriod { timer: SessionId::derive(&name).0, start_us: due_us });
-        // A command without arguments cannot fail to be encoded.
-        let command =
-            sealed::within(self.core.config().zone, || schema::encode(&timer.command)).ok()?;
+
         let panics = self.core.counts().timer_panics();
-        let logged_us = match log_timer(&self.core, &command, period).await {
+        let logged_us = match log_timer(&self.core, timer.command.as_ref()?, period).await {
             Ok(logged_us) => logged_us,
             Err(pause) => return Some(pause),
         };
@@ -244,7 +315,7 @@ impl<M: StateMachine> TimerSchedule<M> {
     /// Runs a timer on a copy of the state until its deadline moves, and returns the number of runs. A
     /// change of the state would prove nothing, since a stuck timer may emit the same item for ever.
     async fn trial(&self, position: usize) -> Option<u32> {
-        let Timer { command, due: TimerDue::At(at), .. } = &self.timers[position] else {
+        let ErasedDue::At(deadline) = &self.timers[position].due else {
             return None;
         };
         let core = &self.core;
@@ -255,20 +326,8 @@ impl<M: StateMachine> TimerSchedule<M> {
         ctx.begin(applied, applied.term(), TRIAL_RUNS, core.now_us());
         ctx.set_ahead(core.clock().ahead_us());
         ctx.set_timer();
-        let at = *at;
-        let command = command.clone();
-        let state = self.state.current();
-        let count_runs = move || {
-            let mut copy = Arc::unwrap_or_clone(state);
-            let due = at(&copy)?;
-            let started = Instant::now();
-            (1..=TRIAL_RUNS).take_while(|_| started.elapsed() < TRIAL_TIME).find(|_| {
-                copy.apply(command.clone(), &ctx);
-                ctx.advance();
-                outbox::clear(&mut copy);
-                at(&copy).is_none_or(|next| next > due && next != ctx.timestamp())
-            })
-        };
+        let deadline = deadline.clone();
+        let count_runs = move || deadline.count_runs(ctx);
         core.tasks().blocking("groups.timer-trial", move || guarded(count_runs).ok()?).await?
     }
 
@@ -287,7 +346,7 @@ impl<M: StateMachine> TimerSchedule<M> {
     }
 }
 
-impl<M: StateMachine> Schedule for TimerSchedule<M> {
+impl Schedule for TimerSchedule {
     async fn run_due(&mut self) -> Option<Duration> {
         self.applied.mark_unchanged();
         let restored = self.core.origin().restored;

@@ -4,9 +4,12 @@ use std::{cell::RefCell, collections::HashMap};
 
 use bytes::Bytes;
 
-use super::plan::{
-    Form, Plan, PositionGroup, ProbeKind, RequestedShape, RequestedVariant, Route, TypeId,
-    VariantState,
+use super::{
+    encoding_pass,
+    plan::{
+        Form, Plan, PositionGroup, ProbeKind, RequestedShape, RequestedVariant, Route, TypeId,
+        VariantState,
+    },
 };
 use crate::{
     id::UniqueId,
@@ -21,16 +24,10 @@ use crate::{
 /// The number of values in which a default must be the same, beside equal and beside varied fields.
 const DEFAULT_PROBES: u8 = 25;
 
-/// Runs one pass over a type, and returns the encoding of the value that it has built.
-pub(in crate::schema) type EncodingPass = fn(&TracePlan) -> Option<Bytes>;
-
-/// The state of a trace.
-pub(in crate::schema) struct TracePlan(pub(super) RefCell<Plan>);
-
 pub(in crate::schema) fn trace_layout(schema: &Schema, code: TypeCode) -> Layout {
-    let plan = TracePlan(RefCell::new(Plan::with_all_samples()));
-    while plan.0.borrow_mut().begin_pass() {
-        (code.pass)(&plan);
+    let plan = RefCell::new(Plan::with_all_samples());
+    while plan.borrow_mut().begin_pass() {
+        encoding_pass(code, &plan);
     }
     let mut builder = LayoutBuilder {
         plan: &plan,
@@ -75,7 +72,7 @@ struct TracedStruct {
 }
 
 struct LayoutBuilder<'a> {
-    plan: &'a TracePlan,
+    plan: &'a RefCell<Plan>,
     code: TypeCode,
     layout: Layout,
     unnamed: HashMap<Node, NodeId>,
@@ -101,7 +98,7 @@ impl LayoutBuilder<'_> {
     }
 
     fn node(&mut self, group: PositionGroup, index: u32, route: &Route) -> NodeId {
-        let plan = self.plan.0.borrow();
+        let plan = self.plan.borrow();
         let Some(position) = plan.find_position(group, index) else {
             return self.share(Node::Unknown);
         };
@@ -133,7 +130,7 @@ impl LayoutBuilder<'_> {
     }
 
     fn content(&mut self, ty: TypeId, node: NodeId, route: &Route) -> Node {
-        let (key, group) = (self.plan.0.borrow().types[ty].key, PositionGroup::Type(ty));
+        let (key, group) = (self.plan.borrow().types[ty].key, PositionGroup::Type(ty));
         match key.form {
             Form::Newtype => Node::Newtype(self.node(group, 0, route)),
             Form::Tuple(len) => Node::TupleStruct(self.nodes(group, len, route)),
@@ -157,7 +154,7 @@ impl LayoutBuilder<'_> {
         let group = PositionGroup::Variant(ty, index);
         let mut route = route.clone();
         route.variants.push((ty, index));
-        let requested = self.plan.0.borrow().types[ty].variants[index as usize].requested;
+        let requested = self.plan.borrow().types[ty].variants[index as usize].requested;
         let node = match requested {
             None => Node::Unknown,
             Some(RequestedVariant::Unit) => Node::Leaf(Leaf::Unit),
@@ -179,7 +176,7 @@ impl LayoutBuilder<'_> {
         group: PositionGroup,
         route: &Route,
     ) -> Node {
-        let field_names = self.plan.0.borrow_mut().fields(group).names(names);
+        let field_names = self.plan.borrow_mut().fields(group).names(names);
         let fields = field_names.iter().map(|(index, _)| *index).collect();
         self.structs.push(TracedStruct { node, group, fields, route: route.clone() });
         let field = |(index, names)| Member {
@@ -195,9 +192,9 @@ impl LayoutBuilder<'_> {
     /// Offers a name or a number, and returns a hash of what the type has taken it for.
     fn offer(&self, route: &Route, kind: ProbeKind) -> Option<u64> {
         [false, true].into_iter().find_map(|is_wide| {
-            self.plan.0.borrow_mut().begin_probe(Route { is_wide, ..route.clone() }, kind);
-            (self.code.pass)(self.plan);
-            self.plan.0.borrow().probe.as_ref()?.accepted
+            self.plan.borrow_mut().begin_probe(Route { is_wide, ..route.clone() }, kind);
+            encoding_pass(self.code, self.plan);
+            self.plan.borrow().probe.as_ref()?.accepted
         })
     }
 
@@ -209,7 +206,7 @@ impl LayoutBuilder<'_> {
         names: &[&'static str],
         route: &Route,
     ) -> Option<(Vec<Vec<String>>, Option<u32>)> {
-        let plan = self.plan.0.borrow();
+        let plan = self.plan.borrow();
         let count =
             plan.types[ty].variants.iter().filter(|it| it.state != VariantState::Absent).count();
         drop(plan);
@@ -240,18 +237,15 @@ impl LayoutBuilder<'_> {
     fn is_computed(&self, value: &[u8], node: NodeId, at: usize) -> Option<bool> {
         let field = self.layout.fields_in(value, node)?.swap_remove(at);
         let emptied = [&value[..field.start], &[0], &value[field.end..]].concat();
-        Some(emptied != value && (self.code.round_trip)(&emptied)? == value)
+        Some(emptied != value && self.code.round_trip(&emptied)? == value)
     }
 
     /// Builds values in which a struct lacks one field each, and reads that field from their encodings.
     fn probe_defaults(&mut self, TracedStruct { node, group, fields, route }: TracedStruct) {
         let build = |is_wide, field, variation| {
             let route = Route { is_wide, ..route.clone() };
-            self.plan
-                .0
-                .borrow_mut()
-                .begin_probe(route, ProbeKind::Omit { group, field, variation });
-            let value = (self.code.pass)(self.plan)?;
+            self.plan.borrow_mut().begin_probe(route, ProbeKind::Omit { group, field, variation });
+            let value = encoding_pass(self.code, self.plan)?;
             Some((self.layout.fields_in(&value, node)?, value))
         };
         let Some(is_wide) = [false, true].into_iter().find(|it| build(*it, None, 0).is_some())

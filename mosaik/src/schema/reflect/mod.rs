@@ -34,17 +34,22 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use bytes::{Bytes, BytesMut};
-use serde::{Deserializer, Serialize, de::DeserializeOwned};
+use bytes::Bytes;
+use serde::{Deserializer, de::DeserializeOwned};
 
-use super::{Schema, encode_canonical_into};
+use super::{
+    Schema,
+    type_code::{ErasedValue, TypeCode, written},
+};
 use crate::{schema::sealed, util::sync::RwLock};
 pub(super) use json_sample::json_sample;
-use layout::TracePlan;
-pub(super) use layout::{EncodingPass, trace_layout};
+pub(super) use layout::trace_layout;
 use plan::Plan;
-use stop::TraceError;
-use tracer::Tracer;
+pub(super) use stop::TraceError;
+pub(super) use tracer::Tracer;
+
+/// Builds one value of a type from samples.
+type BuildSample<'a> = &'a mut dyn FnMut(Tracer<'_>) -> Result<(), TraceError>;
 
 static TRACED: LazyLock<RwLock<HashMap<TypeId, Arc<Schema>>>> = LazyLock::new(RwLock::default);
 
@@ -54,13 +59,20 @@ static TRACED: LazyLock<RwLock<HashMap<TypeId, Arc<Schema>>>> = LazyLock::new(Rw
 /// type's `Deserialize` on sample values. A panic there is caught (the panic hook still reports it)
 /// and treated as a refusal.
 pub fn schema_of<T: DeserializeOwned + 'static>() -> Arc<Schema> {
-    let id = TypeId::of::<T>();
+    cached(TypeId::of::<T>(), &mut |tracer| T::deserialize(tracer.building::<T>()).map(drop))
+}
+
+pub(super) fn schema_of_code(code: TypeCode) -> Arc<Schema> {
+    cached(code.id, &mut |tracer| (code.sample)(tracer, &mut |_| {}))
+}
+
+fn cached(id: TypeId, build: BuildSample<'_>) -> Arc<Schema> {
     if let Some(schema) = TRACED.read().get(&id) {
         return Arc::clone(schema);
     }
     // Traced without the lock, since this runs user code. Two threads may trace at once; they get
     // the same result.
-    let schema = Arc::new(trace::<T>());
+    let schema = Arc::new(learn(Plan::default(), build));
     let mut traced = TRACED.write();
     Arc::clone(traced.entry(id).or_insert(schema))
 }
@@ -70,54 +82,49 @@ pub(super) fn is_tracer<'de, D: Deserializer<'de>>() -> bool {
     type_name::<D::Error>() == type_name::<TraceError>()
 }
 
-fn trace<T: DeserializeOwned>() -> Schema {
-    learn::<T>(Plan::default())
-}
-
 /// As [`schema_of`], with the extended samples, which may reveal parts hidden by a refusal. The
 /// fingerprint is not the one that peers compute.
-pub(super) fn schema_by_all_samples<T: DeserializeOwned>() -> Schema {
-    learn::<T>(Plan::with_all_samples())
+pub(super) fn schema_by_all_samples(code: TypeCode) -> Schema {
+    learn(Plan::with_all_samples(), &mut |tracer| (code.sample)(tracer, &mut |_| {}))
 }
 
-fn learn<T: DeserializeOwned>(plan: Plan) -> Schema {
+fn learn(plan: Plan, build: BuildSample<'_>) -> Schema {
     let plan = RefCell::new(plan);
     while plan.borrow_mut().begin_pass() {
-        pass(&plan, |_: T| ());
+        pass(&plan, build);
     }
     build::schema(&plan.into_inner())
 }
 
-/// Builds values of `T` that together have every variant that can be built, every option and list
+/// Builds values of a type that together have every variant that can be built, every option and list
 /// of a type once with content and once without, and every `bool` once `true`, until `see` returns
 /// `false`.
 ///
 /// Returns true if the values covered the whole type: no part of it refused all samples.
-pub(super) fn each_value<T: DeserializeOwned>(see: &mut dyn FnMut(T) -> bool) -> bool {
+pub(super) fn each_value(code: TypeCode, see: &mut dyn FnMut(&dyn ErasedValue) -> bool) -> bool {
     let plan = RefCell::new(Plan::with_all_samples());
     let mut goes_on = true;
     let mut any = false;
     while goes_on && plan.borrow_mut().begin_value() {
-        pass(&plan, |value| {
-            any = true;
-            goes_on = see(value);
+        pass(&plan, &mut |tracer| {
+            (code.sample)(tracer, &mut |value| {
+                any = true;
+                goes_on = see(value);
+            })
         });
     }
     any && goes_on && plan.into_inner().has_built_all()
 }
 
-/// The [`EncodingPass`] of a type.
-pub(super) fn encoding_pass<T: Serialize + DeserializeOwned>(plan: &TracePlan) -> Option<Bytes> {
+/// Runs one pass over a type, and returns the encoding of the value that it has built.
+fn encoding_pass(code: TypeCode, plan: &RefCell<Plan>) -> Option<Bytes> {
     let mut encoded = None;
-    pass(&plan.0, |value: T| {
-        let mut out = BytesMut::new();
-        encoded = encode_canonical_into(&value, &mut out).ok().map(|()| out.freeze());
-    });
-    encoded
+    pass(plan, &mut |tracer| (code.sample)(tracer, &mut |value| encoded = written(value)));
+    encoded.map(Bytes::from)
 }
 
-fn pass<T: DeserializeOwned>(plan: &RefCell<Plan>, see: impl FnOnce(T)) {
-    let pass = AssertUnwindSafe(|| T::deserialize(Tracer::at_root(plan).building::<T>()).map(see));
+fn pass(plan: &RefCell<Plan>, build: BuildSample<'_>) {
+    let pass = AssertUnwindSafe(|| build(Tracer::at_root(plan)));
     match catch_unwind(|| sealed::locally(pass)) {
         Ok(Err(TraceError::Refused)) => plan.borrow_mut().blame_value_since(0),
         Ok(_) => {}

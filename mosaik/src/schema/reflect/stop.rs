@@ -6,7 +6,7 @@ use serde::de;
 
 /// The reason that a value could not be built in this pass.
 #[derive(Debug)]
-pub(super) enum TraceError {
+pub(in crate::schema) enum TraceError {
     /// The type refused a value that it was given.
     Refused,
     /// There is no value to give, or a part of one had to be left out.

@@ -19,7 +19,7 @@ type Result<T> = std::result::Result<T, TraceError>;
 
 /// The deserializer for one position in a type.
 #[derive(Clone, Copy)]
-pub(super) struct Tracer<'a> {
+pub(in crate::schema) struct Tracer<'a> {
     plan: &'a RefCell<Plan>,
     position: PositionId,
     explore: bool,
@@ -81,8 +81,12 @@ impl<'a> Tracer<'a> {
     }
 
     /// Records the text form of the type that is built from this position, if it has one.
-    pub(super) fn building<T>(self) -> Self {
-        if let Some(form) = TextForm::of(type_name::<T>()) {
+    pub(in crate::schema) fn building<T>(self) -> Self {
+        self.building_named(type_name::<T>())
+    }
+
+    fn building_named(self, rust_name: &'static str) -> Self {
+        if let Some(form) = TextForm::of(rust_name) {
             self.plan.borrow_mut().positions[self.position].form = Some(form);
         }
         self
@@ -133,10 +137,15 @@ impl<'a> Tracer<'a> {
         read: impl FnOnce(Scope<'a>, TypeId) -> Result<V::Value>,
     ) -> Result<V::Value> {
         let key = TypeKey { rust_name: type_name::<V::Value>(), name, form };
+        let (scope, ty) = self.enter(key);
+        read(scope, ty)
+    }
+
+    fn enter(self, key: TypeKey) -> (Scope<'a>, TypeId) {
+        let rust_name = key.rust_name;
         let (ty, explore) = self.plan.borrow_mut().enter_type(key, self.explore);
-        self.building::<V::Value>().note(RequestedShape::Named(ty));
-        let group = PositionGroup::Type(ty);
-        read(Scope { plan: self.plan, group, explore, depth: self.depth }, ty)
+        self.building_named(rust_name).note(RequestedShape::Named(ty));
+        (Scope { plan: self.plan, group: PositionGroup::Type(ty), explore, depth: self.depth }, ty)
     }
 
     /// Builds an option, sequence or map: with content if the plan allows it, else empty.

@@ -15,13 +15,14 @@ use super::{
 use crate::schema::{
     difference::name,
     shape::{Leaf, Parts, Shape},
+    type_code::ErasedValue,
 };
 
 type Result<T> = std::result::Result<T, SerializeFailure>;
 
 /// A serializer that writes nothing and records mismatches between a value and the schema.
 #[derive(Clone, Copy)]
-pub(super) struct ShapeChecker<'a> {
+pub(in crate::schema) struct ShapeChecker<'a> {
     parts: &'a Parts,
     found: &'a RefCell<AsymmetryReport>,
     expected: ExpectedShape<'a>,
@@ -60,21 +61,21 @@ impl Display for ValueLocation {
 
 impl<'a> ShapeChecker<'a> {
     /// Describes the most informative mismatch, if there is one.
-    pub(super) fn examine<T: Serialize>(
-        value: &T,
+    pub(super) fn examine(
+        value: &dyn ErasedValue,
         parts: &'a Parts,
     ) -> Option<(AsymmetryKind, String)> {
         Self::report(value, parts)?.into_first()
     }
 
-    pub(super) fn report<T: Serialize>(value: &T, parts: &'a Parts) -> Option<AsymmetryReport> {
+    pub(super) fn report(value: &dyn ErasedValue, parts: &'a Parts) -> Option<AsymmetryReport> {
         let found = RefCell::default();
         let location = ValueLocation::whole("the type");
         let outside =
             ShapeChecker { parts, found: &found, expected: ExpectedShape::Anything, location };
-        let written = value.serialize(outside.at(Some(&parts.root), location));
+        let is_written = value.check(outside.at(Some(&parts.root), location));
         // A value that fails to serialize is never sent.
-        written.ok().map(|()| found.into_inner())
+        is_written.then(|| found.into_inner())
     }
 
     /// Records that `written` is not the shape that is read here.
@@ -181,7 +182,7 @@ enum ExpectedContents<'a> {
 }
 
 /// Checks the members of a compound value as they are written.
-pub(super) struct CompoundChecker<'a> {
+pub(in crate::schema) struct CompoundChecker<'a> {
     checker: ShapeChecker<'a>,
     contents: ExpectedContents<'a>,
     /// The number of members written.
@@ -195,7 +196,8 @@ impl<'a> CompoundChecker<'a> {
         Self { checker, contents, count: 0, names: Vec::new() }
     }
 
-    fn next<T: Serialize + ?Sized>(&mut self, value: &T, name: Option<&'static str>) -> Result<()> {
+    /// Returns the checker of the next element or field.
+    fn next(&mut self, name: Option<&'static str>) -> ShapeChecker<'a> {
         let index = self.count;
         self.count += 1;
         self.names.extend(name);
@@ -212,7 +214,7 @@ impl<'a> CompoundChecker<'a> {
                 (members.get(same.unwrap_or(index)), ValueLocation { member, ..location })
             }
         };
-        value.serialize(self.checker.at(shape, location))
+        self.checker.at(shape, location)
     }
 
     /// Compares the written field names with those that are read.
@@ -397,7 +399,7 @@ macro_rules! inside {
             type Error = SerializeFailure;
 
             fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-                self.next(value, None)
+                value.serialize(self.next(None))
             }
 
             fn end(self) -> Result<()> {
@@ -419,11 +421,11 @@ impl ser::SerializeMap for CompoundChecker<'_> {
     type Error = SerializeFailure;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
-        self.next(key, None)
+        key.serialize(self.next(None))
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        self.next(value, None)
+        value.serialize(self.next(None))
     }
 
     fn end(self) -> Result<()> {
@@ -442,7 +444,7 @@ macro_rules! inside_structs {
                 name: &'static str,
                 value: &T,
             ) -> Result<()> {
-                self.next(value, Some(name))
+                value.serialize(self.next(Some(name)))
             }
 
             fn end(self) -> Result<()> {
@@ -457,7 +459,7 @@ inside_structs! { SerializeStruct SerializeStructVariant }
 
 /// The value's `Serialize` returned an error.
 #[derive(Debug)]
-pub(super) struct SerializeFailure;
+pub(in crate::schema) struct SerializeFailure;
 
 impl Display for SerializeFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -29,19 +29,14 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use bytes::BytesMut;
-use serde::{Serialize, de::DeserializeOwned};
-
 use super::{
     DecodeError, Schema,
-    canonical::encode_canonical_into,
-    codec::{EncodeError, decode},
     dynamic::add_variant_names,
-    reflect, schema_of,
+    reflect,
     shape::Parts,
-    type_code::TypeCode,
+    type_code::{ErasedValue, TypeCode, written},
 };
-use checker::ShapeChecker;
+pub(super) use checker::ShapeChecker;
 use differences::AsymmetryKind;
 use sent::SendTimeCheck;
 
@@ -67,54 +62,54 @@ struct CheckedType {
 ///
 /// It also runs the type's `Serialize` on the sample values, once per process.
 pub fn checked_schema_of<T: Sent>() -> Arc<Schema> {
-    checked::<T>().schema
+    checked(TypeCode::of::<T>()).schema
 }
 
-fn checked<T: Sent>() -> CheckedType {
-    let id = TypeId::of::<T>();
+fn checked(code: TypeCode) -> CheckedType {
+    let id = code.id;
     if let Some(checked) = CHECKED.read().get(&id) {
         return checked.clone();
     }
-    let schema = schema_of::<T>();
+    let schema = reflect::schema_of_code(code);
     let read = match schema.is_complete() {
         true => schema.clone(),
-        false => Arc::new(reflect::schema_by_all_samples::<T>()),
+        false => Arc::new(reflect::schema_by_all_samples(code)),
     };
-    let failure = fault_of::<T>(read.parts()).err();
-    let part = self_describing::find(read.parts(), has_self_describing_sample::<T>);
-    let unseen = (failure.is_some() || part.is_some()).then(|| SendTimeCheck::new(read));
+    let failure = fault_of(code, read.parts()).err();
+    let part = self_describing::find(read.parts(), || has_self_describing_sample(code));
+    let unseen = (failure.is_some() || part.is_some()).then(|| SendTimeCheck::new(code, read));
     let fault = match failure {
         Some(SymmetryFailure::Fault(text)) => Some(UnreadablePart { text, variants: 0 }),
         _ => None,
     };
     let part = part.into_iter().chain(fault).min_by_key(|it| it.variants);
     let schema = if schema.has_numbered_variants() {
-        Arc::new(with_variant_names::<T>(&schema))
+        Arc::new(with_variant_names(code, &schema))
     } else {
         schema
     };
-    let schema = Arc::new(schema.with_layout(TypeCode::of::<T>()).with_unreadable(part));
+    let schema = Arc::new(schema.with_layout(code).with_unreadable(part));
     let new = CheckedType { schema, unseen };
     let mut known = CHECKED.write();
     known.entry(id).or_insert(new).clone()
 }
 
-fn has_self_describing_sample<T: Sent>() -> bool {
+fn has_self_describing_sample(code: TypeCode) -> bool {
     let mut has_failed = false;
-    reflect::each_value::<T>(&mut |value| {
-        has_failed = written(&value)
-            .is_ok_and(|it| decode::<T>(&it).err() == Some(DecodeError::SelfDescribing));
+    reflect::each_value(code, &mut |value| {
+        has_failed = written(value)
+            .is_some_and(|it| matches!(code.decode(&it), Err((DecodeError::SelfDescribing, _))));
         !has_failed
     });
     has_failed
 }
 
 /// Learns the names of variants with aliases, which serde reveals only when it writes them.
-fn with_variant_names<T: Sent>(schema: &Schema) -> Schema {
+fn with_variant_names(code: TypeCode, schema: &Schema) -> Schema {
     let mut parts = schema.parts().clone();
     let mut names = BTreeSet::new();
-    reflect::each_value::<T>(&mut |value| {
-        names.extend(ShapeChecker::report(&value, &parts).unwrap_or_default().numbered_variants);
+    reflect::each_value(code, &mut |value| {
+        names.extend(ShapeChecker::report(value, &parts).unwrap_or_default().numbered_variants);
         true
     });
     add_variant_names(&mut parts, &names);
@@ -129,11 +124,11 @@ enum SymmetryFailure {
     Unseen,
 }
 
-fn fault_of<T: Sent>(parts: &Parts) -> Result<(), SymmetryFailure> {
+fn fault_of(code: TypeCode, parts: &Parts) -> Result<(), SymmetryFailure> {
     let mut found = None;
-    let is_all = reflect::each_value::<T>(&mut |value| {
+    let is_all = reflect::each_value(code, &mut |value| {
         // This runs the type's own code, which may panic on sample values.
-        let examine = AssertUnwindSafe(|| examine(&value, parts));
+        let examine = AssertUnwindSafe(|| examine(code, value, parts));
         found = catch_unwind(examine).unwrap_or_default();
         found.is_none()
     });
@@ -144,17 +139,17 @@ fn fault_of<T: Sent>(parts: &Parts) -> Result<(), SymmetryFailure> {
     }
 }
 
-fn examine<T: Serialize + DeserializeOwned>(value: &T, parts: &Parts) -> Option<String> {
+fn examine(code: TypeCode, value: &dyn ErasedValue, parts: &Parts) -> Option<String> {
     let (kind, difference) = ShapeChecker::examine(value, parts)?;
     // That may be in a variant which the program never writes.
-    (kind != AsymmetryKind::SelfDescribing && !round_trips(value)).then_some(difference)
+    (kind != AsymmetryKind::SelfDescribing && !round_trips(code, value)).then_some(difference)
 }
 
 /// Returns true if the value and its mutations round-trip. A value that cannot be encoded passes,
 /// because it is never sent.
-fn round_trips<T: Serialize + DeserializeOwned>(value: &T) -> bool {
-    let Ok(bytes) = written(value) else { return true };
-    if written(value).as_ref() != Ok(&bytes) {
+fn round_trips(code: TypeCode, value: &dyn ErasedValue) -> bool {
+    let Some(bytes) = written(value) else { return true };
+    if written(value).as_ref() != Some(&bytes) {
         // The encoding changes between calls, so nothing can be compared.
         return true;
     }
@@ -163,21 +158,9 @@ fn round_trips<T: Serialize + DeserializeOwned>(value: &T) -> bool {
         varied[at] ^= 1;
         varied
     });
-    is_stable::<T>(&bytes)
+    let is_stable = |bytes: &[u8]| code.rewrite(bytes).is_some_and(|again| again == bytes);
+    is_stable(&bytes)
         && varied.into_iter().all(|bytes| {
-            let Some(value) = decode::<T>(&bytes).ok() else { return true };
-            written(&value).map_or(true, |again| again == bytes || is_stable::<T>(&again))
+            code.rewrite(&bytes).is_none_or(|again| again == bytes || is_stable(&again))
         })
-}
-
-/// Returns true if decoding and re-encoding gives the same bytes.
-fn is_stable<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool {
-    decode::<T>(bytes).is_ok_and(|value| written(&value).is_ok_and(|again| again == bytes))
-}
-
-/// Encodes a value canonically, independent of `HashMap` order.
-fn written<T: Serialize>(value: &T) -> Result<BytesMut, EncodeError> {
-    let mut bytes = BytesMut::new();
-    encode_canonical_into(value, &mut bytes)?;
-    Ok(bytes)
 }

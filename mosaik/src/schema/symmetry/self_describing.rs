@@ -26,7 +26,7 @@ pub(super) fn describe(path: impl Display) -> String {
 
 /// Returns the part with the fewest variants around it. `has_failed` confirms a shape that an ordinary
 /// struct could have too.
-pub(super) fn find(parts: &Parts, has_failed: fn() -> bool) -> Option<UnreadablePart> {
+pub(super) fn find(parts: &Parts, has_failed: impl Fn() -> bool) -> Option<UnreadablePart> {
     let root =
         if let Shape::Named(ty) = parts.root { &parts.types[ty as usize].name } else { "value" };
     let mut reached = vec![(root.to_owned(), &parts.root)];

@@ -18,6 +18,7 @@ use crate::{
         Schema,
         codec::{self, EncodeError},
         sealed,
+        type_code::{ErasedValue, TypeCode},
     },
     util::sync::Mutex,
 };
@@ -41,6 +42,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Sent for T {}
 
 /// Checks the values of a type that the samples did not fully cover.
 pub(super) struct SendTimeCheck {
+    code: TypeCode,
     /// The schema that the type reads.
     schema: Arc<Schema>,
     /// The known mismatches between writing and reading, each with true if it is harmless.
@@ -48,19 +50,19 @@ pub(super) struct SendTimeCheck {
 }
 
 impl SendTimeCheck {
-    pub(super) fn new(schema: Arc<Schema>) -> Arc<Self> {
+    pub(super) fn new(code: TypeCode, schema: Arc<Schema>) -> Arc<Self> {
         ANY.store(true, Ordering::Relaxed);
-        Arc::new(Self { schema, differences: Mutex::default() })
+        Arc::new(Self { code, schema, differences: Mutex::default() })
     }
 
-    fn check<T: Sent>(&self, value: &T) -> Result<(), EncodeError> {
+    fn check(&self, value: &dyn ErasedValue) -> Result<(), EncodeError> {
         let Some((_, difference)) = ShapeChecker::examine(value, self.schema.parts()) else {
             return Ok(());
         };
         let before = self.differences.lock().get(&difference).copied();
         let is_harmless = before.unwrap_or_else(|| {
             // This runs the type's own code, which may panic on mutated values.
-            let round_trip = AssertUnwindSafe(|| round_trips(value));
+            let round_trip = AssertUnwindSafe(|| round_trips(self.code, value));
             let is_harmless = catch_unwind(round_trip).unwrap_or(true);
             if !is_harmless {
                 tracing::error!("refusing to send values that would decode wrongly: {difference}");
@@ -81,8 +83,11 @@ pub(crate) fn check_sent<T: Sent>(value: &T) -> Result<(), EncodeError> {
     if !ANY.load(Ordering::Relaxed) {
         return Ok(());
     }
-    let checked = checked::<T>();
-    checked.unseen.map_or(Ok(()), |unseen| sealed::locally(|| unseen.check(value)))
+    check_erased(TypeCode::of::<T>(), value)
+}
+
+fn check_erased(code: TypeCode, value: &dyn ErasedValue) -> Result<(), EncodeError> {
+    checked(code).unseen.map_or(Ok(()), |unseen| sealed::locally(|| unseen.check(value)))
 }
 
 /// As [`encode`](codec::encode), with the send-time round-trip check.

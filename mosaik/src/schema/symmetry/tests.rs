@@ -9,7 +9,7 @@ use std::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::*;
-use crate::schema::encode;
+use crate::schema::{EncodeError, decode, encode, schema_of};
 
 fn fault<T: Serialize + DeserializeOwned + 'static>() -> Option<String> {
     checked_schema_of::<T>().fault().map(ToOwned::to_owned)

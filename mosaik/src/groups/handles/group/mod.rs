@@ -40,12 +40,6 @@ pub(crate) struct MemberHandle<M: StateMachine> {
     pub(crate) _leave: DropGuard,
 }
 
-impl<M: StateMachine> AsRef<Arc<MemberState>> for MemberHandle<M> {
-    fn as_ref(&self) -> &Arc<MemberState> {
-        self.shared.core()
-    }
-}
-
 impl<M: StateMachine> Group<M> {
     pub(crate) fn new(handle: Arc<MemberHandle<M>>) -> Self {
         Self(handle)

@@ -1,10 +1,11 @@
 //! A follower's calls to its leader: its own while it is unconfirmed, and those of clients that cannot reach
 //! the leader. They travel as a client's do, and so convert types.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tokio::time::sleep;
+use futures::future::{Either, select};
+use tokio::{sync::watch, time::sleep};
 
 use super::{
     ClientError,
@@ -15,7 +16,7 @@ use crate::{
         MemberState, RequestRefusal,
         commands::{applier::ReplicaApplier, request_error::GroupRequestError},
         consensus::raft::transmission_limit,
-        member::calls::SLOW_COMMIT,
+        member::{caller::LeaderStatus, calls::SLOW_COMMIT},
         replica::{encoding::session_id::SessionId, state::ApplyOutcome},
         types::index::Term,
     },
@@ -41,37 +42,48 @@ pub(crate) async fn call_leader<Req: Sent, Res: Sent>(
     request: Req,
     limit: Duration,
 ) -> Result<Res, RelayError> {
-    let mut seen = core.leader_status().subscribe();
+    let seen = core.leader_status().subscribe();
     let leader = seen.borrow().leader.filter(|leader| *leader != core.local());
-    if let Some(leader) = leader {
-        let id = function_id(&core.config().id, name);
-        let caller = core.results().relay.caller(core.config(), core.discovery(), id);
-        let error = tokio::select! {
-            biased;
-            response = Box::pin(caller.call(leader, request, limit)) => match response {
-                Ok(response) => return Ok(response),
-                Err(error) => ClientError::from(error),
-            },
-            _ = seen.wait_for(|seen| seen.leader != Some(leader)) => ClientError::Offline,
-        };
-        let is_final = match error {
-            ClientError::Unanswerable(_) | ClientError::Encoding(_) => true,
-            // A leader that has just stopped lacks all functions.
-            ClientError::EarlierRelease if name != CALLS => match core.node() {
-                Some(node) => {
-                    node.read_index().await.is_some()
-                        && node.current_view().leader.is_some_and(|it| it.is_of(&leader))
-                }
-                None => false,
-            },
-            _ => false,
-        };
-        if is_final {
-            return Err(RelayError::Unanswerable);
-        }
-    }
+    let Some(leader) = leader else { return Err(unavailable().await) };
+    let id = function_id(&core.config().id, name);
+    let caller = core.results().relay.caller(core.config(), core.discovery(), id);
+    let call = Box::pin(caller.call(leader, request, limit));
+    let error = match select(call, pin!(leader_changed(seen, leader))).await {
+        Either::Left((Ok(response), _)) => return Ok(response),
+        Either::Left((Err(error), _)) => ClientError::from(error),
+        Either::Right(_) => ClientError::Offline,
+    };
+    Err(relay_error(core, name, leader, error).await)
+}
+
+async fn leader_changed(mut seen: watch::Receiver<LeaderStatus>, leader: PeerId) {
+    let _ = seen.wait_for(|seen| seen.leader != Some(leader)).await;
+}
+
+async fn relay_error(
+    core: &MemberState,
+    name: &str,
+    leader: PeerId,
+    error: ClientError,
+) -> RelayError {
+    let is_final = match error {
+        ClientError::Unanswerable(_) | ClientError::Encoding(_) => true,
+        // A leader that has just stopped lacks all functions.
+        ClientError::EarlierRelease if name != CALLS => match core.node() {
+            Some(node) => {
+                node.read_index().await.is_some()
+                    && node.current_view().leader.is_some_and(|it| it.is_of(&leader))
+            }
+            None => false,
+        },
+        _ => false,
+    };
+    if is_final { RelayError::Unanswerable } else { unavailable().await }
+}
+
+async fn unavailable() -> RelayError {
     sleep(RETRY_PAUSE).await;
-    Err(RelayError::Unavailable)
+    RelayError::Unavailable
 }
 
 /// Serves [`ClientRequest::Probe`].
