@@ -95,10 +95,10 @@ END
     if has_guests "$1"; then condition='all()'; fi
     cat >"$folder/service/examples/released-service.rs" <<END
 #[allow(dead_code)]
-#[path = "$root/tests/src/faults/rollout/node.rs"]
+#[path = "$root/tests/campaigns/src/faults/rollout/node.rs"]
 mod node;
 #[cfg($condition)]
-#[path = "$root/tests/src/faults/rollout/guest.rs"]
+#[path = "$root/tests/campaigns/src/faults/rollout/guest.rs"]
 mod guest;
 
 fn main() -> std::process::ExitCode {
@@ -155,7 +155,7 @@ for commit in "${commits[@]}"; do
     nodes:*)
         released_service "$commit"
         # With an example, the features are those of the tests, and nothing is built again.
-        cargo build --locked --bin faults --example hello
+        cargo build --locked --workspace --bin faults --example hello
         guests=()
         if has_guests "$commit"; then guests=(--guests half); fi
         # Three nodes, with each storage and each quorum.

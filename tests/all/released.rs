@@ -1,13 +1,7 @@
 //! Today's nodes beside those of the first release, which `tests/released.sh --of 97981d3 nodes` builds.
 //! Later releases are tested by the scenario `rollout` of the fault harness.
 
-use std::{
-    env,
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt,
-    path::Path,
-    time::Duration,
-};
+use std::{env, fs, path::Path, time::Duration};
 
 use mosaik::{
     Network,
@@ -17,7 +11,7 @@ use mosaik::{
     inspect::{InspectError, Survey},
 };
 use mosaik_tests::{
-    Counter, NodeProcess, eventually, lone, private_dir, secs, unique_name, within,
+    Counter, NodeProcess, eventually, lone, private_dir, secs, unique_name, unix::set_mode, within,
 };
 
 /// Starts the test node of the other release.
@@ -44,12 +38,13 @@ fn start_in(dir: &Path) -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn data_directory_of_an_earlier_release_opens() {
     let dir = private_dir().unwrap();
     for (name, content) in FILES {
         let path = dir.path().join(name);
         fs::write(&path, content).unwrap();
-        fs::set_permissions(path, Permissions::from_mode(0o600)).unwrap();
+        set_mode(path, 0o600).unwrap();
     }
     let before = start_in(dir.path());
     let node = lone(&unique_name()).data_dir(dir.path()).build().await.unwrap();

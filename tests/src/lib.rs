@@ -4,7 +4,6 @@ use std::{
     env, fs,
     future::Future,
     io,
-    os::unix::fs::PermissionsExt,
     panic::Location,
     sync::{
         Once,
@@ -22,12 +21,8 @@ use tracing_subscriber::{
     fmt::{format::Writer, time::FormatTime},
 };
 
-pub mod attested;
-pub mod campaign;
-pub mod converge;
 mod counter;
-pub mod crowds;
-pub mod faults;
+mod examples;
 pub mod hostile;
 pub mod map_node;
 pub mod netns;
@@ -35,8 +30,10 @@ pub mod node_log;
 mod process;
 pub mod short_lived;
 pub mod transfer;
+pub mod unix;
 
 pub use counter::{Counter, PANIC, execute_with_retry};
+pub use examples::example;
 pub use process::{NodeProcess, Process, http_get};
 
 /// The polling interval of [`eventually`].
@@ -135,7 +132,9 @@ pub fn unique_name() -> String {
 /// When it cannot be made.
 pub fn private_dir() -> io::Result<TempDir> {
     let dir = tempfile::tempdir()?;
-    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o700))?;
+    if cfg!(unix) {
+        unix::set_mode(dir.path(), 0o700)?;
+    }
     Ok(dir)
 }
 

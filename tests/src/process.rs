@@ -10,9 +10,8 @@ use std::{
 };
 
 use mosaik::discovery::NodeTicket;
-use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{scaled, secs};
+use crate::{scaled, secs, unix};
 
 /// A running program that is spoken with by lines; killed when dropped.
 #[derive(Debug)]
@@ -90,7 +89,7 @@ impl Process {
     /// # Errors
     /// When it has ended.
     pub fn interrupt(&self) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::INT)?)
+        unix::interrupt(self.id())
     }
 
     /// Sends it SIGTERM, as service managers do.
@@ -98,7 +97,7 @@ impl Process {
     /// # Errors
     /// When it has ended.
     pub fn terminate(&self) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::TERM)?)
+        unix::terminate(self.id())
     }
 
     /// Stops it in the middle of whatever it does, until [`Process::resume`].
@@ -106,7 +105,7 @@ impl Process {
     /// # Errors
     /// When it has ended.
     pub fn pause(&self) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::STOP)?)
+        unix::pause(self.id())
     }
 
     /// Lets it go on.
@@ -114,7 +113,7 @@ impl Process {
     /// # Errors
     /// When it has ended.
     pub fn resume(&self) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::CONT)?)
+        unix::resume(self.id())
     }
 
     /// Kills it with SIGKILL.

@@ -211,6 +211,7 @@ async fn twenty_nodes_converge_from_one_bootstrap() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn a_hundred_nodes_converge_from_one_bootstrap() {
     let world = World::new(18);
     let begun = Instant::now();

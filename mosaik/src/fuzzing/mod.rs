@@ -7,14 +7,20 @@ mod tests;
 
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
-
 use crate::test_hooks::decoder::Decoder;
 pub use mutator::Mutator;
 
 /// Returns the CPU time of this thread, which does not depend on the machine's load.
+#[cfg(unix)]
 pub fn thread_time() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+/// Returns the time of day, in place of this thread's CPU time.
+#[cfg(not(unix))]
+pub fn thread_time() -> Duration {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 /// Returns the decoders of all subsystems.

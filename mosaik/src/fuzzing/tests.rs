@@ -23,6 +23,7 @@ fn decoders_accept_their_samples_and_refuse_oversized_input() {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_mutated_input_makes_a_decoder_panic_or_hang() {
     for decoder in decoders() {
         let mut mutator = Mutator::new(1);

@@ -153,8 +153,10 @@ pub(crate) fn parse_key(text: &str) -> Option<SecretKey> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    #[cfg(unix)]
     use std::{
-        fs::{self, Permissions},
+        fs::Permissions,
         os::unix::fs::{MetadataExt, PermissionsExt, symlink},
     };
 
@@ -165,14 +167,18 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(unix), ignore = "needs Unix")]
     fn the_key_is_made_once_and_only_its_owner_can_read_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("a/b");
-        let first = DataDir::open(&path).unwrap().key(|| key(1)).unwrap();
-        let second = DataDir::open(&path).unwrap().key(|| key(2)).unwrap();
-        assert_eq!(first.to_bytes(), second.to_bytes());
-        let mode = fs::metadata(path.join(KEY_FILE)).unwrap().mode();
-        assert_eq!(mode & 0o777, 0o600);
+        #[cfg(unix)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("a/b");
+            let first = DataDir::open(&path).unwrap().key(|| key(1)).unwrap();
+            let second = DataDir::open(&path).unwrap().key(|| key(2)).unwrap();
+            assert_eq!(first.to_bytes(), second.to_bytes());
+            let mode = fs::metadata(path.join(KEY_FILE)).unwrap().mode();
+            assert_eq!(mode & 0o777, 0o600);
+        }
     }
 
     #[test]
@@ -198,41 +204,57 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(unix), ignore = "needs Unix")]
     fn key_that_a_volume_has_opened_to_its_group_is_kept() {
-        let dir = tempfile::tempdir().unwrap();
-        let data = DataDir::open(dir.path()).unwrap();
-        data.key(|| key(1)).unwrap();
-        fs::set_permissions(dir.path().join(KEY_FILE), Permissions::from_mode(0o660)).unwrap();
-        assert_eq!(data.key(|| key(2)).unwrap().to_bytes(), [1; 32]);
-    }
-
-    #[test]
-    fn dangling_link_is_named_and_not_replaced() {
-        for (link, data) in [("link", "link/data"), (KEY_FILE, ""), ("groups", "")] {
+        #[cfg(unix)]
+        {
             let dir = tempfile::tempdir().unwrap();
-            symlink("unmounted", dir.path().join(link)).unwrap();
-            let error = DataDir::open(&dir.path().join(data)).unwrap_err().to_string();
-            assert!(error.contains(&format!("{link}: it is a link to unmounted")), "{error}");
+            let data = DataDir::open(dir.path()).unwrap();
+            data.key(|| key(1)).unwrap();
+            fs::set_permissions(dir.path().join(KEY_FILE), Permissions::from_mode(0o660)).unwrap();
+            assert_eq!(data.key(|| key(2)).unwrap().to_bytes(), [1; 32]);
         }
     }
 
     #[test]
-    fn leftover_temporary_file_is_not_written_through() {
-        let dir = tempfile::tempdir().unwrap();
-        symlink("missing/file", dir.path().join("node.tmp")).unwrap();
-        assert_eq!(DataDir::open(dir.path()).unwrap().start(1000).unwrap(), 1000);
+    #[cfg_attr(not(unix), ignore = "needs Unix")]
+    fn dangling_link_is_named_and_not_replaced() {
+        #[cfg(unix)]
+        {
+            for (link, data) in [("link", "link/data"), (KEY_FILE, ""), ("groups", "")] {
+                let dir = tempfile::tempdir().unwrap();
+                symlink("unmounted", dir.path().join(link)).unwrap();
+                let error = DataDir::open(&dir.path().join(data)).unwrap_err().to_string();
+                assert!(error.contains(&format!("{link}: it is a link to unmounted")), "{error}");
+            }
+        }
     }
 
     #[test]
+    #[cfg_attr(not(unix), ignore = "needs Unix")]
+    fn leftover_temporary_file_is_not_written_through() {
+        #[cfg(unix)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            symlink("missing/file", dir.path().join("node.tmp")).unwrap();
+            assert_eq!(DataDir::open(dir.path()).unwrap().start(1000).unwrap(), 1000);
+        }
+    }
+
+    #[test]
+    #[cfg_attr(not(unix), ignore = "needs Unix")]
     fn readable_or_invalid_key_file_is_refused() {
-        let dir = tempfile::tempdir().unwrap();
-        let data = DataDir::open(dir.path()).unwrap();
-        let path = dir.path().join(KEY_FILE);
-        data.key(|| key(1)).unwrap();
-        fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
-        assert!(matches!(data.key(|| key(2)), Err(Error::Key { .. })));
-        fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
-        fs::write(&path, "not a key").unwrap();
-        assert!(matches!(data.key(|| key(2)), Err(Error::Key { .. })));
+        #[cfg(unix)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            let data = DataDir::open(dir.path()).unwrap();
+            let path = dir.path().join(KEY_FILE);
+            data.key(|| key(1)).unwrap();
+            fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
+            assert!(matches!(data.key(|| key(2)), Err(Error::Key { .. })));
+            fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
+            fs::write(&path, "not a key").unwrap();
+            assert!(matches!(data.key(|| key(2)), Err(Error::Key { .. })));
+        }
     }
 }

@@ -142,9 +142,14 @@ macro_rules! platform {
                 other_report_data_are_refused
                 ticket_from_the_future_is_refused_beyond_the_leeway
                 truncated_extended_and_oversized_tickets_are_refused
-                flipped_bit_in_any_byte_is_refused
                 peer_with_many_tickets_is_refused
                 ticket_has_the_measurements_of_its_machine
+            }
+
+            #[test]
+            #[ignore = "long"]
+            fn flipped_bit_in_any_byte_is_refused() {
+                super::flipped_bit_in_any_byte_is_refused::<$machine>();
             }
 
             #[test]

@@ -3,6 +3,7 @@
 use mosaik_tests::{NodeProcess, unique_name};
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn stream_function_group_and_collection_work_until_a_ticket_expires() {
     let (program, network) = (env!("CARGO_BIN_EXE_attested-node"), unique_name());
     let mut writer = NodeProcess::start(program, &[&network]);

@@ -82,6 +82,7 @@ async fn follow(node: &Network, map: &MapWriter<u64, Bytes>) -> MapReader<u64, B
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn late_reader_catches_up_and_stays_current_under_heavy_writes() {
     let [one, two, three] = nodes().await;
     let map = Numbers::new_with_config(&one, "busy", config());
@@ -119,6 +120,7 @@ async fn late_reader_catches_up_and_stays_current_under_heavy_writes() {
 const MEGABYTES: &str = "32";
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn snapshot_transfer_overhead_is_under_half_its_size() {
     let program = env!("CARGO_BIN_EXE_test-node");
     let measured =

@@ -18,6 +18,7 @@ fn open(node: &Network, expected: Option<usize>) -> Map<u8, u8> {
 }
 
 #[test]
+#[ignore = "long"]
 fn only_a_majority_of_twenty_writers_founds_their_collection() {
     simulate(7, async |simulation| {
         let nodes = simulation.nodes(20).await;

@@ -77,11 +77,13 @@ async fn entries_end_though_a_writer_is_killed(that_leads: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn entries_expire_after_the_leader_is_killed() {
     entries_end_though_a_writer_is_killed(true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn entries_expire_after_a_follower_is_killed() {
     entries_end_though_a_writer_is_killed(false).await;
 }

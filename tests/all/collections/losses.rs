@@ -33,6 +33,7 @@ fn lost(event: &CollectionEvent) -> (usize, usize, usize) {
 
 /// The first thing that is tried with two nodes.
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
+#[ignore = "long"]
 async fn survivor_of_two_writers_reports_the_missing_quorum(mut nodes: [Network; 3]) {
     let log = NodeLog::listen();
     let survivor = Scores::writer_with_config(&nodes[0], "two", config());

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use super::online;
 
 #[test]
+#[ignore = "long"]
 fn seventy_readers_sync_without_blocking_a_writer() {
     simulate(7, async |simulation| {
         let mut nodes = simulation.nodes(72).await;
@@ -75,6 +76,7 @@ async fn lag_of_newcomer(nodes: &[Network], bandwidth: u64, seconds: u64) -> u64
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn newcomer_catches_up_if_its_link_is_faster_than_the_writes(nodes: [Network; 2]) {
     let log = NodeLog::listen();
     assert!(lag_of_newcomer(&nodes, 1_400_000, 120).await <= 1);

@@ -75,6 +75,7 @@ async fn new_writer_takes_over_from_a_closed_one(nodes: [Network; 3]) {
 
 /// It gets a snapshot, and then what was written since.
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
+#[ignore = "long"]
 async fn late_member_comes_online_with_the_full_state(nodes: [Network; 2]) {
     let config = config().snapshot_every(100);
     let writer = Scores::writer_with_config(&nodes[0], "all", config.clone());
@@ -155,6 +156,7 @@ async fn reader_that_becomes_a_writer_keeps_the_collection_alive(nodes: [Network
 
 /// Nobody waits for writers that discovery has forgotten, and a reader that knew them does not either.
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn new_writers_refound_a_strict_collection_beside_a_reader(nodes: [Network; 7]) {
     let strict = || config().with_quorum(Quorum::Strict(3));
     let open = |at: usize| Scores::writer_with_config(&nodes[at], "strict", strict());

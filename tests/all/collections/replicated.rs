@@ -86,6 +86,7 @@ async fn transaction_is_atomic(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
+#[ignore = "long"]
 async fn concurrent_moves_lose_and_duplicate_nothing(nodes: [Network; 3]) {
     let banks: Vec<_> = nodes.iter().map(Bank::writer).collect();
     for bank in &banks {

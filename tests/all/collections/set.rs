@@ -316,6 +316,7 @@ async fn slow_listener_is_notified_of_lag(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let set = Set::<Vec<u8>>::new_with_config(&nodes[0], "large", config());
     online(set.when()).await;

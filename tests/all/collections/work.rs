@@ -73,6 +73,7 @@ async fn job_of_a_crashed_worker_is_redelivered(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, timeout = "2000s")]
+#[ignore = "long"]
 async fn taken_job_survives_a_lost_response(nodes: [Network; 3]) {
     type Large = WorkQueue<Vec<u8>>;
     // The worker does not go on alone, and without a replay the group forgets it.

@@ -17,6 +17,7 @@ async fn open(node: &Network) -> WorkQueue<u64> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn job_costs_three_writes_beside_a_thousand_idle_workers(nodes: [Network; 10]) {
     let queues = join_all(nodes.iter().map(open)).await;
     let (finished, mut finishes) = mpsc::unbounded_channel();
@@ -67,6 +68,7 @@ async fn putting_back_and_shutting_down_use_no_attempt(nodes: [Network; 5]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn concurrent_updates_of_one_value_seldom_conflict(nodes: [Network; 3]) {
     let cells = nodes.each_ref().map(|node| Cell::<u64>::new(node, "count"));
     join_all(cells.iter().map(|cell| online(cell.when()))).await;

@@ -89,9 +89,7 @@ impl RunningCommand {
 
     /// Sends it Ctrl-C, and returns its exit code.
     async fn interrupt(mut self) -> Option<i32> {
-        use rustix::process::{Pid, Signal, kill_process};
-        let pid = Pid::from_raw(self.0.id().unwrap().try_into().unwrap()).unwrap();
-        kill_process(pid, Signal::INT).unwrap();
+        mosaik_tests::unix::interrupt(self.0.id().unwrap()).unwrap();
         within(secs(30), "its end", self.0.wait()).await.unwrap().code()
     }
 }

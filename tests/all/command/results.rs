@@ -105,6 +105,7 @@ async fn nondeterministic_command_is_a_problem() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn closed_group_opens_when_its_results_are_accepted() {
     let name = short_name();
     let directory = tempfile::tempdir().unwrap();

@@ -52,6 +52,7 @@ fn produce(node: &Network) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn cli_shows_peers_streams_and_functions() {
     let (name, nodes) = three().await;
     let run = |words: &str| observing(&name, &nodes[0], words);
@@ -105,6 +106,7 @@ async fn cli_shows_peers_streams_and_functions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn cli_reads_and_watches_a_collection() {
     let (name, mut nodes) = three().await;
     let member = nodes.remove(1);

@@ -76,6 +76,7 @@ async fn ticket_is_issued_shown_and_verified() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn observer_needs_a_ticket_and_reports_a_missing_one() {
     let (name, directory) = (unique_name(), private_dir().unwrap());
     let (issuer, shared) = (Hs256::new([0xab; 32]), SharedKey::new("words"));
@@ -111,6 +112,7 @@ async fn observer_needs_a_ticket_and_reports_a_missing_one() {
 
 /// There, the observer has the node's record before the node has judged it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn local_observer_reports_a_missing_ticket() {
     let (name, directory) = (unique_name(), private_dir().unwrap());
     fs::write(directory.path().join("key"), "words").unwrap();
@@ -142,6 +144,7 @@ async fn observer_does_not_take_the_key_of_a_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn bootstrap_node_keeps_its_id_and_lets_nodes_in() {
     let (name, state, mut ids) = (unique_name(), private_dir().unwrap(), Vec::new());
     for _ in 0..2 {

@@ -12,6 +12,7 @@ mod draining;
 mod failures;
 mod leaving;
 mod misfits;
+#[cfg(unix)]
 mod program;
 mod readiness;
 
@@ -64,4 +65,11 @@ async fn ready(node: &Network) {
 /// Returns the reasons why a node is not ready, one a line.
 fn reasons(node: &Network) -> String {
     node.readiness().reasons().join("\n")
+}
+
+#[cfg(not(unix))]
+#[test]
+#[ignore = "the tests of `program` need Unix sockets"]
+fn program() {
+    panic!("not on this system");
 }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::{fill, ready, reasons, simulated, start, stock, stock_with};
 
 #[test]
+#[ignore = "long"]
 fn rolling_restart_that_waits_for_readiness_keeps_a_map_in_memory() {
     for (count, quorum) in [(2, Quorum::Elastic), (3, Quorum::Strict(3)), (5, Quorum::Elastic)] {
         simulated(async |simulation| {

@@ -111,6 +111,7 @@ async fn peers_reconnect_through_a_restarted_bootstrap_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn bootstrap_node_on_a_new_port_is_found_by_its_record() {
     let (name, key, dir) = (unique_name(), key(), private_dir());
     let here = || beside(&name, dir.path());

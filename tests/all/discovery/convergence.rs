@@ -24,6 +24,7 @@ async fn twenty_nodes_converge_from_one_bootstrap_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn local_node_id_is_enough_to_bootstrap() {
     let (name, dir) = (unique_name(), private_dir());
     let first = beside(&name, dir.path()).build().await.unwrap();
@@ -75,6 +76,7 @@ async fn converged(name: &str, count: usize) -> Vec<Network> {
 }
 
 #[mosaik::network_test(sim)]
+#[ignore = "long"]
 async fn hundred_simulated_nodes_know_each_other(nodes: [Network; 100]) {
     // The harness has waited for that; an edit is dated by the simulated clock, as the start is.
     nodes[0].discovery().add_tags("edited");

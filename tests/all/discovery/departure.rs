@@ -53,6 +53,7 @@ async fn departure_reaches_indirect_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn node_that_leaves_right_after_it_was_found_is_gone_at_once() {
     let (name, dir) = (unique_name(), private_dir());
     let a = beside(&name, dir.path()).build().await.unwrap();

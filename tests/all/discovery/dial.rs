@@ -36,6 +36,7 @@ async fn node_that_is_known_can_be_dialled_by_its_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn node_on_this_machine_can_be_dialled_by_its_id_as_soon_as_it_is_built() {
     let (name, dir) = (unique_name(), private_dir());
     for _ in 0..5 {

@@ -1,14 +1,18 @@
 //! Nodes of one user on one machine, which find each other through a directory.
 
 use std::{
-    fs::{self, Permissions},
-    os::unix::fs::{PermissionsExt, symlink},
+    fs,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use mosaik::Network;
-use mosaik_tests::{NodeProcess, eventually, hostile::HostileFiles, secs, unique_name};
+use mosaik_tests::{
+    NodeProcess, eventually,
+    hostile::HostileFiles,
+    secs, unique_name,
+    unix::{self, set_mode, symlink},
+};
 
 use super::{beside, knows, private_dir};
 
@@ -46,6 +50,7 @@ async fn is_refused(base: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn two_nodes_in_one_process_find_each_other() {
     let (name, dir) = (unique_name(), private_dir());
     let begun = Instant::now();
@@ -62,6 +67,7 @@ async fn two_nodes_in_one_process_find_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn two_processes_find_each_other_and_what_a_dead_one_left_is_removed() {
     let (name, dir) = (unique_name(), private_dir());
     let mut a = watcher(&name, dir.path());
@@ -82,13 +88,14 @@ async fn two_processes_find_each_other_and_what_a_dead_one_left_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn node_removes_its_files_when_it_leaves() {
     let (name, dir) = (unique_name(), private_dir());
     let a = beside(&name, dir.path()).build().await.unwrap();
     let id = a.local().id();
     let entry = file_of(id, dir.path(), "entry");
     assert!(entry.exists(), "it is written before the node is built");
-    let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+
     assert_eq!(mode(&entry), 0o600);
     assert_eq!(mode(&inner(dir.path())), 0o700);
     a.shutdown().await;
@@ -96,6 +103,7 @@ async fn node_removes_its_files_when_it_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn symlinked_directory_is_refused() {
     let (real, dir) = (private_dir(), private_dir());
     let link = dir.path().join("link");
@@ -105,16 +113,18 @@ async fn symlinked_directory_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn directory_that_others_can_read_is_refused() {
     let dir = private_dir();
-    fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).unwrap();
+    set_mode(dir.path(), 0o755).unwrap();
     is_refused(dir.path()).await;
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
-    let mode = fs::metadata(dir.path()).unwrap().permissions().mode() & 0o777;
+    let mode = mode(dir.path());
     assert_eq!(mode, 0o755, "nor is it changed");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn per_network_directory_is_checked_too() {
     let (name, dir) = (unique_name(), private_dir());
     let first = beside(&name, dir.path()).build().await.unwrap();
@@ -122,7 +132,7 @@ async fn per_network_directory_is_checked_too() {
     // The last node to leave removes it.
     first.shutdown().await;
     fs::create_dir(&inner).unwrap();
-    fs::set_permissions(&inner, Permissions::from_mode(0o777)).unwrap();
+    set_mode(&inner, 0o777).unwrap();
     let a = beside(&name, dir.path()).build().await.unwrap();
     assert_eq!(fs::read_dir(&inner).unwrap().count(), 0);
     a.shutdown().await;
@@ -134,6 +144,7 @@ async fn per_network_directory_is_checked_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn hostile_files_are_harmless() {
     let (name, dir, outside) = (unique_name(), private_dir(), private_dir());
     let secret = outside.path().join("secret");
@@ -152,4 +163,8 @@ async fn hostile_files_are_harmless() {
         assert_eq!(node.discovery().catalog().peers_count(), 2);
     }
     drop((planted, more));
+}
+
+fn mode(path: &Path) -> u32 {
+    unix::mode(path).unwrap()
 }

@@ -23,6 +23,7 @@ fn announcer(name: &str) -> NodeProcess {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn silent_peer_departs_and_is_rediscovered() {
     let name = unique_name();
     let process = announcer(&name);

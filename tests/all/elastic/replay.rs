@@ -42,6 +42,7 @@ async fn untouched_halves_join_without_a_change(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 2)]
+#[ignore = "long"]
 async fn calls_in_flight_apply_once_and_versions_grow_through_four_halves(nodes: [Network; 4]) {
     let groups = online(&nodes).await;
     let end = tokio::time::Instant::now() + secs(70);

@@ -3,12 +3,12 @@
 use std::process::Command;
 
 use mosaik::tee::Measurement;
-use mosaik_tests::unique_name;
+use mosaik_tests::{example, unique_name};
 use simulated_tee::tdx::Domain;
 
 /// Returns the output of a run, or its errors. The example bounds its own time.
 fn run(arguments: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_attested"));
+    let mut command = Command::new(example("attested"));
     let output = command
         .args(["--network", &unique_name(), "--mdns=false"])
         .args(arguments)
@@ -19,10 +19,7 @@ fn run(arguments: &[&str]) -> Result<String, String> {
 }
 
 #[test]
-#[cfg_attr(
-    not(any(debug_assertions, feature = "simulate")),
-    ignore = "needs the feature `simulate`"
-)]
+#[cfg_attr(not(all(unix, debug_assertions)), ignore = "needs Unix and a debug build")]
 fn payments_pass_the_corridor_and_every_line_warns() {
     let printed = run(&["--simulate"]).unwrap();
     assert!(printed.lines().all(|line| line.contains("SIMULATED")), "{printed}");
@@ -31,10 +28,7 @@ fn payments_pass_the_corridor_and_every_line_warns() {
 }
 
 #[test]
-#[cfg_attr(
-    not(any(debug_assertions, feature = "simulate")),
-    ignore = "needs the feature `simulate`"
-)]
+#[cfg_attr(not(debug_assertions), ignore = "needs a debug build")]
 fn machine_and_its_ticket_file_measure_the_same() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();

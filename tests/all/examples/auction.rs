@@ -2,11 +2,12 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 #[test]
+#[ignore = "long"]
 fn auction_survives_the_loss_of_each_kind_of_node() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_auction"));
+    let mut command = Command::new(example("auction"));
     let mut process =
         Process::start(command.args(["--demo", "--network", &unique_name()])).unwrap();
     let output = Vec::from_iter(std::iter::from_fn(|| process.line_within(secs(70)))).join("\n");

@@ -13,11 +13,11 @@ use mosaik::{
     network::LocalNode,
     primitives::ShortFmtExt,
 };
-use mosaik_tests::{Process, eventually, lone, private_dir, secs, unique_name, within};
+use mosaik_tests::{Process, eventually, example, lone, private_dir, secs, unique_name, within};
 
 /// Starts it; returns the ticket that it prints for each network.
 fn start(networks: &[String; 2], port: u16, directory: &Path) -> (Process, [String; 2]) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_bootstrap"));
+    let mut command = Command::new(example("bootstrap"));
     command
         .args(["--bind", &format!("127.0.0.1:{port}"), "--data-dir"])
         .arg(directory.join("data"));
@@ -51,6 +51,7 @@ fn knows(node: &Network, other: &NodeTicket) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn tickets_for_two_networks_survive_a_restart() {
     let (networks, directory) = ([unique_name(), unique_name()], private_dir().unwrap());
     let port = two_free_ports();

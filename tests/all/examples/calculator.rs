@@ -2,11 +2,12 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn calls_succeed_after_a_handler_is_killed() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_calculator"));
+    let mut command = Command::new(example("calculator"));
     command.args(["--network", &unique_name(), "--calls", "600"]);
     let mut process = Process::start(&mut command).unwrap();
     let mut lines = Vec::new();

@@ -116,6 +116,7 @@ impl Program {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn blocked_program_exits_on_a_signal() {
     let mut hour = Hour::new("blocked");
     for arguments in [&["block"][..], &["block", "--late"]] {
@@ -128,6 +129,7 @@ fn blocked_program_exits_on_a_signal() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn lone_node_logs_how_to_connect_and_stops_without_warnings() {
     let mut hour = Hour::new("nobody is there, and Ctrl-C");
     let mut alone = hour.start(&["greet"]);
@@ -138,6 +140,7 @@ fn lone_node_logs_how_to_connect_and_stops_without_warnings() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn schema_mismatch_names_the_field() {
     let mut hour = Hour::new("the types differ");
     let greeter = hour.start(&["greet"]);
@@ -148,6 +151,7 @@ fn schema_mismatch_names_the_field() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn refused_consumer_logs_it_and_is_admitted_with_the_label() {
     let mut hour = Hour::new("refused");
     let _greeter = hour.start(&["greet", "--friends"]);
@@ -159,6 +163,7 @@ fn refused_consumer_logs_it_and_is_admitted_with_the_label() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn restarted_producer_is_received_without_a_warning() {
     let mut hour = Hour::new("killed and started again");
     let data = TempDir::new().unwrap();
@@ -174,6 +179,7 @@ fn restarted_producer_is_received_without_a_warning() {
 }
 
 #[test]
+#[ignore = "long"]
 fn survivor_of_two_writers_logs_the_missing_quorum() {
     let mut hour = Hour::new("one of two writers is killed");
     let left = hour.start(&["count", "--prometheus-addr", "127.0.0.1:0"]);

@@ -2,7 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 const PATIENCE: Duration = secs(30);
 /// The number of posts that each member keeps for late joiners, as set in the example.
@@ -14,7 +14,7 @@ struct Member(Process);
 impl Member {
     /// Comes in by way of whom the arguments name.
     fn enter(network: &str, nickname: &str, arguments: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_group-chat"));
+        let mut command = Command::new(example("group-chat"));
         command.args(["--network", network, "--bind", "127.0.0.1:0", "--nickname", nickname]);
         Self(Process::start(command.args(arguments)).unwrap())
     }
@@ -55,6 +55,7 @@ impl Member {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn late_member_receives_the_retained_posts_of_all() {
     let network = unique_name();
     let mut alice = Member::enter(&network, "Alice", &[]);

@@ -2,15 +2,16 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 fn start(network: &str, arguments: &[&str]) -> Process {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hello"));
+    let mut command = Command::new(example("hello"));
     command.args(["--offline", "--network", network]).args(arguments);
     Process::start(&mut command).unwrap()
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn sigterm_stops_the_service_within_five_seconds() {
     let network = unique_name();
     let start = |arguments: &[&str]| start(&network, arguments);
@@ -23,6 +24,7 @@ fn sigterm_stops_the_service_within_five_seconds() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn listener_receives_the_greeting() {
     let network = unique_name();
     let start = |arguments: &[&str]| start(&network, arguments);

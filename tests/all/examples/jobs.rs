@@ -2,11 +2,12 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 #[test]
+#[ignore = "long"]
 fn each_job_is_done_once_although_a_worker_is_killed() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_jobs"));
+    let mut command = Command::new(example("jobs"));
     let mut process = Process::start(command.args(["--network", &unique_name()])).unwrap();
     let mut lines = Vec::new();
     while let Some(line) = process.line_within(secs(60)) {

@@ -2,7 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 const PATIENCE: Duration = secs(30);
 
@@ -11,7 +11,7 @@ struct Teller(Process);
 
 impl Teller {
     fn start(network: &str) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ledger"));
+        let mut command = Command::new(example("ledger"));
         Self(Process::start(command.args(["--network", network])).unwrap())
     }
 
@@ -70,6 +70,7 @@ impl Teller {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn ledger_forms_and_survives_its_leader() {
     let network = unique_name();
     let mut tellers: Vec<_> = (0..3).map(|_| Teller::start(&network)).collect();

@@ -2,11 +2,12 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 #[test]
+#[ignore = "long"]
 fn access_lasts_as_long_as_the_ticket_is_valid() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_members-only"));
+    let mut command = Command::new(example("members-only"));
     let mut process = Process::start(command.args(["--network", &unique_name()])).unwrap();
     let mut lines = Vec::new();
     while let Some(line) = process.line_within(secs(30)) {

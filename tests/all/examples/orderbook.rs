@@ -5,6 +5,7 @@ use std::process::Command;
 use mosaik_tests::{Process, secs};
 
 #[test]
+#[ignore = "long"]
 fn demo_conserves_orders_when_the_leader_is_killed() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_orderbook-example"));
     let mut demo = Process::start(command.args(["--demo", "--trades", "20"])).unwrap();

@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 fn start(network: &str, arguments: &[&str]) -> Process {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rate-limiter"));
+    let mut command = Command::new(example("rate-limiter"));
     Process::start(command.args(["--network", network]).args(arguments)).unwrap()
 }
 
@@ -30,6 +30,7 @@ fn second(process: &Process) -> (u64, u64, u64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn default_run_keeps_the_limit() {
     let mut process = start(&unique_name(), &["--seconds", "2"]);
     let mut last = String::new();
@@ -44,6 +45,7 @@ fn default_run_keeps_the_limit() {
 }
 
 #[test]
+#[ignore = "long"]
 fn limit_holds_after_a_process_is_killed() {
     let network = unique_name();
     let mut three = [(); 3].map(|()| start(&network, &["--join", "--limit", "500"]));

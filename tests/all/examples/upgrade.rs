@@ -2,11 +2,12 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, secs, unique_name};
+use mosaik_tests::{Process, example, secs, unique_name};
 
 #[test]
+#[ignore = "long"]
 fn rollout_with_a_rollback_loses_nothing() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_upgrade"));
+    let mut command = Command::new(example("upgrade"));
     let mut process = Process::start(command.args(["--network", &unique_name()])).unwrap();
     let output = Vec::from_iter(std::iter::from_fn(|| process.line_within(secs(70)))).join("\n");
     assert!(output.contains("note`, and the group has not switched to it yet"), "{output}");

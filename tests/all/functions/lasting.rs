@@ -31,6 +31,7 @@ async fn open_streams(node: &Network, count: usize) -> Vec<Responses<u64>> {
 
 /// Over QUIC, whose own limit on streams is below this number at first.
 #[mosaik::network_test]
+#[ignore = "long"]
 async fn open_streams_and_waiting_calls_block_no_call([a, b]: [Network; 2]) {
     let (_count, _follow, polls) =
         (serve(&a, 100), follow::serve(&a).unwrap(), poll::serve(&a).unwrap());

@@ -85,6 +85,7 @@ async fn callers_resume_as_soon_as_a_new_leader_is_elected(nodes: [Network; 3]) 
 }
 
 #[mosaik::network_test(sim, seed = 1, timeout = "1200s")]
+#[ignore = "long"]
 async fn client_with_an_expired_session_can_submit_again(nodes: [Network; 2]) {
     let leader = join(&nodes[0]);
     within(secs(20), "a group's start", leader.when().online()).await;

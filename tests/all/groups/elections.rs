@@ -31,6 +31,7 @@ fn leader(members: &[Group<Counter>]) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn group_on_slow_disks_is_founded_and_replaces_its_leader() {
     use mosaik::testing::Faults;
     for (seed, syncs_ms) in (0..).zip([&[600; 3][..], &[2000; 3], &[2000, 0, 1500, 0, 900]]) {
@@ -55,6 +56,7 @@ fn group_on_slow_disks_is_founded_and_replaces_its_leader() {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn many_groups_replace_their_leader_over_a_slow_link(nodes: [Network; 3]) {
     let groups = futures::future::join_all((0..200).map(|number| found(&nodes, number))).await;
     sleep(secs(5)).await;

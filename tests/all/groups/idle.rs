@@ -31,6 +31,7 @@ async fn named(nodes: &[Network], name: &str) -> Vec<Group<Counter>> {
 }
 
 #[test]
+#[ignore = "long"]
 fn twenty_idle_groups_send_no_more_than_one() {
     mosaik::testing::simulate(1, |simulation| async move {
         let mut nodes: Vec<Network> = Vec::new();

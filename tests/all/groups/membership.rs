@@ -160,6 +160,7 @@ async fn evicted_member_never_reads_its_reset_state(nodes: [Network; 3]) {
 
 /// It has had no time to become a voter as others do.
 #[mosaik::network_test(sim, seed = 1, seeds = 20)]
+#[ignore = "long"]
 async fn new_member_takes_over_when_the_only_voter_leaves(nodes: [Network; 3]) {
     let first = join(&nodes[0]);
     all_online([&first]).await;

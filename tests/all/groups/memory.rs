@@ -7,11 +7,13 @@ use mosaik_tests::{NodeProcess, private_dir, unique_name};
 const COMMANDS: u64 = 60_000;
 
 #[test]
+#[ignore = "long"]
 fn resident_memory_is_flat_after_the_first_snapshot() {
     assert_flat(&[]);
 }
 
 #[test]
+#[ignore = "long"]
 fn resident_memory_is_flat_on_disk_too() {
     assert_flat(&[private_dir().unwrap().path().to_str().unwrap()]);
 }

@@ -13,7 +13,6 @@ use tokio::sync::broadcast::{self, error::RecvError};
 mod batches;
 mod bonds;
 mod calls;
-mod campaign;
 mod catch_up;
 mod commands;
 mod determinism;

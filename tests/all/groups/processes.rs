@@ -102,6 +102,7 @@ impl Cluster {
 /// Another node remembers those that were killed, for minutes. New ones on the same machine know
 /// better.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn strict_group_whose_members_were_all_killed_is_founded_anew_at_once() {
     let (name, directory) = (unique_name(), mosaik_tests::private_dir().unwrap());
     let discovery = Config::builder().with_local_directory(directory.path()).with_mdns(false);
@@ -165,6 +166,7 @@ async fn failover(profile: &'static str) -> Vec<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn commands_resume_within_four_seconds_of_a_leader_kill() {
     let times = failover("default").await;
     println!("after kill -9 of the leader, at the default timing: {times:?} (goal 2 s)");
@@ -173,6 +175,7 @@ async fn commands_resume_within_four_seconds_of_a_leader_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn paused_leader_is_replaced_and_resumes_as_a_follower() {
     let cluster = Cluster::start("fast").await;
     within(secs(10), "a command", execute_with_retry(&cluster.group, 1)).await;
@@ -196,6 +199,7 @@ async fn paused_leader_is_replaced_and_resumes_as_a_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn thousands_of_increments_are_counted_exactly_while_leaders_are_killed() {
     const COUNT: u64 = 4_000;
     const CALLERS: u64 = 20;

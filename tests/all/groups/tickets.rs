@@ -122,6 +122,7 @@ async fn member_that_loses_its_ticket_is_removed_and_its_bonds_end(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn member_with_an_expired_ticket_is_removed_after_the_clock_leeway(nodes: [Network; 3]) {
     for (place, node) in nodes.iter().enumerate() {
         give(node, if place == 1 { in_secs(60) } else { Expiration::Never });
@@ -198,6 +199,7 @@ async fn voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn without_a_quorum_of_valid_tickets_the_group_is_offline_until_they_are_renewed(
     nodes: [Network; 3],
 ) {

@@ -1,13 +1,15 @@
 //! The pods of `kubernetes.yaml`, as processes on loopback. `.ci/run` checks the file's schema.
 
 use std::{
-    fs::{self, Permissions},
-    os::unix::fs::{PermissionsExt, symlink},
+    fs,
     path::Path,
     process::{self, Command},
 };
 
-use mosaik_tests::{Process, eventually, http_get, private_dir, secs};
+use mosaik_tests::{
+    Process, eventually, http_get, private_dir, secs,
+    unix::{set_mode, symlink},
+};
 
 const MANIFEST: &str = include_str!("../../../mosaik/docs/kubernetes.yaml");
 const PROGRAM: &str = env!("CARGO_BIN_EXE_stored-node");
@@ -35,7 +37,7 @@ fn make_keys(dir: &Path) {
     assert!(shell.current_dir(dir.join("keys")).status().unwrap().success());
     let mode = values("defaultMode").next().unwrap().parse().unwrap();
     for file in fs::read_dir(dir.join("keys")).unwrap() {
-        fs::set_permissions(file.unwrap().path(), Permissions::from_mode(mode)).unwrap();
+        set_mode(file.unwrap().path(), mode).unwrap();
     }
 }
 
@@ -82,6 +84,7 @@ async fn start_pods(dir: &Path) -> [Process; 3] {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn pods_find_each_other_and_resume_from_their_volumes() {
     let dir = private_dir().unwrap();
     make_keys(dir.path());

@@ -49,7 +49,7 @@ const DOCUMENTS: [&str; 7] = [
     "examples/README.md",
     "tests/README.md",
     "tests/reach/README.md",
-    "tests/src/faults/README.md",
+    "tests/campaigns/src/faults/README.md",
 ];
 
 /// The chapters of the guide, and the other documents.

@@ -8,7 +8,7 @@ use mosaik::{
     console::{Config, Console, ConsoleError},
     primitives::ShortFmtExt,
 };
-use mosaik_tests::{lone, nodes, secs, unique_name, within};
+use mosaik_tests::{example, lone, nodes, secs, unique_name, within};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
     net::TcpStream,
@@ -122,8 +122,9 @@ async fn console_refuses_other_hosts_other_methods_and_missing_tokens() {
 }
 
 #[test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 fn program_does_not_start_with_an_open_console() {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_hello"));
+    let mut program = Command::new(example("hello"));
     program.args(["--offline", "--mdns=false", "--network", &unique_name(), "--console=0.0.0.0:0"]);
     let output = program.env_remove("MOSAIK_CONSOLE_TOKEN").output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);

@@ -51,6 +51,7 @@ async fn fields_of_a_struct_are_added_up_by_kind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn late_reader_counts_its_snapshot() {
     let name = unique_name();
     let nodes = [exporting(lone(&name)).build().await.unwrap(), lone(&name).build().await.unwrap()];

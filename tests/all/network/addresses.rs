@@ -7,6 +7,7 @@ use mosaik::network::{BindError, NetworkError, TransportConfig, TransportConfigE
 use mosaik_tests::{lone, secs, unique_name, within};
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn node_is_reached_at_each_of_its_addresses() {
     let name = unique_name();
     let second = || "127.0.0.2:0".parse().unwrap();

@@ -23,6 +23,7 @@ async fn killed_process_is_noticed_by_its_peers() {
 
 /// At another address, but with the same id.
 #[tokio::test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn killed_node_that_restarts_with_its_data_is_received_again() {
     let (name, directory) = (unique_name(), mosaik_tests::private_dir().unwrap());
     let path = directory.path().to_str().unwrap();

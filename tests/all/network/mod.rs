@@ -8,7 +8,6 @@ mod lifetime;
 mod limits;
 mod loss;
 mod paused;
-mod platforms;
 mod short_lived;
 mod shutdown;
 mod superseded;

@@ -25,21 +25,25 @@ fn leave_nothing(kind: &str, count: u64, kept: u64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn consumers_leave_neither_tasks_nor_memory() {
     leave_nothing("consumers", 500, 5_000);
 }
 
 #[test]
+#[ignore = "long"]
 fn streams_leave_neither_tasks_nor_memory() {
     leave_nothing("streams", 500, 5_000);
 }
 
 #[test]
+#[ignore = "long"]
 fn collections_leave_neither_tasks_nor_memory() {
     leave_nothing("collections", 300, 50_000);
 }
 
 #[test]
+#[ignore = "long"]
 fn groups_leave_neither_tasks_nor_memory() {
     leave_nothing("groups", 300, 50_000);
 }

@@ -107,6 +107,7 @@ async fn shutdown_completes_during_a_handshake() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(unix), ignore = "needs Unix")]
 async fn shutdown_completes_with_an_unresponsive_peer() {
     let log = NodeLog::listen();
     let name = unique_name();

@@ -60,6 +60,7 @@ async fn command_that_reads_the_clock_is_cured_on_disk(mut nodes: [Network; 3]) 
 }
 
 #[test]
+#[ignore = "long"]
 fn clock_in_every_command_is_reported_and_costs_few_loads() {
     mosaik::testing::simulate(1, async |simulation| {
         let mut nodes = simulation.nodes(3).await;

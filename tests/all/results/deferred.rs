@@ -77,6 +77,7 @@ async fn differ() -> ([Network; 3], Group<SlowSum<1>>, Group<SlowSum<2>>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn slow_state_is_compared_before_the_handover_to_a_new_majority() {
     let (nodes, _old, second) = differ().await;
     let new = [second, join(&nodes[2])];
@@ -88,6 +89,7 @@ async fn slow_state_is_compared_before_the_handover_to_a_new_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn slow_state_is_compared_after_a_transfer() {
     let (nodes, old, new) = differ().await;
     let mut events = new.events();

@@ -40,6 +40,7 @@ async fn client_has_the_commands_and_queries_of_a_member(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
+#[ignore = "long"]
 async fn commands_apply_once_and_in_order_while_leaders_are_lost(nodes: [Network; 4]) {
     let members = journals(&nodes).await;
     let client = Journal::client(&nodes[3], key());
@@ -196,6 +197,7 @@ async fn client_of_a_group_in_a_zone_must_be_in_it(nodes: [Network; 3]) {
 }
 
 #[test]
+#[ignore = "long"]
 fn many_clients_write_and_then_cost_nothing() {
     testing::simulate(1, |sim| async move {
         let nodes = sim.nodes(23).await;

@@ -95,6 +95,7 @@ async fn wrong_clock_of_the_leader_is_ignored_and_reported(nodes: [Network; 3]) 
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn corrected_clock_is_no_restart_for_the_entries_of_a_member(mut nodes: [Network; 3]) {
     let maps = open(&nodes, |node| Map::<u8, u8>::new(node, "present"), Map::when).await;
     pass(120).await;
@@ -208,6 +209,7 @@ async fn go_ahead(nodes: &[Network], write: impl AsyncFnOnce()) {
 }
 
 #[mosaik::network_test(sim, disk, seed = 1)]
+#[ignore = "long"]
 async fn reset_time_lasts_across_a_restart_and_a_restore(mut nodes: [Network; 3]) {
     let before = tills(&nodes).await;
     let first = before[0].now_ms().await.unwrap();
@@ -269,11 +271,4 @@ async fn lease_in_a_backup_whose_time_is_ahead_ends(nodes: [Network; 3]) {
     }
     assert_eq!(ahead, 2, "only an operator decides that the clocks are right");
     assert!(restored[1].reset_time().await.unwrap() > secs(YEAR as u64 - 60));
-}
-
-#[test]
-fn services_survive_wrong_clocks_slow_disks_and_cuts() {
-    mosaik_tests::campaign::clocks::run_seeds(1, 3, |seed, outcome| {
-        assert!(outcome.findings.is_empty() && outcome.payments > 0, "seed {seed}: {outcome:?}");
-    });
 }

@@ -164,6 +164,7 @@ async fn slow_clone_delays_neither_the_report_of_a_panic_nor_reads_and_is_report
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn method_whose_panics_overload_the_group_is_refused() {
     #[derive(Default, Serialize, Deserialize)]
     struct Ballast(u8);

@@ -18,6 +18,7 @@ async fn locks(nodes: &[Network], id: &str) -> Vec<Locks<u8>> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn waiters_are_served_in_order_at_two_writes_each(nodes: [Network; 4]) {
     let (members, client) = (locks(&nodes, "locks").await, Locks::<u8>::client(&nodes[3], "locks"));
     let first = within(members[0].lock(1)).await.unwrap();
@@ -75,6 +76,7 @@ async fn work_of_a_cut_off_holder_ends_before_the_next_begins(nodes: [Network; 4
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn holder_and_waiter_outlast_the_loss_of_each_member(nodes: [Network; 5]) {
     let members = locks(&nodes, "locks").await;
     let [holder, waiter] = [3, 4].map(|node| Locks::<u8>::client(&nodes[node], "locks"));

@@ -45,6 +45,7 @@ async fn members_and_clients_read_from_an_offset_or_from_now(nodes: [Network; 4]
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn subscriber_sees_no_gap_or_repeat_while_each_member_is_cut_off(nodes: [Network; 5]) {
     let _members = journals(&nodes).await;
     let (writer, reader) = (Journal::client(&nodes[3], key()), Journal::client(&nodes[4], key()));

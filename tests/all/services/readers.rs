@@ -31,6 +31,7 @@ async fn next_event(events: &mut CollectionEvents) -> CollectionEvent {
 }
 
 #[mosaik::network_test(sim, disk, seed = 1)]
+#[ignore = "long"]
 async fn surplus_readers_tail_and_miss_no_change_when_their_sources_die(nodes: [Network; 26]) {
     let writer = Map::<u8, u8>::new(&nodes[0], "scores");
     let readers = Vec::from_iter(nodes[1..].iter().map(|it| Map::<u8, u8>::reader(it, "scores")));
@@ -58,6 +59,7 @@ async fn surplus_readers_tail_and_miss_no_change_when_their_sources_die(nodes: [
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn tailing_reader_loads_snapshots_and_follows_its_writers_fate(mut nodes: [Network; 17]) {
     let config = CollectionConfig::default().snapshot_every(4);
     let open = |node: &Network| Map::<u8, Bytes>::reader_with_config(node, "large", config.clone());
@@ -101,6 +103,7 @@ async fn tailing_reader_loads_snapshots_and_follows_its_writers_fate(mut nodes: 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn tailing_reader_joins_to_back_up_subscribe_or_write(nodes: [Network; 19]) {
     let open = |node: &Network| Topic::<u8>::reader(node, "lines");
     let writers = [0, 1, 2].map(|at| Topic::<u8>::new(&nodes[at], "lines"));
@@ -126,6 +129,7 @@ async fn tailing_reader_joins_to_back_up_subscribe_or_write(nodes: [Network; 19]
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn tailing_needs_the_tickets_of_a_member(nodes: [Network; 18]) {
     let (members, clients) = (SharedKey::new("members"), SharedKey::new("clients"));
     let issue = |key: &SharedKey, node: &Network| {
@@ -154,6 +158,7 @@ async fn tailing_needs_the_tickets_of_a_member(nodes: [Network; 18]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn tailing_readers_follow_a_switch_as_far_as_their_types_allow(mut nodes: [Network; 19]) {
     let writers = [0, 1, 2].map(|at| List::<u8>::new(&nodes[at], "widths"));
     let _observers = observers(&nodes, 3, |node| List::<i32>::reader(node, "widths")).await;
@@ -206,6 +211,7 @@ async fn tailing_reader_skips_a_write_that_panics(nodes: [Network; 17]) {
 }
 
 #[mosaik::network_test(sim, disk, seed = 1)]
+#[ignore = "long"]
 async fn restarted_reader_gives_up_its_log_unless_it_votes(mut nodes: [Network; 18]) {
     let open = |node: &Network| Map::<u8, u8>::reader(node, "stored");
     let writer = Map::<u8, u8>::new(&nodes[0], "stored");

@@ -59,6 +59,7 @@ async fn subscriber_that_ends_at_trimmed_items_starts_again_behind_them(nodes: [
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn orderly_stops_repeat_no_item(nodes: [Network; 6]) {
     let topics = sales(&nodes, 1000).await;
     let mailed = RefCell::default();
@@ -88,6 +89,7 @@ async fn waiting_replica_takes_over_at_a_stop_without_a_repeat(nodes: [Network; 
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn holder_keeps_its_name_across_a_failover_and_loses_it_when_cut_off(nodes: [Network; 4]) {
     let members = journals(&nodes).await;
     for line in 0..3 {

@@ -232,6 +232,7 @@ async fn topic_keeps_its_offsets_and_serves_old_subscribers_after_the_switch(
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
+#[ignore = "long"]
 async fn timers_run_and_clients_read_while_a_member_waits_for_a_migration(mut nodes: [Network; 4]) {
     #[mosaik::group_state("tests.services.clock", quorum = 3)]
     #[derive(Clone, Default)]
@@ -326,6 +327,7 @@ async fn query_is_not_answered_without_its_new_parameter(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, disk, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn no_request_fails_if_clients_are_replaced_before_a_migration(mut nodes: [Network; 4]) {
     let _old = found(&nodes, |node| old::Till::join(node, key())).await;
     let client = in_cents::Till::client(&nodes[3], key());

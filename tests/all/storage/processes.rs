@@ -10,6 +10,7 @@ fn request(node: &mut Process, line: &str) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn three_processes_stop_by_signals_and_resume_at_new_addresses() {
     let (network, root) = (unique_name(), private_dir().unwrap());
     let start = |name: &str, list: &str, quorum: &str| {
@@ -39,11 +40,4 @@ fn three_processes_stop_by_signals_and_resume_at_new_addresses() {
             }
         }
     }
-}
-
-#[test]
-fn twenty_crashes_on_one_directory_lose_nothing() {
-    let output = Command::new(env!("CARGO_BIN_EXE_crash")).args(["--runs", "20"]).output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && text.contains("verdict: 20 crashes"), "{text}");
 }

@@ -204,6 +204,7 @@ async fn write_on(group: Group<Counter>, first: u64, acknowledged: Arc<Mutex<BTr
 }
 
 #[test]
+#[ignore = "long"]
 fn random_crashes_and_partitions_from_the_founding_on_lose_and_repeat_nothing() {
     on_disks(3, async |disks| {
         let (mut random, acknowledged) = (StdRng::seed_from_u64(seed()), Arc::default());

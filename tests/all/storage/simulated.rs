@@ -68,6 +68,7 @@ async fn follower_with_a_hung_disk_is_offline_for_its_leader_and_shuts_down(node
 }
 
 #[mosaik::network_test(sim, disk)]
+#[ignore = "long"]
 async fn slow_disks_change_no_leader(nodes: [Network; 3]) {
     let groups = online(&nodes).await;
     let [leader, follower, _] = roles(&groups);
@@ -105,6 +106,7 @@ async fn total_after_damage_beside_a_lagging_voter(nodes: &mut [Network]) -> u64
 }
 
 #[mosaik::network_test(sim, disk, seeds = 10)]
+#[ignore = "long"]
 async fn damage_beside_a_lagging_voter_loses_nothing(mut nodes: [Network; 3]) {
     assert_eq!(total_after_damage_beside_a_lagging_voter(&mut nodes).await, 2);
 }

@@ -127,6 +127,7 @@ fn reader_that_stops_is_not_promoted() {
 }
 
 #[test]
+#[ignore = "long"]
 fn dead_voter_is_reported_and_a_spare_replaces_it_after_five_minutes() {
     on_disks(4, async |disks| {
         let (groups, log) = (disks.online().await, NodeLog::listen());

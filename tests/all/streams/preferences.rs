@@ -68,6 +68,7 @@ fn drain_events(events: &mut broadcast::Receiver<Event>) -> (Vec<PeerId>, usize)
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn consumer_switches_to_a_better_producer_without_loss(nodes: [Network; 4]) {
     for (region, latency_ms) in [(1, 5), (2, 40), (3, 150)] {
         let quality = LinkQuality::default().with_latency(Duration::from_millis(latency_ms));
@@ -96,6 +97,7 @@ async fn consumer_switches_to_a_better_producer_without_loss(nodes: [Network; 4]
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn consumer_keeps_one_of_two_equal_producers_until_a_tag_outranks_it(nodes: [Network; 3]) {
     for producer in [1, 2] {
         let quality = LinkQuality::default()

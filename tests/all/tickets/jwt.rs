@@ -184,6 +184,7 @@ fn our_tokens_pass_in_pyjwt() {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn membership_follows_tokens(nodes: [Network; 2]) {
     let log = NodeLog::listen_at(Level::INFO);
     let [desk, ann] = nodes;
@@ -248,6 +249,7 @@ async fn membership_follows_tokens(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
+#[ignore = "long"]
 async fn groups_and_functions_enforce_tokens(nodes: [Network; 2]) {
     let key = Es256SigningKey::random();
     let members = Jwt::with_key(key.verifying_key());

@@ -394,6 +394,7 @@ async fn old_reader_follows_the_switch_until_it_meets_a_new_variant(mut nodes: [
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
 async fn readers_of_the_first_and_the_last_type_follow_two_switches(mut nodes: [Network; 5]) {
     let writers = [0, 1, 2].map(|at| List::<u8>::new(&nodes[at], "widths"));
     let first = List::<u8>::reader(&nodes[3], "widths");

@@ -106,6 +106,7 @@ async fn collection_outside_the_zone_refuses_sealed_values(node: Network) {
 }
 
 #[mosaik::network_test(sim)]
+#[ignore = "long"]
 async fn member_whose_ticket_has_expired_gets_no_later_write(members: [Network; 3]) {
     attest(&members, &[]).await;
     let cards = members.each_ref().map(Cards::writer);
@@ -149,6 +150,7 @@ async fn order_of_requirements_splits_no_group(here: Network, there: Network) {
 }
 
 #[mosaik::network_test(sim)]
+#[ignore = "long"]
 async fn member_does_not_follow_a_revoked_majority(nodes: [Network; 3]) {
     let mut members = Vec::new();
     for node in &nodes {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, netns, secs, unique_name};
+use mosaik_tests::{Process, example, netns, secs, unique_name};
 
 use super::{Outcome, Program, is_permitted};
 
@@ -60,7 +60,7 @@ fn stop_two(first: &[&str]) -> Outcome {
     let script = format!("{MACHINE}{ROOM}");
     let mut command = Command::new("unshare");
     command.args(netns::machine(&script));
-    command.env("CHAT", env!("CARGO_BIN_EXE_group-chat")).env("NETWORK", unique_name());
+    command.env("CHAT", example("group-chat")).env("NETWORK", unique_name());
     let mut room = Process::start(&mut command).unwrap();
     room.send_line("say 1 hello").unwrap();
     until(&room, "2 N1> hello");

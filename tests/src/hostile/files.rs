@@ -4,15 +4,15 @@
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::symlink,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use iroh::{EndpointAddr, SecretKey};
 use mosaik::UniqueId;
-use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 use super::wire::{self, Body};
+use crate::unix::symlink;
 
 /// Larger than any that is read.
 const TOO_LARGE: u64 = 4 << 20;
@@ -43,7 +43,9 @@ impl HostileFiles {
             symlink(secret, path()?)?;
             symlink("/dev/zero", path()?)?;
             fs::create_dir(path()?)?;
-            mknodat(CWD, path()?, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
+            if !Command::new("mkfifo").args(["-m", "600"]).arg(path()?).status()?.success() {
+                return Err(io::Error::other("mkfifo has failed"));
+            }
         }
         files.plant_foreign(directory)?;
         let entry = files.place(directory, false)?;

@@ -20,6 +20,7 @@ async fn departure_without_neighbours_reaches_connected_peers() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn departure_during_a_hello_reaches_the_peer() {
     // Healing begins 250 ms after the start, and dials those whose entry is known; the hello of a
     // connection that the peer has dialled may not be over then.

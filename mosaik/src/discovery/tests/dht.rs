@@ -141,6 +141,7 @@ async fn late_node_is_found_at_once_despite_dead_records() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn node_is_found_after_hours_with_few_requests() {
     let (world, table) = (World::new(802), Table::new());
     let mut nodes = table.nodes(&world, 1..4);

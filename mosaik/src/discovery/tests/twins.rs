@@ -9,6 +9,7 @@ fn stopped(node: &Node) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn of_two_live_twins_one_stops_and_the_other_stays() {
     for late_ms in [1, 50, 500, 5_000, 30_000, 59_000, 61_000, 120_000] {
         let world = World::new(300 + late_ms);

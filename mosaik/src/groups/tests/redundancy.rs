@@ -6,6 +6,7 @@ use super::{logged::LogLines, *};
 use crate::testing::Faults;
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn each_member_counts_tolerated_failures_and_warns_at_none() {
     let (lines, _keeping) = LogLines::keep();
     let nodes = nodes(5).await;

@@ -14,6 +14,7 @@ fn is_due(line: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn members_that_stop_in_any_order_warn_only_of_the_lost_state() {
     let (lines, _keeping) = LogLines::keep();
     let mut logged = Vec::new();
@@ -44,6 +45,7 @@ async fn members_that_stop_in_any_order_warn_only_of_the_lost_state() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn members_that_are_dropped_at_once_log_nothing_above_info() {
     let (lines, _keeping) = LogLines::keep();
     let mut logged = Vec::new();

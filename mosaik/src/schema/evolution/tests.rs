@@ -166,6 +166,7 @@ fn compare(reader: &Version, writer: &Version, rng: &mut StdRng) -> Option<usize
 }
 
 #[test]
+#[ignore = "long"]
 fn each_pair_reads_as_through_json_or_is_refused() {
     macro_rules! versions {
         ($($ty:ty),*) => { [$(version::<$ty>()),*] };

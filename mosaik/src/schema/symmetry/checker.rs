@@ -325,7 +325,7 @@ impl<'a> Serializer for ShapeChecker<'a> {
                 let expected = ExpectedShape::Fixed(members);
                 value.serialize(ShapeChecker { expected, ..inside.checker })
             }
-            _ => inside.next(value, None),
+            _ => value.serialize(inside.next(None)),
         }
     }
 

@@ -6,10 +6,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
 use super::*;
-use crate::schema::{EncodeError, decode, encode, schema_of};
+use crate::schema::{EncodeError, decode, encode};
 
 fn fault<T: Serialize + DeserializeOwned + 'static>() -> Option<String> {
     checked_schema_of::<T>().fault().map(ToOwned::to_owned)
@@ -94,9 +94,9 @@ fn most_types_need_no_check_when_they_are_sent() {
         branches: Vec<Self>,
         by_name: BTreeMap<String, (std::net::IpAddr, Duration, char)>,
     }
-    assert!(checked::<Tree>().unseen.is_none());
-    assert!(checked::<(SocketAddr, PathBuf, SystemTime)>().unseen.is_none());
-    assert!(checked::<Order>().unseen.is_some());
+    assert!(checked(TypeCode::of::<Tree>()).unseen.is_none());
+    assert!(checked(TypeCode::of::<(SocketAddr, PathBuf, SystemTime)>()).unseen.is_none());
+    assert!(checked(TypeCode::of::<Order>()).unseen.is_some());
 }
 
 #[test]

@@ -115,14 +115,14 @@ async fn unacknowledging_sole_member_blocks_the_producer_once() {
 
 async fn holds_the_producer_once(group: impl Fn(u64) -> Option<UniqueId>) {
     let n = nodes(2).await;
-    let builder = n[0].streams().producer::<Vec<u8>>().online_when(|c| c.minimum_of(0));
+    let builder = n[0].streams().producer::<String>().online_when(|c| c.minimum_of(0));
     let producer = builder.build().unwrap();
     for consumer in 0..3 {
         let raw = Raw::join(&n, *producer.stream_id(), consumer, group(consumer)).await;
         let swallowing = tokio::spawn(raw.swallow());
         let started = Instant::now();
         for _ in 0..40 {
-            let sending = producer.send(vec![7; 1 << 20]);
+            let sending = producer.send("7".repeat(1 << 20));
             timeout(Duration::from_secs(60), sending).await.unwrap().unwrap();
         }
         let held = started.elapsed() > Duration::from_secs(20);

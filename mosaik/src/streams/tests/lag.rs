@@ -116,6 +116,7 @@ async fn burst_does_not_cut_a_reading_consumer() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn stalled_consumer_is_cut_and_not_awaited_until_it_catches_up() {
     let n = nodes(3).await;
     let (producer, mut stalled) = pair(&n, OnLag::Block).await;

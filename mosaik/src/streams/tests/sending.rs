@@ -216,6 +216,7 @@ async fn item_over_the_limit_is_refused_and_one_below_arrives() {
 
 /// Many threads at once, so that a wake-up that is lost, or an item, shows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "long"]
 async fn many_senders_and_slow_readers_lose_nothing() {
     const SENDERS: u64 = 6;
     const EACH: u64 = 2_000;

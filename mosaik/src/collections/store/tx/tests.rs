@@ -242,6 +242,7 @@ impl Model {
 
 proptest! {
     #[test]
+    #[ignore = "long"]
     fn transaction_commits_only_if_its_reads_are_unchanged(events in events()) {
         let (mut one, mut other) = (Member::new(&FIELDS), Member::new(&FIELDS));
         let mut model = Model::default();

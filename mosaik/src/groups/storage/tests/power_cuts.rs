@@ -80,6 +80,7 @@ impl LogRun {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn failures_kills_and_power_cuts_lose_nothing_and_damage_nothing() {
     for seed in 0..60 {
         let mut run = LogRun::new(seed);

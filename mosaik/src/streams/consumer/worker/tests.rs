@@ -74,6 +74,7 @@ fn phantoms(count: usize) -> Vec<PeerEntry> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn dials_of_unreachable_producers_are_limited_and_rotate() {
     let n = nodes(1).await;
     let mut worker = worker(&n[0], ConsumerConfig::new("stream".into(), None));

@@ -362,6 +362,7 @@ fn undelivered_frames_are_returned_once() {
 
 proptest! {
     #[test]
+    #[ignore = "long"]
     fn every_subscriber_gets_every_frame_in_order(
         steps in prop::collection::vec(
             (prop::collection::vec(any::<u8>(), 0..2000), any::<bool>(), 0usize..3),

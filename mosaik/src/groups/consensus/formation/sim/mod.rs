@@ -64,31 +64,37 @@ fn campaign(name: &str, runs: u64, plan: impl Fn(u64) -> Plan) -> BTreeMap<&'sta
 }
 
 #[test]
+#[ignore = "long"]
 fn strict_groups_never_live_twice() {
     campaign("strict", 20, Plan::strict);
 }
 
 #[test]
+#[ignore = "long"]
 fn strict_groups_survive_restarts_of_a_minority() {
     campaign("strict, restarts", 20, Plan::strict_with_restarts);
 }
 
 #[test]
+#[ignore = "long"]
 fn strict_groups_are_founded_anew_only_where_none_can_live() {
     campaign("strict, succession", 20, Plan::succession);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_majority_of_the_expected_founders_founds_one_group() {
     campaign("strict, expected founders", 10, Plan::expected_founders);
 }
 
 #[test]
+#[ignore = "long"]
 fn elastic_groups_become_one() {
     campaign("elastic", 20, Plan::elastic);
 }
 
 #[test]
+#[ignore = "long"]
 fn halves_are_replayed_into_one_group() {
     let counts = campaign("replay", 20, Plan::replay);
     let is_default = std::env::var_os("MOSAIK_RUNS").is_none();

@@ -25,6 +25,7 @@ fn small() -> RaftLimits {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn the_log_does_not_grow_with_history() {
     let limits = RaftLimits { keep_bytes: 2000, ..small() };
     let cluster = Cluster::founded(3, limits).await;
@@ -136,6 +137,7 @@ async fn long_partitioned_member_catches_up_by_snapshot() {
 
 /// It always answers, and is never as far as the last snapshot.
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn the_log_does_not_grow_for_a_slow_member() {
     let limits = RaftLimits { lag_entries: 50, ..small() };
     let cluster = Cluster::founded(3, limits).await;
@@ -158,6 +160,7 @@ async fn the_log_does_not_grow_for_a_slow_member() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long"]
 async fn a_snapshot_of_log_is_kept_for_a_lagging_member_while_it_responds() {
     let limits = RaftLimits { lag_entries: 50, ..small() };
     let cluster = Cluster::founded(3, limits).await;

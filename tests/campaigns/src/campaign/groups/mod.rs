@@ -1,6 +1,6 @@
 //! Runs of a few nodes with one group under faults that a seed decides, and their verdicts.
 //!
-//! `cargo run --release -p mosaik-tests --bin sim -- groups --runs 1000` runs them by the thousand,
+//! `cargo run --release -p mosaik-campaigns --bin sim -- groups --runs 1000` runs them by the thousand,
 //! `disks` in place of `groups` on simulated disks, and `upgrades` while their types change. CI runs a few of the same.
 //! With a deliberate fault in the code (`--fault NAME`) it must
 //! not take many until one is found to be wrong.
@@ -89,7 +89,7 @@ impl Campaign {
         let fault = self.deliberate.map(|fault| format!(" --fault {fault}")).unwrap_or_default();
         let kind = crate::faults::name(self.kind);
         format!(
-            "cargo run --release -p mosaik-tests --bin sim -- {kind} --runs 1 --seed {seed}{fault}"
+            "cargo run --release -p mosaik-campaigns --bin sim -- {kind} --runs 1 --seed {seed}{fault}"
         )
     }
 }

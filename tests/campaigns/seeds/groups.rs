@@ -3,7 +3,7 @@
 
 use std::sync::Mutex;
 
-use mosaik_tests::campaign::groups::{Campaign, DeliberateFault};
+use mosaik_campaigns::campaign::groups::{Campaign, DeliberateFault};
 
 #[test]
 fn seeded_faults_lose_and_duplicate_nothing_and_heal() {

@@ -1,7 +1,7 @@
 //! Mutated inputs for every decoder of bytes that come from elsewhere: none may panic, take long,
 //! or take memory out of proportion to the input.
 //!
-//! `cargo run --release -p mosaik-tests --bin mutate -- --runs 1000000 --seed 7`
+//! `cargo run --release -p mosaik-campaigns --bin mutate -- --runs 1000000 --seed 7`
 //!
 //! A failure prints the command that runs the one decoder again with the same inputs.
 
@@ -69,7 +69,7 @@ fn main() -> ExitCode {
                 failed = true;
                 println!("FAILED {name}: {what}");
                 println!(
-                    "again: cargo run --release -p mosaik-tests --bin mutate -- --runs {} \
+                    "again: cargo run --release -p mosaik-campaigns --bin mutate -- --runs {} \
                      --seed {} --only {name}",
                     arguments.runs, arguments.seed
                 );
@@ -80,7 +80,7 @@ fn main() -> ExitCode {
 }
 
 fn decoders() -> Vec<Decoder> {
-    mosaik::private::decoders().into_iter().chain(mosaik_tests::attested::decoders()).collect()
+    mosaik::private::decoders().into_iter().chain(mosaik_campaigns::attested::decoders()).collect()
 }
 
 fn write_samples(directory: &Path, only: &str) -> ExitCode {

@@ -1,6 +1,6 @@
 //! Hostile peers against an honest pair, each in a process of its own; prints what the pair lost.
 //!
-//! `cargo run --release -p mosaik-tests --bin hostile -- campaign --seconds 8`
+//! `cargo run --release -p mosaik-campaigns --bin hostile -- campaign --seconds 8`
 //!
 //! It ends with 1 if an attack takes more than half of the undisturbed rate, more memory than the
 //! node may take, or is not refused as it must be. The other commands are what it starts:

@@ -24,7 +24,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
-use mosaik_tests::{
+use mosaik_campaigns::{
     campaign::{
         Fault, Outcome, Plan,
         clocks::{self, ClockOutcome, ClockPlan},
@@ -34,8 +34,9 @@ use mosaik_tests::{
         run_seeds,
     },
     converge::converge,
-    crowds, trace,
+    crowds,
 };
+use mosaik_tests::trace;
 
 fn main() -> Result<ExitCode> {
     let mut arguments = env::args().skip(1).peekable();
@@ -72,7 +73,9 @@ fn main() -> Result<ExitCode> {
             "--fault" if of_groups || of_rollouts => deliberate = Some(value()?.parse()?),
             "--verbose" => verbose = true,
             "--twice" if !of_rollouts && !of_clocks => twice = true,
-            _ => bail!("unknown argument `{argument}`; see the top of tests/src/bin/sim.rs"),
+            _ => bail!(
+                "unknown argument `{argument}`; see the top of tests/campaigns/src/bin/sim.rs"
+            ),
         }
     }
     if of_clocks {

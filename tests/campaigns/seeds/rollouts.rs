@@ -1,7 +1,7 @@
 //! A few seeds of the campaign that `--bin sim -- rollouts` runs by the hundred.
 
 use mosaik::private::DeliberateFault;
-use mosaik_tests::campaign::rollouts::RolloutCampaign;
+use mosaik_campaigns::campaign::rollouts::RolloutCampaign;
 
 /// Runs each combination of members, storage and course once.
 fn assert_passes(has_kills: bool) {

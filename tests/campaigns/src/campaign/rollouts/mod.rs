@@ -54,7 +54,7 @@ impl RolloutCampaign {
         lines.push(format!("recomputed: {:?}", outcome.recomputed));
         lines.push(format!("{:?}", BuildPlan::new(seed, self)));
         lines.push(format!(
-            "TEST_TRACE=info cargo run --release -p mosaik-tests --bin sim -- rollouts --runs 1 \
+            "TEST_TRACE=info cargo run --release -p mosaik-campaigns --bin sim -- rollouts --runs 1 \
              --seed {seed}{kills}{fault}"
         ));
         lines.join("\n    ")

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use mosaik_tests::campaign::{command, run_seed, run_seeds};
+use mosaik_campaigns::campaign::{command, run_seed, run_seeds};
 
 #[test]
 fn seeded_faults_lose_duplicate_and_reorder_nothing() {

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    mosaik_tests::faults::main().unwrap_or_else(|error| {
+    mosaik_campaigns::faults::main().unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
         ExitCode::from(2)
     })

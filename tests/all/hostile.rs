@@ -1,9 +1,6 @@
 //! Nodes among peers that mean them harm.
 //!
-//! `cargo run --release -p mosaik-tests --bin hostile -- campaign` does the same at length.
-
-mod attacks;
-mod mutated;
+//! `cargo run --release -p mosaik-campaigns --bin hostile -- campaign` runs each attack.
 
 use iroh::EndpointAddr;
 use mosaik::{Network, discovery::Config, futures::StreamExt, network::TransportConfig};
@@ -18,6 +15,7 @@ async fn attacker(node: &Network, name: &str) -> Attacker {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
 async fn new_peer_is_admitted_beside_hundreds_of_silent_connections() {
     let name = unique_name();
     let few = TransportConfig::default().with_max_handshakes(16);

@@ -1,6 +1,6 @@
 //! Runs of a few nodes with streams under faults that a seed decides, and their verdicts.
 //!
-//! `cargo run --release -p mosaik-tests --bin sim -- --runs 1000` runs them by the thousand; CI
+//! `cargo run --release -p mosaik-campaigns --bin sim -- --runs 1000` runs them by the thousand; CI
 //! runs a few of the same as a test.
 
 pub mod clocks;
@@ -107,5 +107,5 @@ fn on_all_cores<T>(
 /// The command that runs one seed alone.
 #[must_use]
 pub fn command(seed: u64) -> String {
-    format!("cargo run --release -p mosaik-tests --bin sim -- --runs 1 --seed {seed}")
+    format!("cargo run --release -p mosaik-campaigns --bin sim -- --runs 1 --seed {seed}")
 }

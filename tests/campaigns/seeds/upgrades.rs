@@ -1,6 +1,6 @@
 //! A few seeds of the campaign that `--bin sim -- upgrades` runs by the thousand.
 
-use mosaik_tests::campaign::groups::{Campaign, CampaignKind, DeliberateFault};
+use mosaik_campaigns::campaign::groups::{Campaign, CampaignKind, DeliberateFault};
 
 fn campaign(deliberate: Option<DeliberateFault>) -> Campaign {
     Campaign { kind: CampaignKind::Upgrades, deliberate }

@@ -1,0 +1,26 @@
+//! A few seeds of each campaign. `tests/long.sh` runs them.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
+
+mod attacks;
+mod groups;
+mod mutated;
+mod rollouts;
+mod streams;
+mod upgrades;
+
+use std::process::Command;
+
+#[test]
+fn services_survive_wrong_clocks_slow_disks_and_cuts() {
+    mosaik_campaigns::campaign::clocks::run_seeds(1, 3, |seed, outcome| {
+        assert!(outcome.findings.is_empty() && outcome.payments > 0, "seed {seed}: {outcome:?}");
+    });
+}
+
+#[test]
+fn twenty_crashes_on_one_directory_lose_nothing() {
+    let output = Command::new(env!("CARGO_BIN_EXE_crash")).args(["--runs", "20"]).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && text.contains("verdict: 20 crashes"), "{text}");
+}
