@@ -1,11 +1,21 @@
 #!/usr/bin/env bash
 # Checks that the library, the examples and the tests of `cargo test` compile for macOS and Windows.
-# A standard library that the toolchain lacks comes from conda-forge, which has the same files as rustup.
+# micromamba installs a toolchain with both standard libraries, from conda-forge, into target/systems/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tools=$(realpath -m "${CARGO_TARGET_DIR:-target}")/systems
-version=$(rustc --version | cut -d' ' -f2)
-mkdir -p "$tools"
+export CARGO_TARGET_DIR=$tools/target
+SYSTEMS=(aarch64-apple-darwin x86_64-pc-windows-msvc)
+VERSION=1.96
+
+rust=$tools/rust-$VERSION
+if [ ! -e "$rust/complete" ]; then
+    command -v micromamba >/dev/null || { echo "install micromamba, which fetches the toolchain" >&2; exit 1; }
+    rm -rf "$rust"
+    micromamba create -q -y -p "$rust" -c conda-forge "rust=$VERSION" "${SYSTEMS[@]/#/rust-std-}"
+    touch "$rust/complete"
+fi
+export RUSTC=$rust/bin/rustc
 
 # Nothing is linked, so the C parts of ring and blake3 need only leave an archive.
 cat >"$tools/archiver" <<'END'
@@ -15,16 +25,8 @@ END
 chmod +x "$tools/archiver"
 
 options=()
-for system in aarch64-apple-darwin x86_64-pc-windows-msvc; do
+for system in "${SYSTEMS[@]}"; do
     export "CC_${system//-/_}=true" "AR_${system//-/_}=$tools/archiver"
     options+=(--target "$system")
-    [ ! -d "$(rustc --print target-libdir --target "$system")" ] || continue
-    sysroot=$tools/$version-$system
-    if [ ! -d "$sysroot/lib/rustlib/$system" ] &&
-        ! micromamba create -q -y -p "$sysroot" -c conda-forge "rust-std-$system=$version"; then
-        rustup target add "$system"
-        continue
-    fi
-    options+=(--config "target.$system.rustflags = ['--sysroot', '$sysroot']")
 done
 cargo check --locked --lib --bins --examples --tests "${options[@]}" "$@"

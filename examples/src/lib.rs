@@ -2,4 +2,5 @@
 
 pub mod input;
 pub mod peers;
+pub mod process;
 pub mod screen;

@@ -10,9 +10,10 @@ use std::{
 
 use anyhow::{Context, anyhow, ensure};
 use mosaik::PeerId;
+use mosaik_examples::process::detached;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    process::{Child, ChildStdin, ChildStdout, Command},
+    process::{Child, ChildStdin, ChildStdout},
     sync::watch,
     time::timeout,
 };
@@ -52,13 +53,11 @@ impl Cluster {
 
     /// Starts a process that runs this program as a node.
     pub async fn start(&mut self, name: &'static str) -> anyhow::Result<()> {
-        let mut child = Command::new(env::current_exe()?)
+        let mut child = detached(env::current_exe()?)
             .args([NODE, &self.network, name])
             .args(self.root.as_ref().map(|root| root.join(name)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            // Use a separate process group, so that Ctrl-C reaches only the parent.
-            .process_group(0)
             .kill_on_drop(true)
             .spawn()
             .context("failed to start a process")?;

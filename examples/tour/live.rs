@@ -6,7 +6,8 @@ use mosaik::{
     Network,
     console::{Config, Console},
 };
-use tokio::{process::Command, time::interval};
+use mosaik_examples::process::detached;
+use tokio::time::interval;
 
 use crate::{cluster::Cluster, report::Order, story::Story, work::square};
 
@@ -59,8 +60,8 @@ pub async fn show(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()
 /// Opens `url` with `BROWSER`, or with the system's default opener.
 fn open(url: &str) -> std::io::Result<()> {
     let opener = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
-    let mut browser = Command::new(env::var_os("BROWSER").unwrap_or_else(|| opener.into()));
+    let mut browser = detached(env::var_os("BROWSER").unwrap_or_else(|| opener.into()));
     // Use a separate process group, so that Ctrl-C leaves the browser open.
-    browser.arg(url).stdin(Stdio::null()).stderr(Stdio::null()).process_group(0);
+    browser.arg(url).stdin(Stdio::null()).stderr(Stdio::null());
     browser.spawn().map(drop)
 }

@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::Value;
 
-/// Returns the path of an example. A plain `cargo test` has built it; with a filter, this does.
+/// Returns the path of an example. Builds it first, unless `cargo test` has.
 ///
 /// # Panics
 /// If it does not compile.
@@ -23,7 +23,13 @@ pub fn example(name: &'static str) -> PathBuf {
 fn build(name: &str) -> PathBuf {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    cargo.args(["build", "--message-format=json-render-diagnostics", "--example", name]);
+    cargo.args([
+        "build",
+        "--locked",
+        "--message-format=json-render-diagnostics",
+        "--example",
+        name,
+    ]);
     cargo.args((!cfg!(debug_assertions)).then_some("--release"));
     // Build scripts watch the variables that cargo has set for this test, and would run again.
     for (key, _) in env::vars_os() {

@@ -4,7 +4,8 @@ use std::{env, process::Stdio};
 
 use anyhow::Context;
 use mosaik::Network;
-use tokio::process::{Child, Command};
+use mosaik_examples::process::detached;
+use tokio::process::Child;
 
 /// The child processes. Dropping the market kills them.
 #[derive(Debug)]
@@ -25,15 +26,13 @@ impl Market {
 
     /// Starts a process with the arguments in `role`.
     pub fn start(&mut self, role: &[&str]) -> anyhow::Result<()> {
-        let process = Command::new(env::current_exe()?)
+        let process = detached(env::current_exe()?)
             .args(role)
             .args(&self.network)
             // If this process is killed, the child's input closes and it exits.
             .arg("--until-eof")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            // Use a separate process group, so that Ctrl-C reaches only this process.
-            .process_group(0)
             .kill_on_drop(true)
             .spawn()
             .context("failed to start a process")?;

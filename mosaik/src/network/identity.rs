@@ -162,6 +162,7 @@ mod tests {
 
     use super::*;
 
+    #[cfg(unix)]
     fn key(seed: u8) -> SecretKey {
         SecretKey::from_bytes(&[seed; 32])
     }

@@ -37,7 +37,7 @@ fn seventy_readers_sync_without_blocking_a_writer() {
 }
 
 #[test]
-#[ignore = "65 writers take half a minute"]
+#[ignore = "long"]
 fn writer_beyond_the_limit_reports_it_and_joins_when_another_leaves() {
     simulate(7, async |simulation| {
         let (nodes, log) = (simulation.nodes(65).await, NodeLog::listen());

@@ -45,7 +45,7 @@ async fn open_streams_and_waiting_calls_block_no_call([a, b]: [Network; 2]) {
 }
 
 #[mosaik::network_test]
-#[ignore = "takes 20 s in a debug build"]
+#[ignore = "long"]
 async fn call_beyond_the_limit_is_refused_at_once([a, b]: [Network; 2]) {
     let (_count, _follow, caller) = (serve(&a, 100), follow::serve(&a).unwrap(), caller(&b));
     let mut streams = open_streams(&b, 65_536).await;

@@ -102,7 +102,7 @@ impl Cluster {
 /// Another node remembers those that were killed, for minutes. New ones on the same machine know
 /// better.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[cfg_attr(not(unix), ignore = "needs Unix")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn strict_group_whose_members_were_all_killed_is_founded_anew_at_once() {
     let (name, directory) = (unique_name(), mosaik_tests::private_dir().unwrap());
     let discovery = Config::builder().with_local_directory(directory.path()).with_mdns(false);

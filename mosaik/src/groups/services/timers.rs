@@ -131,7 +131,7 @@ pub(crate) fn start<M: StateMachine>(core: &Arc<MemberState>, state: &PublishedS
         let encoded = sealed::within(core.config().zone, || schema::encode(&command)).ok();
         let due = match due {
             TimerDue::At(at) => {
-                ErasedDue::At(Arc::new(TypedDeadline { state: state.clone(), command, at }))
+                ErasedDue::At(Box::new(TypedDeadline { state: state.clone(), command, at }))
             }
             TimerDue::Every(period) => ErasedDue::Every(period),
         };
@@ -148,16 +148,16 @@ struct ErasedTimer {
 }
 
 enum ErasedDue {
-    At(Arc<dyn StateDeadline>),
+    At(Box<dyn StateDeadline>),
     Every(Duration),
 }
 
-/// A deadline that follows from the state. Both methods run the user's code.
+/// A deadline that follows from the state. It runs the user's code, which may panic.
 trait StateDeadline: Send + Sync {
     fn next(&self) -> Option<DateTime<Utc>>;
 
-    /// See [`TimerSchedule::trial`].
-    fn count_runs(&self, ctx: ApplyContext) -> Option<u32>;
+    /// Takes the present state, and returns the work of [`TimerSchedule::trial`].
+    fn trial(&self, ctx: ApplyContext) -> Box<dyn FnOnce() -> Option<u32> + Send>;
 }
 
 struct TypedDeadline<M: StateMachine> {
@@ -171,23 +171,28 @@ impl<M: StateMachine> StateDeadline for TypedDeadline<M> {
         self.state.read(|state, _| (self.at)(state))
     }
 
-    fn count_runs(&self, mut ctx: ApplyContext) -> Option<u32> {
-        let mut copy = Arc::unwrap_or_clone(self.state.current());
-        let due = (self.at)(&copy)?;
-        let started = Instant::now();
-        for runs in 1..=TRIAL_RUNS {
-            copy.apply(self.command.clone(), &ctx);
-            ctx.advance();
-            outbox::clear(&mut copy);
-            match (self.at)(&copy) {
-                Some(next) if next <= due || next == ctx.timestamp() => {}
-                _ => return Some(runs),
+    fn trial(&self, mut ctx: ApplyContext) -> Box<dyn FnOnce() -> Option<u32> + Send> {
+        let at = self.at;
+        let command = self.command.clone();
+        let state = self.state.current();
+        Box::new(move || {
+            let mut copy = Arc::unwrap_or_clone(state);
+            let due = at(&copy)?;
+            let started = Instant::now();
+            for runs in 1..=TRIAL_RUNS {
+                copy.apply(command.clone(), &ctx);
+                ctx.advance();
+                outbox::clear(&mut copy);
+                match at(&copy) {
+                    Some(next) if next <= due || next == ctx.timestamp() => {}
+                    _ => return Some(runs),
+                }
+                if started.elapsed() >= TRIAL_TIME {
+                    break;
+                }
             }
-            if started.elapsed() >= TRIAL_TIME {
-                break;
-            }
-        }
-        None
+            None
+        })
     }
 }
 
@@ -326,8 +331,7 @@ impl TimerSchedule {
         ctx.begin(applied, applied.term(), TRIAL_RUNS, core.now_us());
         ctx.set_ahead(core.clock().ahead_us());
         ctx.set_timer();
-        let deadline = deadline.clone();
-        let count_runs = move || deadline.count_runs(ctx);
+        let count_runs = deadline.trial(ctx);
         core.tasks().blocking("groups.timer-trial", move || guarded(count_runs).ok()?).await?
     }
 

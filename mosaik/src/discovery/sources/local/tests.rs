@@ -99,6 +99,7 @@ async fn the_entry_of_a_dead_node_is_removed() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn killed_node_is_reported_dead_until_it_restarts() {
     let base = base();
     let [(a, dir_a), (c, dir_c)] = [1, 3].map(|seed| beside(seed, &[base.path()]));

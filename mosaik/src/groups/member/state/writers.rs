@@ -1,4 +1,4 @@
-//! The writing ends of a member's channels. A [`MemberState`] alone can only read them.
+//! The writing ends of a member's channels. A [`MemberState`] alone can only read and close them.
 
 use std::sync::Arc;
 

@@ -175,11 +175,12 @@ fn read_segment(
     Ok(content)
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(unix), ignore = "needs Unix")]
     fn bad_sector_is_filled_and_any_other_error_returned() {
         let read = |errno| {
             read_around_bad_sectors(3 * SECTOR, |offset, bytes| {
