@@ -44,7 +44,8 @@ async fn open_streams_and_waiting_calls_block_no_call([a, b]: [Network; 2]) {
     assert_eq!(called(&caller(&b), 2).await.unwrap(), 102);
 }
 
-#[mosaik::network_test]
+/// Opening the streams takes 20 s of CPU time in a debug build.
+#[mosaik::network_test(timeout = "150s")]
 #[ignore = "long"]
 async fn call_beyond_the_limit_is_refused_at_once([a, b]: [Network; 2]) {
     let (_count, _follow, caller) = (serve(&a, 100), follow::serve(&a).unwrap(), caller(&b));
