@@ -58,7 +58,7 @@ struct CheckedType {
     unseen: Option<Arc<SendTimeCheck>>,
 }
 
-/// As [`schema_of`], and records in the schema if `Serialize` and `Deserialize` disagree.
+/// As [`schema_of`](super::schema_of), and records in the schema if `Serialize` and `Deserialize` disagree.
 ///
 /// It also runs the type's `Serialize` on the sample values, once per process.
 pub fn checked_schema_of<T: Sent>() -> Arc<Schema> {
