@@ -192,6 +192,12 @@ impl ConfigBuilder {
         self
     }
 
+    /// Names the site, rack or machine with which this node fails, as the label `failure-domain`. Groups
+    /// [spread their votes](crate::guide::operating#spreading-voters-over-sites) over the domains.
+    pub fn with_failure_domain(self, domain: impl Into<String>) -> Self {
+        self.with_labels(Label::from((label::FAILURE_DOMAIN, domain)))
+    }
+
     /// Adds tickets that this node starts with. Where other nodes
     /// [require](crate::network::NetworkBuilder::require_ticket) one of everybody, it has to be
     /// there from the start.

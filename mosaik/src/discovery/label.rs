@@ -14,6 +14,9 @@ pub(crate) const MAX_LABELS: usize = 16;
 /// [`Error::InvalidLabel`].
 pub(crate) const MAX_LABEL_BYTES: usize = 64;
 
+/// The name of the label that holds a node's failure domain.
+pub(crate) const FAILURE_DOMAIN: &str = "failure-domain";
+
 /// A name with a value, such as `zone=eu`, that a node announces in plain text.
 ///
 /// Labels are made of pairs, or read from text. A peer has at most 16 of them, one for each name,

@@ -58,6 +58,7 @@ pub use event::AnnounceEvent;
 pub use event::Event;
 pub(crate) use gate::CatalogGate;
 pub use handle::Discovery;
+pub(crate) use label::FAILURE_DOMAIN;
 pub use label::Label;
 pub use node_ticket::{NodeTicket, NodeTicketError};
 pub use peer_info::PeerInfo;

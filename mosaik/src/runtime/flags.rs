@@ -11,7 +11,7 @@ use clap::{ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 use super::{
     parameters::NetworkCount,
     relays::Relay,
-    values::{address, build_id, parsed, span},
+    values::{address, build_id, failure_domain, parsed, span},
 };
 use crate::{
     discovery::{Bootstrap, Label},
@@ -87,6 +87,11 @@ pub(crate) struct MosaikFlags {
         action = ArgAction::Append
     )]
     pub(crate) label: Vec<Label>,
+
+    /// Site, rack or machine with which this node fails; groups spread their votes over these [env:
+    /// MOSAIK_FAILURE_DOMAIN]
+    #[arg(long, id = "mosaik-failure-domain", value_name = "NAME", value_parser = failure_domain)]
+    pub(crate) failure_domain: Option<Label>,
 
     /// Use no service on the internet; `--offline=false` undoes that where it is the default [env:
     /// MOSAIK_OFFLINE=true]

@@ -2,7 +2,11 @@
 
 use std::{net::SocketAddr, str::FromStr, time::Duration};
 
-use crate::{network, system::text::clean};
+use crate::{
+    discovery::{self, FAILURE_DOMAIN, Label},
+    network,
+    system::text::clean,
+};
 
 /// Parses the [clean] form of a value.
 pub(super) fn parsed<T: FromStr>(text: &str) -> Result<T, T::Err> {
@@ -20,6 +24,10 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, &'static str> {
         _ => text.parse(),
     };
     address.map_err(|_| "expected an IP address and a port, such as 10.0.0.5:4700 or :4700")
+}
+
+pub(super) fn failure_domain(text: &str) -> Result<Label, discovery::Error> {
+    format!("{FAILURE_DOMAIN}={}", clean(text)).parse()
 }
 
 /// Reads a build id.

@@ -21,7 +21,8 @@ import { compareText, nameOf, shortId } from "./format.js";
  * @typedef {{id: string, name: string | null, kind: string, is_collection: boolean,
  *   leader: string | null, term: number, committed: number, is_online: boolean,
  *   members: Member[], reported_by: string | null, status: string,
- *   tolerated_failures: number | null, reasons: Record<string, string>, upgrade: Upgrade | null,
+ *   tolerated_failures: number | null, critical_domain: string | null,
+ *   reasons: Record<string, string>, upgrade: Upgrade | null,
  *   services: Services | null, results: Record<string, Results>}} Group
  * @typedef {{peer: string, returned: number | null, failed: number}} HandlerErrors
  * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[],

@@ -130,7 +130,8 @@ export function groupState(group) {
  * Says how many more failures a group tolerates.
  * @param {Group} group
  */
-export function tolerance({ tolerated_failures: count }) {
+export function tolerance({ tolerated_failures: count, critical_domain: domain }) {
+	if (count && domain) return badge(`${counted(count, "failure")}, but not the loss of ${domain}`, "warning");
 	return count === null ? UNKNOWN : count === 0 ? badge("no failure", "warning") : counted(count, "failure");
 }
 

@@ -34,6 +34,8 @@ pub enum MembershipReason {
     Replacement,
     /// A previous leader began the change and did not finish it. The original reason is unknown.
     Unfinished,
+    /// The vote moves to a failure domain that has fewer.
+    Spread,
 }
 
 /// The reason why this node's membership ended.
@@ -279,6 +281,7 @@ impl fmt::Display for MembershipReason {
             Self::TicketEnded => "its ticket ended",
             Self::Evicted => "evicted",
             Self::Surplus => "one voter too many",
+            Self::Spread => "to spread the votes over failure domains",
             Self::Replacement => "replaces a voter that is gone",
             Self::Unfinished => "begun by a leader before",
         })
@@ -311,6 +314,7 @@ impl MembershipReason {
             Self::TicketEnded => "ticket_ended",
             Self::Evicted => "evicted",
             Self::Surplus => "surplus",
+            Self::Spread => "spread",
             Self::Replacement => "replacement",
             Self::Unfinished => "unfinished",
         }

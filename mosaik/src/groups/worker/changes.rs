@@ -293,6 +293,7 @@ impl From<Reason> for MembershipReason {
             Reason::JoinRequested => Self::Joined,
             Reason::Stable => Self::CaughtUp,
             Reason::Even => Self::Surplus,
+            Reason::Spread => Self::Spread,
             Reason::Unfinished => Self::Unfinished,
             Reason::Restarted => Self::Restarted,
             Reason::Leaving => Self::Left,

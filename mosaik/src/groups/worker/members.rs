@@ -19,7 +19,7 @@ use super::{
     tickets::{TicketQuorumChange, lacks_quorum},
 };
 use crate::{
-    discovery::credential::Verdict,
+    discovery::{FAILURE_DOMAIN, credential::Verdict},
     groups::{
         consensus::{
             autopilot::{Action, AutopilotView, Member, VotingPreference},
@@ -32,7 +32,7 @@ use crate::{
         },
         types::{error::Error, ids::MemberId},
     },
-    id::PeerId,
+    id::{PeerId, UniqueId},
     system::clock::to_delta,
     transport::CloseReason,
 };
@@ -128,6 +128,12 @@ impl Worker {
             node.progress().into_iter().map(|it| (it.member, it)).collect();
         // A sole voter does not check its own tickets.
         let alone = voters.len() == 1 && voters.contains(&node.me());
+        // Without a learner no vote can move.
+        let catalog = (!learners.is_empty()).then(|| self.cx.discovery.catalog());
+        let domain = |id: &MemberId| {
+            let name = catalog.as_ref()?.get(&self.cx.core.peer_of(id)?)?.label(FAILURE_DOMAIN)?;
+            (!name.is_empty()).then(|| UniqueId::hash(name.as_bytes()))
+        };
         let member = |id: &MemberId| {
             let progress = progress.get(id);
             // A learner that has just stopped still looks healthy, and may have been an observer.
@@ -143,6 +149,7 @@ impl Worker {
                 is_unconfirmed: needs_handover(&self.cx, &self.peers, id),
                 leaving: self.changes.is_leaving(id),
                 evict: self.evictions.is_requested(id),
+                domain: domain(id),
             };
             (*id, member)
         };

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{UpgradeOverview, by_name};
 use crate::{
-    discovery::Catalog,
+    discovery::{Catalog, FAILURE_DOMAIN},
     groups::{ResultsReport, types::majority::majority},
     id::{GroupId, PeerId},
     inspect::{MemberReport, ServicesReport, Survey},
@@ -46,6 +46,8 @@ pub struct GroupOverview {
     pub votes: usize,
     /// The number of further voters that may fail before it loses its quorum; `None` without one.
     pub tolerated_failures: Option<usize>,
+    /// A failure domain without which the remaining voters are no quorum.
+    pub critical_domain: Option<String>,
     /// For each member that has failed, is refused or is not ready: the reason.
     pub reasons: BTreeMap<PeerId, String>,
     /// The version in which it works; `None` if [no member knows it](MemberReport::upgrade).
@@ -289,6 +291,16 @@ impl<'a> GroupReports<'a> {
         Some(upgrade)
     }
 
+    fn critical_domain(&self, report: &MemberReport, members: &[MemberOverview]) -> Option<String> {
+        let domain = |it: &MemberOverview| {
+            self.catalog.get(&it.peer)?.label(FAILURE_DOMAIN).filter(|it| !it.is_empty())
+        };
+        let domains = Vec::from_iter(available_voters(members).map(domain));
+        let outside = |domain: &&str| domains.iter().filter(|it| **it != Some(domain)).count();
+        let largest = domains.iter().flatten().copied().min_by_key(outside)?;
+        (outside(&largest) < majority(report.voters.len())).then(|| largest.into())
+    }
+
     fn group(&self, id: GroupId) -> GroupOverview {
         let (reported_by, best) = self.best.unzip();
         let roles = self.roles();
@@ -337,6 +349,9 @@ impl<'a> GroupReports<'a> {
             status,
             votes: best.map_or(0, |it| it.voters.len()),
             tolerated_failures: best.filter(|_| is_online).map(|it| tolerated(it, &members)),
+            critical_domain: best
+                .filter(|_| is_online)
+                .and_then(|it| self.critical_domain(it, &members)),
             upgrade: self.upgrade(&members),
             services: best.and_then(|it| it.services.clone()),
             state: best.and_then(|it| it.state),
@@ -347,13 +362,14 @@ impl<'a> GroupReports<'a> {
     }
 }
 
+fn available_voters(members: &[MemberOverview]) -> impl Iterator<Item = &MemberOverview> {
+    use MemberStatus::{Offline, Online, Unknown};
+    members.iter().filter(|it| it.role.votes() && matches!(it.status, Online | Offline | Unknown))
+}
+
 /// Returns the failures that an online group tolerates: as its member reports them, or fewer if the
 /// survey has found voters missing since.
 fn tolerated(report: &MemberReport, members: &[MemberOverview]) -> usize {
-    use MemberStatus::{Offline, Online, Unknown};
-    let may_vote =
-        |it: &&MemberOverview| it.role.votes() && matches!(it.status, Online | Offline | Unknown);
-    let found =
-        members.iter().filter(may_vote).count().saturating_sub(majority(report.voters.len()));
+    let found = available_voters(members).count().saturating_sub(majority(report.voters.len()));
     report.health.as_ref().and_then(|it| it.tolerated_failures).map_or(found, |it| it.min(found))
 }

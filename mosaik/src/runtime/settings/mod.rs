@@ -27,7 +27,7 @@ use super::{
     parameters::NetworkCount,
     program::Program,
     relays,
-    values::{build_id, parsed, span},
+    values::{build_id, failure_domain, parsed, span},
 };
 use crate::{
     Network,
@@ -84,11 +84,17 @@ impl ProgramSettings {
         let tags = tags.iter().map(|tag| Tag::from(tag.as_str()));
         let labels =
             or_else(flags.label, || env.list("MOSAIK_LABEL", "label such as `zone=eu`", parsed))?;
+        let domain = match flags.failure_domain {
+            Some(domain) => Some(domain),
+            None => {
+                env.value("MOSAIK_FAILURE_DOMAIN", "name of at most 49 bytes", failure_domain)?
+            }
+        };
         Ok(Self {
             networks,
             bootstrap: or_else(flags.bootstrap, || env.list("MOSAIK_BOOTSTRAP", "node", parsed))?,
             tags: program.tags.iter().copied().chain(tags).collect(),
-            labels: program.labels.iter().cloned().chain(labels).collect(),
+            labels: program.labels.iter().cloned().chain(labels).chain(domain).collect(),
             offline: match flags.offline {
                 Some(offline) => offline,
                 None => env.flag("MOSAIK_OFFLINE")?.unwrap_or(program.offline),

@@ -358,8 +358,19 @@ impl SettingsCheck<'_> {
             .groups
             .iter()
             .filter_map(|it| self.redundancy(it))
+            .chain(self.overview.groups.iter().filter_map(critical_domain))
             .chain(findings)
             .chain(outages)
             .collect()
     }
+}
+
+fn critical_domain(group: &GroupOverview) -> Option<Finding> {
+    let name = select::name(&group.id, &group.name);
+    let text = format!(
+        "{name} loses its quorum with the failure domain {}",
+        group.critical_domain.as_ref()?
+    );
+    let advice = "run members in three domains or more, and give each its --failure-domain";
+    Some(Finding::warning("quorum", text, advice))
 }

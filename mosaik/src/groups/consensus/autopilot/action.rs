@@ -27,6 +27,8 @@ pub(crate) enum Reason {
     Silent,
     /// The leader prefers not to lead.
     Reluctant,
+    /// The votes are spread over more failure domains.
+    Spread,
 }
 
 impl fmt::Display for Reason {
@@ -42,6 +44,7 @@ impl fmt::Display for Reason {
             Self::TicketExpired => "its ticket has run out",
             Self::Silent => "it was silent for too long",
             Self::Reluctant => "it would rather not lead",
+            Self::Spread => "it spreads the votes over failure domains",
         })
     }
 }

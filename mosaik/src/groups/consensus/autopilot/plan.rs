@@ -84,6 +84,7 @@ impl Autopilot {
         !view.changing
             && !view.joint
             && self.add_learner(view).is_none()
+            && self.better_spread(view, now).is_none()
             && view.voters.union(&view.learners).all(|it| self.is_good(view, it, now))
             && view.voters.len()
                 == wanted_voters(view.voters.len() + spares, self.settings.max_voters)
@@ -124,6 +125,7 @@ impl Autopilot {
             .or_else(|| self.promote(view, now))
             .or_else(|| self.add_learner(view))
             .or_else(|| self.even_out(view, now))
+            .or_else(|| self.spread(view, now))
             .or_else(|| self.prefer(view, now));
         action.into_iter().collect()
     }
@@ -356,6 +358,36 @@ impl Autopilot {
             retain: true,
             subjects: BTreeSet::from([least]),
             reason: Reason::Even,
+        })
+    }
+
+    /// Returns a follower, and a learner whose failure domain has at least two votes fewer. Each such swap
+    /// evens the domains out, so the swaps end.
+    fn better_spread(&self, view: &AutopilotView, now: Instant) -> Option<[MemberId; 2]> {
+        let domain = |it: &MemberId| health::state(view, it).domain;
+        let mut writers =
+            view.voters.union(&view.learners).filter(|it| !health::is_observer(view, it));
+        if !writers.all(|it| domain(it).is_some() && self.is_good(view, it, now)) {
+            return None;
+        }
+        let votes =
+            |it: &MemberId| view.voters.iter().filter(|voter| domain(voter) == domain(it)).count();
+        let is_reluctant =
+            |it: &MemberId| health::state(view, it).preference != VotingPreference::Normal;
+        let followers = view.voters.iter().filter(|it| **it != view.me);
+        let follower = *followers.max_by_key(|it| (votes(it), is_reluctant(it)))?;
+        let learner = self.spares(view, now).into_iter().min_by_key(votes)?;
+        (votes(&learner) + 1 < votes(&follower)).then_some([follower, learner])
+    }
+
+    fn spread(&self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        let subjects = BTreeSet::from(self.better_spread(view, now)?);
+        let is_stable = subjects.iter().all(|it| self.health.is_stable(&self.settings, it, now));
+        is_stable.then(|| Action::SetVoters {
+            voters: &view.voters ^ &subjects,
+            retain: true,
+            subjects,
+            reason: Reason::Spread,
         })
     }
 

@@ -264,3 +264,37 @@ fn observers_and_other_members_have_separate_limits() {
     assert_eq!(admitted(64, 100, true), Some(observer));
     assert_eq!(admitted(64, 0, false), Some(writer), "learners without a bond may be observers");
 }
+
+/// Five voters and some learners, whose failure domains are these letters.
+fn in_domains(domains: &str) -> AutopilotView {
+    let mut view = group(5, domains.len() as u8 - 5);
+    for (number, domain) in (1..).zip(domains.bytes()) {
+        edit(&mut view, number, |it| it.domain = Some(crate::id::UniqueId::hash(&[domain])));
+    }
+    view
+}
+
+#[test]
+fn votes_spread_over_domains_and_the_leader_keeps_its_own() {
+    let mut view = in_domains("aaaaabbcc");
+    let all = &view.voters | &view.learners;
+    assert_eq!(after(&mut pilot(Some(3)), &view, SOON), None);
+    for _ in 0..3 {
+        assert!(!pilot(Some(3)).is_stable(&view, Instant::now()));
+        view.voters = voters(after(&mut pilot(Some(3)), &view, LATER)).0;
+        view.learners = &all - &view.voters;
+        assert!(view.voters.len() == 5 && view.voters.contains(&view.me));
+    }
+    assert_eq!(after(&mut pilot(Some(3)), &view, LATER), None);
+    assert!(pilot(Some(3)).is_stable(&view, Instant::now()));
+}
+
+#[test]
+fn votes_stay_while_a_member_lags_or_names_no_domain() {
+    let changes: [fn(&mut Member); 2] = [|it| it.domain = None, |it| it.matched = Some(1)];
+    for change in changes {
+        let mut view = in_domains("aaabbcc");
+        edit(&mut view, 4, change);
+        assert_eq!(after(&mut pilot(Some(3)), &view, LATER), None);
+    }
+}

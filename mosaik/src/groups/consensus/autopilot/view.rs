@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use crate::{groups::types::ids::MemberId, id::PeerId};
+use crate::{
+    groups::types::ids::MemberId,
+    id::{PeerId, UniqueId},
+};
 
 /// A member's willingness to vote and lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,4 +64,6 @@ pub(crate) struct Member {
     pub(crate) leaving: bool,
     /// The operator has requested its eviction.
     pub(crate) evict: bool,
+    /// A hash of its failure domain, if it names one.
+    pub(crate) domain: Option<UniqueId>,
 }
