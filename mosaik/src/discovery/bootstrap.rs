@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::node_ticket::{NodeTicket, NodeTicketError};
 use crate::id::PeerId;
 
-/// A node through which to join a network, given by address, ticket, id or `id@host:port`.
+/// A node through which to join a network, given by address, ticket, id, `id@host:port` or `host:port`.
 ///
 /// ```
 /// use mosaik::discovery::Bootstrap;
@@ -26,6 +26,8 @@ pub enum Bootstrap {
     Address(EndpointAddr),
     /// At a host whose name is resolved again at every attempt.
     Host(BootstrapHost),
+    /// The nodes at all addresses of a `host:port`, whatever their ids. The name is resolved again and again.
+    Name(String),
 }
 
 /// A node at a named host.
@@ -47,9 +49,9 @@ pub enum BootstrapError {
     #[error(transparent)]
     Ticket(#[from] NodeTicketError),
     /// The node id is not 64 hexadecimal digits of a valid key.
-    #[error("`{0}` is not the id of a node")]
+    #[error("`{0}` is not the id of a node, nor a host with a port")]
     Id(String),
-    /// After `id@` a host and a port are expected, as in `node.example.org:4433`.
+    /// A host and a port are expected, as in `node.example.org:4433`.
     #[error("`{0}` is not a host with a port")]
     Host(String),
 }
@@ -65,6 +67,10 @@ impl FromStr for Bootstrap {
                     split_host(host).ok_or_else(|| BootstrapError::Host(host.into()))?;
                 Ok(Self::Host(BootstrapHost { id: parse_id(id)?, host: name.to_owned(), port }))
             }
+            None if text.contains(':') => match split_host(text) {
+                Some((host, 1..)) if !host.contains(['/', ' ']) => Ok(Self::Name(text.into())),
+                _ => Err(BootstrapError::Host(text.into())),
+            },
             None if text.starts_with("mosaik1") => Ok(text.parse::<NodeTicket>()?.into()),
             None => Ok(parse_id(text)?.into()),
         }

@@ -34,6 +34,9 @@ pub struct Config {
     pub bootstrap_peers: Vec<EndpointAddr>,
     /// Bootstrap nodes whose host names are resolved at every attempt. Default none.
     pub bootstrap_hosts: Vec<BootstrapHost>,
+    /// Names, each as `host:port`, all of whose addresses are bootstrap nodes. Default none.
+    #[serde(default)]
+    pub bootstrap_names: Vec<String>,
     /// The tags that this node starts with. Default none.
     pub tags: Vec<Tag>,
     /// The labels that this node starts with. If a name repeats, the last wins. Default none.
@@ -88,6 +91,7 @@ impl Default for Config {
             events_backlog: 100,
             bootstrap_peers: Vec::new(),
             bootstrap_hosts: Vec::new(),
+            bootstrap_names: Vec::new(),
             tags: Vec::new(),
             labels: Vec::new(),
             tickets: Vec::new(),
@@ -175,6 +179,7 @@ impl ConfigBuilder {
             match node {
                 Bootstrap::Address(address) => self.0.bootstrap_peers.push(address),
                 Bootstrap::Host(host) => self.0.bootstrap_hosts.push(host),
+                Bootstrap::Name(name) => self.0.bootstrap_names.push(name),
             }
         }
         self

@@ -260,6 +260,7 @@ fn isolate_from_machine(discovery: &mut discovery::Config) {
     discovery.mdns = false;
     discovery.no_dht_bootstrap = true;
     discovery.bootstrap_hosts.clear();
+    discovery.bootstrap_names.clear();
 }
 
 fn secret_key(

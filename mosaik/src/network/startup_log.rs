@@ -49,7 +49,8 @@ impl DiscoveryMethods {
         Self {
             on_this_machine: discovery.local && cfg!(unix),
             on_the_lan: discovery.mdns && cfg!(feature = "mdns") && !is_loopback,
-            bootstrap_nodes: discovery.bootstrap_peers_ids().len(),
+            bootstrap_nodes: discovery.bootstrap_peers_ids().len()
+                + discovery.bootstrap_names.len(),
             by_dht: is_dht_on && (!is_loopback || is_own_dht),
             by_public_dht: is_dht_on && !is_loopback && !is_own_dht,
             relays: !config.offline && config.relay_mode != RelayMode::Disabled,

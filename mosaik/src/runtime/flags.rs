@@ -38,8 +38,8 @@ pub(crate) struct MosaikFlags {
     )]
     pub(crate) network_secret_file: Vec<PathBuf>,
 
-    /// Node to meet first: its id, its ticket, or id@host:port; may be repeated [env:
-    /// MOSAIK_BOOTSTRAP, separated by commas]
+    /// Nodes to meet first: host:port for all at that name, or an id, a ticket or id@host:port; may
+    /// be repeated [env: MOSAIK_BOOTSTRAP, separated by commas]
     #[arg(
         long,
         id = "mosaik-bootstrap",

@@ -1,14 +1,21 @@
 //! The accept loop: bounds concurrent handshakes and routes each connection to its lane.
 
-use tokio::time::{Instant, timeout};
+use std::{sync::Arc, time::Duration};
+
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
     Transport,
     close::CloseReason,
     config::Config,
     connection::{Connection, LaneKind, SideLaneKind},
+    endpoint::IncomingConnection,
     handshakes::{HandshakeLimiter, HandshakePermit},
     hello::{ConnectionTag, HelloRole},
+    iroh::IrohIncoming,
     session::greet,
     stream::SendStream,
 };
@@ -17,10 +24,24 @@ use crate::id::PeerId;
 /// A link that is unused for `unused_after` divided by this may be closed to admit a new peer.
 const GIVES_WAY: u32 = 30;
 
+/// The most requests for this node's id that get a response within [`ID_RESPONSE_TIME`]; the rest is ignored.
+const MAX_ID_REQUESTS: usize = 16;
+
+/// The time after which such a handshake is dropped: before QUIC would send the response again.
+const ID_RESPONSE_TIME: Duration = Duration::from_millis(250);
+
 /// Accepts connections until the endpoint closes.
 pub(super) async fn accept_connections(transport: Transport) {
     let handshakes = HandshakeLimiter::new(transport.0.config.max_handshakes);
+    let id_requests = Arc::new(Semaphore::new(MAX_ID_REQUESTS));
     while let Some(incoming) = transport.0.endpoint.accept().await {
+        let incoming = match incoming {
+            IncomingConnection::Iroh(it) if it.id_protocol().is_some() => {
+                send_id(&transport, *it, &id_requests);
+                continue;
+            }
+            other => other,
+        };
         let begun = Instant::now();
         if handshakes.is_crowded() && !incoming.is_validated() {
             // A possibly spoofed address gets no permit until it passes a QUIC retry, which
@@ -49,6 +70,24 @@ pub(super) async fn accept_connections(transport: Transport) {
                 LaneKind::Side(side) => accept_side(&this, side, connection, permit).await,
             }
         });
+    }
+}
+
+/// Responds to this network's request for the id. A forged address gets only a retry, a tenth of the request.
+fn send_id(transport: &Transport, request: IrohIncoming, permits: &Arc<Semaphore>) {
+    let is_of_network = request.id_protocol().as_ref() == Some(&transport.0.id_protocol);
+    match permits.clone().try_acquire_owned().ok().filter(|_| is_of_network) {
+        None => request.ignore(),
+        Some(_) if !request.is_validated() => request.retry(),
+        Some(permit) => {
+            transport.0.tasks.spawn("transport.id", async move {
+                drop(tokio::join!(
+                    timeout(ID_RESPONSE_TIME, request.establish()),
+                    sleep(ID_RESPONSE_TIME)
+                ));
+                drop(permit);
+            });
+        }
     }
 }
 

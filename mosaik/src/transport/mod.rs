@@ -5,6 +5,8 @@
 
 use std::{
     collections::HashMap,
+    io,
+    net::SocketAddr,
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -79,7 +81,6 @@ pub use self::{
     error::DialError,
     iroh::{AddressServer, AddressServerError, AddressServices, BindError},
 };
-
 use self::{
     connection::{Connection, LaneKind},
     endpoint::Endpoint,
@@ -165,6 +166,7 @@ struct TransportState {
     id: PeerId,
     start: watch::Sender<u64>,
     key: NetworkKey,
+    id_protocol: iroh::IdProtocol,
     config: Config,
     clock: Clock,
     tasks: Tasks,
@@ -204,6 +206,7 @@ impl Transport {
             id: parts.secret_key.public(),
             start: watch::Sender::new(parts.start),
             key: NetworkKey::new(&parts.network),
+            id_protocol: iroh::IdProtocol::of(&parts.network),
             config: parts.config,
             clock: parts.clock,
             tasks: parts.tasks,
@@ -384,6 +387,12 @@ impl Transport {
             // dial.
             link = dial::link_up(self, &peer, &mut events) => Ok(link),
         }
+    }
+
+    /// Returns the id that this network's node at an address claims. Bounded by the dial timeout.
+    pub(crate) async fn identify(&self, address: SocketAddr) -> io::Result<PeerId> {
+        tokio::time::timeout(self.0.config.dial_timeout, self.0.id_protocol.request(address))
+            .await?
     }
 
     /// Like [`Transport::connect`], and also reaches this node.

@@ -3,6 +3,7 @@
 use std::{future::ready, time::Duration};
 
 use anyhow::{Context, anyhow};
+use futures::future::select_ok;
 use mosaik::{
     Network, PeerId, SecretKey, UniqueId,
     discovery::{self, BootstrapHost, PeerEntry},
@@ -182,7 +183,7 @@ impl Observer {
                 let error = InspectError::NotAdmitted(CloseReason::NoTicket);
                 format!("{}: {error}; use --ticket or --shared-key-file", peer.short())
             }
-            (None, Some((peer, error))) => format!("{}: {error:#}", peer.short()),
+            (None, Some((peer, error))) => format!("{peer}: {error:#}"),
             (None, None) => "no node was found; check --network and the network's secret, or name \
                 a node with --bootstrap"
                 .into(),
@@ -190,16 +191,34 @@ impl Observer {
     }
 
     /// Pings each bootstrap node.
-    pub async fn ping_bootstrap(&self) -> Vec<(PeerId, anyhow::Result<Duration>)> {
+    pub async fn ping_bootstrap(&self) -> Vec<(String, anyhow::Result<Duration>)> {
         let ping = async |address: anyhow::Result<EndpointAddr>| {
             Ok(self.inspector().ping(address?).await?.rtt)
         };
         let direct = self.discovery.bootstrap_peers.iter();
-        let direct = direct.map(async |it| (it.id, ping(Ok(it.clone())).await));
+        let direct = direct.map(async |it| (it.id.short().to_string(), ping(Ok(it.clone())).await));
         let named = self.discovery.bootstrap_hosts.iter();
-        let named = named.map(async |it| (it.id, ping(resolve(it).await).await));
-        let (direct, named) = tokio::join!(join_all(direct), join_all(named));
-        direct.into_iter().chain(named).collect()
+        let named =
+            named.map(async |it| (it.id.short().to_string(), ping(resolve(it).await).await));
+        let any = self.discovery.bootstrap_names.iter();
+        let any = any.map(async |it| (it.clone(), ping(self.any_node_at(it).await).await));
+        let (direct, named, any) = tokio::join!(join_all(direct), join_all(named), join_all(any));
+        direct.into_iter().chain(named).chain(any).collect()
+    }
+
+    async fn any_node_at(&self, name: &str) -> anyhow::Result<EndpointAddr> {
+        let identify = |address| {
+            Box::pin(async move {
+                anyhow::Ok(
+                    EndpointAddr::new(self.inspector().identify(address).await?)
+                        .with_ip_addr(address),
+                )
+            })
+        };
+        let found = lookup_host(name).await.context("the host is not found")?;
+        let requests = Vec::from_iter(found.take(MAX_ASKED).map(identify));
+        anyhow::ensure!(!requests.is_empty(), "the host has no address");
+        Ok(select_ok(requests).await?.0)
     }
 
     /// Asks all peers for their reports.

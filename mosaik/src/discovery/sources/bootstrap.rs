@@ -1,11 +1,12 @@
 //! The peer source that dials the configured bootstrap nodes.
 
-use std::{io, time::Duration};
+use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
 
 use futures::future::{BoxFuture, join_all};
 use iroh::EndpointAddr;
+use rand::seq::SliceRandom;
 use tokio::{
-    net::lookup_host,
+    net::{ToSocketAddrs, lookup_host},
     time::{sleep, timeout},
 };
 
@@ -29,7 +30,7 @@ const RESTART: Duration = Duration::from_secs(2);
 const JITTER: f64 = 0.5;
 /// The timeout for resolving a host name. After it, the attempt fails and is retried.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most addresses taken from one name. Further ones are ignored.
+/// The most addresses of one name that are tried at once.
 const MAX_ADDRESSES: usize = 16;
 /// The number of consecutive failures after which one warning is logged. They take 10 s to 30 s.
 const WARN_AFTER: u32 = 5;
@@ -39,6 +40,8 @@ const WARN_AFTER: u32 = 5;
 enum ContactError {
     #[error("its name is not resolved: {0}")]
     Unresolved(#[from] io::Error),
+    #[error("no node with this network's name and secret responds at {0}: {1}")]
+    Unidentified(SocketAddr, io::Error),
     #[error(transparent)]
     Dial(#[from] DialError),
 }
@@ -62,20 +65,28 @@ impl BootstrapSource {
     pub(in crate::discovery) fn new(config: &Config, random: Random) -> Option<Self> {
         let addresses = config.bootstrap_peers.iter().cloned().map(Bootstrap::Address);
         let hosts = config.bootstrap_hosts.iter().cloned().map(Bootstrap::Host);
-        let nodes: Vec<_> = addresses.chain(hosts).collect();
+        let nodes: Vec<_> = addresses
+            .chain(hosts)
+            .chain(config.bootstrap_names.iter().cloned().map(Bootstrap::Name))
+            .collect();
         (!nodes.is_empty()).then_some(Self { nodes, random })
     }
 
     /// Runs the dial loop for one bootstrap node.
     async fn dial_loop(&self, node: &Bootstrap, reach: &PeerConnector) {
-        let id = id_of(node);
+        let (address, host) = match node {
+            Bootstrap::Address(address) => (address.clone(), None),
+            Bootstrap::Host(host) => (host.id.into(), Some(host)),
+            Bootstrap::Name(name) => return self.follow_name(name, reach).await,
+        };
+        let id = address.id;
         if id == reach.shared().me() {
             return;
         }
         let mut delays = delays();
         let mut failures = Failures::default();
         loop {
-            match contact(node, reach).await {
+            match contact(address.clone(), host, reach).await {
                 Ok(link) => {
                     delays = self::delays();
                     failures = Failures::default();
@@ -102,14 +113,56 @@ impl BootstrapSource {
         }
     }
 
+    /// Keeps contacting the nodes at a name that this one has no sign of life from, so that halves meet.
+    async fn follow_name(&self, name: &str, reach: &PeerConnector) {
+        let mut ids = BTreeMap::<SocketAddr, PeerId>::new();
+        let mut failures = Failures::default();
+        for delay in delays() {
+            match self.contact_name(name, &mut ids, reach).await {
+                Ok(()) => failures = Failures::default(),
+                Err(error) if failures.should_warn(&error) => {
+                    tracing::warn!("the bootstrap node {name} is not reached: {error}; retrying");
+                }
+                Err(error) => tracing::debug!(name, %error, "a bootstrap node was not reached"),
+            }
+            sleep(self.random.jittered(delay, JITTER)).await;
+        }
+    }
+
+    /// `ids` holds the nodes that earlier calls have found. An error counts only if no other node is there.
+    async fn contact_name(
+        &self,
+        name: &str,
+        ids: &mut BTreeMap<SocketAddr, PeerId>,
+        reach: &PeerConnector,
+    ) -> Result<(), ContactError> {
+        let me = reach.shared().me();
+        let mut addresses = resolve(name).await?;
+        ids.retain(|address, id| addresses.contains(address) && (*id == me || is_alive(id, reach)));
+        addresses.retain(|address| !ids.contains_key(address));
+        addresses.shuffle(&mut self.random.fork());
+        let contacts = addresses.into_iter().take(MAX_ADDRESSES).map(|address| async move {
+            let id = reach
+                .transport
+                .identify(address)
+                .await
+                .map_err(|error| ContactError::Unidentified(address, error))?;
+            if id != me && (!is_alive(&id, reach) || reach.transport.links().is_empty()) {
+                reach.contact(EndpointAddr::new(id).with_ip_addr(address)).await?;
+            }
+            Ok((address, id))
+        });
+        let outcomes: Vec<Result<_, ContactError>> = join_all(contacts).await;
+        ids.extend(outcomes.iter().flatten().copied());
+        let error = outcomes.into_iter().find_map(Result::err);
+        error.filter(|_| ids.values().all(|id| *id == me)).map_or(Ok(()), Err)
+    }
+
     /// Waits until the node is disconnected and its heartbeat is overdue.
     async fn wait_for_silence(&self, id: &PeerId, reach: &PeerConnector) {
         loop {
             sleep(self.random.jittered(DELAY_MAX, JITTER)).await;
-            // Heartbeats are infrequent in a large network.
-            let missed_at = reach.shared().read(|state| state.missed_at(id));
-            let is_linked = reach.transport.link(id).is_some();
-            if !is_linked && missed_at.is_none_or(|at| at < reach.shared().now()) {
+            if !is_alive(id, reach) {
                 return;
             }
         }
@@ -125,13 +178,6 @@ impl PeerSource for BootstrapSource {
         Box::pin(async move {
             join_all(self.nodes.iter().map(|node| self.dial_loop(node, &reach))).await;
         })
-    }
-}
-
-fn id_of(node: &Bootstrap) -> PeerId {
-    match node {
-        Bootstrap::Address(address) => address.id,
-        Bootstrap::Host(host) => host.id,
     }
 }
 
@@ -156,24 +202,26 @@ impl Failures {
     }
 }
 
-async fn contact(node: &Bootstrap, reach: &PeerConnector) -> Result<Link, ContactError> {
-    let address = match node {
-        Bootstrap::Address(address) => address.clone(),
-        Bootstrap::Host(host) => resolve(host).await?,
-    };
+/// Returns true if a peer is connected, or its heartbeat is not overdue. Those are rare in a large network.
+fn is_alive(id: &PeerId, reach: &PeerConnector) -> bool {
+    let missed_at = reach.shared().read(|state| state.missed_at(id));
+    reach.transport.link(id).is_some() || missed_at.is_some_and(|at| at >= reach.shared().now())
+}
+
+async fn contact(
+    mut address: EndpointAddr,
+    host: Option<&BootstrapHost>,
+    reach: &PeerConnector,
+) -> Result<Link, ContactError> {
+    if let Some(BootstrapHost { host, port, .. }) = host {
+        let found = resolve((host.as_str(), *port)).await?;
+        address = found.into_iter().take(MAX_ADDRESSES).fold(address, EndpointAddr::with_ip_addr);
+    }
     Ok(reach.contact(address).await?)
 }
 
-/// Asks for the addresses of a host, anew each time.
-async fn resolve(host: &BootstrapHost) -> io::Result<EndpointAddr> {
-    let addresses = timeout(RESOLVE_TIMEOUT, lookup_host((host.host.as_str(), host.port)))
-        .await
-        .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-    let mut to = EndpointAddr::new(host.id);
-    for address in addresses.take(MAX_ADDRESSES) {
-        to = to.with_ip_addr(address);
-    }
-    Ok(to)
+async fn resolve(host: impl ToSocketAddrs) -> io::Result<Vec<SocketAddr>> {
+    Ok(timeout(RESOLVE_TIMEOUT, lookup_host(host)).await??.collect())
 }
 
 #[cfg(test)]

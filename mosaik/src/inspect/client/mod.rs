@@ -6,7 +6,7 @@ mod operations;
 mod services;
 mod values;
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use futures::{StreamExt, stream, stream::BoxStream};
 use iroh::EndpointAddr;
@@ -85,6 +85,18 @@ impl Inspector {
             Err(error) => return Err(error),
         };
         types.filter(DeclaredTypes::is_sound).ok_or_else(InspectError::malformed)
+    }
+
+    /// Returns the id that the node at an address claims. Any request to that id proves it.
+    ///
+    /// # Errors
+    /// [`InspectError::Unreachable`], also if the node is in another network.
+    pub async fn identify(&self, address: SocketAddr) -> Result<PeerId> {
+        self.0.parts.transport.identify(address).await.map_err(|error| {
+            InspectError::Unreachable(format!(
+                "no node with this network's name and secret responds at {address}: {error}"
+            ))
+        })
     }
 
     /// Has the leader of a group call [`step_down`](crate::Group::step_down). The key of a

@@ -9,6 +9,7 @@ use iroh::{
 use tokio::sync::{oneshot, watch};
 
 use super::{
+    IdProtocol,
     bound::BoundEndpoint,
     connection::{IrohConnection, reason_of},
     options::{EndpointOptions, builder, quic_config},
@@ -144,6 +145,20 @@ impl IrohIncoming {
         let connection = accepting.ok()?.await.ok()?;
         let lane = LaneKind::from_alpn(connection.alpn())?;
         Some((lane, IrohConnection::new(connection).ok()?))
+    }
+
+    /// Returns the protocol of an attempt that only requests this node's id.
+    pub(in crate::transport) fn id_protocol(&self) -> Option<IdProtocol> {
+        self.inner
+            .decrypt()?
+            .alpns()?
+            .flatten()
+            .find_map(|alpn| IdProtocol::from_alpn(alpn.as_ref()))
+    }
+
+    /// Drops the attempt without a response.
+    pub(in crate::transport) fn ignore(self) {
+        self.inner.ignore();
     }
 
     /// Returns true if the dialler's address has been validated.

@@ -4,12 +4,14 @@ mod address_server;
 mod bound;
 mod connection;
 mod endpoint;
+mod identify;
 mod options;
 mod sockets;
 
 pub use address_server::{AddressServer, AddressServerError};
 pub(super) use connection::{IrohConnection, IrohRecvStream, IrohSendStream};
 pub(super) use endpoint::{IrohEndpoint, IrohIncoming};
+pub(super) use identify::IdProtocol;
 pub use options::AddressServices;
 pub(crate) use options::{EndpointOptions, Internet};
 pub use sockets::BindError;

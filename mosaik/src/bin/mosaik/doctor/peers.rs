@@ -49,8 +49,7 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
 
 const SET_THE_CLOCK: &str = "set the wrong clock, and keep it right with NTP";
 
-fn bootstrap_node((peer, outcome): (PeerId, anyhow::Result<Duration>)) -> Finding {
-    let peer = peer.short();
+fn bootstrap_node((peer, outcome): (String, anyhow::Result<Duration>)) -> Finding {
     let error = match outcome {
         Ok(rtt) => {
             return Finding::ok("bootstrap", format_args!("{peer} responds in {}", time(rtt)));

@@ -1,0 +1,147 @@
+//! Learns the id of the node at an address. Iroh dials only ids that it knows.
+//!
+//! The request is the start of a QUIC handshake that offers the network's [`IdProtocol`] beside the control
+//! lane's. The response is the node's certificate, after which the handshake is abandoned. It proves nothing:
+//! the dial that follows does.
+
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::{Arc, OnceLock},
+};
+
+use noq::{
+    crypto::rustls::QuicClientConfig,
+    rustls::{
+        self, DigitallySignedStruct, SignatureScheme,
+        client::{
+            ResolvesClientCert,
+            danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        },
+        pki_types::{CertificateDer, ServerName, UnixTime},
+        sign::CertifiedKey,
+    },
+};
+
+use crate::{
+    id::{NetworkId, PeerId},
+    transport::connection::LaneKind,
+};
+
+/// The ALPN protocol that marks a request for the id of a node of one network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::transport) struct IdProtocol(Vec<u8>);
+
+impl IdProtocol {
+    const PREFIX: &[u8] = b"mosaik/id/";
+
+    pub(in crate::transport) fn of(network: &NetworkId) -> Self {
+        Self(
+            [
+                Self::PREFIX,
+                &blake3::derive_key("mosaik 2026-12 id request", network.as_bytes())[..16],
+            ]
+            .concat(),
+        )
+    }
+
+    pub(super) fn from_alpn(alpn: &[u8]) -> Option<Self> {
+        alpn.starts_with(Self::PREFIX).then(|| Self(alpn.to_vec()))
+    }
+
+    /// Sends the request from a socket of its own. The caller applies the timeout.
+    pub(in crate::transport) async fn request(&self, address: SocketAddr) -> io::Result<PeerId> {
+        let reader = Arc::new(CertificateReader::default());
+        let mut tls = rustls::ClientConfig::builder_with_provider(
+            rustls::crypto::ring::default_provider().into(),
+        )
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(reader.clone())
+        .with_client_cert_resolver(reader.clone());
+        tls.alpn_protocols = vec![self.0.clone(), LaneKind::Control.alpn().to_vec()];
+        tls.enable_sni = false;
+        let config = noq::ClientConfig::new(Arc::new(
+            QuicClientConfig::try_from(tls).map_err(io::Error::other)?,
+        ));
+        let local = match address.ip() {
+            ip if ip.is_loopback() => ip,
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        let endpoint = noq::Endpoint::client((local, 0).into())?;
+        let ended = endpoint
+            .connect_with(config, address, "mosaik.invalid")
+            .map_err(io::Error::other)?
+            .await;
+        reader.0.get().copied().ok_or_else(|| {
+            ended.map_or_else(io::Error::other, |_| io::ErrorKind::InvalidData.into())
+        })
+    }
+}
+
+/// Keeps the key of the server's certificate, and accepts none.
+#[derive(Debug, Default)]
+struct CertificateReader(OnceLock<PeerId>);
+
+const ABANDONED: rustls::Error =
+    rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
+
+impl ServerCertVerifier for CertificateReader {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        // A raw Ed25519 key ends its encoding (RFC 8410).
+        if let Some(id) = certificate.last_chunk().and_then(|key| PeerId::from_bytes(key).ok()) {
+            self.0.get_or_init(|| id);
+        }
+        Err(ABANDONED)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Err(ABANDONED)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Err(ABANDONED)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ED25519]
+    }
+
+    fn requires_raw_public_keys(&self) -> bool {
+        true
+    }
+}
+
+/// Iroh sends its certificate only to a client that offers raw keys too.
+impl ResolvesClientCert for CertificateReader {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        None
+    }
+
+    fn only_raw_public_keys(&self) -> bool {
+        true
+    }
+
+    fn has_certs(&self) -> bool {
+        false
+    }
+}
