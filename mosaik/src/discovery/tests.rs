@@ -120,6 +120,7 @@ impl World {
         let random = Random::from_seed(u64::from(key.public().as_bytes()[0]));
         let (tasks, transport_tasks) = (Tasks::new(), Tasks::new());
         let parts = TransportSetup {
+            keyring: Default::default(),
             network: network_id,
             secret_key: key.clone(),
             start,

@@ -78,6 +78,7 @@ pub(crate) use self::{
     consensus::raft::SNAPSHOT_LIMIT,
     handles::{
         divergence::compare_states,
+        named::NamedSettings,
         registry::{GroupsParts, MachineFactory, NewMemberParts},
         report::GroupChange,
     },

@@ -63,6 +63,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let declaration =
         Declarations::new(SchemaChoice::All).declare((id, Some("prices")), None, types);
     let report = NodeReport {
+        rotations: Vec::from_iter(
+            crate::transport::Keyring::new(Some(crate::transport::RotatedKeys::new("new")))
+                .report(Some("group")),
+        ),
         version: "0.1.0".into(),
         uptime: Duration::from_secs(1),
         producers: Vec::new(),

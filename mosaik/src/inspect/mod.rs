@@ -30,9 +30,8 @@ mod types;
 
 use std::sync::Arc;
 
-use self::server::InspectServer;
-
 pub(crate) use self::server::InspectParts;
+use self::server::InspectServer;
 pub use self::{
     client::{
         BackupProgress, BackupStage, CollectionUpdate, CollectionView, EntryChange, EntryQuery,
@@ -64,6 +63,7 @@ pub use crate::{
         consumer::report::ConsumerReport,
         producer::report::{ProducerReport, SubscriptionReport},
     },
+    transport::{AccessRecord, RotationReport},
 };
 
 /// Sends an operator's requests to any node of the network, this one included. Cheap to clone.

@@ -17,6 +17,7 @@ use crate::{
     },
     id::{GroupId, PeerId},
     schema,
+    transport::{AccessRecord, RotationReport},
 };
 
 /// All that a node declares, and the state of each part at one moment.
@@ -47,6 +48,9 @@ pub struct NodeReport {
     /// The groups that have stopped serving its clients, each with the reason.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub client_outages: BTreeMap<GroupId, String>,
+    /// Its rotated secrets and keys.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub rotations: Vec<RotationReport>,
 }
 
 /// The health of a node.
@@ -81,6 +85,8 @@ pub(super) struct ReportExtension {
     client_outages: BTreeMap<GroupId, String>,
     #[serde(deserialize_with = "schema::or_default")]
     delays: BTreeMap<GroupId, Vec<ServiceDelay>>,
+    #[serde(deserialize_with = "schema::or_default")]
+    rotations: Vec<RotationReport>,
 }
 
 impl ReportExtension {
@@ -96,6 +102,7 @@ impl ReportExtension {
             delays: report.members.iter().filter_map(delays).collect(),
             departed: report.departed.clone(),
             client_outages: report.client_outages.clone(),
+            rotations: report.rotations.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -129,6 +136,7 @@ impl ReportExtension {
             health: self.node,
             departed: self.departed,
             client_outages: self.client_outages,
+            rotations: self.rotations,
             ..report
         }
     }
@@ -177,6 +185,8 @@ impl NodeReport {
             + (self.types().count() + fields + options) * size_of::<TypeReport>()
             + self.health.as_ref().map_or(0, |it| it.unready.len()) * size_of::<String>()
             + subscriptions * size_of::<SubscriptionReport>()
+            + self.rotations.iter().map(|it| 1 + it.outdated.len()).sum::<usize>()
+                * size_of::<AccessRecord>()
     }
 
     /// Returns the declarations of handlers and callers.

@@ -12,7 +12,7 @@ use crate::{
     streams,
     system::clock::Clock,
     tickets::{self, TicketValidator},
-    transport::{self, AddressServer, AddressServices, sim::SimNet},
+    transport::{self, AddressServer, AddressServices, RotatedKeys, sim::SimNet},
 };
 
 /// Configures and starts a [`Network`]. Each method states its default.
@@ -49,6 +49,19 @@ impl NetworkBuilder {
     /// name can join. Use at least 16 random bytes: anyone who knows the name can test guesses.
     pub fn secret(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.secret = Some(secret.as_ref().to_vec());
+        self
+    }
+
+    /// Admits peers by these secrets. The original [`secret`](Self::secret) stays, and only names the network.
+    pub fn with_rotated_secrets(mut self, secrets: RotatedKeys) -> Self {
+        self.config.rotated_secrets = Some(secrets);
+        self
+    }
+
+    /// Admits the members, clients and operators of a group or collection by these keys. Its original key
+    /// stays, and only names it. `group` is its name, or ten or more digits of its id.
+    pub fn with_rotated_keys(mut self, group: impl Into<String>, keys: RotatedKeys) -> Self {
+        self.config.rotated_keys.insert(group.into(), keys);
         self
     }
 

@@ -1,6 +1,12 @@
 //! A node's configuration as plain data.
 
-use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use iroh::{RelayMode, SecretKey};
 
@@ -10,7 +16,7 @@ use crate::{
     lifecycle::Shutdown,
     streams,
     tickets::TicketValidator,
-    transport::{self, AddressServer, AddressServices},
+    transport::{self, AddressServer, AddressServices, RotatedKeys},
 };
 
 /// The settings of a [`NetworkBuilder`](super::NetworkBuilder), with one field for each setter.
@@ -42,6 +48,10 @@ pub struct NetworkConfig {
     pub build_id: Option<String>,
     /// The validators that every peer must pass, all of them. Default: none.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
+    /// The secrets that admit peers in place of the network's own. Default: none.
+    pub rotated_secrets: Option<RotatedKeys>,
+    /// The same for groups and collections, by their names. Default: none.
+    pub rotated_keys: BTreeMap<String, RotatedKeys>,
     /// The configuration of peer discovery.
     pub discovery: discovery::ConfigBuilder,
     /// The defaults for functions, which individual builders can override.
@@ -76,6 +86,8 @@ impl Default for NetworkConfig {
             storage: groups::Storage::Memory,
             build_id: None,
             ticket_validators: Vec::new(),
+            rotated_secrets: None,
+            rotated_keys: BTreeMap::new(),
             discovery: discovery::ConfigBuilder::default(),
             functions: functions::ConfigBuilder::default(),
             streams: streams::ConfigBuilder::default(),

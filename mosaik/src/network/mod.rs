@@ -22,6 +22,8 @@ mod topology;
 
 use std::{fmt, sync::Arc};
 
+pub use iroh::RelayMode;
+
 #[doc(hidden)]
 pub use self::error::NetworkError;
 #[cfg(feature = "main")]
@@ -34,20 +36,17 @@ pub use self::{
     local::LocalNode,
     topology::{Flow, NodeRoles, Topology},
 };
-
+use crate::{
+    discovery::Discovery, functions::Functions, groups::Groups, inspect::Inspector,
+    lifecycle::Shutdown, streams::Streams, system::tasks::Tasks, tickets::Zones,
+};
 pub use crate::{
     id::{NetworkId, PeerId},
     lifecycle::{DrainGuard, NotReady, Readiness, ReadinessGuard},
     transport::{
         AddressServer, AddressServerError, AddressServices, BindError, CloseReason,
-        Config as TransportConfig, ConfigError as TransportConfigError,
+        Config as TransportConfig, ConfigError as TransportConfigError, RotatedKeys,
     },
-};
-pub use iroh::RelayMode;
-
-use crate::{
-    discovery::Discovery, functions::Functions, groups::Groups, inspect::Inspector,
-    lifecycle::Shutdown, streams::Streams, system::tasks::Tasks, tickets::Zones,
 };
 
 /// A node's membership in one network.

@@ -20,14 +20,14 @@ use super::{
 use crate::{
     discovery::{self, DiscoveryParts},
     functions::{Functions, FunctionsParts},
-    groups::{DirectoryLock, DiskStore, Groups, GroupsParts, Storage, StorageError},
+    groups::{DirectoryLock, DiskStore, Groups, GroupsParts, NamedSettings, Storage, StorageError},
     inspect::{InspectParts, Inspector},
     lifecycle::{Readiness, Shutdown},
     streams::{Streams, StreamsParts},
     system::{clock::Clock, disk::Disk, random::Random, tasks::Tasks},
     telemetry::Sampler,
     tickets::Zones,
-    transport::{EndpointOptions, Internet, Transport, TransportSetup},
+    transport::{EndpointOptions, Internet, Keyring, Transport, TransportSetup},
 };
 #[cfg(feature = "prometheus")]
 use crate::{id::NetworkId, telemetry::Exporter};
@@ -43,6 +43,9 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     }
     let sim = sim.map(SimulatedNode::for_start);
     let name = config.network_id.ok_or(Error::MissingNetworkId)?;
+    let original = NetworkId::from_hex_or_hash(&String::from_utf8_lossy(
+        secret.as_deref().unwrap_or_default(),
+    ));
     let network_id = secret.map_or(name, |secret| name.derive(secret));
     let is_nowhere = |address: &&SocketAddr| address.ip().is_unspecified() || address.port() == 0;
     if let Some(&address) = config.advertise.iter().find(is_nowhere) {
@@ -91,6 +94,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let now = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
     let parts = TransportSetup {
         network: network_id,
+        keyring: Keyring::new(config.rotated_secrets).bound_to(original),
         secret_key: secret_key.clone(),
         start: data_dir.as_ref().map_or(Ok(now), |data_dir| data_dir.start(now))?,
         config: config.transport.clone(),
@@ -155,6 +159,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         clock,
         random: random.clone(),
         config: groups_config,
+        named: NamedSettings::new(&config.rotated_keys),
         build,
         storage: config.storage,
         store,
@@ -212,7 +217,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         network_id.fmt_short(),
         AddressSummary(&local.addr()),
     );
-    if ways.by_public_dht && !is_secret {
+    if ways.by_public_dht && !is_secret && config.rotated_secrets.is_none() {
         tracing::info!(
             "anyone who guesses the name \"{network_name}\" can join from anywhere: give the \
              network a secret, or turn the DHT off"

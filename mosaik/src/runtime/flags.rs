@@ -11,7 +11,7 @@ use clap::{ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 use super::{
     parameters::NetworkCount,
     relays::Relay,
-    values::{address, build_id, failure_domain, parsed, span},
+    values::{address, build_id, failure_domain, group_file, parsed, span},
 };
 use crate::{
     discovery::{Bootstrap, Label},
@@ -37,6 +37,16 @@ pub(crate) struct MosaikFlags {
         action = ArgAction::Set
     )]
     pub(crate) network_secret_file: Vec<PathBuf>,
+
+    /// File with the secret that admits nodes in place of the original one, and on a second line the
+    /// previous one while it still does [env: MOSAIK_ROTATED_SECRETS]
+    #[arg(long, id = "mosaik-rotated-secrets", value_name = "FILE")]
+    pub(crate) rotated_secrets: Option<PathBuf>,
+
+    /// The same for the key of a group or collection; may be repeated [env: MOSAIK_ROTATED_KEYS,
+    /// separated by commas]
+    #[arg(long, id = "mosaik-rotated-keys", value_name = "GROUP=FILE", value_parser = group_file)]
+    pub(crate) rotated_keys: Vec<(String, PathBuf)>,
 
     /// Nodes to meet first: host:port for all at that name, or an id, a ticket or id@host:port; may
     /// be repeated [env: MOSAIK_BOOTSTRAP, separated by commas]

@@ -1,6 +1,6 @@
 //! Parses the values of flags and variables.
 
-use std::{net::SocketAddr, str::FromStr, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 use crate::{
     discovery::{self, FAILURE_DOMAIN, Label},
@@ -28,6 +28,12 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, &'static str> {
 
 pub(super) fn failure_domain(text: &str) -> Result<Label, discovery::Error> {
     format!("{FAILURE_DOMAIN}={}", clean(text)).parse()
+}
+
+/// Reads `GROUP=FILE`.
+pub(super) fn group_file(text: &str) -> Result<(String, PathBuf), &'static str> {
+    let (group, file) = clean(text).split_once('=').ok_or("expected GROUP=FILE")?;
+    Ok((clean(group).into(), file.into()))
 }
 
 /// Reads a build id.

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
-    Admission,
+    AccessKey, Admission, Keyring,
     close::CloseReason,
     connection::{Binding, Connection, FlowLimits, SideLaneKind},
     error::MessageError,
@@ -54,6 +54,13 @@ pub(super) struct NetworkKey([u8; 32]);
 impl NetworkKey {
     pub(super) fn new(network: &NetworkId) -> Self {
         Self(blake3::derive_key("mosaik 2026-11 hello", network.as_bytes()))
+    }
+
+    fn rotated(&self, key: AccessKey) -> Self {
+        match key {
+            AccessKey::Original => self.clone(),
+            AccessKey::Rotated(key) => Self(blake3::keyed_hash(&self.0, key.as_bytes()).into()),
+        }
     }
 
     fn mac(&self, binding: &[u8; 32], role: HelloRole, from: &PeerId, to: &PeerId) -> blake3::Hash {
@@ -104,7 +111,12 @@ pub(super) enum ConnectionVerdict {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum HelloMessage {
-    Opening(HelloOpening, Option<ConnectionVerdict>),
+    /// Ends with the MAC of a newer secret, if the dialler has two.
+    Opening(
+        HelloOpening,
+        Option<ConnectionVerdict>,
+        #[serde(deserialize_with = "crate::schema::or_default")] Option<[u8; 32]>,
+    ),
     Offer(Option<ConnectionVerdict>, Bytes),
     Bodies(Bytes),
     Admitted,
@@ -189,6 +201,7 @@ pub(super) struct HelloContext<'a> {
     pub(super) start: u64,
     pub(super) clock_ms: i64,
     pub(super) key: &'a NetworkKey,
+    pub(super) keyring: &'a Keyring,
     pub(super) registry: &'a dyn ConnectionRegistry,
     pub(super) admission: &'a dyn Admission,
 }
@@ -241,8 +254,10 @@ struct HelloExchange<'a> {
 
 impl HelloExchange<'_> {
     async fn dial(&mut self) -> Result<HelloClaim, CloseReason> {
-        self.send_message(&HelloMessage::Opening(self.opening(HelloRole::Dialler), None)).await?;
-        let (opening, verdict) = self.receive_opening(HelloRole::Acceptor).await?;
+        let (opening, newer) =
+            self.party.keyring.prove(|key| self.opening(HelloRole::Dialler, key));
+        self.send_message(&HelloMessage::Opening(opening, None, newer.map(|it| it.mac))).await?;
+        let (opening, verdict, _) = self.receive_opening(HelloRole::Acceptor).await?;
         self.conn.allow(FlowLimits::PROVEN);
         let claim = self.claim(&opening);
         let (verdict, ours) = match verdict {
@@ -260,12 +275,16 @@ impl HelloExchange<'_> {
     }
 
     async fn accept(&mut self) -> Result<HelloClaim, CloseReason> {
-        let (opening, _) = self.receive_opening(HelloRole::Dialler).await?;
+        let (opening, _, key) = self.receive_opening(HelloRole::Dialler).await?;
         self.conn.allow(FlowLimits::PROVEN);
         let claim = self.claim(&opening);
         let verdict = self.decides().then(|| self.party.registry.decide(&claim));
-        self.send_message(&HelloMessage::Opening(self.opening(HelloRole::Acceptor), verdict))
-            .await?;
+        self.send_message(&HelloMessage::Opening(
+            self.opening(HelloRole::Acceptor, key),
+            verdict,
+            None,
+        ))
+        .await?;
         if let Some(verdict) = verdict {
             self.enforce_verdict(verdict, &claim).await?;
         }
@@ -307,7 +326,7 @@ impl HelloExchange<'_> {
         self.party.me < self.conn.remote_id()
     }
 
-    fn opening(&self, role: HelloRole) -> HelloOpening {
+    fn opening(&self, role: HelloRole, key: AccessKey) -> HelloOpening {
         let peer = self.conn.remote_id();
         let binding = self.conn.channel_binding(Binding::Hello);
         HelloOpening {
@@ -316,26 +335,28 @@ impl HelloExchange<'_> {
             start: self.party.start,
             clock_ms: self.party.clock_ms,
             holds: self.party.registry.holds(&peer),
-            mac: *self.party.key.mac(&binding, role, &self.party.me, &peer).as_bytes(),
+            mac: *self.party.key.rotated(key).mac(&binding, role, &self.party.me, &peer).as_bytes(),
         }
     }
 
     async fn receive_opening(
         &mut self,
         from: HelloRole,
-    ) -> Result<(HelloOpening, Option<ConnectionVerdict>), CloseReason> {
-        let HelloMessage::Opening(opening, verdict) = self.receive_message().await? else {
+    ) -> Result<(HelloOpening, Option<ConnectionVerdict>, AccessKey), CloseReason> {
+        let HelloMessage::Opening(opening, verdict, newer) = self.receive_message().await? else {
             return Err(CloseReason::ProtocolViolation);
         };
         let peer = self.conn.remote_id();
         let binding = self.conn.channel_binding(Binding::Hello);
-        let expected = self.party.key.mac(&binding, from, &peer, &self.party.me);
-        // Compared in constant time.
-        if expected != blake3::Hash::from_bytes(opening.mac) {
-            return Err(CloseReason::DifferentNetwork);
-        }
+        let is_proved = |key| {
+            let expected = self.party.key.rotated(key).mac(&binding, from, &peer, &self.party.me);
+            // Compared in constant time.
+            [opening.mac].into_iter().chain(newer).any(|mac| expected == mac)
+        };
+        let key =
+            self.party.keyring.verify(peer, is_proved).ok_or(CloseReason::DifferentNetwork)?;
         tracing::debug!(peer = %peer.fmt_short(), opening.version, opening.capabilities, "hello");
-        Ok((opening, verdict))
+        Ok((opening, verdict, key))
     }
 
     fn claim(&self, opening: &HelloOpening) -> HelloClaim {
@@ -472,8 +493,8 @@ pub(super) fn samples() -> Vec<HelloMessage> {
     };
     let first = HelloOpening { holds: None, ..opening.clone() };
     vec![
-        HelloMessage::Opening(first, None),
-        HelloMessage::Opening(opening, Some(ConnectionVerdict::Superseded)),
+        HelloMessage::Opening(first, None, Some([6; 32])),
+        HelloMessage::Opening(opening, Some(ConnectionVerdict::Superseded), None),
         HelloMessage::Offer(Some(ConnectionVerdict::Keep), Bytes::from_static(&[1; 70])),
         HelloMessage::Offer(None, Bytes::new()),
         HelloMessage::Bodies(Bytes::from_static(&[2; 300])),

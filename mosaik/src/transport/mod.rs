@@ -27,6 +27,7 @@ use crate::{
 };
 
 mod accept;
+mod access_log;
 mod address_change;
 mod batcher;
 mod bulk;
@@ -41,6 +42,7 @@ pub(crate) mod fuzzing;
 mod handshakes;
 mod hello;
 mod iroh;
+mod keyring;
 mod kind;
 mod lasting;
 mod link;
@@ -63,11 +65,13 @@ mod tokens;
 #[cfg(feature = "dht")]
 pub(crate) use self::scope::AddressScope;
 pub(crate) use self::{
+    access_log::AccessLog,
     bulk::BulkSlot,
     connection::Binding,
     error::{MessageError, OpenError, StreamError},
     hello::{Capability, Clocks, VERSION},
     iroh::{EndpointOptions, Internet},
+    keyring::{AccessKey, Keyring},
     kind::StreamKind,
     link::{LEAST_UNUSED, Link},
     log::LogSlot,
@@ -76,10 +80,12 @@ pub(crate) use self::{
     stream::{RecvStream, SendStream},
 };
 pub use self::{
+    access_log::AccessRecord,
     close::CloseReason,
     config::{Config, ConfigError},
     error::DialError,
     iroh::{AddressServer, AddressServerError, AddressServices, BindError},
+    keyring::{RotatedKeys, RotationReport},
 };
 use self::{
     connection::{Connection, LaneKind},
@@ -148,6 +154,7 @@ type Lookup = dyn Fn(PeerId) -> BoxFuture<'static, Option<EndpointAddr>> + Send 
 #[derive(Debug)]
 pub(crate) struct TransportSetup {
     pub(crate) network: NetworkId,
+    pub(crate) keyring: Keyring,
     pub(crate) secret_key: SecretKey,
     /// Microseconds since 1970 at which this run of the node began.
     pub(crate) start: u64,
@@ -166,6 +173,7 @@ struct TransportState {
     id: PeerId,
     start: watch::Sender<u64>,
     key: NetworkKey,
+    keyring: Keyring,
     id_protocol: iroh::IdProtocol,
     config: Config,
     clock: Clock,
@@ -206,6 +214,7 @@ impl Transport {
             id: parts.secret_key.public(),
             start: watch::Sender::new(parts.start),
             key: NetworkKey::new(&parts.network),
+            keyring: parts.keyring,
             id_protocol: iroh::IdProtocol::of(&parts.network),
             config: parts.config,
             clock: parts.clock,
@@ -248,6 +257,10 @@ impl Transport {
         for link in self.links() {
             self.allow_streams(&link);
         }
+    }
+
+    pub(crate) fn keyring(&self) -> &Keyring {
+        &self.0.keyring
     }
 
     pub(crate) fn id(&self) -> PeerId {

@@ -137,6 +137,7 @@ async fn greet_bounded(
     let Some(admission) = transport.0.admission.get() else { return Err(CloseReason::Cancelled) };
     let candidate = CandidateConnection { transport, connection, begun };
     let party = HelloContext {
+        keyring: transport.keyring(),
         me: transport.id(),
         start: transport.start(),
         clock_ms: transport.0.clock.now().timestamp_millis(),

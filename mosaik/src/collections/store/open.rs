@@ -145,9 +145,10 @@ impl StoreSpec<'_> {
             true => LeadershipPreference::Observer,
             false => LeadershipPreference::Normal,
         };
-        GroupConfig {
+        groups.named().with_keyring(GroupConfig {
             id: key.group_id(&signature),
             key,
+            keyring: Default::default(),
             consensus: config.consensus.clone(),
             quorum: self.quorum(config),
             on_rivals: config.on_rivals,
@@ -171,7 +172,7 @@ impl StoreSpec<'_> {
                 schemas: Vec::new,
                 columns: self.fields.iter().flat_map(FieldSpec::columns).collect(),
             },
-        }
+        })
     }
 }
 

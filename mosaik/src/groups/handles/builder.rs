@@ -219,7 +219,8 @@ impl<'g> GroupBuilder<'g> {
         }
         let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
         let id = key.group_id(&signature);
-        GroupConfig {
+        groups.named().with_keyring(GroupConfig {
+            keyring: Default::default(),
             title: Title {
                 name: format!("group {name}").into(),
                 intent: signature.intent_in(&name),
@@ -254,7 +255,7 @@ impl<'g> GroupBuilder<'g> {
             upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: options.holds_readiness,
             zone: zone.map(|zone| zone.label()),
-        }
+        })
     }
 
     /// Joins a group that only elects a leader.

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     builder::{self, GroupBuilder, JoinError},
     group::Group,
+    named::NamedSettings,
     registry::{GroupsParts, MachineFactory, NewMemberParts, Registry},
     report::{MemberReport, report},
 };
@@ -76,6 +77,10 @@ impl Groups {
 
     pub(crate) fn recorder(&self) -> Option<CallRecorder> {
         self.0.recorder.get().cloned()
+    }
+
+    pub(crate) fn named(&self) -> &NamedSettings {
+        &self.0.named
     }
 
     pub(crate) fn readiness(&self) -> &Readiness {

@@ -7,6 +7,7 @@ pub(crate) mod error;
 pub(crate) mod group;
 pub(crate) mod groups;
 pub(crate) mod link;
+pub(crate) mod named;
 mod namesakes;
 pub(crate) mod pending;
 pub(crate) mod registry;

@@ -14,6 +14,7 @@ use tracing::Instrument;
 use super::{
     builder::JoinError,
     group::{Group, MemberHandle},
+    named::NamedSettings,
     namesakes,
 };
 use crate::{
@@ -76,6 +77,7 @@ pub(crate) struct GroupsParts {
     pub(crate) clock: Clock,
     pub(crate) random: Random,
     pub(crate) config: Config,
+    pub(crate) named: NamedSettings,
     /// The id of the program's build.
     pub(crate) build: Arc<str>,
     /// The storage of groups that name none.
@@ -134,6 +136,7 @@ pub(crate) struct Registry {
     grid: TickGrid,
     random: Random,
     config: Config,
+    pub(super) named: NamedSettings,
     build: Arc<str>,
     /// Set if a test compares each command.
     pub(crate) recorder: OnceLock<CallRecorder>,
@@ -179,6 +182,7 @@ impl Registry {
             random,
             config,
             build: parts.build,
+            named: parts.named,
             recorder: OnceLock::new(),
             default_quorums: Mutex::default(),
             storage: parts.storage,

@@ -18,6 +18,7 @@ use crate::{
         sealed::ZoneLabel,
     },
     tickets::TicketValidator,
+    transport::Keyring,
 };
 
 /// The most bytes of schemas in [`GroupConfig::types`]. Further types are named by their roles alone.
@@ -34,6 +35,7 @@ const SCHEMA_BYTES: usize = 48 * 1024;
 pub struct GroupConfig {
     pub(crate) id: GroupId,
     pub(crate) key: GroupKey,
+    pub(crate) keyring: Keyring,
     pub(crate) consensus: ConsensusConfig,
     pub(crate) quorum: Quorum,
     pub(crate) on_rivals: OnRivals,

@@ -99,7 +99,9 @@ impl Availability<'_> {
             && active.is_founder()
             && self.peers.candidates().iter().any(is_refusing)
         {
-            return Some("runs apart from its other members: one side lacks the other's tickets");
+            return Some(
+                "runs apart from its other members: one side lacks the other's tickets or rotated key",
+            );
         }
         if statuses.any(|it| it.leading && it.open && it.incarnation != Some(node.incarnation())) {
             return Some("has two incarnations, which have not merged yet");
@@ -151,7 +153,7 @@ impl Availability<'_> {
                 && !self.cx.core.is_observer() =>
             {
                 format!(
-                    "{name} is refused by its other members: one side lacks the other's tickets"
+                    "{name} is refused by its other members: one side lacks the other's tickets or rotated key"
                 )
             }
             None if has_leader => format!("{name} has not caught up with its leader yet"),

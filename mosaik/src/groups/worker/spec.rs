@@ -113,6 +113,7 @@ pub(super) fn bonds(
     GroupSpec {
         id: *config.group_id(),
         secret: *config.key().secret(),
+        keyring: config.keyring.clone(),
         agreement: agreement(config),
         types: Box::new({
             let core = core.clone();

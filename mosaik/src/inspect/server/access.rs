@@ -11,13 +11,13 @@ use crate::{
         credential::{Denial, Expiration},
     },
     eligibility::{Requirements, end_of_access},
-    groups::KeyProof,
-    groups::MemberState,
+    groups::{KeyProof, MemberState},
     id::{GroupId, PeerId},
     inspect::{
         InspectRefusal,
         protocol::{InspectResponse, operator_proof},
     },
+    transport::AccessKey,
 };
 
 /// Checks a peer, given the expiration of its access so far.
@@ -87,8 +87,14 @@ impl InspectServer {
     ) -> Result<(Arc<MemberState>, OperatorAccess), InspectRefusal> {
         let member = self.parts.groups.member(group).ok_or(InspectRefusal::NotFound)?;
         let config = member.config();
-        let expected = operator_proof(&config.profile.operator_key, &operator, &self.local());
-        if operator != self.local() && !proof.equals(&expected) {
+        let is_proved = |key: AccessKey| {
+            proof.equals(&operator_proof(
+                &key.or(config.profile.operator_key),
+                &operator,
+                &self.local(),
+            ))
+        };
+        if operator != self.local() && config.keyring.verify(operator, is_proved).is_none() {
             return Err(InspectRefusal::WrongKey);
         }
         let validators = config.validators.clone();

@@ -240,6 +240,12 @@ impl InspectServer {
             health: Some(NodeHealthReport { unready: groups.readiness().reasons(), connected }),
             departed: Default::default(),
             client_outages: groups.client_outages(),
+            rotations: transport
+                .keyring()
+                .report(None)
+                .into_iter()
+                .chain(groups.named().rotations())
+                .collect(),
         };
         let members = BTreeSet::from_iter(
             report.members.iter().flat_map(|it| it.voters.iter().chain(&it.learners)),

@@ -37,7 +37,12 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         let path = text::path((self.lookup)(name)?.as_ref());
         let is_empty = path.as_os_str().is_empty();
         // An empty variable of the network's secret is an error instead; see `Env::secret`.
-        if is_empty && matches!(name, "MOSAIK_DATA_DIR" | "MOSAIK_SECRET_KEY_FILE") {
+        if is_empty
+            && matches!(
+                name,
+                "MOSAIK_DATA_DIR" | "MOSAIK_ROTATED_SECRETS" | "MOSAIK_SECRET_KEY_FILE"
+            )
+        {
             let warning =
                 format!("{name} is empty, and is ignored: give it its value, or unset it");
             self.warnings.borrow_mut().push(warning);

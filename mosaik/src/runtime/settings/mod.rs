@@ -27,7 +27,7 @@ use super::{
     parameters::NetworkCount,
     program::Program,
     relays,
-    values::{build_id, failure_domain, parsed, span},
+    values::{build_id, failure_domain, group_file, parsed, span},
 };
 use crate::{
     Network,
@@ -36,6 +36,7 @@ use crate::{
     id::Tag,
     lifecycle::Shutdown,
     network::{AddressServer, AddressServices, NetworkBuilder},
+    transport::RotatedKeys,
 };
 
 /// The settings of a program's nodes, and of its log.
@@ -49,6 +50,8 @@ pub(crate) struct ProgramSettings {
     storage: Storage,
     upgrade: Upgrade,
     build_id: Option<String>,
+    rotated_secrets: Option<RotatedKeys>,
+    rotated_keys: Vec<(String, RotatedKeys)>,
     pub(crate) relays: RelayMode,
     pub(crate) address_services: AddressServices,
     pub(crate) address_servers: Vec<AddressServer>,
@@ -90,8 +93,24 @@ impl ProgramSettings {
                 env.value("MOSAIK_FAILURE_DOMAIN", "name of at most 49 bytes", failure_domain)?
             }
         };
+        let read_keys = |path| {
+            RotatedKeys::from_file(&path)
+                .map_err(|source| SettingsError::ReadSecret { path, source })
+        };
+        let key_files = or_else(flags.rotated_keys, || {
+            env.list("MOSAIK_ROTATED_KEYS", "GROUP=FILE", group_file)
+        })?;
         Ok(Self {
             networks,
+            rotated_secrets: flags
+                .rotated_secrets
+                .or_else(|| env.path("MOSAIK_ROTATED_SECRETS"))
+                .map(read_keys)
+                .transpose()?,
+            rotated_keys: key_files
+                .into_iter()
+                .map(|(group, path)| Ok((group, read_keys(path)?)))
+                .collect::<Result<_, _>>()?,
             bootstrap: or_else(flags.bootstrap, || env.list("MOSAIK_BOOTSTRAP", "node", parsed))?,
             tags: program.tags.iter().copied().chain(tags).collect(),
             labels: program.labels.iter().cloned().chain(labels).chain(domain).collect(),
@@ -198,6 +217,12 @@ impl ProgramSettings {
         }
         if let Some(id) = &self.build_id {
             builder = builder.with_build_id(id);
+        }
+        if let Some(secrets) = self.rotated_secrets {
+            builder = builder.with_rotated_secrets(secrets);
+        }
+        for (group, keys) in &self.rotated_keys {
+            builder = builder.with_rotated_keys(group, *keys);
         }
         if self.offline {
             builder = builder.offline();

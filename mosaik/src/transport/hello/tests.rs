@@ -43,8 +43,8 @@ async fn dial_as_newer(from: &Transport, to: &Transport) -> (Connection, Complet
         holds: None,
         mac,
     };
-    send_newer(&mut writer, &HelloMessage::Opening(opening, None)).await;
-    let HelloMessage::Opening(answer, verdict) = receive_message(&mut reader).await else {
+    send_newer(&mut writer, &HelloMessage::Opening(opening, None, None)).await;
+    let HelloMessage::Opening(answer, verdict, _) = receive_message(&mut reader).await else {
         panic!("an opening is answered with one")
     };
     assert_eq!(answer.version, VERSION);
@@ -114,6 +114,7 @@ impl Admission for Everybody {
 
 fn node(net: &SimNet, seed: u8, listens: bool) -> Transport {
     let parts = TransportSetup {
+        keyring: Default::default(),
         network: NetworkId::from("test"),
         secret_key: SecretKey::from_bytes(&[seed; 32]),
         start: 1,

@@ -1,5 +1,6 @@
 //! `doctor`: checks this machine and the network.
 
+mod access;
 mod machine;
 mod peers;
 mod results;

@@ -44,6 +44,7 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
         findings.push(Finding::problem("clock", skew, SET_THE_CLOCK));
     }
     findings.extend(settings::check(observer, &survey).await);
+    findings.extend(super::access::check(observer, &survey).await);
     findings
 }
 
@@ -61,7 +62,7 @@ fn bootstrap_node((peer, outcome): (String, anyhow::Result<Duration>)) -> Findin
             return Finding::ok("bootstrap", format_args!("{peer} is reached"));
         }
         Some(InspectError::NotAdmitted(CloseReason::DifferentNetwork)) => {
-            "use the same --network and --network-secret-file as that node"
+            "use the same --network and --network-secret-file as that node, and its --rotated-secrets"
         }
         Some(InspectError::NotAdmitted(_)) => "show a ticket with --ticket or --shared-key-file",
         _ => "check that the node runs with this id at this address, and that UDP gets through",

@@ -31,7 +31,7 @@ use crate::{
     id::{PeerId, UniqueId},
     schema,
     transport::{
-        CloseReason, Link, LogSlot, MessageReader, MessageWriter, OpenError, RecvStream,
+        AccessKey, CloseReason, Link, LogSlot, MessageReader, MessageWriter, OpenError, RecvStream,
         SendStream, StreamKind, log_version_refusal,
     },
 };
@@ -234,13 +234,15 @@ impl BondHandshake {
 
     async fn open(&mut self, group: &Arc<BondGroup>) -> Result<EstablishedBond, CloseReason> {
         let peer = self.link.peer();
-        let proofs = Proofs::new(&group.secret, group.id, &self.link, group.local, peer);
-        let proof = proofs.of(HandshakeSide::Opener);
-        self.send(&Claim { version: VERSION, group: group.id, proof }).await?;
+        let link = self.link.clone();
+        let proofs =
+            |key: AccessKey| Proofs::new(&key.or(group.secret), group.id, &link, group.local, peer);
+        let (proof, newer_proof) = group.keyring.prove(|key| proofs(key).of(HandshakeSide::Opener));
+        self.send(&Claim { version: VERSION, group: group.id, proof, newer_proof }).await?;
         let greeting: Greeting = read(&self.next(self.step + TICKET_CHECK_TIMEOUT).await?)?;
-        if !proofs.verify(HandshakeSide::Accepter, greeting.proof) {
-            return Err(CloseReason::GroupRefused);
-        }
+        let is_proved = |key| proofs(key).verify(HandshakeSide::Accepter, greeting.proof);
+        let proofs =
+            proofs(group.keyring.verify(peer, is_proved).ok_or(CloseReason::GroupRefused)?);
         let has_tickets = check_tickets(group, &self.link).await;
         if has_tickets != Some(true) {
             let Hello { observer, agreement, .. } = &greeting.hello;
@@ -282,10 +284,17 @@ impl BondHandshake {
         claim: &Claim,
     ) -> Result<EstablishedBond, CloseReason> {
         let peer = self.link.peer();
-        let proofs = Proofs::new(&group.secret, group.id, &self.link, peer, group.local);
-        if !proofs.verify(HandshakeSide::Opener, claim.proof) {
-            return Err(CloseReason::GroupRefused);
-        }
+        let proofs = |key: AccessKey| {
+            Proofs::new(&key.or(group.secret), group.id, &self.link, peer, group.local)
+        };
+        let is_proved = |key| {
+            [claim.proof]
+                .into_iter()
+                .chain(claim.newer_proof)
+                .any(|it| proofs(key).verify(HandshakeSide::Opener, it))
+        };
+        let proofs =
+            proofs(group.keyring.verify(peer, is_proved).ok_or(CloseReason::GroupRefused)?);
         if group.prefers_own(&peer) {
             return Err(CloseReason::AlreadyBonded);
         }

@@ -25,7 +25,12 @@ fn types() -> Vec<TypeReport> {
 }
 
 pub(crate) fn decoders() -> Vec<Decoder> {
-    let claim = Claim { version: VERSION, group: GroupId::from("a group"), proof: [7; 32] };
+    let claim = Claim {
+        version: VERSION,
+        group: GroupId::from("a group"),
+        proof: [7; 32],
+        newer_proof: Some([8; 32]),
+    };
     let mut claims =
         Decoder::new("groups/claim", |bytes| read_claim(bytes).is_ok()).sample(encoded(&claim));
     // A claim of another version is refused.

@@ -33,7 +33,7 @@ use crate::{
     id::{GroupId, PeerId, UniqueId},
     schema::declaration::TypeReport,
     system::tasks::Tasks,
-    transport::CloseReason,
+    transport::{CloseReason, Keyring},
     util::sync::Mutex,
 };
 
@@ -61,6 +61,7 @@ pub(crate) struct GroupSpec {
     pub(crate) id: GroupId,
     /// The group's key.
     pub(crate) secret: UniqueId,
+    pub(crate) keyring: Keyring,
     pub(crate) agreement: Agreement,
     pub(crate) types: TypeList,
     pub(crate) formats: Option<Arc<MemberFormats>>,
@@ -105,6 +106,7 @@ fn send_or_close(state: &BondState, message: &BondMessage) {
 pub(super) struct BondGroup {
     pub(super) id: GroupId,
     pub(super) secret: UniqueId,
+    pub(super) keyring: Keyring,
     pub(super) agreement: Agreement,
     pub(super) types: TypeList,
     pub(super) formats: Option<Arc<MemberFormats>>,
@@ -139,6 +141,7 @@ impl BondGroup {
         Self {
             id: spec.id,
             secret: spec.secret,
+            keyring: spec.keyring,
             agreement: spec.agreement,
             types: spec.types,
             formats: spec.formats,

@@ -197,6 +197,9 @@ pub(super) struct Claim {
     pub(super) version: u16,
     pub(super) group: GroupId,
     pub(super) proof: [u8; 32],
+    /// The proof of a newer key, if the opener has two.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) newer_proof: Option<[u8; 32]>,
 }
 
 /// A member's identity, configuration and status.
@@ -297,7 +300,12 @@ mod tests {
 
     #[test]
     fn unsupported_version_and_garbage_are_refused() {
-        let claim = Claim { version: VERSION, group: GroupId::from("group"), proof: [7; 32] };
+        let claim = Claim {
+            version: VERSION,
+            group: GroupId::from("group"),
+            proof: [7; 32],
+            newer_proof: None,
+        };
         let bytes = schema::encode(&claim).unwrap();
         assert_eq!(read_claim(&bytes), Ok(claim));
         let newer = schema::encode(&(VERSION + 1, "whatever")).unwrap();

@@ -23,7 +23,7 @@ use crate::{
     },
     id::PeerId,
     schema::{self, EncodeError, Sent, evolution::Fidelity},
-    transport::{CloseReason, decode_message},
+    transport::{AccessKey, CloseReason, decode_message},
     util::{backoff::Backoff, sync::Mutex},
 };
 
@@ -180,11 +180,15 @@ impl ClientConnection {
     }
 
     pub(crate) async fn greet(&self, peer: PeerId) -> Result<MemberContact, ClientError> {
-        let proof_of =
-            |context| Some(KeyProof::new(context, &self.key?, &self.core.local(), &peer));
+        let proof_of = |context, key: AccessKey| {
+            Some(KeyProof::new(context, &key.or(self.key?), &self.core.local(), &peer))
+        };
+        let keyring = &self.core.config().keyring;
+        let (proof, newer_proof) = keyring.prove(|key| proof_of(CLIENT_PROOF, key));
         let known = self.state.lock().format.clone();
         let greeting = ClientGreeting {
-            proof: proof_of(CLIENT_PROOF),
+            proof,
+            newer_proof: newer_proof.flatten(),
             format: known.as_ref().map(|it| it.agreed),
         };
         let MemberGreeting::Admitted(proof, status) =
@@ -192,7 +196,12 @@ impl ClientConnection {
         else {
             return Err(ClientError::Refused);
         };
-        if proof_of(MEMBER_PROOF).is_some_and(|ours| !proof.is_some_and(|it| it.equals(&ours))) {
+        let is_proved = |key| {
+            proof
+                .zip(proof_of(MEMBER_PROOF, key))
+                .is_some_and(|(theirs, ours)| theirs.equals(&ours))
+        };
+        if self.key.is_some() && keyring.verify(peer, is_proved).is_none() {
             return Err(ClientError::Unproved);
         }
         let mut status = status.ok_or(ClientError::Offline)?;

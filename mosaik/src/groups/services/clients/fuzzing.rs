@@ -85,7 +85,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             &tail_requests.map(|request| TailEnvelope { request, reads_hashed_keys: true }),
         ),
         messages("groups/tail-response", &tail_responses),
-        messages("groups/client-greeting", &[ClientGreeting { proof, format: Some(id) }]),
+        messages(
+            "groups/client-greeting",
+            &[ClientGreeting { proof, format: Some(id), newer_proof: proof }],
+        ),
         messages("groups/member-greeting", &[MemberGreeting::Admitted(proof, Some(status))]),
         messages("groups/client-request", &requests),
         messages("groups/client-response", &[ClientResponse::Outcomes(Index(7), vec![outcome])]),

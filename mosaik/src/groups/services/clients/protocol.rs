@@ -47,6 +47,9 @@ pub(crate) struct ClientGreeting {
     pub(crate) proof: Option<KeyProof>,
     /// The agreed format, as far as the client knows it.
     pub(crate) format: Option<FormatId>,
+    /// The proof of a newer key, if the client has two.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(crate) newer_proof: Option<KeyProof>,
 }
 
 /// The response to a [`ClientGreeting`].

@@ -50,7 +50,7 @@ use crate::{
         evolution::{ConvertError, Fidelity},
     },
     tickets::TicketValidator,
-    transport::decode_message,
+    transport::{AccessKey, decode_message},
     util::sync::Mutex,
 };
 
@@ -164,12 +164,19 @@ impl ClientAccess {
 
     fn greet(&self, client: PeerId, greeting: &[u8]) -> Option<MemberGreeting> {
         let core = self.core.upgrade()?;
-        let Ok(ClientGreeting { proof, format: known }) = decode_message(greeting) else {
+        let Ok(ClientGreeting { proof, format: known, newer_proof }) = decode_message(greeting)
+        else {
             GroupRequestError::from(RequestRefusal::Malformed).report(&core, Some(client));
             return Some(MemberGreeting::Refused);
         };
-        let proof_of = |context| KeyProof::new(context, &core.config().key, &client, &core.local());
-        let has_key = proof.is_some_and(|proof| proof.equals(&proof_of(CLIENT_PROOF)));
+        let proof_of = |context, key: AccessKey| {
+            KeyProof::new(context, &key.or(core.config().key), &client, &core.local())
+        };
+        let is_proved = |key| {
+            proof.iter().chain(&newer_proof).any(|it| it.equals(&proof_of(CLIENT_PROOF, key)))
+        };
+        let key = proof.and_then(|_| core.config().keyring.verify(client, is_proved));
+        let has_key = key.is_some();
         if !core.discovery().peer_info(&client).is_some_and(|peer| self.passes(&peer, has_key)) {
             return Some(MemberGreeting::Refused);
         }
@@ -181,7 +188,7 @@ impl ClientAccess {
         *greeted.entry(client).or_default() |= has_key;
         drop(greeted);
         Some(MemberGreeting::Admitted(
-            has_key.then(|| proof_of(MEMBER_PROOF)),
+            key.map(|key| proof_of(MEMBER_PROOF, key)),
             status(&core, known),
         ))
     }

@@ -97,6 +97,7 @@ impl Node {
 
 fn parts(seed: u8) -> TransportSetup {
     TransportSetup {
+        keyring: Default::default(),
         network: NetworkId::from("bonds"),
         secret_key: SecretKey::from_bytes(&[seed; 32]),
         start: 1,
@@ -124,6 +125,7 @@ fn spec(session: u64) -> GroupSpec {
 
 fn spec_of(name: &str, session: u64) -> GroupSpec {
     GroupSpec {
+        keyring: Default::default(),
         types: Box::new(Vec::new),
         witness: None,
         formats: None,
