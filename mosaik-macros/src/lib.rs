@@ -148,6 +148,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// |---|---|
 /// | `#[timer(at = self.next_deadline())]` on a private method | the leader runs it as a command when that `Option<DateTime<Utc>>` is due |
 /// | `#[timer(every = "1h")]` | the same, once in each period |
+/// | `#[require_ticket(validator)]` on a command | the leader refuses callers without such a ticket |
 /// | `#[outbox(keep = "64 MiB")]` on an `Outbox<T>` field | members and clients can subscribe to it; `keep` is a size, an age such as `"7d"`, or a number of items |
 ///
 /// Generates, beside the type, `join(&network, key)`, for states with a `Default`, and

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::{
     id::PeerId,
     telemetry::{self, Metered, Reasons, Sample},
+    transport::AccessLog,
     util::sync::Mutex,
 };
 
@@ -16,9 +17,22 @@ const MAX_LOGGED: usize = 1024;
 pub(crate) struct TicketRefusals {
     counts: Reasons,
     logged: Mutex<BTreeSet<(PeerId, &'static str)>>,
+    pub(crate) dry_runs: AccessLog,
 }
 
 impl TicketRefusals {
+    /// Records the verdict of a dry run, and counts a peer that would be refused once.
+    pub(crate) fn on_dry_run(&self, peer: &PeerId, validator: &str, failure: Option<&'static str>) {
+        if self.dry_runs.record(*peer, validator, failure) {
+            self.counts.count("dry_run");
+            tracing::info!(
+                reason = failure,
+                "the validator {validator} would refuse {}",
+                peer.fmt_short()
+            );
+        }
+    }
+
     /// Counts a refusal. The log has it once for each peer and reason.
     pub(crate) fn add(&self, peer: &PeerId, validator: &str, reason: &'static str) {
         self.counts.count(reason);

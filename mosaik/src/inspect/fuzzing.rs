@@ -63,6 +63,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let declaration =
         Declarations::new(SchemaChoice::All).declare((id, Some("prices")), None, types);
     let report = NodeReport {
+        dry_runs: Vec::new(),
         rotations: Vec::from_iter(
             crate::transport::Keyring::new(Some(crate::transport::RotatedKeys::new("new")))
                 .report(Some("group")),

@@ -51,6 +51,9 @@ pub struct NodeReport {
     /// Its rotated secrets and keys.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub rotations: Vec<RotationReport>,
+    /// The peers that its [dry runs](crate::tickets::DryRun) would refuse.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub dry_runs: Vec<AccessRecord>,
 }
 
 /// The health of a node.
@@ -87,6 +90,8 @@ pub(super) struct ReportExtension {
     delays: BTreeMap<GroupId, Vec<ServiceDelay>>,
     #[serde(deserialize_with = "schema::or_default")]
     rotations: Vec<RotationReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    dry_runs: Vec<AccessRecord>,
 }
 
 impl ReportExtension {
@@ -103,6 +108,7 @@ impl ReportExtension {
             departed: report.departed.clone(),
             client_outages: report.client_outages.clone(),
             rotations: report.rotations.clone(),
+            dry_runs: report.dry_runs.clone(),
             members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -137,6 +143,7 @@ impl ReportExtension {
             departed: self.departed,
             client_outages: self.client_outages,
             rotations: self.rotations,
+            dry_runs: self.dry_runs,
             ..report
         }
     }
@@ -187,6 +194,7 @@ impl NodeReport {
             + subscriptions * size_of::<SubscriptionReport>()
             + self.rotations.iter().map(|it| 1 + it.outdated.len()).sum::<usize>()
                 * size_of::<AccessRecord>()
+            + size_of_val(&self.dry_runs[..])
     }
 
     /// Returns the declarations of handlers and callers.

@@ -31,6 +31,10 @@ pub(crate) fn check_peer(
     let _date = Clock::fixed(now).set_for_thread();
     for validator in validators {
         match (check_one(&**validator, peer, now), verdict) {
+            (found, _) if validator.__is_dry_run() => {
+                let failure = matches!(found, Verdict::Invalid).then(|| reason(&**validator, peer));
+                refusals.on_dry_run(peer.id(), &validator.name(), failure);
+            }
             (Verdict::Invalid, _) => {
                 refusals.add(peer.id(), &validator.name(), reason(&**validator, peer));
                 return Verdict::Invalid;
@@ -142,7 +146,7 @@ impl PeerEntry {
         validators: &[impl AsRef<dyn TicketValidator>],
     ) -> Result<Option<Expiration>, InvalidTicket> {
         let mut earliest = None;
-        for validator in validators {
+        for validator in validators.iter().filter(|it| !it.as_ref().__is_dry_run()) {
             let until = self.validate_ticket(validator.as_ref())?;
             earliest = Some(earliest.map_or(until, |earliest: Expiration| earliest.min(until)));
         }

@@ -8,6 +8,7 @@
 #[cfg(any(feature = "jwt", feature = "tee"))]
 mod cache;
 mod check;
+mod dry_run;
 #[cfg(all(feature = "jwt", any(test, feature = "fuzzing")))]
 pub(crate) mod fuzzing;
 #[cfg(feature = "jwt")]
@@ -41,6 +42,7 @@ pub(crate) use self::{
     validator::required,
 };
 pub use self::{
+    dry_run::DryRun,
     shared_key::SharedKey,
     validator::{InvalidTicket, Named, TicketValidator},
     zone::{TrustZone, ZoneRef, Zones},

@@ -91,6 +91,12 @@ pub trait TicketValidator: Send + Sync + 'static {
         None
     }
 
+    /// Returns true within a `DryRun`.
+    #[doc(hidden)]
+    fn __is_dry_run(&self) -> bool {
+        false
+    }
+
     /// Returns the validator's name in logs. Default: the first digits of its signature.
     fn name(&self) -> Cow<'_, str> {
         self.signature().short().to_string().into()
@@ -147,6 +153,10 @@ impl<V: TicketValidator> TicketValidator for Named<V> {
         self.validator.alternatives()
     }
 
+    fn __is_dry_run(&self) -> bool {
+        self.validator.__is_dry_run()
+    }
+
     fn name(&self) -> Cow<'_, str> {
         self.name.as_str().into()
     }
@@ -177,6 +187,10 @@ impl<V: TicketValidator + ?Sized> TicketValidator for Box<V> {
         (**self).alternatives()
     }
 
+    fn __is_dry_run(&self) -> bool {
+        (**self).__is_dry_run()
+    }
+
     fn name(&self) -> Cow<'_, str> {
         (**self).name()
     }
@@ -205,6 +219,10 @@ impl<V: TicketValidator + ?Sized> TicketValidator for Arc<V> {
 
     fn alternatives(&self) -> Option<&[Arc<dyn TicketValidator>]> {
         (**self).alternatives()
+    }
+
+    fn __is_dry_run(&self) -> bool {
+        (**self).__is_dry_run()
     }
 
     fn name(&self) -> Cow<'_, str> {

@@ -1,7 +1,7 @@
 //! Attributes of methods and arguments: what goes where else.
 
 use syn::{
-    Attribute, FnArg, Ident, Lit, Meta, PatType, Signature, Token, parse_quote,
+    Attribute, Expr, FnArg, Ident, Lit, Meta, PatType, Signature, Token, parse_quote,
     punctuated::Punctuated,
 };
 
@@ -34,6 +34,16 @@ pub(super) fn take_aliases(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> V
         }
     }
     aliases
+}
+
+/// Takes each `#[require_ticket(validator)]` off a method.
+pub(super) fn take_validators(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> Vec<Expr> {
+    let parse = |attr: Attribute| {
+        attr.parse_args()
+            .map_err(|_| errors.at(&attr, "name one validator: `#[require_ticket(staff())]`"))
+            .ok()
+    };
+    attrs.extract_if(.., |attr| attr.path().is_ident("require_ticket")).filter_map(parse).collect()
 }
 
 /// Takes serde's attributes off each argument, and returns them for its field.

@@ -2,12 +2,14 @@
 
 use quote::format_ident;
 use syn::{
-    Attribute, FnArg, GenericParam, Generics, Ident, Pat, PatType, Path, Receiver, ReturnType,
-    Signature, Token, Type, Visibility, ext::IdentExt, parse_quote, spanned::Spanned,
+    Attribute, Expr, FnArg, GenericParam, Generics, Ident, Pat, PatType, Path, Receiver,
+    ReturnType, Signature, Token, Type, Visibility, ext::IdentExt, parse_quote, spanned::Spanned,
 };
 
 use super::{
-    attrs::{cfgs, lints, named, take_aliases, take_argument_docs, take_argument_serde},
+    attrs::{
+        cfgs, lints, named, take_aliases, take_argument_docs, take_argument_serde, take_validators,
+    },
     names,
     parse::{Function, ImplBlock, Item},
     timer::{self, TimerDue},
@@ -47,6 +49,8 @@ pub(super) struct Method {
     pub(super) variant: Ident,
     /// Its earlier names, as attributes of its variants.
     pub(super) aliases: Vec<Attribute>,
+    /// The validators that its callers must pass.
+    pub(super) validators: Vec<Expr>,
     pub(super) arguments: Vec<Argument>,
     /// True if it takes the context.
     pub(super) context: bool,
@@ -147,6 +151,15 @@ impl Reader<'_> {
         let mut attrs = take_argument_docs(&mut function.sig);
         self.check_name(&function.sig, errors);
         let before = errors.count();
+        let validators = take_validators(&mut function.attrs, errors);
+        if let Some(first) = validators.first()
+            && (is_private(&function.vis) || !function.sig.receiver().is_some_and(is_mutable))
+        {
+            errors.at(
+                first,
+                "only a command, a public method with `&mut self`, can require a ticket",
+            );
+        }
         let timer = timer::take(&mut function.attrs, errors);
         if timer.is_some() {
             check_timer(function, errors);
@@ -182,6 +195,7 @@ impl Reader<'_> {
             name: function.sig.ident.clone(),
             variant: if timer.is_some() { format_ident!("__Timer{variant}") } else { variant },
             aliases,
+            validators,
             arguments,
             context,
             output,
@@ -240,8 +254,7 @@ fn check_timer(Function { vis, sig, .. }: &Function, errors: &mut Errors) {
     if !is_private(vis) {
         errors.at(vis, "only the group calls a timer: remove `pub`");
     }
-    let is_mutable =
-        |it: &Receiver| matches!(&*it.ty, Type::Reference(it) if it.mutability.is_some());
+
     let is_argument = |input: &FnArg| matches!(input, FnArg::Typed(it) if !is_context(&it.ty));
     if !sig.receiver().is_some_and(is_mutable) || sig.inputs.iter().any(is_argument) {
         errors.at(&sig.ident, "a timer takes `&mut self`, and at most an `&ApplyContext` besides");
@@ -249,6 +262,10 @@ fn check_timer(Function { vis, sig, .. }: &Function, errors: &mut Errors) {
     if let ReturnType::Type(_, ty) = &sig.output {
         errors.at(ty, "a timer has no caller to return a value to: remove its return type");
     }
+}
+
+fn is_mutable(receiver: &Receiver) -> bool {
+    matches!(&*receiver.ty, Type::Reference(it) if it.mutability.is_some())
 }
 
 fn is_private(vis: &Visibility) -> bool {

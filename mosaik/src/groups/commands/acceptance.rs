@@ -5,7 +5,9 @@
 
 use tokio::time::Instant;
 
-use super::time_reset::earlier_release;
+use super::{
+    method_tickets::MethodTickets, request_error::GroupRequestError, time_reset::earlier_release,
+};
 use crate::{
     groups::{
         MemberState,
@@ -19,6 +21,8 @@ use crate::{
             state::LogPayload,
         },
     },
+    id::PeerId,
+    schema,
     schema::{evolution::Fidelity, sealed},
     util::fmt::shown,
 };
@@ -33,7 +37,13 @@ pub(crate) struct CheckedRun {
     pub(crate) has_refusal: bool,
 }
 
-pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> CheckedRun {
+pub(crate) fn accept_run(
+    core: &MemberState,
+    caller: PeerId,
+    run: &EncodedRun,
+) -> Result<CheckedRun, GroupRequestError> {
+    let forbidden = &core.service::<MethodTickets>().forbidden(core, caller, run)?;
+    let time_us = core.now_us();
     let config = core.config();
     let mut refusal = None;
     let log = core.formats().log().filter(|log| Some(log.generation) == run.generation());
@@ -45,6 +55,14 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
     }
     let check = log.map(|log| {
         move |command: &[u8]| {
+            if !forbidden.is_empty()
+                && schema::take(command).is_ok_and(|(variant, _)| forbidden.contains(&variant))
+            {
+                return match earlier_release(core) {
+                    None => CommandVerdict::Refused(CommandRefusal::NotAllowed),
+                    Some(_) => CommandVerdict::Rejected,
+                };
+            }
             if let Err(error) = config.formats.check_command(&log.binding, command) {
                 first.get_or_insert(error);
                 return CommandVerdict::Rejected;
@@ -76,7 +94,7 @@ pub(crate) fn accept_run(core: &MemberState, time_us: u64, run: &EncodedRun) -> 
         let name = &config.title.name;
         tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read");
     }
-    CheckedRun { payload, has_refusal }
+    Ok(CheckedRun { payload, has_refusal })
 }
 
 /// Returns `None` unless the run may take a collection beyond its limit, and all members know that refusal.

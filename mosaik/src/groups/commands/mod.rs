@@ -4,6 +4,7 @@ pub(crate) mod acceptance;
 pub(crate) mod applier;
 pub(crate) mod backup;
 pub(crate) mod key_limits;
+pub(crate) mod method_tickets;
 pub(crate) mod notices;
 pub(crate) mod proposer;
 pub(crate) mod reads;

@@ -186,7 +186,7 @@ impl Proposer {
                     Box::pin(super::key_limits::prepare_for_keys(&self.core, node)).await?;
                 }
                 let CheckedRun { payload, has_refusal } =
-                    super::acceptance::accept_run(&self.core, self.core.now_us(), &batch.run);
+                    super::acceptance::accept_run(&self.core, self.core.local(), &batch.run)?;
                 let proposed_at = Instant::now();
                 let mut proposal = node.propose(payload).await?;
                 uncommitted.push(async move {

@@ -134,7 +134,8 @@ impl MemberService {
                     Box::pin(super::key_limits::prepare_for_keys(&self.core, &node)).await?;
                 }
                 node.requested_by(from);
-                let checked = super::acceptance::accept_run(&self.core, self.core.now_us(), &run);
+                let caller = self.core.peer_of(&from).ok_or(RequestRefusal::ForeignCaller)?;
+                let checked = super::acceptance::accept_run(&self.core, caller, &run)?;
                 has_refusal = checked.has_refusal;
                 checked.payload
             }

@@ -22,6 +22,7 @@ use crate::{
     functions::Functions,
     groups::{
         GroupCaller, LeadershipPreference, Storage,
+        commands::method_tickets::MethodTickets,
         consensus::{
             bonds::{BondRegistry, BondRegistryParts, Mismatch},
             grid::TickGrid,
@@ -533,6 +534,7 @@ impl Registry {
 fn start_services<M: StateMachine>(member: &Arc<TypedMember<M>>, access: &Arc<ClientAccess>) {
     let core = member.core().clone();
     let state = member.published().clone();
+    core.service::<MethodTickets>().set(M::__method_validators());
     clients::serve_queries(access, member);
     outbox::start(&core, &state, access);
     timers::start(&core, &state);

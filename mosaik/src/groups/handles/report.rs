@@ -171,6 +171,7 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
     let seen = *core.leader_status().borrow();
     let profile = &config.profile;
     let agreed = agreement(config);
+    let (dry_runs, required) = config.dry_runs_and_required();
     let declaration = declarations
         .declare((config.id, config.title.intent.as_deref()), config.zone, (profile.schemas)())
         .options(
@@ -180,7 +181,8 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         .options(Declaration::UNRESTORABLE, core.health().snapshot_error())
         .option("quorum", agreed.quorum)
         .option("storage", agreed.storage)
-        .options("tickets", config.validators.iter().map(|it| it.name()))
+        .options("tickets", required.iter().map(|it| it.name()))
+        .options("dry_run", dry_runs.iter().map(|it| it.name()))
         .option("version", agreed.machine_version)
         .option("schema", agreed.schema.fmt_short())
         .option("max_voters", config.max_voters)

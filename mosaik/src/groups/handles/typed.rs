@@ -4,16 +4,8 @@
 use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
-use futures::future::Either;
-
-use super::{group::CommandSender, link::GroupRoute};
-use crate::{
-    groups::{replica::outbox::command::OutboxAddress, services::outbox::field::PublishedField},
-    id::{Digest, UniqueId},
-    schema::{DecodeError, EncodeError, Schema},
-};
-
 pub use chrono::{DateTime, Utc};
+use futures::future::Either;
 
 pub use super::{
     builder::GroupBuilder,
@@ -22,24 +14,32 @@ pub use super::{
     group::Group,
     link::GroupLink,
 };
-pub use crate::groups::{
-    health::status::GroupFailure,
-    member::calls::OnceKey,
-    replica::{
-        machine::{
-            ApplyContext, Migration, StateMachine, decode_state, digest_state, encode_state,
-            outbox::{OutboxField, OutboxType},
-            timer::{Timer, TimerDue},
+use super::{group::CommandSender, link::GroupRoute};
+pub use crate::{
+    groups::{
+        health::status::GroupFailure,
+        member::calls::OnceKey,
+        replica::{
+            machine::{
+                ApplyContext, Migration, StateMachine, decode_state, digest_state, encode_state,
+                outbox::{OutboxField, OutboxType},
+                timer::{Timer, TimerDue},
+            },
+            outbox::Keep,
         },
-        outbox::Keep,
+        services::outbox::OutboxHandle,
+        types::{
+            config::{Consistency, OnRivals, Quorum, Storage, Upgrade},
+            key::GroupKey,
+        },
     },
-    services::outbox::OutboxHandle,
-    types::{
-        config::{Consistency, OnRivals, Quorum, Storage, Upgrade},
-        key::GroupKey,
-    },
+    util::watching::Watching,
 };
-pub use crate::util::watching::Watching;
+use crate::{
+    groups::{replica::outbox::command::OutboxAddress, services::outbox::field::PublishedField},
+    id::{Digest, UniqueId},
+    schema::{DecodeError, EncodeError, Schema},
+};
 
 /// Implemented by `#[group_state]` on a type definition.
 #[diagnostic::on_unimplemented(
@@ -232,4 +232,12 @@ pub fn query<M: StateMachine, R: 'static>(
             Either::Right(async move { answer(found.await?).ok_or_else(mismatch) })
         }
     }
+}
+
+/// A validator of `#[require_ticket]`.
+pub type MethodValidator = std::sync::Arc<dyn crate::tickets::TicketValidator>;
+
+/// Prepares the argument of `#[require_ticket]`.
+pub fn method_validator(validator: impl crate::tickets::TicketValidator) -> MethodValidator {
+    crate::tickets::required(validator)
 }

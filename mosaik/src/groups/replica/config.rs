@@ -66,6 +66,13 @@ impl GroupConfig {
         self.formats.own.machine
     }
 
+    /// Returns the validators that only report, and those that refuse.
+    pub(crate) fn dry_runs_and_required(
+        &self,
+    ) -> (Vec<&dyn TicketValidator>, Vec<&dyn TicketValidator>) {
+        self.validators.iter().map(AsRef::as_ref).partition(|it| it.__is_dry_run())
+    }
+
     /// Returns true if the commands of a rival are replayed.
     pub(crate) fn replays(&self) -> bool {
         self.quorum == Quorum::Elastic && self.on_rivals == OnRivals::Replay

@@ -115,6 +115,7 @@ pub(super) fn bonds(
         secret: *config.key().secret(),
         keyring: config.keyring.clone(),
         agreement: agreement(config),
+        dry_runs: signatures(&config.dry_runs_and_required().0),
         types: Box::new({
             let core = core.clone();
             move || core.config().types()
@@ -136,11 +137,15 @@ pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
             Quorum::Strict(founders) => format!("strict {founders}"),
             Quorum::Elastic => format!("elastic, {:?}", config.on_rivals()),
         },
-        validators: config.auth().iter().map(|it| it.signature().to_string()).collect(),
+        validators: signatures(&config.dry_runs_and_required().1),
         machine_version: config.format().version,
         schema: config.schema,
         storage: config.storage().to_string(),
     }
+}
+
+fn signatures(validators: &[&dyn TicketValidator]) -> Vec<String> {
+    validators.iter().map(|it| it.signature().to_string()).collect()
 }
 
 /// Builds the ticket check for handshakes, which fetches missing tickets.
@@ -180,6 +185,12 @@ pub(super) fn verdict(
         return Some(Verdict::Valid(crate::discovery::credential::Expiration::Never));
     }
     let catalog = discovery.catalog();
+    // A dry run does not wait for tickets, so no caller fetches them.
+    if validators.iter().any(|it| it.__is_dry_run())
+        && tickets::are_lacking(validators, catalog.get(peer)?)
+    {
+        discovery.want_tickets(*peer);
+    }
     Some(tickets::check_peer(
         validators,
         catalog.get(peer)?,

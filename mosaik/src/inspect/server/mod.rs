@@ -240,6 +240,7 @@ impl InspectServer {
             health: Some(NodeHealthReport { unready: groups.readiness().reasons(), connected }),
             departed: Default::default(),
             client_outages: groups.client_outages(),
+            dry_runs: self.parts.discovery.ticket_refusals().dry_runs.records(),
             rotations: transport
                 .keyring()
                 .report(None)

@@ -5,8 +5,10 @@ use quote::{format_ident, quote};
 use syn::{Ident, ext::IdentExt};
 
 use super::{
-    super::model::{Argument, Kind, Method, Model},
-    super::timer::TimerDue,
+    super::{
+        model::{Argument, Kind, Method, Model},
+        timer::TimerDue,
+    },
     Names, bounded,
 };
 
@@ -26,6 +28,7 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     });
     let other_half = quote!(<Self as #private::groups::GroupStateStruct>);
     let (deadlines, timers) = timers(model, names).unzip();
+    let validators = validators(model);
     quote! {
         #deadlines
 
@@ -109,6 +112,8 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
 
             #timers
 
+            #validators
+
             fn __outboxes() -> &'static [#private::groups::OutboxField<Self>] {
                 #other_half::__OUTBOXES
             }
@@ -167,6 +172,20 @@ fn timers(model: &Model, names: &Names) -> Option<(TokenStream, TokenStream)> {
     };
     (!timers.is_empty())
         .then(|| (quote!(impl #impl_generics #state #bounds { #(#deadlines)* }), list))
+}
+
+fn validators(model: &Model) -> Option<TokenStream> {
+    model.methods.iter().find(|method| !method.validators.is_empty())?;
+    let private = model.krate.private();
+    let list = quote!(#private::std::vec::Vec);
+    let each = model.of_kind(Kind::Command).map(|Method { cfgs, validators, .. }| {
+        quote!(#(#cfgs)* #list::from([#(#private::groups::method_validator(#validators)),*]))
+    });
+    Some(quote! {
+        fn __method_validators() -> #list<#list<#private::groups::MethodValidator>> {
+            #list::from([#(#each),*])
+        }
+    })
 }
 
 fn deadline(timer: &Ident) -> Ident {

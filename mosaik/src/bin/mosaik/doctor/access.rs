@@ -41,6 +41,13 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             );
         }
     }
+    for record in
+        survey.reports().flat_map(|(_, it)| &it.dry_runs).filter(|it| is_current(it, survey))
+    {
+        let text =
+            format!("would be refused by the validator {}: {}", record.validator, record.reason);
+        add(text, "give it a ticket before the dry run ends", record.peer);
+    }
     let findings = found.into_iter().map(|((text, advice), peers)| {
         Finding::warning("access", format_args!("{}: {text}", observer.titles(&peers)), advice)
     });

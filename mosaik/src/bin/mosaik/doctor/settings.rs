@@ -203,11 +203,20 @@ impl SettingsCheck<'_> {
                 name(&id),
                 self.holders(&holders)
             );
-            findings.push(Finding::problem(
-                CHECK,
-                text,
-                "they do not connect; start all with the same setting",
-            ));
+            let reports = || members().map(|(_, it)| it).filter(|it| it.declaration.id == id);
+            let may_differ = match option {
+                "tickets" => reports().any(|it| it.declaration.options.contains_key("dry_run")),
+                _ => false,
+            };
+            let is_refused = reports().any(|it| it.health.as_ref().is_none_or(|it| it.is_refused));
+            findings.push(match may_differ && !is_refused {
+                true => Finding::warning(CHECK, text, "finish the rollout"),
+                false => Finding::problem(
+                    CHECK,
+                    text,
+                    "they do not connect; start all with the same setting",
+                ),
+            });
         }
         let leaders = members().filter(|(peer, it)| it.is_online && it.leader == Some(*peer));
         let leaders = leaders.map(|(peer, it)| (it.declaration.id, peer.to_string(), peer));

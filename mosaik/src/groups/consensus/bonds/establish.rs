@@ -87,6 +87,7 @@ impl LocalBondHello {
             agreement.schema = agreement.schema.derive("evolved");
         }
         let hello = Hello {
+            dry_runs: Some(group.dry_runs.clone()),
             sets: group.formats.as_ref().map(|formats| formats.declared.own.sets_digest()),
             formats: group.formats.as_ref().map(|formats| formats.claim()),
             clock_ms: Some(group.shared.clock_ms()),
@@ -349,7 +350,7 @@ impl BondHandshake {
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<Option<Mismatch>, CloseReason> {
-        let mut mismatch = ours.agreement.differs_from(&theirs.agreement);
+        let mut mismatch = ours.differs_from(theirs);
         let is_unexplained = mismatch.as_ref().is_some_and(|it| it.field == Mismatch::SCHEMA);
         let has_other_sets = theirs.sets.is_some() && theirs.sets != ours.sets;
         if let (Some(formats), Some(ours), Some(theirs)) =

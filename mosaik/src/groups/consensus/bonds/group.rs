@@ -63,6 +63,8 @@ pub(crate) struct GroupSpec {
     pub(crate) secret: UniqueId,
     pub(crate) keyring: Keyring,
     pub(crate) agreement: Agreement,
+    /// The validators that a peer may require or lack.
+    pub(crate) dry_runs: Vec<String>,
     pub(crate) types: TypeList,
     pub(crate) formats: Option<Arc<MemberFormats>>,
     /// Forms the `MemberId` together with the node's id.
@@ -108,6 +110,7 @@ pub(super) struct BondGroup {
     pub(super) secret: UniqueId,
     pub(super) keyring: Keyring,
     pub(super) agreement: Agreement,
+    pub(super) dry_runs: Vec<String>,
     pub(super) types: TypeList,
     pub(super) formats: Option<Arc<MemberFormats>>,
     pub(super) check_tickets: BondTicketCheck,
@@ -143,6 +146,7 @@ impl BondGroup {
             secret: spec.secret,
             keyring: spec.keyring,
             agreement: spec.agreement,
+            dry_runs: spec.dry_runs,
             types: spec.types,
             formats: spec.formats,
             check_tickets: spec.check_tickets,

@@ -225,6 +225,22 @@ pub(super) struct Hello {
     /// The sender's clock, in milliseconds since 1970; `None` from an earlier release.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) clock_ms: Option<u64>,
+    /// The validators that the receiver may require or lack; `None` from a release whose settings must be equal.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) dry_runs: Option<Vec<String>>,
+}
+
+impl Hello {
+    /// Returns the first difference that a rollout may not have. Both sides come to the same result.
+    pub(super) fn differs_from(&self, theirs: &Self) -> Option<Mismatch> {
+        let mut agreements = [self.agreement.clone(), theirs.agreement.clone()];
+        if let (Some(here), Some(there)) = (&self.dry_runs, &theirs.dry_runs) {
+            for agreement in &mut agreements {
+                agreement.validators.retain(|it| !here.contains(it) && !there.contains(it));
+            }
+        }
+        agreements[0].differs_from(&agreements[1])
+    }
 }
 
 /// The response to a claim.

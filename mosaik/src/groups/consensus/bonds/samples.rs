@@ -5,6 +5,7 @@ use crate::id::UniqueId;
 
 pub(super) fn hello() -> Hello {
     Hello {
+        dry_runs: Some(vec!["staff".into()]),
         testimony: Some(Default::default()),
         formats: None,
         sets: None,

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::groups::replica::encoding::verdict::NOT_ALLOWED;
+
 /// The reason why a member refuses a request, however often it is sent.
 // Peers receive it, so new variants are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -21,4 +23,7 @@ pub enum RequestRefusal {
         "its arguments or its result do not fit the member's types; run the same types on both nodes"
     )]
     Unreadable,
+    /// The method has `#[require_ticket]`, and the caller has no valid one.
+    #[error("{NOT_ALLOWED}")]
+    NotAllowed,
 }

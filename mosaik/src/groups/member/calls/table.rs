@@ -16,8 +16,10 @@ use super::{
 use crate::groups::{
     replica::{
         encoding::{
-            response::MachineResponse, run::RunBuilder, session_id::SessionId,
-            verdict::KEPT_TOO_LONG,
+            response::MachineResponse,
+            run::RunBuilder,
+            session_id::SessionId,
+            verdict::{KEPT_TOO_LONG, NOT_ALLOWED},
         },
         format::Translation,
         state::{ApplyOutcome, ApplyOutcomeKind},
@@ -405,6 +407,9 @@ impl<W> CallTable<W> {
                     .unwrap_or(CallOutcome::Rejected { index }),
                 MachineResponse::Panicked(it) if &*it == KEPT_TOO_LONG => {
                     refused(OnceError::KeptTooLong)
+                }
+                MachineResponse::Panicked(it) if &*it == NOT_ALLOWED => {
+                    CallOutcome::Refused { index, refusal: RequestRefusal::NotAllowed }
                 }
                 MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
                 MachineResponse::KeyReused => refused(OnceError::KeyReused),

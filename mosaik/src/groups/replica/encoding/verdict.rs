@@ -10,6 +10,7 @@ pub(crate) const STATE_IS_FULL: &str =
     "the collection has reached its `state_limit`; nothing was written";
 pub(crate) const KEPT_TOO_LONG: &str =
     "`keep_for` exceeds the group's `once_max_keep`; nothing was applied";
+pub(crate) const NOT_ALLOWED: &str = "the method requires a ticket that this node lacks";
 const KEEPS_PANICKING: &str =
     "it was not run, since this node's calls of the method keep panicking";
 
@@ -26,6 +27,7 @@ pub(crate) enum CommandVerdict {
 pub(crate) enum CommandRefusal {
     Full = 0,
     KeepsPanicking = 1,
+    NotAllowed = 2,
 }
 
 impl CommandRefusal {
@@ -45,7 +47,7 @@ impl CommandRefusal {
 
     #[inline]
     pub(crate) fn of(logged: &[u8]) -> Option<Self> {
-        [Self::Full, Self::KeepsPanicking]
+        [Self::Full, Self::KeepsPanicking, Self::NotAllowed]
             .get(usize::from(*logged.strip_prefix(MARKER)?.first()?))
             .copied()
     }
@@ -54,6 +56,7 @@ impl CommandRefusal {
         MachineResponse::Panicked(match self {
             Self::Full => STATE_IS_FULL.into(),
             Self::KeepsPanicking => KEEPS_PANICKING.into(),
+            Self::NotAllowed => NOT_ALLOWED.into(),
         })
     }
 }

@@ -18,15 +18,6 @@ mod tests;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Serialize, de::DeserializeOwned};
-
-use self::{outbox::OutboxField, timer::Timer};
-use crate::{
-    groups::types::preference::LeadershipPreference,
-    id::{Digest, UniqueId},
-    schema::{DecodeError, EncodeError, Schema, schema_of},
-};
-
 pub use context::ApplyContext;
 pub(crate) use context::{FirstExecution, unknown_caller};
 pub use encoding::{decode_state, digest_state, encode_state};
@@ -39,6 +30,14 @@ pub(crate) use migration::machine_formats;
 pub use noop::NoOp;
 pub(crate) use recorder::CallRecorder;
 pub use rng::CommandRng;
+use serde::{Serialize, de::DeserializeOwned};
+
+use self::{outbox::OutboxField, timer::Timer};
+use crate::{
+    groups::types::preference::LeadershipPreference,
+    id::{Digest, UniqueId},
+    schema::{DecodeError, EncodeError, Schema, schema_of},
+};
 
 /// A replicated state machine: a value, the commands that change it, and the queries that read it.
 ///
@@ -233,6 +232,12 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     #[doc(hidden)]
     fn __on_upgrade() -> Option<fn(&mut Self)> {
         None
+    }
+
+    /// Returns the validators of each variant of the commands, if a method has `#[require_ticket]`.
+    #[doc(hidden)]
+    fn __method_validators() -> Vec<Vec<Arc<dyn crate::tickets::TicketValidator>>> {
+        Vec::new()
     }
 
     /// Returns the methods with `#[timer]`.

@@ -79,7 +79,8 @@ impl ClientAccess {
         let Some(core) = self.core.upgrade() else { return false };
         let GroupConfig { validators, client_validators, .. } = core.config();
         has_proved && has_tickets(&core, peer, validators)
-            || !client_validators.is_empty() && has_tickets(&core, peer, client_validators)
+            || client_validators.first().is_some_and(|it| !it.__is_dry_run())
+                && has_tickets(&core, peer, client_validators)
     }
 
     /// Returns true if a client has the key and the tickets of a member.
@@ -315,7 +316,7 @@ async fn respond(
                 Box::pin(prepare_for_keys(core, &node)).await?;
             }
             let calls = run.view().map_or(0..0, |it| it.first..it.first + it.calls.count() as u64);
-            let payload = accept_run(core, core.now_us(), &run).payload;
+            let payload = accept_run(core, client, &run)?.payload;
             log(core, &node, uncommitted, (session, calls), payload).await
         }
     };
@@ -352,7 +353,7 @@ pub(crate) async fn execute_as(
     }
     let open = Control::OpenClientSession { session, peer: caller };
     node.propose(LogPayload::control(core.now_us(), &open)).await?;
-    node.propose(accept_run(core, core.now_us(), &run.finish()).payload).await?.committed().await?;
+    node.propose(accept_run(core, caller, &run.finish())?.payload).await?.committed().await?;
     Ok(())
 }
 

@@ -125,6 +125,7 @@ fn spec(session: u64) -> GroupSpec {
 
 fn spec_of(name: &str, session: u64) -> GroupSpec {
     GroupSpec {
+        dry_runs: Vec::new(),
         keyring: Default::default(),
         types: Box::new(Vec::new),
         witness: None,

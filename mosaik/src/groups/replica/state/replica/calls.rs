@@ -12,6 +12,7 @@ use crate::{
                 response::MachineResponse,
                 run::{CallsReader, Run, Runs},
                 session_id::SessionId,
+                verdict::CommandRefusal,
             },
             machine::MachinePanic,
             replay::RecordedCall,
@@ -176,7 +177,9 @@ impl Replica {
             let panic = panics.range(ctx.index()..ctx.index() + commands).next();
             let settled =
                 panic.map(|(_, it)| MachineResponse::Panicked(it.clone())).or_else(|| {
-                    let (key, table) = keyed.as_ref()?;
+                    // A caller without the ticket must not get another's response.
+                    let is_allowed = !matches!(call.refusal(), Some(CommandRefusal::NotAllowed));
+                    let (key, table) = keyed.as_ref().filter(|_| is_allowed)?;
                     table.check(key, machine.declared())
                 });
             if let Some(response) = settled.or_else(|| Some(call.refusal()?.response())) {

@@ -1,0 +1,96 @@
+//! At a leader: checks a caller's tickets for the methods with `#[require_ticket]`.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
+
+use super::request_error::GroupRequestError;
+use crate::{
+    discovery::credential::Verdict,
+    groups::{
+        member::state::MemberState,
+        replica::{encoding::run::EncodedRun, format::Format},
+    },
+    id::PeerId,
+    schema,
+    tickets::{self, TicketValidator},
+};
+
+const PENDING: GroupRequestError =
+    GroupRequestError::Unavailable("the caller's tickets cannot be checked yet");
+
+/// The validators of each variant of this program's commands; unset if none has any.
+#[derive(Default)]
+pub(crate) struct MethodTickets(OnceLock<Vec<Vec<Arc<dyn TicketValidator>>>>);
+
+impl MethodTickets {
+    pub(crate) fn set(&self, validators: Vec<Vec<Arc<dyn TicketValidator>>>) {
+        if !validators.is_empty() {
+            self.0.get_or_init(|| validators);
+        }
+    }
+
+    /// Returns the variants among a run's commands that the caller lacks a ticket for.
+    pub(super) fn forbidden(
+        &self,
+        core: &MemberState,
+        caller: PeerId,
+        run: &EncodedRun,
+    ) -> Result<Vec<u32>, GroupRequestError> {
+        let Some((methods, run)) = self.0.get().and_then(|it| Some((it, run.view()?))) else {
+            return Ok(Vec::new());
+        };
+        // A run of a later generation would be logged unchecked, and applied if its switch came first.
+        let log = core
+            .formats()
+            .log()
+            .filter(|log| log.generation.wrapping_sub(run.generation) < 128)
+            .ok_or(PENDING)?;
+        let names = [&core.config().formats.own, &log.binding.agreed];
+        let names = (!core.formats().is_upgraded()).then(|| names.map(|it| variant_names(it)));
+        // Before a switch the numbers may differ. A format without names needs the tickets of all methods.
+        let is_same = |own: usize, logged: usize| match &names {
+            None => own == logged,
+            Some([ours, agreed]) => {
+                agreed.is_empty()
+                    || agreed.get(logged).is_some_and(|agreed| {
+                        ours.get(own).is_none_or(|ours| ours.iter().any(|it| agreed.contains(it)))
+                    })
+            }
+        };
+        let discovery = core.discovery();
+        let catalog = discovery.catalog();
+        let variants: BTreeSet<u32> =
+            run.calls.flatten().filter_map(|it| Some(schema::take(it).ok()?.0)).collect();
+        let mut forbidden = Vec::new();
+        for variant in variants {
+            for (_, validators) in methods
+                .iter()
+                .enumerate()
+                .filter(|(own, it)| !it.is_empty() && is_same(*own, variant as usize))
+            {
+                let peer = catalog.get(&caller).ok_or(PENDING)?;
+                if tickets::are_lacking(validators, peer) {
+                    discovery.want_tickets(caller);
+                }
+                match tickets::check_peer(
+                    validators,
+                    peer,
+                    discovery.date(),
+                    discovery.ticket_refusals(),
+                ) {
+                    Verdict::Valid(_) => {}
+                    Verdict::Invalid => forbidden.push(variant),
+                    Verdict::Pending => return Err(PENDING),
+                }
+            }
+        }
+        Ok(forbidden)
+    }
+}
+
+fn variant_names(format: &Format) -> Vec<Vec<String>> {
+    let commands = format.parts.first().and_then(|part| part.layouts.first());
+    commands.map(|it| it.variant_names()).unwrap_or_default()
+}

@@ -1,0 +1,48 @@
+//! A validator that only reports whom it would refuse.
+
+use std::borrow::Cow;
+
+use super::{Expiration, InvalidTicket, TicketClass, TicketValidator};
+use crate::{discovery::PeerEntry, id::UniqueId};
+
+/// Admits every peer, and reports those that the validator would refuse.
+///
+/// A member with it works with members that lack the validator, and with those that require it. So a group
+/// or collection [begins to require tickets](crate::guide::operating#beginning-to-require-tickets) in two
+/// rollouts. As the first validator of `admit_clients`, it admits nobody without the key.
+#[derive(Clone, derive_more::Debug)]
+pub struct DryRun<V>(#[debug(skip)] pub V);
+
+impl<V: TicketValidator> TicketValidator for DryRun<V> {
+    fn class(&self) -> TicketClass {
+        self.0.class()
+    }
+
+    fn signature(&self) -> UniqueId {
+        self.0.signature()
+    }
+
+    fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        self.0.validate(ticket, peer)
+    }
+
+    fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
+        self.0.reason(ticket, peer)
+    }
+
+    fn fault(&self) -> Option<&'static str> {
+        self.0.fault()
+    }
+
+    fn alternatives(&self) -> Option<&[std::sync::Arc<dyn TicketValidator>]> {
+        self.0.alternatives()
+    }
+
+    fn __is_dry_run(&self) -> bool {
+        true
+    }
+
+    fn name(&self) -> Cow<'_, str> {
+        self.0.name()
+    }
+}
