@@ -6,7 +6,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::requests::encode;
-use crate::schema;
 use crate::{
     groups::{
         MemberState,
@@ -15,11 +14,13 @@ use crate::{
         replica::format::FormatClaim,
         storage::DiskMark,
         types::{
+            config::Quorum,
             ids::{IncarnationId, MemberId},
             index::Index,
         },
     },
     id::PeerId,
+    schema,
 };
 
 /// The start time of each dead peer's process, in microseconds since 1970. A peer with a later
@@ -36,6 +37,9 @@ pub(crate) struct StatusWithFormats {
     /// `None` from a release without builds.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) results: Option<ResultsClaim>,
+    /// `None` from a release that bonds only with an equal one.
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(crate) quorum: Option<Quorum>,
 }
 
 pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> Bytes {
@@ -43,6 +47,7 @@ pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> B
         formation,
         formats: Some(core.formats().claim()),
         results: Some(core.results().read(ResultsState::claim)),
+        quorum: Some(core.config().quorum),
     })
 }
 

@@ -111,6 +111,12 @@ impl Availability<'_> {
         }
         let members = active.view().committed.clone();
         let votes = !members.joint && members.voters.contains(&node.me());
+        if votes
+            && self.peers.has_other_quorum()
+            && Some(members.voters.len()) < spec::strict(self.cx.config())
+        {
+            return Some("has fewer voters than this node's quorum; start more members first");
+        }
         let bonded = members.voters.iter().filter(|it| self.cx.is_bonded(it)).count();
         let wanted =
             wanted_voters(members.voters.len().max(bonded + 1), self.cx.config().max_voters());
@@ -187,7 +193,8 @@ impl Availability<'_> {
 
     /// Returns an outage if a group on disk has resumed with a higher strict quorum than it has voters.
     fn missing_voters(&self, view: &RaftView) -> Option<Outage> {
-        let needed = spec::strict(self.cx.config()).filter(|_| self.has_log_on_disk)?;
+        let needed = spec::strict(self.cx.config())
+            .filter(|_| self.has_log_on_disk && !self.peers.has_other_quorum())?;
         // A group that was recovered by hand serves with the voters that it has.
         self.active.filter(|it| it.flags().lineage.root().is_none())?;
         let founders = view.members.configs.iter().map(|voters| voters.len()).min().unwrap_or(0);

@@ -21,7 +21,7 @@ use crate::{
         },
         consensus::{
             bonds::{BondEvent, BondHandle, Mismatch},
-            formation::{DiscardReason, FormationStatus, Input, Message},
+            formation::{DiscardReason, FormationStatus, FoundingQuorum, Input, Message},
         },
         types::ids::MemberId,
     },
@@ -90,7 +90,7 @@ impl Worker {
     /// Returns a peer's status, unless it is malformed or names a format that only another handshake
     /// can bring.
     fn record_status(&mut self, peer: PeerId, status: &[u8]) -> Option<FormationStatus> {
-        let StatusWithFormats { formation, formats, results } = decode(status)?;
+        let StatusWithFormats { mut formation, formats, results, quorum } = decode(status)?;
         let mut ids = formats.iter().flat_map(|claim| claim.ids());
         if self.peers.claim(&peer) != formats
             && ids.any(|id| self.cx.core.formats().get(id).is_none())
@@ -98,6 +98,12 @@ impl Worker {
             self.cx.bonds.get(&peer)?.close(CloseReason::Cancelled);
             return None;
         }
+        let has_other_quorum = quorum.is_some_and(|it| it != self.cx.config().quorum);
+        if has_other_quorum {
+            // Their promises bind them by other rules, so they found nothing together.
+            formation.founding_quorum = FoundingQuorum::Promised;
+        }
+        self.peers.on_quorum(peer, has_other_quorum);
         self.peers.on_claim(peer, formats);
         self.peers.on_results(peer, results);
         self.peers.on_status(peer, formation.clone());

@@ -75,6 +75,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         Decoder::new("groups/status", |bytes| decode::<StatusWithFormats>(bytes).is_some())
             .sample(encode(&status))
             .sample(encode(&StatusWithFormats {
+                quorum: Some(crate::groups::Quorum::Strict(5)),
                 formation: status,
                 formats: None,
                 results: Some(ResultsClaim::default()),

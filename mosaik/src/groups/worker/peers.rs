@@ -31,6 +31,8 @@ pub(super) struct KnownPeers {
     claims: BTreeMap<PeerId, FormatClaim>,
     /// The same for its results.
     results: BTreeMap<PeerId, ResultsClaim>,
+    /// The peers that had another quorum when they were last bonded.
+    other_quorums: BTreeSet<PeerId>,
     refusals: PeerRefusals,
     /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
     no_capacity: Option<(PeerId, Instant)>,
@@ -56,6 +58,16 @@ impl KnownPeers {
     pub(super) fn on_claim(&mut self, peer: PeerId, claim: Option<FormatClaim>) {
         self.claims.remove(&peer);
         self.claims.extend(claim.map(|claim| (peer, claim)));
+    }
+
+    pub(super) fn on_quorum(&mut self, peer: PeerId, differs: bool) {
+        self.other_quorums.remove(&peer);
+        self.other_quorums.extend(differs.then_some(peer));
+    }
+
+    /// Returns true during the rollout of another quorum.
+    pub(super) fn has_other_quorum(&self) -> bool {
+        !self.other_quorums.is_empty()
     }
 
     pub(super) fn on_results(&mut self, peer: PeerId, claim: Option<ResultsClaim>) {
@@ -95,6 +107,7 @@ impl KnownPeers {
 
     pub(super) fn remove_candidate(&mut self, peer: &PeerId) {
         self.candidates.remove(peer);
+        self.other_quorums.remove(peer);
         self.refusals.remove(peer);
     }
 

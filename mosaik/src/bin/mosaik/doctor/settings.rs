@@ -205,6 +205,7 @@ impl SettingsCheck<'_> {
             );
             let reports = || members().map(|(_, it)| it).filter(|it| it.declaration.id == id);
             let may_differ = match option {
+                "quorum" => holders.keys().all(|it| it.starts_with("strict") && it != "strict 1"),
                 "tickets" => reports().any(|it| it.declaration.options.contains_key("dry_run")),
                 _ => false,
             };

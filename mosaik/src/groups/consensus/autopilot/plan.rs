@@ -251,7 +251,7 @@ impl Autopilot {
             Some(_) => Vec::new(),
         };
         for (reason, member, voters) in due {
-            let enough = self.is_enough(voters.len());
+            let enough = self.is_enough(voters.len()) || voters.len() == view.voters.len();
             let rest = if enough { &voters } else { &view.voters };
             match self.is_safe(view, rest, now) {
                 true if enough => {}
@@ -271,7 +271,7 @@ impl Autopilot {
         let possible = |(reason, _, voters): &(Reason, MemberId, BTreeSet<MemberId>)| {
             let kept = self.settings.replace_after.is_some() && *reason == Reason::Silent;
             let replaced = voters.len() == view.voters.len();
-            self.is_enough(voters.len()) && (!kept || replaced) && self.is_safe(view, voters, now)
+            (replaced || self.is_enough(voters.len()) && !kept) && self.is_safe(view, voters, now)
         };
         let (reason, member, voters) = self.due(view, now).into_iter().find(possible)?;
         if counts(reason) {

@@ -18,7 +18,11 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::protocol::{PROTOCOL, VERSION};
 use crate::{
-    groups::{replica::format::FormatClaim, storage::Testimony},
+    groups::{
+        consensus::formation::{FormationStatus, Stage},
+        replica::format::FormatClaim,
+        storage::Testimony,
+    },
     id::{GroupId, PeerId, UniqueId},
     schema::declaration::TypeReport,
     transport::{Binding, CloseReason, Link, decode_message, decode_opening},
@@ -235,11 +239,22 @@ impl Hello {
     pub(super) fn differs_from(&self, theirs: &Self) -> Option<Mismatch> {
         let mut agreements = [self.agreement.clone(), theirs.agreement.clone()];
         if let (Some(here), Some(there)) = (&self.dry_runs, &theirs.dry_runs) {
+            // With a quorum of 1, a node would found a group of its own whenever it is alone.
+            let may_change =
+                |it: &Agreement| it.quorum.starts_with("strict") && it.quorum != "strict 1";
+            if agreements.iter().all(may_change) && (self.has_group() || theirs.has_group()) {
+                agreements[1].quorum = agreements[0].quorum.clone();
+            }
             for agreement in &mut agreements {
                 agreement.validators.retain(|it| !here.contains(it) && !there.contains(it));
             }
         }
         agreements[0].differs_from(&agreements[1])
+    }
+
+    fn has_group(&self) -> bool {
+        read(&self.status)
+            .is_ok_and(|it: FormationStatus| matches!(it.stage, Stage::Member | Stage::Joining))
     }
 }
 
