@@ -203,6 +203,7 @@ fn the_methods_of_a_group_are_known() {
         "once",
         "reset_time",
         "results_report",
+        "scrub",
         "storage_error",
         "upgrade",
         "upgrade_status",

@@ -30,6 +30,7 @@ pub(crate) use self::replica::encoding::{
     session_id::SessionId,
 };
 pub use self::{
+    commands::scrub::{KeptResponses, ScrubReport},
     consensus::bonds::{Bond, Bonds},
     handles::{
         builder::{GroupBuilder, JoinError},

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{
     groups::{
-        EncodedChange, EncodedField, GroupChange, GroupKey, KeyProof, Offset, RowFilter,
-        handles::untyped::CallTypes, services::outbox::OutboxBatch,
+        EncodedChange, EncodedField, GroupChange, GroupKey, KeptResponses, KeyProof, Offset,
+        RowFilter, ScrubReport, handles::untyped::CallTypes, services::outbox::OutboxBatch,
     },
     id::{GroupId, PeerId, StreamId, UniqueId},
     schema::{self, Schema, declaration::SchemaChoice},
@@ -124,6 +124,10 @@ pub(super) enum GroupOperation {
     AcceptResults,
     /// Ends with `Done`.
     ResetTime,
+    /// Ends with `Scrubbed`.
+    Scrub(KeptResponses),
+    /// Ends with `Done`.
+    SetFrozen(bool),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,6 +167,7 @@ pub(super) enum InspectResponse {
     /// It comes every few seconds, also without items.
     OutboxItems(OutboxBatch<Bytes>),
     Cursors(Vec<CursorReport>),
+    Scrubbed(ScrubReport),
 }
 
 impl InspectRequest {

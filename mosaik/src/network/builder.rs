@@ -164,6 +164,13 @@ impl NetworkBuilder {
         self
     }
 
+    /// Keeps the node unready while this group or collection is empty, and lets its commands wait for
+    /// its [restore](crate::groups::Group::restore). It has no effect on one that has a state.
+    pub fn await_restore(mut self, group: impl Into<String>) -> Self {
+        self.config.awaited_restores.push(group.into());
+        self
+    }
+
     /// Names the program's build, in 1 to 128 bytes without control characters. Default: a hash of
     /// the executable, which does not cover shared libraries.
     ///

@@ -52,6 +52,8 @@ pub struct NetworkConfig {
     pub rotated_secrets: Option<RotatedKeys>,
     /// The same for groups and collections, by their names. Default: none.
     pub rotated_keys: BTreeMap<String, RotatedKeys>,
+    /// The names of the groups that take no command until they are restored. Default: none.
+    pub awaited_restores: Vec<String>,
     /// The configuration of peer discovery.
     pub discovery: discovery::ConfigBuilder,
     /// The defaults for functions, which individual builders can override.
@@ -88,6 +90,7 @@ impl Default for NetworkConfig {
             ticket_validators: Vec::new(),
             rotated_secrets: None,
             rotated_keys: BTreeMap::new(),
+            awaited_restores: Vec::new(),
             discovery: discovery::ConfigBuilder::default(),
             functions: functions::ConfigBuilder::default(),
             streams: streams::ConfigBuilder::default(),

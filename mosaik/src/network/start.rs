@@ -159,7 +159,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         clock,
         random: random.clone(),
         config: groups_config,
-        named: NamedSettings::new(&config.rotated_keys),
+        named: NamedSettings::new(&config.rotated_keys, &config.awaited_restores, &readiness),
         build,
         storage: config.storage,
         store,

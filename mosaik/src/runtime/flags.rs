@@ -199,6 +199,11 @@ pub(crate) struct MosaikFlags {
     #[arg(long, id = "mosaik-storage", value_name = "KIND", value_parser = parsed::<Storage>)]
     pub(crate) storage: Option<Storage>,
 
+    /// Group or collection that stays unready and takes no command until it is restored; may be
+    /// repeated [env: MOSAIK_AWAIT_RESTORE, separated by commas]
+    #[arg(long, id = "mosaik-await-restore", value_name = "GROUP", value_parser = parsed::<String>)]
+    pub(crate) await_restore: Vec<String>,
+
     /// When groups and collections that do not say otherwise switch to newer types: automatic, or
     /// by-hand, which waits for `mosaik groups upgrade` [env: MOSAIK_UPGRADE]
     #[arg(long, id = "mosaik-upgrade", value_name = "WHEN", value_parser = parsed::<Upgrade>)]

@@ -138,6 +138,9 @@ pub enum Subcommand {
         /// Save a member's own copy, which needs no quorum and may lack the last writes
         #[arg(long)]
         local: bool,
+        /// Freeze the group first, so that it accepts no later write; asks first
+        #[arg(long = "final", conflicts_with = "local")]
+        is_final: bool,
     },
     /// Give backups to new groups, which have had no command yet
     #[command(allow_missing_positional = true)]
@@ -226,6 +229,16 @@ pub enum GroupCommand {
     Accept(GroupArgs),
     /// Set a time that is ahead back to the members' clocks; asks first
     ResetTime(GroupArgs),
+    /// Erase all but the present state from the members' files; asks first
+    Scrub {
+        #[command(flatten)]
+        group: GroupArgs,
+        /// Also erase the responses that the keys of `once` keep; the keys still apply once
+        #[arg(long)]
+        forget_keys: bool,
+    },
+    /// Accept commands again after `backup --final`; asks first
+    Resume(GroupArgs),
 }
 
 #[derive(Debug, clap::Args)]

@@ -33,6 +33,17 @@ macro_rules! operations {
                 crate::groups::commands::time_reset::reset(self.port.store().member(), None).await
             }
 
+            /// Erases removed and overwritten entries from the members' files.
+            ///
+            /// # Errors
+            /// See [`Group::scrub`](crate::groups::Group::scrub).
+            pub async fn scrub(
+                &self,
+                responses: crate::groups::KeptResponses,
+            ) -> Result<crate::groups::ScrubReport, crate::groups::OperateError> {
+                crate::groups::commands::scrub::scrub(self.port.store().member(), responses).await
+            }
+
             /// Lets a collection that [upgrades by hand](crate::groups::Upgrade::ByHand) switch to this
             /// program's types.
             ///

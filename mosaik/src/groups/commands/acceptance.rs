@@ -12,7 +12,7 @@ use crate::{
     groups::{
         MemberState,
         health::size::StateSize,
-        member::{calls::PanicBreaker, content::GrowthCheck},
+        member::{calls::PanicBreaker, content::GrowthCheck, upkeep::MemberUpkeep},
         replica::{
             encoding::{
                 run::EncodedRun,
@@ -42,6 +42,10 @@ pub(crate) fn accept_run(
     caller: PeerId,
     run: &EncodedRun,
 ) -> Result<CheckedRun, GroupRequestError> {
+    let upkeep = core.service::<MemberUpkeep>();
+    if upkeep.awaits_restore() {
+        return Err(GroupRequestError::Unavailable("the group waits for its restore"));
+    }
     let forbidden = &core.service::<MethodTickets>().forbidden(core, caller, run)?;
     let time_us = core.now_us();
     let config = core.config();
@@ -79,7 +83,7 @@ pub(crate) fn accept_run(
             }
         }
     });
-    let mut has_refusal = false;
+    let mut has_refusal = upkeep.is_frozen();
     let check = check.map(|mut check| {
         let has_refusal = &mut has_refusal;
         move |command: &[u8]| {

@@ -16,6 +16,7 @@ use crate::{
             calls::{ClientOutcomes, PanicBreaker},
             results::ResultsState,
             state::{AppliedWriter, MemberState},
+            upkeep::MemberUpkeep,
         },
         replica::{
             encoding::session_id::SessionId,
@@ -169,12 +170,20 @@ impl ReplicaApplier {
         if let Some(keys) = self.replica.key_usage() {
             self.core.formats().set_has_services();
             if keys.limits().is_some() {
-                self.core.formats().set_has_hashed_keys();
+                self.core.formats().exclude_third_release();
             }
             self.core.service::<KeyMonitor>().set_usage(self.core.config(), keys);
         }
+        if self.replica.marks().is_some() {
+            self.core.formats().exclude_third_release();
+        }
         if self.is_revealed {
             self.publish_format();
+            let marks = self.replica.marks().unwrap_or_default();
+            self.core
+                .service::<MemberUpkeep>()
+                .marks
+                .send_if_modified(|it| std::mem::replace(it, marks) != marks);
             self.writer.set_origin(self.replica.origin());
             let applied = self.replica.applied();
             self.writer.update_applied(|known| known.set(applied) || is_reset);

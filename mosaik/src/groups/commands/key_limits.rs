@@ -24,7 +24,7 @@ use crate::{
 /// The time between two attempts.
 const RETRY: Duration = Duration::from_secs(5);
 
-fn limits_of(config: &ConsensusConfig) -> KeyLimits {
+pub(super) fn limits_of(config: &ConsensusConfig) -> KeyLimits {
     let keep_us = config.once_max_keep.and_then(|it| it.as_micros().try_into().ok());
     KeyLimits { bytes: config.once_limit, keep_us: keep_us.unwrap_or(u64::MAX) }
 }
@@ -59,7 +59,7 @@ pub(crate) async fn prepare_for_keys(
         }
         return Ok(());
     }
-    core.formats().set_has_hashed_keys();
+    core.formats().exclude_third_release();
     node.propose(LogPayload::control(core.now_us(), &Control::SetKeyLimits(limits))).await?;
     Ok(())
 }

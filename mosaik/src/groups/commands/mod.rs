@@ -12,6 +12,8 @@ pub(crate) mod reports;
 pub(crate) mod request_error;
 pub(crate) mod requests;
 mod savepoints;
+pub(crate) mod scrub;
 pub(crate) mod service;
 pub(crate) mod time_reset;
 pub(crate) mod tracker;
+pub(crate) mod upkeep;

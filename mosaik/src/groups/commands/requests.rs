@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::upkeep::UpkeepRequest;
 use crate::{
     groups::{
         RequestRefusal,
@@ -35,6 +36,10 @@ pub(crate) enum MemberRequest {
     ResetTime { backup: Option<LogTime> },
     /// From the leader. The response is true if a reader of the third release tails the member.
     HasEarlierReaders,
+    /// The response is an `UpkeepResponse`.
+    Upkeep(UpkeepRequest),
+    /// To any member. The response is its `ScrubProgress`.
+    ScrubProgress,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -18,6 +18,7 @@ use crate::groups::{
         calls::{MAX_BATCH_CALLS, RequestRefusal},
         served_readers::ServedReaders,
         state::MemberState,
+        upkeep::MemberUpkeep,
     },
     replica::{
         encoding::{
@@ -141,6 +142,14 @@ impl MemberService {
             }
             MemberRequest::HasEarlierReaders => {
                 return Ok(encode(&self.core.service::<ServedReaders>().has_earlier_release()));
+            }
+            MemberRequest::Upkeep(request) => {
+                return Ok(encode(
+                    &Box::pin(super::upkeep::log_as_leader(&self.core, &node, request)).await?,
+                ));
+            }
+            MemberRequest::ScrubProgress => {
+                return Ok(encode(&self.core.service::<MemberUpkeep>().scrub_progress()));
             }
             MemberRequest::History => {
                 let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());

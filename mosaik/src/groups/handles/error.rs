@@ -116,7 +116,8 @@ pub enum CommandError<M: StateMachine> {
     /// callers. The command was applied at most once, but its outcome can no longer be determined.
     #[error("the group has forgotten this node; whether the command was applied is not known")]
     Lost,
-    /// The command was applied, but its response is not of the type that this build expects.
+    /// The command was applied, but its response is not of the type that this build expects, or a
+    /// migration or a scrub has dropped the response that its key kept.
     #[error("the answer to the command at {index} could not be decoded")]
     Undecodable {
         /// The index of the command (the first of a batch).

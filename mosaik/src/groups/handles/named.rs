@@ -1,10 +1,20 @@
 //! The settings that a node's operator gives to single groups, by their names.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use tokio::time::sleep;
 
 use crate::{
-    groups::replica::config::GroupConfig,
+    groups::{
+        member::{state::MemberState, upkeep::MemberUpkeep},
+        replica::config::GroupConfig,
+    },
     id::UniqueId,
+    lifecycle::{Readiness, ReadinessGuard},
     transport::{Keyring, RotatedKeys, RotationReport},
 };
 
@@ -14,11 +24,21 @@ const MIN_DIGITS: usize = 10;
 #[derive(Debug)]
 pub(crate) struct NamedSettings {
     keyrings: BTreeMap<String, Keyring>,
+    /// The groups that await a restore. Each guard holds the node until it opens that group.
+    restores: BTreeMap<String, ReadinessGuard>,
 }
 
 impl NamedSettings {
-    pub(crate) fn new(keys: &BTreeMap<String, RotatedKeys>) -> Self {
+    pub(crate) fn new(
+        keys: &BTreeMap<String, RotatedKeys>,
+        restores: &[String],
+        readiness: &Readiness,
+    ) -> Self {
+        let hold = |name: &String| {
+            (name.clone(), readiness.hold(format!("{name} is to be restored, and is not opened")))
+        };
         Self {
+            restores: restores.iter().map(hold).collect(),
             keyrings: keys
                 .iter()
                 .map(|(name, keys)| (name.clone(), Keyring::new(Some(*keys))))
@@ -33,6 +53,27 @@ impl NamedSettings {
             return config;
         };
         GroupConfig { keyring: keyring.bound_to(*config.profile.operator_key.secret()), ..config }
+    }
+
+    /// Keeps the node unready, and the member's log free of commands, until a named group has a state.
+    pub(super) fn await_restore(&self, core: &Arc<MemberState>, readiness: &Readiness) {
+        let Some((_, unopened)) =
+            self.restores.iter().find(|(name, _)| is_name(name, core.config()))
+        else {
+            return;
+        };
+        let empty = readiness
+            .hold(format!("{} is empty, and waits for `mosaik restore`", core.config().title.name));
+        unopened.set(None);
+        core.service::<MemberUpkeep>().awaits_restore.store(true, Ordering::Relaxed);
+        let member = core.clone();
+        core.tasks().spawn("groups.restore", async move {
+            while member.origin().is_new() {
+                sleep(Duration::from_millis(50)).await;
+            }
+            member.service::<MemberUpkeep>().awaits_restore.store(false, Ordering::Relaxed);
+            drop(empty);
+        });
     }
 
     pub(crate) fn rotations(&self) -> impl Iterator<Item = RotationReport> {

@@ -22,7 +22,7 @@ use crate::{
     functions::Functions,
     groups::{
         GroupCaller, LeadershipPreference, Storage,
-        commands::method_tickets::MethodTickets,
+        commands::{method_tickets::MethodTickets, scrub},
         consensus::{
             bonds::{BondRegistry, BondRegistryParts, Mismatch},
             grid::TickGrid,
@@ -415,7 +415,9 @@ impl Registry {
         let core = writer.member().clone();
         if let Some(store) = &self.store {
             core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
+            core.tasks().spawn("groups.scrub", scrub::follow(core.clone(), store.clone()));
         }
+        self.named.await_restore(&core, &self.readiness);
         let access = clients::serve(&core, &self.functions);
         if config.is_collection() {
             readers::serve_log(&core, &access);

@@ -13,6 +13,7 @@ use crate::{
             content::{CollectionContent, FieldReport},
             meter::state_report,
             state::{MemberState, Operation},
+            upkeep::MemberUpkeep,
         },
         services::{
             outbox::{OutboxReport, Outboxes},
@@ -171,6 +172,7 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
     let seen = *core.leader_status().borrow();
     let profile = &config.profile;
     let agreed = agreement(config);
+    let upkeep = core.service::<MemberUpkeep>();
     let (dry_runs, required) = config.dry_runs_and_required();
     let declaration = declarations
         .declare((config.id, config.title.intent.as_deref()), config.zone, (profile.schemas)())
@@ -185,6 +187,8 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         .options("dry_run", dry_runs.iter().map(|it| it.name()))
         .option("version", agreed.machine_version)
         .option("schema", agreed.schema.fmt_short())
+        .options("frozen", upkeep.is_frozen().then_some("by a final backup"))
+        .options("unscrubbed", upkeep.scrub_progress().error)
         .option("max_voters", config.max_voters)
         .option("snapshot_every", config.snapshot_every);
     let node = core.node();

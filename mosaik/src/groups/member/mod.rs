@@ -12,4 +12,5 @@ mod services;
 pub(crate) mod state;
 pub(crate) mod time;
 pub(crate) mod typed;
+pub(crate) mod upkeep;
 pub(crate) mod when;

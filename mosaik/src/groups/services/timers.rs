@@ -12,7 +12,7 @@ use tokio::{
 use crate::{
     groups::{
         ApplyContext, MemberState, StateMachine,
-        member::{caller::LeaderStatus, calls::PanicThrottle, time::SLEW},
+        member::{caller::LeaderStatus, calls::PanicThrottle, time::SLEW, upkeep::MemberUpkeep},
         replica::{
             encoding::session_id::SessionId,
             machine::{
@@ -33,7 +33,7 @@ use crate::{
 const LONGEST_SLEEP: Duration = Duration::from_secs(60);
 /// The pause after a command could not be logged.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(5);
-/// The pause after a command has not fitted the agreed format.
+/// The pause after a command has not fitted the agreed format, or while the group takes none.
 const NOT_YET_PAUSE: Duration = Duration::from_millis(250);
 /// The pauses after a timer has left its deadline due: the first, and the longest, which is logged.
 const STUCK_PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_secs(1)];
@@ -96,6 +96,10 @@ pub(super) async fn log_timer(
     command: &[u8],
     period: Option<TimerPeriod>,
 ) -> Result<u64, Duration> {
+    let upkeep = core.service::<MemberUpkeep>();
+    if upkeep.is_frozen() || upkeep.awaits_restore() {
+        return Err(NOT_YET_PAUSE);
+    }
     let (node, log) = core.node().zip(core.formats().log()).ok_or(RETRY_PAUSE)?;
     let mut agreed = bytes::BytesMut::new();
     match &log.binding.down {

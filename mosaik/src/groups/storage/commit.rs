@@ -1,22 +1,25 @@
 //! The task that commits as one batch all changes that were queued during the previous fsync.
 
-use std::{any::Any, path::PathBuf, sync::Arc, time::Duration};
+use std::{any::Any, collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::sleep,
+};
 
 use super::{
     change::{GroupChange, size_of_all},
-    folder::StoreFolder,
+    folder::{StoreFolder, is_absent},
     monitor::DiskMonitor,
     writer::DiskWriter,
 };
+#[cfg(any(test, feature = "faults"))]
+use crate::test_hooks::faults::{Fault, is_present};
 use crate::{
     groups::types::error::storage::StorageError,
     system::{disk::Disk, tasks::Tasks},
+    util::sync::Mutex,
 };
-
-#[cfg(any(test, feature = "faults"))]
-use crate::test_hooks::faults::{Fault, is_present};
 
 /// The pause before a failed write is tried again.
 const RETRY: Duration = Duration::from_millis(250);
@@ -25,11 +28,15 @@ const RETRY: Duration = Duration::from_millis(250);
 pub(super) type OnDurable = Box<dyn FnOnce() + Send>;
 pub(super) type Submission = (Vec<GroupChange>, OnDurable);
 
+/// The argument of [`DiskWriter::rewrite`], and the channel for its result.
+pub(super) type RewriteStep = (Option<u64>, oneshot::Sender<Result<Option<u64>, StorageError>>);
+
 pub(super) struct GroupCommit {
     writer: DiskWriter,
     changes: Vec<GroupChange>,
     callbacks: Vec<OnDurable>,
     monitor: DiskMonitor,
+    garbage: Arc<Garbage>,
     /// The lock of the data directory, which a write holds until it has ended.
     _lock: Arc<dyn Any + Send + Sync>,
 }
@@ -38,28 +45,42 @@ impl GroupCommit {
     pub(super) fn new(
         writer: DiskWriter,
         monitor: DiskMonitor,
+        garbage: Arc<Garbage>,
         lock: Arc<dyn Any + Send + Sync>,
     ) -> Self {
-        Self { writer, changes: Vec::new(), callbacks: Vec::new(), monitor, _lock: lock }
+        Self { writer, changes: Vec::new(), callbacks: Vec::new(), monitor, garbage, _lock: lock }
     }
 
     pub(super) async fn run(
         mut self,
         mut queue: mpsc::UnboundedReceiver<Submission>,
+        mut steps: mpsc::Receiver<RewriteStep>,
         folder: StoreFolder,
         tasks: Tasks,
     ) {
         let monitor = self.monitor.clone();
         let mut submissions = Vec::new();
-        while queue.recv_many(&mut submissions, usize::MAX).await > 0 {
+        loop {
+            let mut step = tokio::select! {
+                biased;
+                count = queue.recv_many(&mut submissions, usize::MAX) => match count {
+                    0 => return,
+                    _ => steps.try_recv().ok(),
+                },
+                Some(step) = steps.recv() => Some(step),
+            };
             for (changes, callback) in submissions.drain(..) {
                 self.changes.extend(changes);
                 self.callbacks.push(callback);
             }
-            while !self.changes.is_empty() {
+            while !self.changes.is_empty() || step.is_some() {
+                let step = step.take_if(|_| self.changes.is_empty());
                 let bytes = size_of_all(&self.changes);
                 let attempt = folder.disk.run(&tasks, async move {
-                    self.commit().await;
+                    match step {
+                        Some(step) => self.rewrite(step).await,
+                        None => self.commit().await,
+                    }
                     self
                 });
                 let Some(this) = monitor.time(bytes, attempt).await else {
@@ -67,7 +88,7 @@ impl GroupCommit {
                     return monitor.set_error(Some(StorageError::interrupted(&folder.path)));
                 };
                 self = this;
-                delete(&folder.disk, &tasks, self.writer.take_garbage());
+                self.garbage.delete_later(&folder.disk, &tasks, self.writer.take_garbage());
                 if !self.changes.is_empty() {
                     sleep(RETRY).await;
                 }
@@ -94,17 +115,49 @@ impl GroupCommit {
         }
     }
 
+    async fn rewrite(&mut self, (position, done): RewriteStep) {
+        let outcome = self.writer.rewrite(position, &self.monitor).await;
+        self.garbage.add(self.writer.take_garbage());
+        // The member may have stopped.
+        let _ = done.send(outcome);
+    }
+
     fn acknowledge(&mut self) {
         self.callbacks.drain(..).for_each(|on_durable| on_durable());
     }
 }
 
-/// Deletes files in the background, since that is slow for large ones. The next start deletes those
-/// that remain.
-fn delete(disk: &Disk, tasks: &Tasks, files: Vec<PathBuf>) {
-    if !files.is_empty() {
-        let (disk, runner, spawned) = (disk.clone(), disk.clone(), tasks.clone());
-        let delete = async move { files.iter().for_each(|file| _ = disk.remove(file)) };
-        tasks.spawn("groups.disk", async move { _ = runner.run(&spawned, delete).await });
+/// The files that are no longer needed, until they are deleted. The next start deletes those that remain.
+#[derive(Debug, Default)]
+pub(super) struct Garbage(Mutex<BTreeSet<PathBuf>>);
+
+impl Garbage {
+    pub(super) fn add(&self, files: Vec<PathBuf>) {
+        self.0.lock().extend(files);
+    }
+
+    /// Returns the last error. It blocks.
+    pub(super) fn delete(&self, disk: &Disk) -> Result<(), StorageError> {
+        let files = self.0.lock().clone();
+        let mut outcome = Ok(());
+        for file in files {
+            match disk.remove(&file) {
+                Err(error) if !is_absent(&error) => outcome = Err(StorageError::io(&file)(error)),
+                _ => _ = self.0.lock().remove(&file),
+            }
+        }
+        outcome
+    }
+
+    /// Deletes files in the background, since that is slow for large ones.
+    fn delete_later(self: &Arc<Self>, disk: &Disk, tasks: &Tasks, files: Vec<PathBuf>) {
+        if !files.is_empty() {
+            self.add(files);
+            let garbage = self.clone();
+            let [disk, runner] = [disk, disk].map(Disk::clone);
+            let spawned = tasks.clone();
+            let delete = async move { garbage.delete(&disk) };
+            tasks.spawn("groups.disk", async move { _ = runner.run(&spawned, delete).await });
+        }
     }
 }

@@ -20,6 +20,7 @@ mod reserve;
 mod results;
 #[cfg(feature = "cli")]
 mod salvage;
+mod scrub;
 mod snapshots;
 mod store;
 #[cfg(test)]

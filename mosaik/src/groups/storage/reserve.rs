@@ -10,7 +10,7 @@ pub(super) fn reserve_of(group: GroupId) -> GroupId {
 }
 
 impl DiskStore {
-    fn has_reserve(&self, group: GroupId) -> bool {
+    pub(crate) fn has_reserve(&self, group: GroupId) -> bool {
         self.read(&reserve_of(group), |_| ()).is_some()
     }
 

@@ -19,7 +19,7 @@ pub(super) const PROVENANCE: &str = "build";
 /// Is empty, and exists from an orderly stop of a member until its next start.
 const STOPPED: &str = "stopped";
 /// The state that a member had before its last load.
-const BACKUP: &str = "backup";
+pub(super) const BACKUP: &str = "backup";
 
 impl StoredSnapshot {
     pub(super) fn provenance_path(&self, folder: &StoreFolder) -> PathBuf {

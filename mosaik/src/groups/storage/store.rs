@@ -16,7 +16,7 @@ use tokio::{
 
 use super::{
     StoredChange, StoredMember,
-    commit::{GroupCommit, OnDurable, Submission},
+    commit::{Garbage, GroupCommit, OnDurable, RewriteStep, Submission},
     damage::{self, LOST},
     folder::{FOLDER, StoreFolder, number_of},
     monitor::DiskMonitor,
@@ -48,6 +48,8 @@ pub(crate) struct DiskStore {
     /// The damage by which groups have lost their logs, by their numbers.
     losses: Arc<Mutex<BTreeMap<u64, StorageError>>>,
     queue: mpsc::UnboundedSender<Submission>,
+    pub(super) rewrites: mpsc::Sender<RewriteStep>,
+    pub(super) garbage: Arc<Garbage>,
     /// Has a permit for each byte of `QUEUED_BYTES`.
     pub(super) capacity: Arc<Semaphore>,
     monitor: DiskMonitor,
@@ -79,20 +81,23 @@ impl DiskStore {
         let interrupted = || Err(StorageError::interrupted(&folder.path));
         let (writer, names, losses) = opened.await.unwrap_or_else(interrupted)?;
         let (queue, submissions) = mpsc::unbounded_channel();
+        let (rewrites, steps) = mpsc::channel(1);
         let store = Self {
             folder: folder.clone(),
             members: writer.members.clone(),
             names: Arc::new(Mutex::new(names)),
             losses: Arc::new(Mutex::new(losses)),
             queue,
+            rewrites,
+            garbage: Arc::default(),
             capacity: Arc::new(Semaphore::new(QUEUED_BYTES as usize)),
             monitor: DiskMonitor::default(),
             lock: Arc::downgrade(&lock),
             random,
             disk_tasks: disk_tasks.clone(),
         };
-        let commit = GroupCommit::new(writer, store.monitor.clone(), lock);
-        let commit = commit.run(submissions, folder, disk_tasks.clone());
+        let commit = GroupCommit::new(writer, store.monitor.clone(), store.garbage.clone(), lock);
+        let commit = commit.run(submissions, steps, folder, disk_tasks.clone());
         let token = tasks.token().clone();
         tasks.spawn_uncancelled("groups.disk", async move {
             token.run_until_cancelled(Box::pin(commit)).await;

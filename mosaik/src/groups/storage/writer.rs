@@ -14,7 +14,12 @@ use super::{
     names, refusal, snapshots,
     wal::{Wal, WalContent},
 };
-use crate::{groups::types::error::storage::StorageError, id::PeerId, schema, util::sync::Mutex};
+use crate::{
+    groups::types::error::storage::StorageError,
+    id::{GroupId, PeerId},
+    schema,
+    util::sync::Mutex,
+};
 
 /// The members as they are on disk: a change shows here only once it is synced.
 pub(super) type DurableMembers = Arc<Mutex<StoredMembers>>;
@@ -87,7 +92,9 @@ impl DiskWriter {
     /// rewrites members that begin in the oldest segment. A failure only delays the purge.
     pub(super) async fn compact(&mut self, monitor: &DiskMonitor) {
         let Some(oldest_end) = self.wal.oldest_end() else { return };
-        let mut rewrites = self.rewrites(oldest_end);
+        let live: u64 = self.members.lock().0.values().map(MemberSlot::size).sum();
+        let is_due = self.wal.size() >= self.retry_at.max(2 * (live + self.wal.segment_bytes()));
+        let mut rewrites = if is_due { self.rewrites(oldest_end) } else { Vec::new() };
         if !rewrites.is_empty() {
             let _load = monitor.count(size_of_all(&rewrites));
             let rewritten = self.commit(&mut rewrites).await;
@@ -100,13 +107,32 @@ impl DiskWriter {
         }
     }
 
+    /// Takes one step towards giving up the log before `position`, which is its present end at the first.
+    /// Returns the position for the next step, or `None` after the last.
+    pub(super) async fn rewrite(
+        &mut self,
+        position: Option<u64>,
+        monitor: &DiskMonitor,
+    ) -> Result<Option<u64>, StorageError> {
+        let position = position.unwrap_or_else(|| self.wal.seal());
+        let mut rewrites = self.rewrites(position);
+        let is_last = rewrites.is_empty();
+        // A purge needs a later segment that is open, even if no member is left.
+        rewrites.push((GroupId::zero(), StoredChange::Remove));
+        let _load = monitor.count(size_of_all(&rewrites));
+        self.commit(&mut rewrites).await?;
+        if is_last {
+            self.garbage.extend(
+                self.wal.purge(position).await.map_err(StorageError::io(&self.folder.path))?,
+            );
+        }
+        Ok((!is_last).then_some(position))
+    }
+
     /// Returns about a segment's worth of members, since all groups wait while they are written.
     fn rewrites(&self, oldest_end: u64) -> Vec<GroupChange> {
         let (members, segment_bytes) = (self.members.lock(), self.wal.segment_bytes());
-        let live: u64 = members.0.values().map(MemberSlot::size).sum();
-        if self.wal.size() < self.retry_at.max(2 * (live + segment_bytes)) {
-            return Vec::new();
-        }
+
         let mut rewrites = Vec::new();
         let mut bytes = 0;
         for (group, slot) in &members.0 {

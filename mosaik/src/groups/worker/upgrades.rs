@@ -80,7 +80,7 @@ impl Upgrades {
             let bonds = earlier.clone().filter_map(|peer| cx.bonds.get(peer));
             bonds.for_each(|bond| bond.close(CloseReason::Cancelled));
         }
-        if formats.has_hashed_keys() {
+        if formats.excludes_third_release() {
             let bonds = peers.statuses().keys().filter_map(|peer| cx.bonds.get(peer));
             bonds
                 .filter(|bond| bond.clock().is_none())

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream
 
 use super::{LaterResponses, Result, bounded, receive, send};
 use crate::{
-    groups::{Consistency, GroupKey, Index, MAX_TRANSFER_BYTES},
+    groups::{Consistency, GroupKey, Index, KeptResponses, MAX_TRANSFER_BYTES, ScrubReport},
     id::{GroupId, PeerId},
     inspect::{
         InspectError, Inspector,
@@ -82,6 +82,44 @@ impl Inspector {
     /// As [`Inspector::recover`].
     pub async fn reset_time(&self, member: PeerId, group: GroupId, key: &GroupKey) -> Result<()> {
         self.operate(member, self.operation(member, group, key, GroupOperation::ResetTime)).await
+    }
+
+    /// Has a member [`scrub`](crate::Group::scrub) its group.
+    ///
+    /// # Errors
+    /// As [`Inspector::recover`].
+    pub async fn scrub(
+        &self,
+        member: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+        kept: KeptResponses,
+    ) -> Result<ScrubReport> {
+        let request = self.operation(member, group, key, GroupOperation::Scrub(kept));
+        let (_, mut responses) = self.request(member.into(), request).await?;
+        match result(&mut responses, |_| {}).await? {
+            InspectResponse::Scrubbed(report) => Ok(report),
+            _ => Err(InspectError::malformed()),
+        }
+    }
+
+    /// Makes a group refuse all commands, also after restarts, so that the next backup is
+    /// [final](crate::guide::operating#moving-a-group); or makes it apply them again.
+    ///
+    /// # Errors
+    /// As [`Inspector::recover`].
+    pub async fn set_frozen(
+        &self,
+        member: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+        is_frozen: bool,
+    ) -> Result<()> {
+        self.operate(
+            member,
+            self.operation(member, group, key, GroupOperation::SetFrozen(is_frozen)),
+        )
+        .await
     }
 
     /// Writes a member's [backup](crate::Group::backup), and returns the index of its last command.

@@ -13,11 +13,12 @@ use tokio::{
 use super::Feed;
 use crate::{
     groups::{
-        BackupError, CallAbort, CallOutcome, Consistency, EncodedCall, Kind, MAX_COMMAND_BYTES,
-        MemberState, OperateError, Operation, STATE_IS_FULL,
+        BackupError, CallAbort, CallOutcome, Consistency, EncodedCall, KeptResponses, Kind,
+        MAX_COMMAND_BYTES, MemberState, OperateError, Operation, STATE_IS_FULL,
         commands::{
             backup::{self, encode_backup},
-            time_reset,
+            scrub, time_reset,
+            upkeep::{self, UpkeepRequest},
         },
         member::content::RowWrite,
         services::outbox::Outboxes,
@@ -45,7 +46,10 @@ pub(super) fn start(
 ) -> Result<Feed, InspectRefusal> {
     let has_values = matches!(
         operation,
-        GroupOperation::Backup { .. } | GroupOperation::Restore | GroupOperation::Write
+        GroupOperation::Backup { .. }
+            | GroupOperation::Restore
+            | GroupOperation::Write
+            | GroupOperation::SetFrozen(true)
     );
     if member.config().zone.is_some() && has_values {
         return Err(InspectRefusal::InTrustZone);
@@ -62,6 +66,11 @@ pub(super) fn start(
             ("that the new results are accepted", operate(member, Operation::AcceptResults).boxed())
         }
         (GroupOperation::ResetTime, _) => ("a reset of the time", reset_time(member).boxed()),
+        (GroupOperation::Scrub(responses), _) => ("a scrub", scrub(member, responses).boxed()),
+        (GroupOperation::SetFrozen(true), _) => ("a freeze", set_frozen(member, true).boxed()),
+        (GroupOperation::SetFrozen(false), _) => {
+            ("the end of a freeze", set_frozen(member, false).boxed())
+        }
         (GroupOperation::Backup { is_local }, _) => ("a backup", backup(member, is_local).boxed()),
         // The restore checks this too, but only after the upload.
         (GroupOperation::Restore, _) if !member.origin().is_new() => {
@@ -141,6 +150,15 @@ async fn reset_time(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {
     Ok(once(InspectResponse::Done))
 }
 
+async fn scrub(member: Arc<MemberState>, responses: KeptResponses) -> Result<Feed, InspectRefusal> {
+    Ok(once(InspectResponse::Scrubbed(scrub::scrub(&member, responses).await.map_err(failed)?)))
+}
+
+async fn set_frozen(member: Arc<MemberState>, is_frozen: bool) -> Result<Feed, InspectRefusal> {
+    upkeep::request(&member, UpkeepRequest::SetFrozen(is_frozen)).await.map_err(failed)?;
+    Ok(once(InspectResponse::Done))
+}
+
 async fn backup(member: Arc<MemberState>, is_local: bool) -> Result<Feed, InspectRefusal> {
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
     let (index, parts) = encode_backup(&member, consistency).await.map_err(failed)?;
@@ -187,11 +205,12 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
             _ => return Ok(once(InspectResponse::Written { version: index.0 })),
         },
         CallOutcome::NotYet(needs) => return Err(failed(member.formats().not_yet(needs))),
+        CallOutcome::Refused { refusal, .. } => {
+            return Err(failed(format!("nothing was written: {refusal}")));
+        }
         CallOutcome::Offline => "the collection is offline; nothing was written",
         outcome if outcome.is_full() => STATE_IS_FULL,
-        CallOutcome::Rejected { .. }
-        | CallOutcome::Refused { .. }
-        | CallOutcome::Panicked { .. } => {
+        CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
             "the members refused it; nothing was written. The leader's log says why"
         }
         _ => "the collection did not respond in time; it may still be written",

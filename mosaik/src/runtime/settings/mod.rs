@@ -50,6 +50,7 @@ pub(crate) struct ProgramSettings {
     storage: Storage,
     upgrade: Upgrade,
     build_id: Option<String>,
+    awaited_restores: Vec<String>,
     rotated_secrets: Option<RotatedKeys>,
     rotated_keys: Vec<(String, RotatedKeys)>,
     pub(crate) relays: RelayMode,
@@ -102,6 +103,9 @@ impl ProgramSettings {
         })?;
         Ok(Self {
             networks,
+            awaited_restores: or_else(flags.await_restore, || {
+                env.list("MOSAIK_AWAIT_RESTORE", "name", parsed)
+            })?,
             rotated_secrets: flags
                 .rotated_secrets
                 .or_else(|| env.path("MOSAIK_ROTATED_SECRETS"))
@@ -224,6 +228,7 @@ impl ProgramSettings {
         for (group, keys) in &self.rotated_keys {
             builder = builder.with_rotated_keys(group, *keys);
         }
+        builder = self.awaited_restores.iter().fold(builder, NetworkBuilder::await_restore);
         if self.offline {
             builder = builder.offline();
         }

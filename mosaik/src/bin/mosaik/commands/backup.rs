@@ -4,6 +4,7 @@ use std::{
     fs,
     io::{self, IsTerminal},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context, bail, ensure};
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use tokio::{
     fs::{File, OpenOptions},
     io::{AsyncRead, AsyncWrite},
+    time::{Instant, sleep},
 };
 
 use crate::{
@@ -45,6 +47,7 @@ pub async fn backup(
     observer: &Observer,
     args: &BackupArgs,
     is_local: bool,
+    is_final: bool,
     out: &Output,
 ) -> anyhow::Result<()> {
     let run = BackupRun::start(observer, args, out).await?;
@@ -52,6 +55,9 @@ pub async fn backup(
     if let Some(group) = &args.group {
         let group = select::group(&run.overview, group)?;
         confirm_replacing([&args.path], out).await?;
+        if is_final {
+            run.freeze(&[(group, args.path.clone())]).await?;
+        }
         let saved = run.save(group, &args.path, consistency).await?;
         return Ok(if is_standard(&args.path) { Ok(()) } else { out.either(&saved, || Ok(())) }?);
     }
@@ -62,6 +68,9 @@ pub async fn backup(
     confirm_replacing(files.iter().map(|(_, path)| path), out).await?;
     fs::create_dir_all(&args.path)
         .with_context(|| format!("cannot create {}", args.path.display()))?;
+    if is_final {
+        run.freeze(&files).await?;
+    }
     let mut outcomes = Vec::new();
     for (group, path) in files {
         outcomes.push(run.save(group, &path, consistency).await);
@@ -70,7 +79,18 @@ pub async fn backup(
 }
 
 pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> anyhow::Result<()> {
-    let run = BackupRun::start(observer, args, out).await?;
+    let mut run = BackupRun::start(observer, args, out).await?;
+    // The members have often just started.
+    let deadline = Instant::now() + observer.wait;
+    let is_online = |all: &Overview| match &args.group {
+        Some(group) => select::group(all, group).is_ok_and(|it| it.is_online),
+        None => !all.groups.is_empty() && all.groups.iter().all(|it| it.is_online),
+    };
+    while !is_online(&run.overview) && Instant::now() < deadline {
+        sleep(Duration::from_millis(250)).await;
+        run.survey = observer.survey().await;
+        run.overview = observer.overview(&run.survey);
+    }
     if let Some(group) = &args.group {
         let restored = run.load(select::group(&run.overview, group)?, &args.path).await?;
         return Ok(out.either(&restored, || Ok(()))?);
@@ -127,6 +147,45 @@ impl<'a> BackupRun<'a> {
         let groups: Vec<_> = groups.collect();
         ensure!(!groups.is_empty(), "{title} has no group");
         Ok(groups)
+    }
+
+    /// Freezes all groups before any is saved, and none if its file cannot be written or its key is missing.
+    async fn freeze(&self, groups: &[(&GroupOverview, PathBuf)]) -> anyhow::Result<()> {
+        for (group, path) in groups {
+            self.keys.of(group)?;
+            match is_standard(path) {
+                true => {
+                    ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output")
+                }
+                false => drop(
+                    PartialFile::create(path)
+                        .await
+                        .with_context(|| format!("cannot write {}", path.display()))?,
+                ),
+            }
+        }
+        self.out
+            .confirm(format_args!(
+                "this stops all writes to {}",
+                list(groups.iter().map(|it| name(it.0)))
+            ))
+            .await?;
+        for (group, _) in groups {
+            let name = name(group);
+            let member = select::operated_member(self.observer, &self.survey, group, None)?;
+            let freeze = async |key| {
+                self.observer
+                    .inspector()
+                    .set_frozen(member, group.id, &GroupKey::new(key), true)
+                    .await
+            };
+            self.keys
+                .try_each(group, freeze)
+                .await
+                .with_context(|| format!("the freeze of {name} has failed"))?;
+            self.out.note(format_args!("{name} is frozen until `mosaik groups resume {name}`"));
+        }
+        Ok(())
     }
 
     async fn save(

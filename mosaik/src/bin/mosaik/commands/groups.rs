@@ -1,11 +1,11 @@
-//! `groups`, and its commands `step-down`, `evict`, `recover`, `accept` and `reset-time`.
+//! `groups`, and its commands that change a group.
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
-    groups::ResultsReport,
+    groups::{KeptResponses, ResultsReport},
     inspect::{
         GroupOverview, GroupStatus, Inspector, MemberOverview, MemberRole, MemberStatus,
         UpgradeOverview,
@@ -128,13 +128,15 @@ fn part_in_upgrade(upgrade: &UpgradeOverview, member: PeerId) -> String {
 }
 
 pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> anyhow::Result<()> {
-    use GroupCommand::{Accept, Evict, Recover, ResetTime, StepDown, Upgrade};
+    use GroupCommand::{Accept, Evict, Recover, ResetTime, Resume, Scrub, StepDown, Upgrade};
     let (StepDown(args)
     | Evict { group: args, .. }
     | Recover(args)
     | Upgrade(args)
     | Accept(args)
-    | ResetTime(args)) = &change;
+    | ResetTime(args)
+    | Resume(args)
+    | Scrub { group: args, .. }) = &change;
     let keys = GroupKeys::read(&args.keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
@@ -175,6 +177,46 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             done.with_context(|| format!("{name} is not recovered"))?;
             let text = format!("{name} is recovered, and online at {}", observer.title(&member));
             (json!({ "group": group.id, "member": member }), text)
+        }
+        Scrub { forget_keys, .. } => {
+            let member = select::operated_member(observer, &survey, group, None)?;
+            let kept = if *forget_keys { KeptResponses::Forget } else { KeptResponses::Keep };
+            out.confirm(format_args!(
+                "this erases the past of {name}, and its members' damaged logs"
+            ))
+            .await?;
+            let scrub =
+                async |key| inspector.scrub(member, group.id, &GroupKey::new(key), kept).await;
+            let report = keys
+                .try_each(group, scrub)
+                .await
+                .with_context(|| format!("{name} is not scrubbed"))?;
+            out.either(&report, || {
+                out.line(format_args!("{name} is scrubbed on {} members", report.scrubbed.len()))
+            })?;
+            let pending = list(
+                report
+                    .pending
+                    .iter()
+                    .map(|(peer, why)| format!("{} ({why})", observer.title(peer))),
+            );
+            ensure!(pending.is_empty(), "these members scrub as soon as they can: {pending}");
+            return Ok(());
+        }
+        Resume(_) => {
+            let member = select::operated_member(observer, &survey, group, None)?;
+            let is_frozen = select::report(&survey, &member, group)
+                .is_some_and(|it| it.declaration.options.contains_key("frozen"));
+            ensure!(is_frozen, "{name} is not frozen");
+            out.confirm(format_args!("{name} accepts writes again, which its final backup lacks"))
+                .await?;
+            let resume = async |key| {
+                inspector.set_frozen(member, group.id, &GroupKey::new(key), false).await
+            };
+            keys.try_each(group, resume)
+                .await
+                .with_context(|| format!("{name} may still be frozen"))?;
+            (json!({ "group": group.id }), format!("{name} accepts commands again"))
         }
         Upgrade(_) => upgrade::run(observer, &survey, group, &keys, out).await?,
         ResetTime(_) => {

@@ -62,7 +62,9 @@ pub async fn run(
             writes::put(observer, &collection, &entry, out).await
         }
         Subcommand::Del { collection, key } => writes::del(observer, &collection, key, out).await,
-        Subcommand::Backup { args, local } => backup::backup(observer, &args, local, out).await,
+        Subcommand::Backup { args, local, is_final } => {
+            backup::backup(observer, &args, local, is_final, out).await
+        }
         Subcommand::Restore(args) => backup::restore(observer, &args, out).await,
         Subcommand::Remove { peer, keys } => members::remove(observer, &peer, &keys, out).await,
         Subcommand::Call { function, arguments, once, keys } => {

@@ -297,6 +297,26 @@ impl SettingsCheck<'_> {
                 if they are gone for good, use `mosaik groups recover`";
             findings.push(Finding::problem(CHECK, text, advice));
         }
+        let option = |peer, option| {
+            select::report(self.survey, &peer, group)?.declaration.options.get(option)
+        };
+        if group.reported_by.and_then(|peer| option(peer, "frozen")).is_some() {
+            let advice =
+                format!("restore that backup elsewhere, or run `mosaik groups resume {name}`");
+            findings.push(Finding::problem(
+                CHECK,
+                format!("{name} is frozen by a final backup"),
+                advice,
+            ));
+        }
+        findings.extend(group.members.iter().filter_map(|it| {
+            let text = format!(
+                "{} has not scrubbed {name}: {}",
+                self.observer.title(&it.peer),
+                option(it.peer, "unscrubbed")?
+            );
+            Some(Finding::warning(CHECK, text, "correct the cause; it tries again by itself"))
+        }));
         findings.extend(results::check(self.observer, group));
         findings
     }

@@ -181,7 +181,7 @@ async fn replicate(
                 peer.fmt_short()
             )));
         }
-        core.formats().set_has_hashed_keys();
+        core.formats().exclude_third_release();
     }
     if backup.has_services() {
         core.formats().use_services().map_err(|it| BackupError::State(it.to_string()))?;

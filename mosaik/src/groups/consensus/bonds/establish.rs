@@ -155,12 +155,14 @@ fn is_of_earlier_release(link: &Link) -> bool {
 
 /// Refuses the third release, which sends no clock, once it cannot follow the log.
 fn release_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
-    let advice = "that node cannot read this group's keys of `once`: upgrade mosaik there";
-    (theirs.clock_ms.is_none() && group.formats.as_ref()?.has_hashed_keys()).then(|| Mismatch {
-        field: Mismatch::PROTOCOL,
-        ours: "this release".into(),
-        theirs: "an earlier release".into(),
-        detail: Some(advice.into()),
+    let advice = "that node cannot read this group's keys of `once`, scrub or final backup: upgrade mosaik there";
+    (theirs.clock_ms.is_none() && group.formats.as_ref()?.excludes_third_release()).then(|| {
+        Mismatch {
+            field: Mismatch::PROTOCOL,
+            ours: "this release".into(),
+            theirs: "an earlier release".into(),
+            detail: Some(advice.into()),
+        }
     })
 }
 

@@ -8,7 +8,11 @@ use super::Group;
 use crate::{
     groups::{
         Consistency,
-        commands::{backup, time_reset},
+        commands::{
+            backup,
+            scrub::{self, KeptResponses, ScrubReport},
+            time_reset,
+        },
         member::{results::ResultsReport, state::Operation},
         replica::{format::UpgradeStatus, machine::StateMachine},
         types::{
@@ -141,6 +145,18 @@ impl<M: StateMachine> Group<M> {
     /// [`OperateError::GroupTerminated`] if the group has ended on this node.
     pub async fn reset_time(&self) -> Result<Duration, OperateError> {
         time_reset::reset(self.core(), None).await
+    }
+
+    /// [Erases the past](crate::guide::operating#erasing-personal-data) from the members' files: older log
+    /// entries, snapshots and the replay journal. Returns when each member that can be reached has done
+    /// so. Call it on any member that is no observer. Dropping the future may not cancel it.
+    ///
+    /// # Errors
+    /// [`OperateError::Unsuitable`] names a member of an earlier release. [`OperateError::Timeout`] if the
+    /// group has no leader; repeating it is safe. [`OperateError::GroupTerminated`] if the group has ended
+    /// on this node.
+    pub async fn scrub(&self, responses: KeptResponses) -> Result<ScrubReport, OperateError> {
+        scrub::scrub(self.core(), responses).await
     }
 
     /// Returns this member's build, and how its state compares with the group's.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::groups::replica::encoding::verdict::NOT_ALLOWED;
+use crate::groups::replica::encoding::verdict::{FROZEN, NOT_ALLOWED};
 
 /// The reason why a member refuses a request, however often it is sent.
 // Peers receive it, so new variants are appended.
@@ -26,4 +26,7 @@ pub enum RequestRefusal {
     /// The method has `#[require_ticket]`, and the caller has no valid one.
     #[error("{NOT_ALLOWED}")]
     NotAllowed,
+    /// The group has had a [final backup](crate::guide::operating#moving-a-group).
+    #[error("{FROZEN}")]
+    Frozen,
 }

@@ -19,7 +19,7 @@ use crate::groups::{
             response::MachineResponse,
             run::RunBuilder,
             session_id::SessionId,
-            verdict::{KEPT_TOO_LONG, NOT_ALLOWED},
+            verdict::{FROZEN, KEPT_TOO_LONG, NOT_ALLOWED},
         },
         format::Translation,
         state::{ApplyOutcome, ApplyOutcomeKind},
@@ -410,6 +410,9 @@ impl<W> CallTable<W> {
                 }
                 MachineResponse::Panicked(it) if &*it == NOT_ALLOWED => {
                     CallOutcome::Refused { index, refusal: RequestRefusal::NotAllowed }
+                }
+                MachineResponse::Panicked(it) if &*it == FROZEN => {
+                    CallOutcome::Refused { index, refusal: RequestRefusal::Frozen }
                 }
                 MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
                 MachineResponse::KeyReused => refused(OnceError::KeyReused),

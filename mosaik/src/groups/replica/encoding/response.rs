@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     reply::Reply,
-    verdict::{KEPT_TOO_LONG, NOT_ALLOWED, STATE_IS_FULL},
+    verdict::{FROZEN, KEPT_TOO_LONG, NOT_ALLOWED, STATE_IS_FULL},
 };
 
 /// The state machine's response to a call. It is kept while the caller may retry.
@@ -28,7 +28,7 @@ impl MachineResponse {
     /// Returns true if members that run other code may have applied the call.
     pub(crate) fn is_refused_by_code(&self) -> bool {
         matches!(self, Self::Undecodable)
-            || matches!(self, Self::Panicked(it) if ![STATE_IS_FULL, KEPT_TOO_LONG, NOT_ALLOWED].contains(&&**it))
+            || matches!(self, Self::Panicked(it) if ![STATE_IS_FULL, KEPT_TOO_LONG, FROZEN, NOT_ALLOWED].contains(&&**it))
     }
 
     /// Returns the size of the encoded reply.

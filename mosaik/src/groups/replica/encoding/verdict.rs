@@ -11,6 +11,8 @@ pub(crate) const STATE_IS_FULL: &str =
 pub(crate) const KEPT_TOO_LONG: &str =
     "`keep_for` exceeds the group's `once_max_keep`; nothing was applied";
 pub(crate) const NOT_ALLOWED: &str = "the method requires a ticket that this node lacks";
+pub(crate) const FROZEN: &str =
+    "the group is frozen by its final backup; use the restored one, or run `mosaik groups resume`";
 const KEEPS_PANICKING: &str =
     "it was not run, since this node's calls of the method keep panicking";
 

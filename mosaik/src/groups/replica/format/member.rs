@@ -114,7 +114,7 @@ struct MemberFormatsState {
     /// True if the log has, or is about to get, an entry that those cannot read.
     has_services: bool,
     /// The same for an entry that the third release cannot read.
-    has_hashed_keys: bool,
+    excludes_third_release: bool,
 }
 
 impl MemberFormats {
@@ -165,12 +165,12 @@ impl MemberFormats {
         self.state.lock().earlier_releases = peers;
     }
 
-    pub(crate) fn set_has_hashed_keys(&self) {
-        self.state.lock().has_hashed_keys = true;
+    pub(crate) fn exclude_third_release(&self) {
+        self.state.lock().excludes_third_release = true;
     }
 
-    pub(crate) fn has_hashed_keys(&self) -> bool {
-        self.state.lock().has_hashed_keys
+    pub(crate) fn excludes_third_release(&self) -> bool {
+        self.state.lock().excludes_third_release
     }
 
     /// Records that the log has an entry for a client, a key or a timer.

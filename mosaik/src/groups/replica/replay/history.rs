@@ -166,6 +166,12 @@ impl CallHistory {
         }
     }
 
+    /// Drops all commands and responses.
+    pub(crate) fn scrub(&mut self) {
+        self.shrink_journal(0);
+        self.reports.clear();
+    }
+
     pub(crate) fn shrink_journal(&mut self, bytes: usize) {
         while self.journal.bytes() > bytes
             && let Some((session, sequence)) = self.journal.pop()

@@ -4,7 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::KeyLimits;
 use crate::{
-    groups::{replica::encoding::session_id::SessionId, types::ids::IncarnationId},
+    groups::{
+        replica::encoding::session_id::SessionId,
+        types::{ids::IncarnationId, index::Index},
+    },
     id::PeerId,
 };
 
@@ -37,4 +40,26 @@ pub(crate) enum Control {
     SetAhead { ahead_us: u64 },
     /// Sets the limits of the keys of `once`. From the first on, keys keep a hash in place of their command.
     SetKeyLimits(KeyLimits),
+    /// Drops what the replica remembers of past commands. Each member then rewrites its files.
+    Scrub(ScrubScope),
+    /// Refuses all commands after a final backup, or applies them again.
+    SetFrozen(bool),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ScrubScope {
+    /// Sessions keep their responses after this index, for the calls that are under way.
+    pub(crate) responses_until: Index,
+    /// True if the keys of `once` lose their responses.
+    pub(crate) forgets_keys: bool,
+    /// The limits under which the keys keep hashes in place of their commands.
+    pub(crate) limits: KeyLimits,
+}
+
+/// The effects of [`Control::Scrub`] and [`Control::SetFrozen`]. Its encoding is part of the disk format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OperatorMarks {
+    /// The time of the last scrub, or 0. It rises with each.
+    pub(crate) scrubbed_us: u64,
+    pub(crate) is_frozen: bool,
 }

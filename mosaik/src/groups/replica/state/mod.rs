@@ -20,7 +20,7 @@ mod properties;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use control::Control;
+pub(crate) use control::{Control, OperatorMarks, ScrubScope};
 #[cfg(test)]
 pub(crate) use item::DecodedPayload;
 pub(crate) use item::LogPayload;
@@ -31,6 +31,6 @@ pub(crate) use services::{ServiceState, TimerPeriod};
 pub(crate) use session::MAX_RESPONSES;
 pub(crate) use snapshot::{
     FrozenReplica, LogTime, RestoreError, StateOrigin, logged_format, machine_state,
-    without_hashed_keys,
+    operator_marks, without_hashed_keys,
 };
 pub(crate) use start::StartState;

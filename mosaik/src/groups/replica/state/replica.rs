@@ -10,7 +10,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use self::{replace::StateReplacement, savepoint::Savepoint};
 use super::{
-    Control, FrozenReplica, KeyUsage, LogPayload, LogTime, RestoreError, StateOrigin,
+    Control, FrozenReplica, KeyUsage, LogPayload, LogTime, OperatorMarks, RestoreError,
+    StateOrigin,
     item::DecodedPayload,
     outcome::{ApplyOutcome, ApplyOutcomeKind, Step},
     session::{ClientSessionState, OpenSessionOutcome},
@@ -151,6 +152,14 @@ impl Replica {
     /// Returns true while the state is of an earlier version than the machine.
     pub(crate) fn is_outdated(&self) -> bool {
         self.machine.is_outdated()
+    }
+
+    pub(crate) fn marks(&self) -> Option<OperatorMarks> {
+        self.status.marks
+    }
+
+    fn is_frozen(&self) -> bool {
+        self.status.marks.is_some_and(|it| it.is_frozen)
     }
 
     pub(crate) fn origin(&self) -> StateOrigin {
@@ -322,6 +331,16 @@ impl Replica {
                     self.publish();
                     return Step::Replace;
                 }
+            }
+            Control::Scrub(scope) => {
+                self.publish();
+                self.replacement = Some(StateReplacement::Scrub(scope));
+                return Step::Replace;
+            }
+            Control::SetFrozen(is_frozen) => {
+                self.status.marks.get_or_insert_default().is_frozen = is_frozen;
+                self.publish();
+                return Step::Replace;
             }
             Control::Resume => self.status.yielded_to = None,
             // The others' digests are of types that this member does not have.

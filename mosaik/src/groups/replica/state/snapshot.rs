@@ -10,6 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    OperatorMarks,
     services::ServiceState,
     session::{
         CachedResponse, ClientSessionState, MAX_CLIENT_SESSIONS, MAX_ENDED, MAX_RESPONSES,
@@ -46,6 +47,9 @@ const WITH_SERVICES: u8 = 6;
 const WITH_DATE: u8 = 7;
 /// Like [`WITH_SERVICES`], whose section ends with the hashed keys.
 const WITH_HASHED_KEYS: u8 = 8;
+/// The version after a scrub or a final backup: the [`OperatorMarks`], and an earlier version.
+const WITH_MARKS: u8 = 9;
+
 /// The version in disk format 1, which has no call history.
 const WITHOUT_HISTORY: u8 = 3;
 
@@ -145,6 +149,8 @@ pub(super) struct ReplicaStatus {
     pub(super) version: u32,
     pub(super) switches: FormatSwitches,
     pub(super) services: Option<ServiceState>,
+    /// `None` while the third release can read the state.
+    pub(super) marks: Option<OperatorMarks>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -239,6 +245,7 @@ impl ReplicaStatus {
             applied: head.applied,
             time_us: head.time_us,
             ahead_us: 0,
+            marks: None,
             open: head.open,
             dissolved: head.dissolved,
             yielded_to: head.yielded_to,
@@ -345,6 +352,9 @@ impl FrozenReplica {
             None if has_switched => WITH_FORMATS,
             None => VERSION,
         };
+        if let Some(marks) = status.marks {
+            schema::encode_into(&(WITH_MARKS, marks), out)?;
+        }
         if status.ahead_us > 0 {
             out.put_u8(WITH_DATE);
             out.put_u64_le(status.ahead_us);
@@ -445,8 +455,14 @@ pub(crate) fn without_hashed_keys(snapshot: Bytes) -> Bytes {
     [&snapshot[..snapshot.len() - services.len()], &0_u64.to_le_bytes(), rest].concat().into()
 }
 
+/// Returns the marks at the start of a snapshot, and the bytes after them.
+pub(crate) fn operator_marks(snapshot: &[u8]) -> Option<(OperatorMarks, &[u8])> {
+    schema::take(snapshot.strip_prefix(&[WITH_MARKS])?).ok()
+}
+
 /// Splits off [`ReplicaStatus::ahead_us`].
 fn split_ahead(bytes: &[u8]) -> (u64, &[u8]) {
+    let bytes = operator_marks(bytes).map_or(bytes, |(_, rest)| rest);
     let split = bytes.strip_prefix(&[WITH_DATE]).and_then(<[u8]>::split_first_chunk);
     split.map_or((0, bytes), |(ahead_us, rest)| (u64::from_le_bytes(*ahead_us), rest))
 }
@@ -469,6 +485,7 @@ fn split_switches(bytes: &[u8]) -> Result<(u8, FormatSwitches, &[u8]), RestoreEr
 
 /// Splits a snapshot into the decoded status and the machine's bytes.
 pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
+    let marks = operator_marks(bytes).map(|(marks, _)| marks);
     let (ahead_us, bytes) = split_ahead(bytes);
     let (version, switches, rest) = split_switches(bytes)?;
     let services = if version >= WITH_SERVICES { section(rest) } else { Some((&[][..], rest)) };
@@ -478,6 +495,7 @@ pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError
         ReplicaStatus::decode(head, services, version).ok_or(RestoreError::Malformed)?;
     status.switches = switches;
     status.ahead_us = ahead_us;
+    status.marks = marks;
     if version == WITHOUT_HISTORY {
         status.history = CallHistory::unknown(status.applied.index(), status.time_us);
         for (id, session) in status.sessions.open.iter().filter(|(_, it)| it.next() > 1) {

@@ -36,6 +36,7 @@ use crate::{
                 ClientOutcomes, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, RequestRefusal, select_outcomes,
             },
             typed::TypedMember,
+            upkeep::MemberUpkeep,
         },
         replica::{
             encoding::{run::RunBuilder, session_id::SessionId},
@@ -209,6 +210,7 @@ fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> 
         is_strict: core.config().quorum != Quorum::Elastic,
         // An unconfirmed member passes queries to the leader, but not the reads of a collection.
         can_read: seen.online
+            && !core.service::<MemberUpkeep>().awaits_restore()
             && !log.binding.is_partial
             && (core.collection().is_none() || core.results().is_confirmed()),
         generation: log.generation,

@@ -114,7 +114,7 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
                     Ok(TailEnvelope { request, .. }) => {
                         *core.service::<ServedReaders>().earlier_release_at.lock() = Some(Instant::now());
                         let response = respond(&core, &kept, request).await;
-                        let is_refused = core.formats().has_hashed_keys();
+                        let is_refused = core.formats().excludes_third_release();
                         if is_refused && core.health().should_log_rejection("reader") {
                             let config = core.config();
                             tracing::warn!(group = %config.id.fmt_short(), peer = %reader.fmt_short(), "{} refuses a reader of an earlier release; upgrade mosaik there", config.title.name);

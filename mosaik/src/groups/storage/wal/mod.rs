@@ -11,20 +11,19 @@ use std::{collections::VecDeque, io, path::PathBuf};
 
 use bytes::{BufMut, BytesMut};
 
+pub(super) use self::read::WalContent;
 use self::{
     batch::{HEADER_BYTES, MARK},
     head::{HEAD_FILES, VERSION, WalHead},
 };
 use super::{disk_step, folder::StoreFolder};
+#[cfg(any(test, feature = "faults"))]
+use crate::test_hooks::faults::{Fault, is_present};
 use crate::{
     groups::types::error::storage::StorageError,
     id::PeerId,
     system::disk::{Disk, DiskFile},
 };
-
-pub(super) use self::read::WalContent;
-#[cfg(any(test, feature = "faults"))]
-use crate::test_hooks::faults::{Fault, is_present};
 
 pub(super) const SEGMENT: &str = "log";
 
@@ -48,6 +47,8 @@ pub(super) struct Wal {
     files: Option<(DiskFile, DiskFile)>,
     /// The size to which the open segment was padded.
     padded: usize,
+    /// A segment that begins before this position takes no further batch.
+    sealed: u64,
 }
 
 impl Wal {
@@ -67,6 +68,7 @@ impl Wal {
             unsynced: content.unsynced,
             files: None,
             padded: 0,
+            sealed: 0,
         }
     }
 
@@ -75,7 +77,8 @@ impl Wal {
     pub(super) async fn append(&mut self, mut body: BytesMut) -> Result<u64, StorageError> {
         body.put_u8(MARK);
         let position = self.head.end;
-        let is_open = |start: &u64| position - start < self.segment_bytes();
+        let is_open =
+            |start: &u64| *start >= self.sealed && position - start < self.segment_bytes();
         let start = self.segments.back().copied().filter(is_open).unwrap_or(position);
         let written = self.write(start, &body).await;
         written.map_err(|error| StorageError::io(&self.folder.file(start, SEGMENT))(error))?;
@@ -195,6 +198,12 @@ impl Wal {
     /// Returns the size of all segments, in bytes.
     pub(super) fn size(&self) -> u64 {
         self.head.end - self.head.first
+    }
+
+    /// Makes the next batch begin a segment, and returns its position.
+    pub(super) fn seal(&mut self) -> u64 {
+        self.sealed = self.head.end;
+        self.sealed
     }
 
     /// Returns the position after the oldest segment, unless that is the only one.

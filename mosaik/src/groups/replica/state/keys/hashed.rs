@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     command_layout,
     records::{KeyRecord, KeyRecords},
+    whole::WholeKey,
 };
 use crate::{
     groups::replica::{
@@ -119,6 +120,31 @@ impl HashedKeys {
             response,
         };
         self.keys.insert(call.key.digest, record);
+    }
+
+    /// Takes over a key with these commands. Its caller is not known, so it counts as one that is kept long.
+    pub(super) fn adopt(
+        &mut self,
+        digest: KeyDigest,
+        key: &WholeKey,
+        commands: CallsReader<'_>,
+        format: &Format,
+    ) {
+        let record = HashedKey {
+            expires_us: key.expires_us,
+            call: hash_call(commands.flatten(), format),
+            caller: CallerTag::default(),
+            switches: self.switches,
+            response: key.response.clone(),
+        };
+        self.keys.insert(digest, record);
+    }
+
+    pub(super) fn forget_responses(&mut self) {
+        let bare = |(digest, key): &(KeyDigest, HashedKey)| {
+            (*digest, HashedKey { response: MachineResponse::Unencodable, ..*key })
+        };
+        self.keys = self.keys.records.iter().map(bare).collect();
     }
 
     /// Records a switch from this format, or else a migration. A hash cannot be converted, so the keys stay

@@ -12,11 +12,13 @@ mod whole;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::hashed::KeyLimits;
 use self::{
     hashed::{CallerTag, HashedKeyTotals, HashedKeys},
     records::KeyRecords,
     whole::{MAX_KEY_BYTES, MAX_KEYS, WholeKey},
 };
+use super::ScrubScope;
 use crate::{
     groups::replica::{
         encoding::{
@@ -30,8 +32,6 @@ use crate::{
     id::PeerId,
     schema::evolution::Layout,
 };
-
-pub(crate) use self::hashed::KeyLimits;
 
 /// The number of expired keys that a log entry removes beyond one for each of its commands.
 const REMOVED_AT_ONCE: usize = 1024;
@@ -151,6 +151,22 @@ impl KeyTable {
             .collect();
         if let Some(hashed) = &mut self.hashed {
             hashed.on_switch(translation.map(|_| from));
+        }
+    }
+
+    /// Removes the expired keys, and replaces the commands of the others with their hashes.
+    pub(super) fn scrub(&mut self, scope: ScrubScope, format: &Format, now_us: u64) {
+        self.expire(now_us, u32::try_from(self.len()).unwrap_or(u32::MAX));
+        let hashed = self.hashed.get_or_insert_with(|| Box::new(HashedKeys::new(scope.limits)));
+        for (digest, key) in std::mem::take(&mut self.whole).records.iter() {
+            match CallsReader::one(&key.call) {
+                Some(commands) => hashed.adopt(*digest, key, commands, format),
+                // A migration has dropped its command and its response.
+                None => self.whole.insert(*digest, key.clone()),
+            }
+        }
+        if scope.forgets_keys {
+            hashed.forget_responses();
         }
     }
 

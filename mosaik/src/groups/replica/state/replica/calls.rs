@@ -12,7 +12,7 @@ use crate::{
                 response::MachineResponse,
                 run::{CallsReader, Run, Runs},
                 session_id::SessionId,
-                verdict::CommandRefusal,
+                verdict::{CommandRefusal, FROZEN},
             },
             machine::MachinePanic,
             replay::RecordedCall,
@@ -123,6 +123,7 @@ impl Replica {
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), MachinePanic> {
         let is_reported = self.reports_to(id);
+        let is_frozen = self.is_frozen();
         let mut recorded = (self.replay_limit > 0).then_some(calls);
         let Self { machine, status, panics, ctx, refused, replay_limit, span_ids, .. } = self;
         let ReplicaStatus { sessions, history, time_us, services, .. } = status;
@@ -155,6 +156,7 @@ impl Replica {
             session.keep(index, response);
         };
         if span_ids.is_none()
+            && !is_frozen
             && keys.is_empty()
             && panics.range(ctx.index()..).next().is_none()
             && calls.refusal().is_none()
@@ -182,6 +184,8 @@ impl Replica {
                     let (key, table) = keyed.as_ref().filter(|_| is_allowed)?;
                     table.check(key, machine.declared())
                 });
+            let settled =
+                settled.or_else(|| is_frozen.then(|| MachineResponse::Panicked(FROZEN.into())));
             if let Some(response) = settled.or_else(|| Some(call.refusal()?.response())) {
                 keep(ctx.index(), response, &[]);
                 ctx.skip(commands);
@@ -205,7 +209,11 @@ impl Replica {
         generation: u8,
         period: Option<TimerPeriod>,
     ) -> Result<(), MachinePanic> {
-        if !self.status.open || self.is_closed() || generation != self.status.switches.generation {
+        if !self.status.open
+            || self.is_closed()
+            || self.is_frozen()
+            || generation != self.status.switches.generation
+        {
             return Ok(());
         }
         let services = self.status.services.get_or_insert_default();

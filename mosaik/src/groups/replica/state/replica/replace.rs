@@ -1,4 +1,4 @@
-//! The log entries that replace the machine's whole state: the start state, a backup, a switch.
+//! The log entries that replace the machine's whole state: the start state, a backup, a switch, a scrub.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::{
             format::Format,
             machine::unknown_caller,
             state::{
-                RestoreError, Step,
+                RestoreError, ScrubScope, Step,
                 start::{StartPart, StartState},
             },
         },
@@ -26,6 +26,7 @@ pub(super) enum StateReplacement {
     Start(StartState),
     Backup(StartState),
     Switch(Arc<Format>),
+    Scrub(ScrubScope),
     /// A switch to the declared format of this version, which begins no generation.
     Migration {
         to: u32,
@@ -120,6 +121,7 @@ impl Replica {
             Some(StateReplacement::Migration { to }) => {
                 self.switch(&self.machine.format_of(to)?)?;
             }
+            Some(StateReplacement::Scrub(scope)) => self.scrub(scope),
             Some(StateReplacement::Refused(error)) => return Err(error),
             // A backup that the machine refuses must not stop the group.
             Some(StateReplacement::Backup(backup)) => {
@@ -146,6 +148,20 @@ impl Replica {
             None => {}
         }
         Ok(false)
+    }
+
+    fn scrub(&mut self, scope: ScrubScope) {
+        let status = &mut self.status;
+        let marks = status.marks.get_or_insert_default();
+        marks.scrubbed_us = status.time_us.max(marks.scrubbed_us.saturating_add(1));
+        status.history.scrub();
+        for session in status.sessions.open.values_mut() {
+            let earlier = session.kept.partition_point(|it| it.index <= scope.responses_until);
+            session.release(session.lowest + earlier as u64);
+        }
+        if let Some(services) = &mut status.services {
+            services.keys.scrub(scope, &self.machine.binding().agreed, status.time_us);
+        }
     }
 
     fn adopt_start(&mut self, start: &StartState) -> Result<bool, RestoreError> {

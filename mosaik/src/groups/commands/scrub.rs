@@ -1,0 +1,167 @@
+//! Erases a group's past from its members' files.
+//!
+//! The log entry leaves a mark in the state. So a member that was away learns of it from the log or from a
+//! snapshot, and rewrites its files then.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use super::{
+    requests::{MemberRequest, decode, encode},
+    upkeep::{self, UpkeepRequest},
+};
+use crate::{
+    groups::{
+        member::{
+            state::MemberState,
+            upkeep::{MemberUpkeep, ScrubProgress},
+        },
+        replica::state::operator_marks,
+        storage::DiskStore,
+        types::{config::Storage, error::OperateError},
+    },
+    id::PeerId,
+    util::{backoff::Backoff, fmt::shown},
+};
+
+/// The time for which a connected member is awaited.
+const SCRUB_TIMEOUT: Duration = Duration::from_secs(300);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The pause before a member tries again.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// What a [scrub](crate::groups::Group::scrub) does with the responses that the keys of `once` keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeptResponses {
+    /// A repetition still gets the first response.
+    Keep,
+    /// A repetition is still not applied, and fails with
+    /// [`CommandError::Undecodable`](crate::groups::CommandError::Undecodable).
+    Forget,
+}
+
+/// The result of a [scrub](crate::groups::Group::scrub).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[must_use = "the pending members still hold the past"]
+pub struct ScrubReport {
+    /// The members whose files hold nothing older than the scrub.
+    pub scrubbed: Vec<PeerId>,
+    /// The others, each with the reason. They scrub by themselves once that is gone.
+    pub pending: BTreeMap<PeerId, String>,
+}
+
+pub(crate) async fn scrub(
+    core: &MemberState,
+    responses: KeptResponses,
+) -> Result<ScrubReport, OperateError> {
+    let forgets_keys = responses == KeptResponses::Forget;
+    let marks = upkeep::request(core, UpkeepRequest::Scrub { forgets_keys }).await?;
+    let members = core.node().ok_or(OperateError::Timeout)?.current_view().members.clone();
+    let mut peers = BTreeSet::from_iter(members.iter().filter_map(|it| core.peer_of(it)));
+    // A learner that has just died is no member any more.
+    let catalog = core.discovery().catalog();
+    peers.extend(
+        catalog.peers().filter(|it| it.groups().contains(&core.config().id)).map(|it| *it.id()),
+    );
+    let outcomes = join_all(
+        peers
+            .iter()
+            .map(|peer| timeout(SCRUB_TIMEOUT, await_member(core, *peer, marks.scrubbed_us))),
+    );
+    let outcomes =
+        core.tasks().until_cancelled(outcomes).await.ok_or(OperateError::GroupTerminated)?;
+    let mut report = ScrubReport::default();
+    for (peer, outcome) in peers.into_iter().zip(outcomes) {
+        match outcome.unwrap_or_else(|_| Err("it has not finished in five minutes".into())) {
+            Ok(()) => report.scrubbed.push(peer),
+            Err(reason) => _ = report.pending.insert(peer, reason),
+        }
+    }
+    Ok(report)
+}
+
+async fn await_member(core: &MemberState, peer: PeerId, scrubbed_us: u64) -> Result<(), String> {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        match progress_of(core, peer).await.ok_or("it cannot be reached")? {
+            progress if progress.scrubbed_us >= scrubbed_us => return Ok(()),
+            ScrubProgress { error: Some(error), .. } => return Err(shown(error)),
+            _ => {}
+        }
+    }
+}
+
+async fn progress_of(core: &MemberState, peer: PeerId) -> Option<ScrubProgress> {
+    if peer == core.local() {
+        return Some(core.service::<MemberUpkeep>().scrub_progress());
+    }
+    let bond = core.bonds().borrow().iter().find(|it| it.bond.peer() == peer)?.bond.clone();
+    let request = encode(&(core.node()?.incarnation(), MemberRequest::ScrubProgress));
+    decode(&bond.request(request, core.limit()).await.ok()?)
+}
+
+/// Returns the task that rewrites this node's files after each scrub.
+pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Output = ()> {
+    *core.service::<MemberUpkeep>().files.lock() = Some(ScrubProgress::default());
+    async move {
+        let upkeep = core.service::<MemberUpkeep>();
+        let mut marks = upkeep.marks.subscribe();
+        let mut progress = ScrubProgress::default();
+        while let Ok(due_us) = marks
+            .wait_for(|it| it.scrubbed_us > progress.scrubbed_us)
+            .await
+            .map(|it| it.scrubbed_us)
+        {
+            let error = Box::pin(scrub_files(&core, &store, due_us)).await.err();
+            match &error {
+                None => progress.scrubbed_us = due_us,
+                Some(_) if error == progress.error => {}
+                Some(error) => {
+                    tracing::warn!(group = %core.config().id.fmt_short(), %error, "{} cannot scrub its files yet", core.config().title.name)
+                }
+            }
+            progress.error = error;
+            *upkeep.files.lock() = Some(progress.clone());
+            if progress.error.is_some() {
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn scrub_files(
+    core: &MemberState,
+    store: &DiskStore,
+    scrubbed_us: u64,
+) -> Result<(), String> {
+    let group = core.config().id;
+    let is_covered =
+        || Some(operator_marks(&core.node()?.snapshot_head()?)?.0.scrubbed_us >= scrubbed_us);
+    let mut pauses = Backoff::new(POLL_INTERVAL / 4, RETRY_PAUSE);
+    if core.config().storage == Storage::Memory && store.read(&group, |_| ()).is_some() {
+        return Err("it runs in memory, and its data directory has an old copy".into());
+    }
+    while store.has_reserve(group)
+        || store.read(&group, |_| ()).is_some() && is_covered() != Some(true)
+    {
+        // The entry begins a snapshot, unless one is under way or fails.
+        if let Some(node) = core.node().filter(|_| pauses.peek() == RETRY_PAUSE) {
+            node.snapshot().await.or(Err("it has stopped"))?;
+            if let Some(error) = core.health().snapshot_error() {
+                return Err(error.to_string());
+            }
+        }
+        sleep(pauses.pause()).await;
+    }
+    store.scrub(group, scrubbed_us).await.map_err(|error| error.to_string())
+}

@@ -1,0 +1,102 @@
+//! Has the leader log a scrub, or freeze the group for a final backup.
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use super::{
+    key_limits::{find_earlier_release, limits_of},
+    request_error::GroupRequestError,
+    requests::{MemberRequest, decode_response, encode},
+    time_reset::earlier_release,
+};
+use crate::{
+    groups::{
+        consensus::raft::RaftNode,
+        member::{state::MemberState, upkeep::MemberUpkeep},
+        replica::state::{Control, LogPayload, OperatorMarks, ScrubScope},
+        types::error::OperateError,
+    },
+    id::PeerId,
+};
+
+/// Each may be repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum UpkeepRequest {
+    Scrub { forgets_keys: bool },
+    SetFrozen(bool),
+}
+
+/// The marks after the entry, or a member that runs or serves the third release, which would skip it.
+pub(crate) type UpkeepResponse = Result<OperatorMarks, PeerId>;
+
+/// Returns once the entry is committed, also across a change of leader.
+pub(crate) async fn request(
+    core: &MemberState,
+    request: UpkeepRequest,
+) -> Result<OperatorMarks, OperateError> {
+    let attempts = async {
+        loop {
+            match send(core, request).await {
+                Ok(response) => return response,
+                Err(error) => tracing::debug!(?request, %error, "the request is repeated"),
+            }
+            sleep(core.config().consensus().heartbeat_interval).await;
+        }
+    };
+    let response = core.tasks().until_cancelled(timeout(3 * core.limit(), attempts)).await;
+    let response = response.ok_or(OperateError::GroupTerminated)?.or(Err(OperateError::Timeout))?;
+    response.map_err(|peer| {
+        OperateError::Unsuitable(
+            peer,
+            "it or a reader of it runs an earlier release of mosaik; upgrade it first",
+        )
+    })
+}
+
+async fn send(
+    core: &MemberState,
+    request: UpkeepRequest,
+) -> Result<UpkeepResponse, GroupRequestError> {
+    if let Some(peer) = earlier_release(core) {
+        return Ok(Err(peer));
+    }
+    let node = core.node().ok_or(GroupRequestError::NOT_SERVING)?;
+    let leader = node.current_view().leader.ok_or(GroupRequestError::NO_LEADER)?;
+    if leader == node.me() {
+        return log_as_leader(core, &node, request).await;
+    }
+    let request = encode(&(node.incarnation(), MemberRequest::Upkeep(request)));
+    let bond = core.bond_with(&leader).ok_or(GroupRequestError::NO_LEADER)?;
+    Ok(decode_response(&bond.request(request, 2 * core.limit()).await?)
+        .ok_or(GroupRequestError::BAD_RESPONSE)??)
+}
+
+pub(super) async fn log_as_leader(
+    core: &MemberState,
+    node: &RaftNode,
+    request: UpkeepRequest,
+) -> Result<UpkeepResponse, GroupRequestError> {
+    if !core.leader_status().borrow().is_serving {
+        return Err(GroupRequestError::NOT_SERVING);
+    }
+    let consensus = core.config().consensus();
+    let control = match request {
+        UpkeepRequest::SetFrozen(is_frozen) => Control::SetFrozen(is_frozen),
+        UpkeepRequest::Scrub { forgets_keys } => {
+            let responses_until = node.last().index();
+            // The callers get those responses meanwhile.
+            sleep(consensus.lease().min(core.limit())).await;
+            Control::Scrub(ScrubScope {
+                responses_until,
+                forgets_keys,
+                limits: limits_of(consensus),
+            })
+        }
+    };
+    if let Some(peer) = find_earlier_release(core, node, true).await {
+        return Ok(Err(peer));
+    }
+    core.formats().exclude_third_release();
+    node.propose(LogPayload::control(core.now_us(), &control)).await?.committed().await?;
+    Ok(Ok(*core.service::<MemberUpkeep>().marks.borrow()))
+}

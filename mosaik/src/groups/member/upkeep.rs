@@ -1,0 +1,40 @@
+//! The state of a member's scrubs, final backup and awaited restore.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use crate::{groups::replica::state::OperatorMarks, util::sync::Mutex};
+
+#[derive(Default)]
+pub(crate) struct MemberUpkeep {
+    /// Written by the applier.
+    pub(crate) marks: watch::Sender<OperatorMarks>,
+    /// `None` on a node without a data directory.
+    pub(crate) files: Mutex<Option<ScrubProgress>>,
+    pub(crate) awaits_restore: AtomicBool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ScrubProgress {
+    /// The last scrub that the member has completed.
+    pub(crate) scrubbed_us: u64,
+    /// The reason why it cannot complete a later one.
+    pub(crate) error: Option<String>,
+}
+
+impl MemberUpkeep {
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.marks.borrow().is_frozen
+    }
+
+    pub(crate) fn awaits_restore(&self) -> bool {
+        self.awaits_restore.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn scrub_progress(&self) -> ScrubProgress {
+        let scrubbed_us = self.marks.borrow().scrubbed_us;
+        self.files.lock().clone().unwrap_or(ScrubProgress { scrubbed_us, error: None })
+    }
+}
