@@ -105,6 +105,12 @@ pub(super) enum InspectRequest {
         outbox: String,
         change: Option<(String, CursorChange)>,
     },
+    /// Is served like `Operate`, and ends with `State`.
+    ReadState {
+        group: GroupId,
+        proof: KeyProof,
+        path: String,
+    },
 }
 
 /// A request that may take long. Its first response confirms only that it is admitted.
@@ -168,6 +174,8 @@ pub(super) enum InspectResponse {
     OutboxItems(OutboxBatch<Bytes>),
     Cursors(Vec<CursorReport>),
     Scrubbed(ScrubReport),
+    /// A part of a state, as JSON.
+    State(String),
 }
 
 impl InspectRequest {
@@ -184,6 +192,7 @@ impl InspectRequest {
             | Self::Tap { .. }
             | Self::TapOutbox { .. }
             | Self::Cursors { .. }
+            | Self::ReadState { .. }
             | Self::Read { .. } => RESPONSE_BYTES,
             Self::Operate { .. } => 2 * CHUNK_BYTES,
             Self::Ping | Self::Change { .. } | Self::Download(_) | Self::Upload => 2 * FILLER.len(),

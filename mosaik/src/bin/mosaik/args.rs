@@ -110,7 +110,7 @@ pub enum Subcommand {
         #[command(subcommand)]
         change: Option<GroupCommand>,
     },
-    /// Print the entries of a collection
+    /// Print the entries of a collection, or a part of a group's state
     Get(EntryArgs),
     /// Print the entries of a collection, and then its changes
     Watch(EntryArgs),
@@ -326,7 +326,8 @@ pub struct FieldArgs {
 pub struct EntryArgs {
     #[command(flatten)]
     pub collection: FieldArgs,
-    /// One entry, by its key, index or job id as JSON, @FILE or -; a string needs no quotes
+    /// One entry, by its key, index or job id as JSON, @FILE or -; a string needs no quotes. For
+    /// `get` of a group: fields, keys and indices, such as accounts/ann/balance
     #[arg(allow_negative_numbers = true)]
     pub key: Option<String>,
     /// Most entries of each field

@@ -235,11 +235,16 @@ async fn request_remote(
     link: Link,
     request: &InspectRequest,
 ) -> Result<(InspectResponse, LaterResponses)> {
-    use InspectRequest::{Download, Operate, Read, Tap, TapOutbox};
+    use InspectRequest::{Download, Operate, Read, ReadState, Tap, TapOutbox};
     let (first, mut exchange) = send(&link, request).await?;
     if !matches!(
         request,
-        Tap { .. } | TapOutbox { .. } | Read { follows: true, .. } | Download(_) | Operate { .. }
+        Tap { .. }
+            | TapOutbox { .. }
+            | Read { follows: true, .. }
+            | Download(_)
+            | ReadState { .. }
+            | Operate { .. }
     ) {
         exchange.conclude();
         return Ok((first, stream::empty().boxed()));

@@ -4,7 +4,7 @@ use std::future::pending;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use serde::Serialize;
+use serde::{Serialize, de::IgnoredAny};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex};
 
 use super::{LaterResponses, Result, bounded, receive, send};
@@ -120,6 +120,30 @@ impl Inspector {
             self.operation(member, group, key, GroupOperation::SetFrozen(is_frozen)),
         )
         .await
+    }
+
+    /// Returns a part of the state of a `#[group_state]` as JSON, without control characters. `path` has
+    /// [fields, keys and indices](crate::guide::operating#repairing-a-record) between slashes.
+    ///
+    /// # Errors
+    /// As [`Inspector::recover`].
+    pub async fn read_state(
+        &self,
+        member: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+        path: &str,
+    ) -> Result<String> {
+        let proof = operator_proof(key, &self.0.local(), &member);
+        let request = InspectRequest::ReadState { group, proof, path: path.into() };
+        let (_, mut responses) = self.request(member.into(), request).await?;
+        let is_json = |text: &str| {
+            !text.contains(char::is_control) && serde_json::from_str::<IgnoredAny>(text).is_ok()
+        };
+        match result(&mut responses, |_| {}).await? {
+            InspectResponse::State(part) if is_json(&part) => Ok(part),
+            _ => Err(InspectError::malformed()),
+        }
     }
 
     /// Writes a member's [backup](crate::Group::backup), and returns the index of its last command.

@@ -122,6 +122,7 @@ impl InspectServer {
             | InspectRequest::Read { follows: true, .. } => Some(&self.feeds),
             InspectRequest::Download(_)
             | InspectRequest::Upload
+            | InspectRequest::ReadState { .. }
             | InspectRequest::Operate {
                 operation: GroupOperation::Backup { .. } | GroupOperation::Restore,
                 ..
@@ -183,6 +184,11 @@ impl InspectServer {
             }
             InspectRequest::Tap { stream, is_sample } => {
                 return self.tap(operator, stream, is_sample).map(|(it, feed)| (it, Some(feed)));
+            }
+            InspectRequest::ReadState { group, proof, path } => {
+                let (member, access) = self.open_member(operator, &group, &proof)?;
+                let feed = operations::read_state(member, path, self.scan.clone())?;
+                return Ok((InspectResponse::Done, Some(access.guard(feed))));
             }
             InspectRequest::CallTypes { group, proof } => {
                 let (member, _) = self.open_member(operator, &group, &proof)?;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
 use tokio::{
     io::{AsyncReadExt, DuplexStream},
-    sync::watch,
+    sync::{Mutex, watch},
     time::timeout,
 };
 
@@ -157,6 +157,34 @@ async fn scrub(member: Arc<MemberState>, responses: KeptResponses) -> Result<Fee
 async fn set_frozen(member: Arc<MemberState>, is_frozen: bool) -> Result<Feed, InspectRefusal> {
     upkeep::request(&member, UpkeepRequest::SetFrozen(is_frozen)).await.map_err(failed)?;
     Ok(once(InspectResponse::Done))
+}
+
+pub(super) fn read_state(
+    member: Arc<MemberState>,
+    path: String,
+    scan: Arc<Mutex<()>>,
+) -> Result<Feed, InspectRefusal> {
+    if member.config().zone.is_some() {
+        return Err(InspectRefusal::InTrustZone);
+    }
+    let schema = member.config().schemas().find(|(role, _)| role == "state");
+    let (_, schema) = schema
+        .ok_or_else(|| failed("only a `#[group_state]` has a schema of its state; use a query"))?;
+    let work = async move {
+        let scanning = scan.lock_owned().await;
+        let state = backup::own_state(&member).await.map_err(failed)?;
+        let select = move || {
+            let _scanning = scanning;
+            schema.select(&state, &path).map(|it| it.to_string()).map_err(failed)
+        };
+        let part = member
+            .tasks()
+            .blocking("inspect.state", select)
+            .await
+            .ok_or(InspectRefusal::NotFound)??;
+        Ok(once(InspectResponse::State(part)))
+    };
+    Ok(with_keep_alive(work.boxed(), watch::channel(None).1))
 }
 
 async fn backup(member: Arc<MemberState>, is_local: bool) -> Result<Feed, InspectRefusal> {

@@ -2,6 +2,7 @@
 
 mod forms;
 mod read;
+mod select;
 #[cfg(test)]
 mod tests;
 mod write;

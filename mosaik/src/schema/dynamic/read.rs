@@ -121,21 +121,21 @@ impl ValueBudget {
     }
 }
 
-struct ValueReader<'a> {
+pub(super) struct ValueReader<'a> {
     parts: &'a Parts,
     input: &'a [u8],
     depth: usize,
     /// The memory that the rest of the value may take, in bytes.
-    budget: usize,
+    pub(super) budget: usize,
     forms: TextForms,
     /// After an error: the path to it, innermost first.
     path: Vec<String>,
     /// True to drop the entries of maps and long lists, since only the path is needed.
-    is_locating: bool,
+    pub(super) is_locating: bool,
 }
 
 impl<'a> ValueReader<'a> {
-    fn new(parts: &'a Parts, forms: TextForms, input: &'a [u8], budget: usize) -> Self {
+    pub(super) fn new(parts: &'a Parts, forms: TextForms, input: &'a [u8], budget: usize) -> Self {
         Self { parts, input, depth: 0, budget, forms, path: Vec::new(), is_locating: false }
     }
 
@@ -154,7 +154,7 @@ impl<'a> ValueReader<'a> {
         Ok(())
     }
 
-    fn take<T: DeserializeOwned>(&mut self) -> Result<T> {
+    pub(super) fn take<T: DeserializeOwned>(&mut self) -> Result<T> {
         let (value, rest) = codec::take(self.input)?;
         self.input = rest;
         Ok(value)
@@ -171,7 +171,7 @@ impl<'a> ValueReader<'a> {
         Ok(name.to_owned())
     }
 
-    fn value(&mut self, shape: &Shape) -> Result<DynamicValue> {
+    pub(super) fn value(&mut self, shape: &Shape) -> Result<DynamicValue> {
         self.spend(size_of::<DynamicValue>())?;
         if self.depth > MAX_DEPTH {
             return Err(DecodeError::TooDeep);

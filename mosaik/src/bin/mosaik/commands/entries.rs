@@ -1,10 +1,10 @@
 //! `get` and `watch`.
 
-use std::{io, time::Duration};
+use std::{io, io::Write, time::Duration};
 
 use anyhow::{Context, ensure};
 use mosaik::{
-    PeerId,
+    GroupKey, PeerId,
     futures::{StreamExt, TryFutureExt},
     inspect::{
         CollectionUpdate, CollectionView, EntryChange, EntryQuery, GroupOverview, InspectError,
@@ -33,16 +33,25 @@ async fn open(
     out: &Output,
 ) -> anyhow::Result<(CollectionView, VersionedEntries)> {
     let group = select::collection(overview, &args.collection.name)?;
+    let member = member_to_read(observer, group, out)?;
+    let mut query = EntryQuery::default();
+    query.key = args.key.as_deref().map(select::value).transpose()?;
+    (query.field, query.limit) = (args.collection.field.clone(), args.limit);
+    read(observer, member, group, keys, query).await
+}
+
+fn member_to_read(
+    observer: &Observer,
+    group: &GroupOverview,
+    out: &Output,
+) -> anyhow::Result<PeerId> {
     let member = group.member_to_read().context("no member has responded")?;
     if !group.is_online
         && group.members.iter().any(|it| it.peer == member && it.status != MemberStatus::Failed)
     {
         out.note(format_args!("it is offline; this is the copy of {}", observer.title(&member)));
     }
-    let mut query = EntryQuery::default();
-    query.key = args.key.as_deref().map(select::value).transpose()?;
-    (query.field, query.limit) = (args.collection.field.clone(), args.limit);
-    read(observer, member, group, keys, query).await
+    Ok(member)
 }
 
 /// Returns a view with the key that the member accepts, and its entries.
@@ -64,6 +73,17 @@ pub async fn read(
 pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
     let keys = GroupKeys::read(&args.collection.keys, out)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
+    if select::collection(&overview, &args.collection.name).is_err()
+        && let Ok(group) = select::group(&overview, &args.collection.name)
+    {
+        ensure!(args.collection.field.is_none(), "name the field of a group's state in the path");
+        let member = member_to_read(observer, group, out)?;
+        let path = args.key.as_deref().unwrap_or_default();
+        let read = async |key| {
+            observer.inspector().read_state(member, group.id, &GroupKey::new(key), path).await
+        };
+        return Ok(writeln!(io::stdout(), "{}", keys.try_each(group, read).await?)?);
+    }
     let (_, entries) = open(observer, &overview, args, &keys, out).await?;
     if let Some(key) = &args.key {
         ensure!(

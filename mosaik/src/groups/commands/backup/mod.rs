@@ -97,6 +97,27 @@ pub(crate) async fn encode_backup(
     Ok((index, BackupFile { machine, format: Some(format), content, body }.encode().await))
 }
 
+/// Returns the encoded state in this program's types. A member that is offline returns its own copy.
+pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> {
+    const NO_STATE: &str = "this member has no current state; try again";
+    let consistency =
+        if core.leader_status().borrow().online { Consistency::Strong } else { Consistency::Weak };
+    let node = node_with(core, consistency).await.or(Err(NO_STATE))?;
+    let snapshot = node.encode_state().await.ok_or(NO_STATE)?.map_err(|it| it.to_string())?;
+    let member = core.clone();
+    let convert = move || {
+        let (_, version, state, _) =
+            state::machine_state(&snapshot).map_err(|it| it.to_string())?;
+        let format =
+            format_of(&member, &snapshot, version, member.formats().log().map(|log| log.base));
+        let declared = &member.config().formats;
+        let from = format.and_then(|it| declared.bind(&it).ok());
+        let (from, to) = from.zip(declared.bind(&declared.own).ok()).ok_or(NO_STATE)?;
+        declared.convert_state(state, &from, &to)
+    };
+    core.tasks().blocking("groups.state", convert).await.ok_or(NO_STATE)?
+}
+
 /// Returns the format of a snapshot of this version, in a log that begins in `base`.
 fn format_of(
     core: &MemberState,
