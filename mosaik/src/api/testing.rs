@@ -25,11 +25,10 @@
 /// [guide](crate::guide::testing#the-lock-file) has the details.
 #[doc(inline)]
 pub use crate::__assert_compatible as assert_compatible;
-
 pub use crate::{
     runtime::testing::{
         CommandComparison, Deployments, DiskFaults, Faults, Simulation, assert_no_divergence,
-        compare_each_command, simulate,
+        compare_each_command, reconfigure, simulate,
     },
     system::disk::DiskCondition,
     transport::sim::{LinkQuality, Traffic},

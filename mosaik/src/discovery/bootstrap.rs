@@ -149,6 +149,9 @@ mod tests {
         assert_eq!(id.to_string().parse(), Ok(Bootstrap::from(id)));
         let ticket = NodeTicket::from(EndpointAddr::new(id));
         assert_eq!(ticket.to_string().parse(), Ok(Bootstrap::from(ticket)));
+        for name in ["my-app:4700", "mosaik1:1", "[::1]:1"] {
+            assert_eq!(name.parse(), Ok(Bootstrap::Name(name.into())));
+        }
         for (text, host) in [("localhost:1", "localhost"), ("[::1]:1", "::1")] {
             let parsed: Bootstrap = format!("{id}@{text}").parse().unwrap();
             let expected = BootstrapHost { id, host: host.into(), port: 1 };
@@ -164,6 +167,9 @@ mod tests {
         assert!(matches!(parse("nonsense".into()), BootstrapError::Id(_)));
         assert!(matches!(parse("nonsense@localhost:1".into()), BootstrapError::Id(_)));
         assert!(matches!(parse("mosaik1nonsense".into()), BootstrapError::Ticket(_)));
+        for name in ["my-app:", "my-app:0", "udp://my-app:4700"] {
+            assert_eq!(parse(name.into()), BootstrapError::Host(name.into()));
+        }
         for host in ["", "localhost", "localhost:port", ":1", "[::1:1", "localhost:99999"] {
             assert!(matches!(parse(format!("{id}@{host}")), BootstrapError::Host(_)), "{host}");
         }

@@ -34,9 +34,12 @@ impl SimulatedNode {
         Self { disk: Some(SimDisk::new(0)), ..self }
     }
 
-    /// Sets the build id of all later starts.
-    pub(crate) fn with_build_id(self, id: &str) -> Self {
-        Self { builder: self.builder.map(|builder| Box::new(builder.with_build_id(id))), ..self }
+    /// Changes the settings of all later starts.
+    pub(crate) fn with_settings(
+        self,
+        change: impl FnOnce(NetworkBuilder) -> NetworkBuilder,
+    ) -> Self {
+        Self { builder: self.builder.map(|builder| Box::new(change(*builder))), ..self }
     }
 
     pub(crate) fn disk(&self) -> Option<&SimDisk> {

@@ -22,7 +22,6 @@ use super::{
     settings::{ProgramSettings, unknown_variables},
     signals::Signals,
 };
-
 pub use crate::groups::{
     commands::backup::offline::{StorageCheck, StoredGroup},
     types::majority::majority,
@@ -41,7 +40,7 @@ pub mod text {
 
 /// Variables that describe one particular node. An observer ignores them: with a service's key it
 /// would take that service's place in the network.
-const OF_ONE_NODE: [&str; 9] = [
+const OF_ONE_NODE: [&str; 11] = [
     "MOSAIK_SECRET_KEY_FILE",
     "MOSAIK_DATA_DIR",
     "MOSAIK_STORAGE",
@@ -49,6 +48,8 @@ const OF_ONE_NODE: [&str; 9] = [
     "MOSAIK_ADVERTISE",
     "MOSAIK_TAG",
     "MOSAIK_LABEL",
+    "MOSAIK_FAILURE_DOMAIN",
+    "MOSAIK_AWAIT_RESTORE",
     "MOSAIK_PROMETHEUS_ADDR",
     "MOSAIK_CONSOLE",
 ];

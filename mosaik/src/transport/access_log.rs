@@ -25,7 +25,10 @@ pub struct AccessRecord {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct AccessLog(Mutex<BTreeMap<(PeerId, String), (Instant, &'static str)>>);
+pub(crate) struct AccessLog(Mutex<BTreeMap<(PeerId, String), FailedCheck>>);
+
+/// The time and the reason.
+type FailedCheck = (Instant, &'static str);
 
 impl AccessLog {
     /// Records the failure of a check, or that it has passed. Returns true for a new failure.

@@ -253,9 +253,6 @@ mod tests {
 
     #[tokio::test]
     async fn a_numeric_host_is_resolved_without_any_name_service() {
-        let id = iroh::SecretKey::from_bytes(&[1; 32]).public();
-        let host = BootstrapHost { id, host: "127.0.0.1".into(), port: 7 };
-        let address = resolve(&host).await.unwrap();
-        assert_eq!(address, EndpointAddr::new(id).with_ip_addr("127.0.0.1:7".parse().unwrap()));
+        assert_eq!(resolve(("127.0.0.1", 7)).await.unwrap(), ["127.0.0.1:7".parse().unwrap()]);
     }
 }

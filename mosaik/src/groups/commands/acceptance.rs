@@ -42,8 +42,7 @@ pub(crate) fn accept_run(
     caller: PeerId,
     run: &EncodedRun,
 ) -> Result<CheckedRun, GroupRequestError> {
-    let upkeep = core.service::<MemberUpkeep>();
-    if upkeep.awaits_restore() {
+    if core.service::<MemberUpkeep>().awaits_restore() {
         return Err(GroupRequestError::Unavailable("the group waits for its restore"));
     }
     let forbidden = &core.service::<MethodTickets>().forbidden(core, caller, run)?;
@@ -83,7 +82,7 @@ pub(crate) fn accept_run(
             }
         }
     });
-    let mut has_refusal = upkeep.is_frozen();
+    let mut has_refusal = !forbidden.is_empty();
     let check = check.map(|mut check| {
         let has_refusal = &mut has_refusal;
         move |command: &[u8]| {

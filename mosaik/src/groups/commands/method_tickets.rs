@@ -49,15 +49,13 @@ impl MethodTickets {
             .ok_or(PENDING)?;
         let names = [&core.config().formats.own, &log.binding.agreed];
         let names = (!core.formats().is_upgraded()).then(|| names.map(|it| variant_names(it)));
-        // Before a switch the numbers may differ. A format without names needs the tickets of all methods.
-        let is_same = |own: usize, logged: usize| match &names {
-            None => own == logged,
-            Some([ours, agreed]) => {
-                agreed.is_empty()
-                    || agreed.get(logged).is_some_and(|agreed| {
-                        ours.get(own).is_none_or(|ours| ours.iter().any(|it| agreed.contains(it)))
-                    })
-            }
+        // Before a switch the numbers may differ. A method that this program lacks needs the tickets of all.
+        let is_same = |own: usize, logged: usize| {
+            let Some([ours, agreed]) = &names else { return own == logged };
+            let Some(logged) = agreed.get(logged) else { return agreed.is_empty() };
+            ours.iter()
+                .position(|names| names.iter().any(|it| logged.contains(it)))
+                .is_none_or(|it| it == own)
         };
         let discovery = core.discovery();
         let catalog = discovery.catalog();

@@ -28,6 +28,7 @@ use crate::groups::{
     member::{
         calls::{Batch, BatchSender, MAX_BATCH_CALLS, send_batches},
         state::MemberState,
+        upkeep::MemberUpkeep,
     },
     replica::state::{Control, LogPayload},
     types::index::{Index, Term},
@@ -132,7 +133,9 @@ impl Proposer {
         };
         if let Err(error) = sent {
             tracing::debug!(%error, "the outstanding calls are sent again");
-            if matches!(error, GroupRequestError::Refused(_)) {
+            if matches!(error, GroupRequestError::Refused(_))
+                || self.core.service::<MemberUpkeep>().awaits_restore()
+            {
                 sleep(route.node.timing().heartbeat).await;
             }
         }
@@ -191,7 +194,7 @@ impl Proposer {
                 let mut proposal = node.propose(payload).await?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await?.index();
-                    if !has_refusal {
+                    if !has_refusal && !self.core.service::<MemberUpkeep>().may_be_frozen() {
                         queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
                     }
                     proposal.committed().await.inspect(|_| {

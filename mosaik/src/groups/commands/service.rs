@@ -174,6 +174,7 @@ impl MemberService {
         }
         let permits = self.uncommitted.reserve(&payload).await?;
         let last = node.propose_holding(payload, permits).await?.appended().await?.index();
+        has_refusal |= self.core.service::<MemberUpkeep>().may_be_frozen();
         Ok(encode(&AppendedResponse { last, has_refusal }))
     }
 

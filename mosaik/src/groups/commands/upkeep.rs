@@ -97,6 +97,10 @@ pub(super) async fn log_as_leader(
         return Ok(Err(peer));
     }
     core.formats().exclude_third_release();
-    node.propose(LogPayload::control(core.now_us(), &control)).await?.committed().await?;
-    Ok(Ok(*core.service::<MemberUpkeep>().marks.borrow()))
+    let upkeep = core.service::<MemberUpkeep>();
+    node.propose_holding(LogPayload::control(core.now_us(), &control), upkeep.proposals.clone())
+        .await?
+        .committed()
+        .await?;
+    Ok(Ok(*upkeep.marks.borrow()))
 }

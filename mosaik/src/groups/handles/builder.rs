@@ -282,7 +282,8 @@ impl<M> GroupBuilder<'_, M> {
         self
     }
 
-    /// Sets the quorum mode, which must be the same on all members. Default: [`Quorum::Elastic`], which
+    /// Sets the quorum mode, which must be the same on all members except while it
+    /// [changes](crate::guide::operating#changing-the-quorum). Default: [`Quorum::Elastic`], which
     /// can discard acknowledged commands. A state machine that relies on the default gets a warning.
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
         self.options.quorum = Some(quorum);

@@ -57,11 +57,7 @@ impl NamedSettings {
 
     /// Keeps the node unready, and the member's log free of commands, until a named group has a state.
     pub(super) fn await_restore(&self, core: &Arc<MemberState>, readiness: &Readiness) {
-        let Some((_, unopened)) =
-            self.restores.iter().find(|(name, _)| is_name(name, core.config()))
-        else {
-            return;
-        };
+        let Some(unopened) = self.restore_guard(core.config()) else { return };
         let empty = readiness
             .hold(format!("{} is empty, and waits for `mosaik restore`", core.config().title.name));
         unopened.set(None);
@@ -74,6 +70,15 @@ impl NamedSettings {
             member.service::<MemberUpkeep>().awaits_restore.store(false, Ordering::Relaxed);
             drop(empty);
         });
+    }
+
+    /// A client has nothing to restore, and may share the members' settings.
+    pub(super) fn on_client(&self, config: &GroupConfig) {
+        self.restore_guard(config).inspect(|unopened| unopened.set(None));
+    }
+
+    fn restore_guard(&self, config: &GroupConfig) -> Option<&ReadinessGuard> {
+        self.restores.iter().find_map(|(name, guard)| is_name(name, config).then_some(guard))
     }
 
     pub(crate) fn rotations(&self) -> impl Iterator<Item = RotationReport> {

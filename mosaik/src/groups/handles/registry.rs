@@ -519,6 +519,7 @@ impl Registry {
             let tasks = self.tasks.for_group(&config.id).child();
             let readiness = config.holds_readiness.then(|| self.readiness.guard());
             report_unreadable(&config);
+            self.named.on_client(&config);
             let core = self.new_caller(config, tasks);
             let health = ClientHealth::new(core.clone(), readiness);
             self.telemetry.add(health.meter());

@@ -1,6 +1,9 @@
 //! The state of a member's scrubs, final backup and awaited restore.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -14,6 +17,8 @@ pub(crate) struct MemberUpkeep {
     /// `None` on a node without a data directory.
     pub(crate) files: Mutex<Option<ScrubProgress>>,
     pub(crate) awaits_restore: AtomicBool,
+    /// Shared with each entry of an operator that this leader has proposed, until it is applied.
+    pub(crate) proposals: Arc<()>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -27,6 +32,11 @@ pub(crate) struct ScrubProgress {
 impl MemberUpkeep {
     pub(crate) fn is_frozen(&self) -> bool {
         self.marks.borrow().is_frozen
+    }
+
+    /// Returns true if a freeze may precede an entry that is appended by now. Its `feed`s must then wait.
+    pub(crate) fn may_be_frozen(&self) -> bool {
+        Arc::strong_count(&self.proposals) > 1 || self.is_frozen()
     }
 
     pub(crate) fn awaits_restore(&self) -> bool {

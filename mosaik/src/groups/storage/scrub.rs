@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{groups::types::error::storage::StorageError, id::GroupId};
 
-/// The extension of the file with the time of the last scrub that a group has completed here.
+/// The extension of the file with the time of a group's last scrub, and a further byte until it is complete.
 const SCRUBBED: &str = "scrubbed";
 
 impl DiskStore {
@@ -22,15 +22,16 @@ impl DiskStore {
         let path = self.folder.file(number_of(&group), SCRUBBED);
         let mark = scrubbed_us.to_le_bytes();
         let read = path.clone();
-        let is_done = self.in_folder(|folder| async move {
+        let stored = self.in_folder(|folder| async move {
             let is_empty =
                 folder.numbers(SEGMENT)?.is_empty() && folder.numbers(DAMAGED)?.is_empty();
-            Ok(is_empty || folder.disk.read(&read).is_ok_and(|it| it == mark))
+            Ok(if is_empty { mark.into() } else { folder.disk.read(&read).unwrap_or_default() })
         });
-        if is_done.await? {
-            return Ok(());
+        match stored.await?.strip_prefix(&mark) {
+            Some([]) => return Ok(()),
+            Some(_) => {}
+            None => self.rewrite_log().await?,
         }
-        self.rewrite_log().await?;
         let others = Vec::from_iter(
             self.groups()
                 .into_iter()
@@ -41,9 +42,10 @@ impl DiskStore {
         self.in_folder(|folder| async move {
             garbage.add(folder.unused(BACKUP, &|session| others.contains(&session))?);
             garbage.delete(&folder.disk)?;
-            delete_damaged(&folder).await?;
             folder.sync().await?;
-            folder.replace(&path, &mark).await
+            let deleted = delete_damaged(&folder).await;
+            let content = Vec::from_iter(mark.into_iter().chain(deleted.is_err().then_some(0)));
+            folder.replace(&path, &content).await.and(deleted)
         })
         .await
     }

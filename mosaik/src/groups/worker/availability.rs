@@ -100,7 +100,7 @@ impl Availability<'_> {
             && self.peers.candidates().iter().any(is_refusing)
         {
             return Some(
-                "runs apart from its other members: one side lacks the other's tickets or rotated key",
+                "runs apart from its other members: rotated keys differ, or one side lacks the other's tickets",
             );
         }
         if statuses.any(|it| it.leading && it.open && it.incarnation != Some(node.incarnation())) {
@@ -159,7 +159,7 @@ impl Availability<'_> {
                 && !self.cx.core.is_observer() =>
             {
                 format!(
-                    "{name} is refused by its other members: one side lacks the other's tickets or rotated key"
+                    "{name} is refused by its other members: rotated keys differ, or one side lacks the other's tickets"
                 )
             }
             None if has_leader => format!("{name} has not caught up with its leader yet"),

@@ -7,6 +7,7 @@ use crate::{
         commands::{
             notices::{StatusWithFormats, WorkerNotice},
             requests::{MemberRequest, decode, encode},
+            upkeep::UpkeepRequest,
         },
         consensus::{
             formation::{FormationStatus, FoundingQuorum, Message, Stage},
@@ -53,6 +54,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encode(&(incarnation, MemberRequest::Restore(run.clone()))))
     .sample(encode(&(incarnation, MemberRequest::Replay(Default::default()))))
     .sample(encode(&(incarnation, MemberRequest::Forward(run))))
+    .sample(encode(&(incarnation, MemberRequest::Upkeep(UpkeepRequest::SetFrozen(true)))))
     .sample(encode(&(incarnation, MemberRequest::OpenSession(SessionId(7)))));
     let status = FormationStatus {
         member,

@@ -211,6 +211,7 @@ impl Worker {
                 (
                     voter,
                     SuccessorRank {
+                        is_bonded: self.cx.is_bonded(&voter),
                         is_confirmed: !needs_handover(&self.cx, &self.peers, &voter),
                         is_willing: is_willing(&voter),
                     },
@@ -413,6 +414,7 @@ fn describe_copy(cx: &WorkerContext) -> Option<String> {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SuccessorRank {
+    is_bonded: bool,
     is_confirmed: bool,
     is_willing: bool,
 }

@@ -25,8 +25,8 @@ const REPEATED: [(&str, &str); 3] = [
 const REWORDED: [(&str, &str); 4] = [
     (
         "mosaik-bootstrap",
-        "Node to meet first: its id, its ticket, or id@host:port; every network asks all of them; \
-         may be repeated [env: MOSAIK_BOOTSTRAP, separated by commas]",
+        "Nodes to meet first: host:port, an id, a ticket or id@host:port; \
+         every network asks all of them; may be repeated [env: MOSAIK_BOOTSTRAP, separated by commas]",
     ),
     (
         "mosaik-bind",

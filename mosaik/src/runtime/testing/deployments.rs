@@ -1,7 +1,7 @@
 //! Rollouts on simulated nodes.
 
 use super::faults::{restart_as, simulated};
-use crate::Network;
+use crate::{Network, network::NetworkBuilder};
 
 /// Gives simulated nodes another build, to [test a rollout](crate::guide::testing#a-rollout).
 pub trait Deployments {
@@ -17,8 +17,17 @@ pub trait Deployments {
 
 impl Deployments for [Network] {
     async fn deploy(&mut self, node: usize, build_id: &str) {
-        let next = simulated(&self[node]).clone().with_build_id(build_id);
-        self[node].leave().await;
-        restart_as(self, node, next).await;
+        reconfigure(self, node, |it| it.with_build_id(build_id)).await;
     }
+}
+
+/// Like [`Deployments::deploy`], with any change of the node's settings.
+pub async fn reconfigure(
+    nodes: &mut [Network],
+    node: usize,
+    change: impl FnOnce(NetworkBuilder) -> NetworkBuilder,
+) {
+    let next = simulated(&nodes[node]).clone().with_settings(change);
+    nodes[node].leave().await;
+    restart_as(nodes, node, next).await;
 }

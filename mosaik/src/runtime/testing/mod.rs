@@ -13,7 +13,7 @@ mod simulation;
 mod tests;
 
 pub use comparison::{CommandComparison, compare_each_command};
-pub use deployments::Deployments;
+pub use deployments::{Deployments, reconfigure};
 pub use disks::DiskFaults;
 pub use divergence::assert_no_divergence;
 pub use faults::Faults;

@@ -6,7 +6,6 @@ use mosaik::{
     PeerId,
     inspect::{InspectError, InspectRefusal, Survey},
     network::CloseReason,
-    primitives::ShortFmtExt,
 };
 
 use super::{Finding, settings};

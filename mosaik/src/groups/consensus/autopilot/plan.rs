@@ -202,7 +202,14 @@ impl Autopilot {
             .filter(|it| fits(health::state(view, it).preference))
             .max_by_key(|it| {
                 let state = health::state(view, it);
-                (!state.is_unconfirmed, state.preference == VotingPreference::Normal, state.matched)
+                // A voter that has just stopped still looks healthy.
+                let is_bonded = view.alive.values().any(|bonded| bonded == *it);
+                (
+                    is_bonded,
+                    !state.is_unconfirmed,
+                    state.preference == VotingPreference::Normal,
+                    state.matched,
+                )
             })
             .copied()
     }
@@ -348,7 +355,8 @@ impl Autopilot {
         }
         let least = view.voters.iter().filter(|it| **it != view.me).min_by_key(|it| {
             let state = health::state(view, it);
-            (state.preference == VotingPreference::Normal, state.matched, **it)
+            let is_fresh = health::is_fresh(&self.settings, view, it);
+            (is_fresh, state.preference == VotingPreference::Normal, state.matched, **it)
         });
         let least = *least?;
         let mut voters = view.voters.clone();

@@ -298,3 +298,16 @@ fn votes_stay_while_a_member_lags_or_names_no_domain() {
         assert_eq!(after(&mut pilot(Some(3)), &view, LATER), None);
     }
 }
+
+#[test]
+fn leadership_goes_to_a_bonded_voter() {
+    for to in [member(2, 1), member(3, 1)] {
+        let mut view = group(3, 0);
+        edit(&mut view, 1, |it| it.leaving = true);
+        view.alive.insert(to.peer().unwrap(), to);
+        assert_eq!(
+            after(&mut pilot(Some(3)), &view, SOON),
+            Some(Action::Transfer { to, reason: Reason::Leaving })
+        );
+    }
+}

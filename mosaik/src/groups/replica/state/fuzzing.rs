@@ -206,7 +206,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     });
     let mut replica = replica();
     let reset = LogPayload::control(13, &Control::SetAhead { ahead_us: 4 });
-    for item in items().into_iter().chain(service_items()).chain([reset]) {
+    let freeze = LogPayload::control(14, &Control::SetFrozen(true));
+    for item in items().into_iter().chain(service_items()).chain([reset, freeze]) {
         let _ = replica.apply(Term(1), &item, &mut Vec::new());
         snapshots.samples.extend(replica.freeze().encode().map(|it| it.to_bytes().to_vec()));
     }

@@ -334,6 +334,9 @@ pub(crate) async fn execute_as(
     caller: PeerId,
     commands: &[Bytes],
 ) -> Result<(), GroupRequestError> {
+    if core.service::<MemberUpkeep>().is_frozen() {
+        return Err(RequestRefusal::Frozen.into());
+    }
     let (node, log) =
         core.node().zip(core.formats().log()).ok_or(GroupRequestError::NOT_SERVING)?;
     let not_yet =

@@ -50,6 +50,11 @@ pub(super) async fn execute(
         Some(CallOutcome::Applied { reply, .. }) => reply.decode().map_err(|_| lacking()),
         Some(CallOutcome::Rejected { .. }) => Err(lacking()),
         Some(CallOutcome::Outdated(why)) => Err(OutboxError::Unreadable(why.into())),
+        Some(CallOutcome::Refused { .. }) => {
+            // The callers retry, and a frozen group logs each attempt.
+            core.tasks().pause(Duration::from_secs(1)).await;
+            Err(OutboxError::Offline)
+        }
         _ if core.tasks().token().is_cancelled() => Err(OutboxError::GroupTerminated),
         _ => Err(OutboxError::Offline),
     }
