@@ -1,21 +1,18 @@
 # Three nodes of a program with `#[mosaik::main]`, with its groups and collections on disk.
 # It is checked against Kubernetes' schema; no cluster has run it.
 #
-# First make the keys, in an empty directory. Each pod's key decides its id, which the others need:
+# First make the network's secret:
 #
 #   head -c 16 /dev/urandom | base64 > network-secret
-#   for pod in my-app-0 my-app-1 my-app-2; do
-#     echo "$(mosaik ticket key $pod.key)@$pod.my-app:4700"
-#   done | paste -s -d , - | tr -d '\n' > bootstrap
-#   kubectl create secret generic my-app --from-file=.
+#   kubectl create secret generic my-app --from-file=network-secret
 apiVersion: v1
 kind: Service
 metadata:
   name: my-app
 spec:
-  # Headless: each pod has a name, such as my-app-0.my-app.
+  # Headless: its name resolves to the addresses of all pods.
   clusterIP: None
-  # A pod becomes ready only after it has found the others, so it needs their names before that.
+  # A pod becomes ready only after it has found the others, so it needs their addresses before that.
   publishNotReadyAddresses: true
   selector:
     app: my-app
@@ -62,7 +59,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 10001
         runAsGroup: 10001
-        # Lets this user write the volume and read the keys, which belong to root.
+        # Lets this user write the volume and read the secret, which belongs to root.
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
       affinity:
@@ -94,16 +91,10 @@ spec:
               value: "true"
             - name: MOSAIK_MDNS
               value: "false"
-            # ID@my-app-0.my-app:4700,ID@my-app-1.my-app:4700,..; a node skips its own id.
             - name: MOSAIK_BOOTSTRAP
-              valueFrom:
-                secretKeyRef:
-                  name: my-app
-                  key: bootstrap
+              value: my-app:4700
             - name: MOSAIK_NETWORK_SECRET_FILE
               value: /keys/network-secret
-            - name: MOSAIK_SECRET_KEY_FILE
-              value: /keys/$(POD_NAME).key
             - name: MOSAIK_DATA_DIR
               value: /data
             - name: MOSAIK_STORAGE
@@ -146,7 +137,7 @@ spec:
         - name: keys
           secret:
             secretName: my-app
-            # 0440. A key file that everyone can read is refused.
+            # 0440
             defaultMode: 288
   volumeClaimTemplates:
     - metadata:

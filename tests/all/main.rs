@@ -19,6 +19,7 @@ mod inspect;
 mod macros;
 mod metrics;
 mod network;
+mod procedures;
 mod released;
 mod results;
 mod services;

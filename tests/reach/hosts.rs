@@ -110,11 +110,11 @@ impl Host {
     }
 
     /// A directory of its own: nodes on one machine find each other through a common one.
-    fn temp_dir(&self) -> String {
+    pub fn temp_dir(&self) -> String {
         format!("/run/hosts/{}", self.0)
     }
 
-    fn command(&self, program: impl AsRef<Path>) -> Command {
+    pub fn command(&self, program: impl AsRef<Path>) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", self.0)).arg(program.as_ref());
         command

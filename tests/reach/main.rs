@@ -27,6 +27,7 @@ fn main() -> ExitCode {
         ("", _) => machine::harness(cases::ALL, programs::ALL),
         ("case", name) => machine::run(cases::ALL, name),
         ("names", _) => servers::names(),
+        ("zone", _) => servers::zone(),
         ("node", _) => node::main(),
         ("relay", _) => servers::relay(),
         ("addresses", _) => servers::addresses(),

@@ -39,7 +39,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Connects a host to the LAN and starts the server on it: `relay`, `addresses` or `names`.
+    /// Connects a host to the LAN and starts the server on it: `relay`, `addresses`, `names` or `zone`.
     pub fn start(role: &'static str, lan: &Lan) -> Self {
         let host = Host::new(role);
         let address = SocketAddr::new(lan.plug(&host)[0], PORT);
@@ -165,6 +165,28 @@ async fn forward_dns(socket: UdpSocket, servers: &DnsPkarrServer) -> ! {
             }
         }
         socket.send_to(&response.to_vec().unwrap(), client).await.unwrap();
+    }
+}
+
+/// The file that [`zone`] serves, with a name and an IPv4 address on each line.
+pub const ZONE: &str = "/run/zone";
+
+/// A DNS server, like that of a container engine.
+pub fn zone() -> ExitCode {
+    let socket = std::net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 53)).unwrap();
+    println!("serving");
+    let mut buffer = [0; 2000];
+    loop {
+        let (length, client) = socket.recv_from(&mut buffer).unwrap();
+        let mut response = Message::from_vec(&buffer[..length]).unwrap().into_response();
+        let zone = fs::read_to_string(ZONE).unwrap_or_default();
+        for query in response.queries.iter().filter(|it| it.query_type() == RecordType::A) {
+            for address in zone.lines().filter_map(|it| it.strip_prefix(&query.name().to_ascii())) {
+                let data = RData::A(address.trim().parse().unwrap());
+                response.answers.push(Record::from_rdata(query.name().clone(), 1, data));
+            }
+        }
+        socket.send_to(&response.to_vec().unwrap(), client).unwrap();
     }
 }
 

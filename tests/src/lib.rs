@@ -12,8 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mosaik::network::NetworkBuilder;
-use mosaik::{Network, UniqueId};
+use mosaik::{Network, UniqueId, network::NetworkBuilder};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 use tracing_subscriber::{
@@ -24,6 +23,7 @@ use tracing_subscriber::{
 mod counter;
 mod examples;
 pub mod hostile;
+pub mod ledger;
 pub mod map_node;
 pub mod netns;
 pub mod node_log;

@@ -11,7 +11,6 @@ mod deploying;
 mod discovery;
 mod functions;
 mod groups;
-mod kubernetes;
 mod layers;
 mod metrics;
 mod networks;

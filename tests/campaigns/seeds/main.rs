@@ -19,6 +19,13 @@ fn services_survive_wrong_clocks_slow_disks_and_cuts() {
 }
 
 #[test]
+fn settings_change_among_power_cuts_and_partitions() {
+    mosaik_campaigns::campaign::settings::run_seeds(1, 4, |seed, outcome| {
+        assert!(outcome.findings.is_empty(), "seed {seed}: {:?}", outcome.findings);
+    });
+}
+
+#[test]
 fn twenty_crashes_on_one_directory_lose_nothing() {
     let output = Command::new(env!("CARGO_BIN_EXE_crash")).args(["--runs", "20"]).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

@@ -1,6 +1,7 @@
 //! The reachability cases and their shared helpers.
 
 mod addresses;
+mod containers;
 mod lans;
 mod moving;
 mod nat;
@@ -15,7 +16,7 @@ type Outcome = Result<(), Missing>;
 
 /// All cases, the longest first.
 pub const ALL: &[&[Case]] =
-    &[relay::CASES, moving::CASES, nat::CASES, addresses::CASES, lans::CASES];
+    &[relay::CASES, moving::CASES, containers::CASES, nat::CASES, addresses::CASES, lans::CASES];
 
 /// The flags of a node that finds nobody by itself, and uses no server.
 const ALONE: [&str; 2] = ["--offline", "--mdns=false"];

@@ -12,6 +12,7 @@
 //! `sim rollouts`: a build with other results is rolled out, with `--kills` among crashes
 //! (`skips-stop-snapshot`, `answers-unconfirmed`, `skips-comparison`, `overrules-majority`).
 //! `sim clocks`: timers, locks, topics and keys under wrong clocks, slow disks and cuts.
+//! `sim settings`: rollouts of new keys, tickets, quorums and failure domains, by seed in turn.
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 //! `sim crowds`: what 1,000 clients and 1,000 readers cost the writers of a map.
 
@@ -31,7 +32,7 @@ use mosaik_campaigns::{
         command,
         groups::{self, CampaignKind},
         rollouts::{RolloutCampaign, RolloutOutcome},
-        run_seeds,
+        run_seeds, settings,
     },
     converge::converge,
     crowds,
@@ -55,7 +56,8 @@ fn main() -> Result<ExitCode> {
     let kind = arguments.peek().and_then(|name| CampaignKind::from_str(name, false).ok());
     let of_groups = arguments.next_if(|_| kind.is_some()).is_some();
     let of_rollouts = arguments.next_if(|it| !of_groups && it == "rollouts").is_some();
-    let of_clocks = arguments.next_if(|it| !of_groups && !of_rollouts && it == "clocks").is_some();
+    let plain =
+        arguments.next_if(|it| !of_groups && !of_rollouts && (it == "clocks" || it == "settings"));
     let kind = kind.unwrap_or_default();
     let (mut runs, mut seed, mut verbose, mut twice) = (100, 1, false, false);
     let mut deliberate = None;
@@ -72,14 +74,16 @@ fn main() -> Result<ExitCode> {
             "--kills" if of_rollouts => has_kills = true,
             "--fault" if of_groups || of_rollouts => deliberate = Some(value()?.parse()?),
             "--verbose" => verbose = true,
-            "--twice" if !of_rollouts && !of_clocks => twice = true,
+            "--twice" if !of_rollouts && plain.is_none() => twice = true,
             _ => bail!(
                 "unknown argument `{argument}`; see the top of tests/campaigns/src/bin/sim.rs"
             ),
         }
     }
-    if of_clocks {
-        return Ok(campaign_of_clocks(runs, seed, verbose));
+    match plain.as_deref() {
+        Some("clocks") => return Ok(campaign_of_clocks(runs, seed, verbose)),
+        Some(_) => return Ok(campaign_of_settings(runs, seed)),
+        None => {}
     }
     if of_rollouts {
         return Ok(campaign_of_rollouts(
@@ -313,6 +317,23 @@ fn campaign_of_clocks(runs: u64, first: u64, verbose: bool) -> ExitCode {
     println!(
         "{runs} seeds from {first}: {failed} failed; {payments} payments, {holders} holders of the lock, \
          at most {healed:?} to heal; {:?}",
+        begun.elapsed()
+    );
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn campaign_of_settings(runs: u64, first: u64) -> ExitCode {
+    trace();
+    let begun = Instant::now();
+    let mut payments = 0;
+    let mut failed = 0;
+    settings::run_seeds(first, runs, |seed, outcome| {
+        outcome.findings.iter().for_each(|finding| println!("seed {seed}: {finding}"));
+        failed += usize::from(!outcome.findings.is_empty());
+        payments += outcome.payments.len();
+    });
+    println!(
+        "{runs} seeds from {first}: {failed} failed; {payments} payments; {:?}",
         begun.elapsed()
     );
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

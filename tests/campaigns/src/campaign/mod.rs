@@ -12,6 +12,7 @@ mod panics;
 mod plan;
 pub mod rollouts;
 mod run;
+pub mod settings;
 mod workload;
 
 use std::{

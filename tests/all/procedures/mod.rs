@@ -1,0 +1,6 @@
+//! Erasure, rotation, new tickets and quorums, moves, failure domains, and bootstrapping by name.
+
+mod bank;
+mod guide;
+mod identify;
+mod simulated;
