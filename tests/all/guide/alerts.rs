@@ -62,11 +62,12 @@ mod patient {
 }
 
 mod saved {
+    use std::{fs, io, path::Path};
+
     use mosaik::{
         Network,
         groups::{GroupEvent, GroupKey, decode_state, encode_state},
     };
-    use std::{fs, io, path::Path};
 
     #[mosaik::group_state("guide.settings", quorum = elastic, on_rivals = "keep-winner")]
     #[derive(Default, Clone, Debug, PartialEq)]
@@ -99,7 +100,8 @@ mod saved {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-settings").offline().build().await?;
+        let network =
+            Network::builder(crate::guide::own("guide-settings")).offline().build().await?;
         let key = GroupKey::from_secret("a secret that the members share");
         let folder = std::env::temp_dir().join(format!("mosaik-guide-{}", std::process::id()));
         fs::create_dir_all(&folder)?;

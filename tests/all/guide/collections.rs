@@ -5,8 +5,10 @@ mod two_handles {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-collections").offline().build().await?;
-        let other = Network::builder("guide-collections").offline().build().await?;
+        let network =
+            Network::builder(crate::guide::own("guide-collections")).offline().build().await?;
+        let other =
+            Network::builder(crate::guide::own("guide-collections")).offline().build().await?;
         // On one machine:
         let scores = Map::<String, u64>::new(&network, "game.scores");
         scores.when().online().await;
@@ -48,7 +50,8 @@ mod replicated {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-replicated").offline().build().await?;
+        let network =
+            Network::builder(crate::guide::own("guide-replicated")).offline().build().await?;
         let world = World::writer(&network); // World::reader(&network) has no write methods
         world.when().online().await;
         world.players().insert(7, "alice".into()).await?;
@@ -83,7 +86,7 @@ mod jobs {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-jobs").offline().build().await?;
+        let network = Network::builder(crate::guide::own("guide-jobs")).offline().build().await?;
 
         let jobs = WorkQueue::<String>::new(&network, "thumbnails");
         jobs.push("cat.jpg".into()).await?;
@@ -105,7 +108,8 @@ mod jobs {
 
     #[tokio::test]
     async fn results() -> anyhow::Result<()> {
-        let network = Network::builder("guide-results").offline().build().await?;
+        let network =
+            Network::builder(crate::guide::own("guide-results")).offline().build().await?;
         let office = Office::writer(&network);
         office.jobs().push(7).await?;
         let job = office.jobs().take().await?;

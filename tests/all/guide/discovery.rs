@@ -25,7 +25,7 @@ mod tags {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-tags").offline().build().await?;
+        let network = Network::builder(crate::guide::own("guide-tags")).offline().build().await?;
         let discovery = network.discovery();
         discovery.add_tags(tag!("indoor"));
         discovery.add_labels([("zone", "eu"), ("rack", "7")])?;

@@ -14,8 +14,9 @@ mod divide {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let here = Network::builder("guide-functions").offline().build().await?;
-        let there = Network::builder("guide-functions").offline().build().await?;
+        let here = Network::builder(crate::guide::own("guide-functions")).offline().build().await?;
+        let there =
+            Network::builder(crate::guide::own("guide-functions")).offline().build().await?;
 
         let _serving = divide::serve(&here)?; // until it is dropped
 
@@ -27,8 +28,10 @@ mod divide {
 }
 
 mod streamed {
-    use mosaik::Network;
-    use mosaik::futures::{Stream, StreamExt, stream};
+    use mosaik::{
+        Network,
+        futures::{Stream, StreamExt, stream},
+    };
 
     #[mosaik::function("log.tail")]
     pub async fn tail(lines: usize) -> impl Stream<Item = String> + use<> {
@@ -37,8 +40,8 @@ mod streamed {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let here = Network::builder("guide-streamed").offline().build().await?;
-        let there = Network::builder("guide-streamed").offline().build().await?;
+        let here = Network::builder(crate::guide::own("guide-streamed")).offline().build().await?;
+        let there = Network::builder(crate::guide::own("guide-streamed")).offline().build().await?;
 
         let _serving = tail::serve(&here)?;
         let mut lines = tail::caller(&there).stream(2).await?;

@@ -1,8 +1,9 @@
 //! The examples of the chapter on groups.
 
 mod ledger {
-    use mosaik::{Network, groups::GroupKey};
     use std::collections::BTreeMap;
+
+    use mosaik::{Network, groups::GroupKey};
 
     #[mosaik::group_state("bank.ledger", quorum = 3)]
     #[derive(Default, Clone)]
@@ -38,9 +39,9 @@ mod ledger {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-groups").offline().build().await?;
-        let second = Network::builder("guide-groups").offline().build().await?;
-        let third = Network::builder("guide-groups").offline().build().await?;
+        let network = Network::builder(crate::guide::own("guide-groups")).offline().build().await?;
+        let second = Network::builder(crate::guide::own("guide-groups")).offline().build().await?;
+        let third = Network::builder(crate::guide::own("guide-groups")).offline().build().await?;
         let others = [&second, &third].map(|node| {
             Ledger::join(node, GroupKey::from_secret("a secret that the members share"))
         });

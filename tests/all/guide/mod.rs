@@ -32,6 +32,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// Returns a network that no other run of the tests shares, on this machine or its LAN.
+fn own(name: &str) -> mosaik::UniqueId {
+    static RUN: std::sync::LazyLock<mosaik::UniqueId> =
+        std::sync::LazyLock::new(mosaik::UniqueId::random);
+    RUN.derive(name)
+}
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }

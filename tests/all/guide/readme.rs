@@ -1,14 +1,13 @@
 //! The examples of the README, except the whole program, which is `examples/hello.rs`.
 
 mod scores {
-    use mosaik::Network;
-
-    use mosaik::collections::Map;
+    use mosaik::{Network, collections::Map};
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("readme-scores").offline().build().await?;
-        let other = Network::builder("readme-scores").offline().build().await?;
+        let network =
+            Network::builder(crate::guide::own("readme-scores")).offline().build().await?;
+        let other = Network::builder(crate::guide::own("readme-scores")).offline().build().await?;
 
         let scores = Map::<String, u64>::new(&network, "game.scores");
         let version = scores.insert("alice".into(), 100).await?;
@@ -41,7 +40,7 @@ mod counter {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let build = || Network::builder("readme-counter").offline().build();
+        let build = || Network::builder(crate::guide::own("readme-counter")).offline().build();
         let (network, second, third) = (build().await?, build().await?, build().await?);
         let _others =
             [&second, &third].map(|node| Counter::join(node, GroupKey::from_secret("open sesame")));

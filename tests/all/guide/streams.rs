@@ -13,8 +13,8 @@ mod first {
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
         let (here, there) = (
-            Network::builder("guide-streams").offline().build().await?,
-            Network::builder("guide-streams").offline().build().await?,
+            Network::builder(crate::guide::own("guide-streams")).offline().build().await?,
+            Network::builder(crate::guide::own("guide-streams")).offline().build().await?,
         );
         // On one node, and on another:
         let readings = Reading::producer(&here);
@@ -29,7 +29,7 @@ mod named {
     use mosaik::Network;
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-named").offline().build().await?;
+        let network = Network::builder(crate::guide::own("guide-named")).offline().build().await?;
         let producer =
             network.streams().producer::<(u32, String)>().with_stream_id("log.lines").build()?;
         drop(producer);
@@ -42,7 +42,7 @@ mod lag {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-lag").offline().build().await?;
+        let network = Network::builder(crate::guide::own("guide-lag")).offline().build().await?;
         let ticks = network.streams().producer::<u64>().on_lag(OnLag::DropOldest).build()?;
         drop(ticks);
         Ok(())
@@ -54,8 +54,8 @@ mod retain {
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
         let (here, there) = (
-            Network::builder("guide-retain").offline().build().await?,
-            Network::builder("guide-retain").offline().build().await?,
+            Network::builder(crate::guide::own("guide-retain")).offline().build().await?,
+            Network::builder(crate::guide::own("guide-retain")).offline().build().await?,
         );
         let streams = here.streams();
         let lines =
@@ -73,7 +73,8 @@ mod preferences {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-preferences").offline().build().await?;
+        let network =
+            Network::builder(crate::guide::own("guide-preferences")).offline().build().await?;
         let prices = network.streams().consumer::<u64>().prefer(Preference::Nearest).build();
         assert!(prices.is_online());
         Ok(())
@@ -84,7 +85,7 @@ mod share_groups {
     use mosaik::Network;
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-groups").offline().build().await?;
+        let network = Network::builder(crate::guide::own("guide-shares")).offline().build().await?;
         let worker = network.streams().consumer::<String>().in_group("workers").build();
         drop(worker);
         Ok(())
@@ -96,7 +97,8 @@ mod conditions {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-require").offline().build().await?;
+        let network =
+            Network::builder(crate::guide::own("guide-require")).offline().build().await?;
         let producer = network
             .streams()
             .producer::<String>()

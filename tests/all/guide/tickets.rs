@@ -1,14 +1,17 @@
 //! The examples of the chapter on tickets.
 
 mod shared_key {
-    use mosaik::Network;
-
-    use mosaik::tickets::{Expiration, SharedKey};
+    use mosaik::{
+        Network,
+        tickets::{Expiration, SharedKey},
+    };
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let here = Network::builder("guide-shared-key").offline().build().await?;
-        let there = Network::builder("guide-shared-key").offline().build().await?;
+        let here =
+            Network::builder(crate::guide::own("guide-shared-key")).offline().build().await?;
+        let there =
+            Network::builder(crate::guide::own("guide-shared-key")).offline().build().await?;
 
         let key = SharedKey::new("9f86d081884c7d659a2feaa0c55ad015"); // 16 random bytes or more
         let producer = here.streams().producer::<String>().require_ticket(key.clone()).build()?;
@@ -25,14 +28,15 @@ mod shared_key {
 }
 
 mod jwt {
-    use mosaik::Network;
-
-    use mosaik::tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder};
+    use mosaik::{
+        Network,
+        tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder},
+    };
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let here = Network::builder("guide-jwt").offline().build().await?;
-        let there = Network::builder("guide-jwt").offline().build().await?;
+        let here = Network::builder(crate::guide::own("guide-jwt")).offline().build().await?;
+        let there = Network::builder(crate::guide::own("guide-jwt")).offline().build().await?;
 
         let key = EdDsaSigningKey::random(); // stays in the office
         let members = Jwt::with_key(key.verifying_key()).allow_issuer("office");
@@ -85,8 +89,8 @@ mod validator {
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let here = Network::builder("guide-tickets").offline().build().await?;
-        let there = Network::builder("guide-tickets").offline().build().await?;
+        let here = Network::builder(crate::guide::own("guide-tickets")).offline().build().await?;
+        let there = Network::builder(crate::guide::own("guide-tickets")).offline().build().await?;
         let office = DoorKey { key: [7; 32] };
         let producer =
             here.streams().producer::<String>().require_ticket(DoorKey { key: [7; 32] }).build()?;

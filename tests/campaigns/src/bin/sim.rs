@@ -40,6 +40,13 @@ use mosaik_campaigns::{
 use mosaik_tests::trace;
 
 fn main() -> Result<ExitCode> {
+    if env::args().any(|it| it == "--help" || it == "-h") {
+        include_str!("sim.rs")
+            .lines()
+            .map_while(|it| it.strip_prefix("//!"))
+            .for_each(|it| println!("{}", it.trim()));
+        return Ok(ExitCode::SUCCESS);
+    }
     let mut arguments = env::args().skip(1).peekable();
     if arguments.next_if(|argument| argument == "converge").is_some() {
         let nodes = arguments.map(|count| count.parse().context("a number of nodes"));
@@ -75,9 +82,7 @@ fn main() -> Result<ExitCode> {
             "--fault" if of_groups || of_rollouts => deliberate = Some(value()?.parse()?),
             "--verbose" => verbose = true,
             "--twice" if !of_rollouts && plain.is_none() => twice = true,
-            _ => bail!(
-                "unknown argument `{argument}`; see the top of tests/campaigns/src/bin/sim.rs"
-            ),
+            _ => bail!("unknown argument `{argument}`; see --help"),
         }
     }
     match plain.as_deref() {
