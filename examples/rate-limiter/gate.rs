@@ -69,8 +69,13 @@ struct Client {
 
 impl Gate {
     /// Creates a gate. [`Gate::take_tokens`] must run for as long as it is in use.
-    pub fn new(shared: SharedWriter, limit: Limit) -> Self {
-        Self { shared, limit, clients: Mutex::default() }
+    pub fn new(shared: SharedWriter, limit: Limit, me: PeerId) -> Self {
+        // A process with a data directory keeps its id, and so continues its counts.
+        let own = shared.decided().iter().filter(|((_, process), _)| *process == me);
+        let clients = own
+            .map(|((name, _), decided)| (name, Client { decided, ..Client::default() }))
+            .collect();
+        Self { shared, limit, clients: Mutex::new(clients) }
     }
 
     /// Returns true if a request of this client is within the limit.

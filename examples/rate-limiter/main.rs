@@ -96,8 +96,8 @@ async fn decide(
     shared.when().online().await;
     // The first process to set the limit wins.
     shared.limit().set(Limit { rate: args.limit, burst: args.burst }).await?;
-    let gate = Gate::new(shared.clone(), shared.limit().await_value().await);
     let me = network.local().id();
+    let gate = Gate::new(shared.clone(), shared.limit().await_value().await, me);
     tokio::select! {
         ended = gate.take_tokens() => ended?,
         () = generate_load(&gate, args.demand) => {}
