@@ -138,7 +138,11 @@ impl Garbage {
 
     /// Returns the last error. It blocks.
     pub(super) fn delete(&self, disk: &Disk) -> Result<(), StorageError> {
-        let files = self.0.lock().clone();
+        let files = Vec::from_iter(self.0.lock().clone());
+        self.delete_files(disk, files)
+    }
+
+    fn delete_files(&self, disk: &Disk, files: Vec<PathBuf>) -> Result<(), StorageError> {
         let mut outcome = Ok(());
         for file in files {
             match disk.remove(&file) {
@@ -152,11 +156,11 @@ impl Garbage {
     /// Deletes files in the background, since that is slow for large ones.
     fn delete_later(self: &Arc<Self>, disk: &Disk, tasks: &Tasks, files: Vec<PathBuf>) {
         if !files.is_empty() {
-            self.add(files);
+            self.add(files.clone());
             let garbage = self.clone();
             let [disk, runner] = [disk, disk].map(Disk::clone);
             let spawned = tasks.clone();
-            let delete = async move { garbage.delete(&disk) };
+            let delete = async move { garbage.delete_files(&disk, files) };
             tasks.spawn("groups.disk", async move { _ = runner.run(&spawned, delete).await });
         }
     }
