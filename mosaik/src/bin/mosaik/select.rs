@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use mosaik::{
     PeerId, UniqueId,
     inspect::{
@@ -76,10 +76,20 @@ pub fn peer(observer: &Observer, wanted: &str) -> anyhow::Result<PeerId> {
 pub fn collection<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
     let collections = overview.groups.iter().filter(|group| group.is_collection);
     one("collection", wanted, collections, |it| (it.id.to_string(), it.name.clone()))
+        .map_err(|error| mention_unreported(overview, error))
 }
 
 pub fn group<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
     one("group", wanted, &overview.groups, |it| (it.id.to_string(), it.name.clone()))
+        .map_err(|error| mention_unreported(overview, error))
+}
+
+/// The name and the kind of a group are known only from a member's report.
+fn mention_unreported(overview: &Overview, error: anyhow::Error) -> anyhow::Error {
+    if overview.groups.iter().all(|it| it.reported_by.is_some()) {
+        return error;
+    }
+    anyhow!("{error}. It may be a group whose members have not reported: see `mosaik doctor`")
 }
 
 /// Returns the name of a group's outbox or topic. `field` may be missing if it has only one.
