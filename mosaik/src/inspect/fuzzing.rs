@@ -41,6 +41,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectRequest::Download(Duration::MAX),
         InspectRequest::DescribeExtended(SchemaChoice::None),
         InspectRequest::Types(id),
+        InspectRequest::ReadState { group: id, proof, path: "accounts.ann".into() },
         InspectRequest::Cursors {
             group: id,
             proof,
@@ -96,6 +97,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             lag: 7,
         }]),
         InspectResponse::Backup { index: 7, bytes: 4 },
+        InspectResponse::State("{}".into()),
         InspectResponse::Chunk(cell.clone()),
         InspectResponse::Datums { datums: vec![cell.clone()], missed: 3 },
         InspectResponse::Entries {
