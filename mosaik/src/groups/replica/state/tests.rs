@@ -302,9 +302,9 @@ fn snapshots_of_later_formats_and_damaged_ones_are_refused() {
     calls(&mut replica, 1, &[&[WRITE(1)]]);
     let snapshot = replica.freeze().encode().unwrap().to_bytes();
     let mut later = snapshot.to_vec();
-    later[0] = 9;
+    later[0] = 100;
     let mut out = Vec::new();
-    assert_eq!(replica.restore(&later, &mut out), Err(RestoreError::Version(9)));
+    assert_eq!(replica.restore(&later, &mut out), Err(RestoreError::Version(100)));
     for end in 0..snapshot.len() {
         assert!(replica.restore(&snapshot[..end], &mut out).is_err());
     }
