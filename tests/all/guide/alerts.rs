@@ -62,12 +62,11 @@ mod patient {
 }
 
 mod saved {
-    use std::{fs, io, path::Path};
-
     use mosaik::{
         Network,
         groups::{GroupEvent, GroupKey, decode_state, encode_state},
     };
+    use std::{fs, io, path::Path};
 
     #[mosaik::group_state("guide.settings", quorum = elastic, on_rivals = "keep-winner")]
     #[derive(Default, Clone, Debug, PartialEq)]

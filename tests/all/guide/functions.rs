@@ -28,10 +28,8 @@ mod divide {
 }
 
 mod streamed {
-    use mosaik::{
-        Network,
-        futures::{Stream, StreamExt, stream},
-    };
+    use mosaik::Network;
+    use mosaik::futures::{Stream, StreamExt, stream};
 
     #[mosaik::function("log.tail")]
     pub async fn tail(lines: usize) -> impl Stream<Item = String> + use<> {

@@ -1,9 +1,8 @@
 //! The examples of the chapter on groups.
 
 mod ledger {
-    use std::collections::BTreeMap;
-
     use mosaik::{Network, groups::GroupKey};
+    use std::collections::BTreeMap;
 
     #[mosaik::group_state("bank.ledger", quorum = 3)]
     #[derive(Default, Clone)]

@@ -1,7 +1,9 @@
 //! The examples of the README, except the whole program, which is `examples/hello.rs`.
 
 mod scores {
-    use mosaik::{Network, collections::Map};
+    use mosaik::Network;
+
+    use mosaik::collections::Map;
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {

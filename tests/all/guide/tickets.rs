@@ -1,10 +1,9 @@
 //! The examples of the chapter on tickets.
 
 mod shared_key {
-    use mosaik::{
-        Network,
-        tickets::{Expiration, SharedKey},
-    };
+    use mosaik::Network;
+
+    use mosaik::tickets::{Expiration, SharedKey};
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
@@ -28,10 +27,9 @@ mod shared_key {
 }
 
 mod jwt {
-    use mosaik::{
-        Network,
-        tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder},
-    };
+    use mosaik::Network;
+
+    use mosaik::tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder};
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
