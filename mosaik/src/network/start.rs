@@ -17,10 +17,13 @@ use super::{
     simulated::SimulatedNode,
     startup_log::{AddressSummary, DiscoveryMethods},
 };
+#[cfg(feature = "prometheus")]
+use crate::telemetry::Exporter;
 use crate::{
     discovery::{self, DiscoveryParts},
     functions::{Functions, FunctionsParts},
     groups::{DirectoryLock, DiskStore, Groups, GroupsParts, NamedSettings, Storage, StorageError},
+    id::NetworkId,
     inspect::{InspectParts, Inspector},
     lifecycle::{Readiness, Shutdown},
     streams::{Streams, StreamsParts},
@@ -29,8 +32,6 @@ use crate::{
     tickets::Zones,
     transport::{EndpointOptions, Internet, Keyring, Transport, TransportSetup},
 };
-#[cfg(feature = "prometheus")]
-use crate::{id::NetworkId, telemetry::Exporter};
 
 /// Starts the node that `builder` describes; see [`NetworkBuilder::build`].
 pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
