@@ -125,3 +125,33 @@ async fn repaired_record_is_in_the_nightly_backup() {
     assert_has(&bank.follow("A nightly backup").await, r#"{"address":"2 Elm Row"}"#);
     assert_eq!(bank.close("").await, NO_ERRORS);
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn group_that_awaits_its_restore_does_not_replace_its_backup() {
+    let mut bank = Bank::open().await;
+    bank.run("mosaik backup bank.ledger good && cp good copy").await;
+    bank.run("start spare --network new --quorum 1 --await-restore bank.ledger").await;
+    bank.run("until mosaik groups --network new | grep leader; do :; done").await;
+    for flag in ["", "--local", "--final"] {
+        let backup = format!("! mosaik backup bank.ledger good --network new --yes {flag}");
+        assert_has(&bank.run(&backup).await, "waits for `mosaik restore`");
+    }
+    bank.run("cmp good copy && mosaik restore bank.ledger good --network new --wait 60s").await;
+    bank.run(&format!("{SET_ADDRESS} --network new")).await;
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn node_without_the_rotated_secret_is_not_recovered() {
+    let mut bank = Bank::open().await;
+    // No other process binds this address.
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let ada = format!("127.100.{high}.{low}:24700");
+    bank.run("echo 'a secret that is new' > new.secret").await;
+    bank.run("stop client ada ben").await;
+    bank.run(&format!("start ada --rotated-secrets new.secret --bind {ada}")).await;
+    bank.run("until mosaik status | grep recover; do :; done").await;
+    let recover = format!("! mosaik groups recover bank.ledger --yes --bootstrap {ada}");
+    assert_has(&bank.run(&recover).await, "under another secret");
+}

@@ -149,10 +149,24 @@ impl<'a> BackupRun<'a> {
         Ok(groups)
     }
 
+    /// Refuses a group that awaits its restore, since its backup would replace the file that it waits for.
+    fn ensure_restored(&self, group: &GroupOverview) -> anyhow::Result<()> {
+        let reason = format!("{} is empty, and waits for `mosaik restore`", name(group));
+        let is_waiting = |peer: PeerId| {
+            let nodes = self.overview.peers.iter().filter(|it| it.id == peer);
+            nodes.flat_map(|it| &it.unready).any(|it| it.ends_with(&reason))
+        };
+        // A follower also waits while it catches up with a group that has data.
+        let member = select::operated_member(self.observer, &self.survey, group, self.node)?;
+        ensure!(!is_waiting(member), reason);
+        Ok(())
+    }
+
     /// Freezes all groups before any is saved, and none if its file cannot be written or its key is missing.
     async fn freeze(&self, groups: &[(&GroupOverview, PathBuf)]) -> anyhow::Result<()> {
         for (group, path) in groups {
             self.keys.of(group)?;
+            self.ensure_restored(group)?;
             match is_standard(path) {
                 true => {
                     ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output")
@@ -196,6 +210,7 @@ impl<'a> BackupRun<'a> {
     ) -> anyhow::Result<Value> {
         let name = name(group);
         let saving = async {
+            self.ensure_restored(group)?;
             let member = select::operated_member(self.observer, &self.survey, group, self.node)?;
             ensure!(
                 !group.is_closed() || consistency == Consistency::Weak,

@@ -7,9 +7,10 @@ use mosaik::{
     GroupId, GroupKey, PeerId,
     groups::{KeptResponses, ResultsReport},
     inspect::{
-        GroupOverview, GroupStatus, Inspector, MemberOverview, MemberRole, MemberStatus,
-        UpgradeOverview,
+        GroupOverview, GroupStatus, InspectError, Inspector, MemberOverview, MemberRole,
+        MemberStatus, UpgradeOverview,
     },
+    network::CloseReason,
     primitives::ShortFmtExt,
 };
 use serde_json::json;
@@ -166,9 +167,17 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
         Recover(_) => {
             ensure!(!group.is_closed(), "{name} has a quorum, and is closed; see `mosaik doctor`");
             // A majority that is only slow to reach must not be taken for dead.
-            let patient = observer.overview(&observer.survey_patiently().await);
+            let (patient, foreign) =
+                tokio::join!(observer.survey_patiently(), foreign_nodes(observer));
+            let patient = observer.overview(&patient);
             let is_online = patient.groups.iter().any(|it| it.id == group.id && it.is_online);
             ensure!(!is_online, "{name} has a quorum, and needs no recovery");
+            ensure!(
+                foreign.is_empty(),
+                "{name} may still run at {}, under another secret: give all nodes the same \
+                 --rotated-secrets. If that is another network, take it out of --bootstrap",
+                list(foreign)
+            );
             let member = select::operated_member(observer, &survey, group, None)?;
             out.confirm(risk_of_recovery(observer, group)).await?;
             let recover =
@@ -194,6 +203,9 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             out.either(&report, || {
                 out.line(format_args!("{name} is scrubbed on {} members", report.scrubbed.len()))
             })?;
+            if !forget_keys {
+                out.note("the responses that `once` keeps are not erased; --forget-keys does that");
+            }
             let pending = list(
                 report
                     .pending
@@ -282,4 +294,16 @@ async fn successor(inspector: &Inspector, previous: PeerId, group: GroupId) -> P
         }
         sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Returns the bootstrap nodes that respond with another network name or secret.
+async fn foreign_nodes(observer: &Observer) -> Vec<String> {
+    let is_foreign = |error: &anyhow::Error| {
+        matches!(
+            error.downcast_ref(),
+            Some(InspectError::NotAdmitted(CloseReason::DifferentNetwork))
+        )
+    };
+    let pings = observer.ping_bootstrap().await.into_iter();
+    pings.filter(|(_, pong)| pong.as_ref().is_err_and(is_foreign)).map(|(node, _)| node).collect()
 }
