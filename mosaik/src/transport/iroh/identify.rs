@@ -52,14 +52,12 @@ impl IdProtocol {
     /// Sends the request from a socket of its own. The caller applies the timeout.
     pub(in crate::transport) async fn request(&self, address: SocketAddr) -> io::Result<PeerId> {
         let reader = Arc::new(CertificateReader::default());
-        let mut tls = rustls::ClientConfig::builder_with_provider(
-            rustls::crypto::ring::default_provider().into(),
-        )
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(io::Error::other)?
-        .dangerous()
-        .with_custom_certificate_verifier(reader.clone())
-        .with_client_cert_resolver(reader.clone());
+        let mut tls = rustls::ClientConfig::builder_with_provider(iroh::tls::default_provider())
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map_err(io::Error::other)?
+            .dangerous()
+            .with_custom_certificate_verifier(reader.clone())
+            .with_client_cert_resolver(reader.clone());
         tls.alpn_protocols = vec![self.0.clone(), LaneKind::Control.alpn().to_vec()];
         tls.enable_sni = false;
         let config = noq::ClientConfig::new(Arc::new(
