@@ -1,8 +1,10 @@
 //! Openraft's state machine: applies committed entries to the replicated state, in order.
 
 use std::{
+    future::poll_fn,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
+    task::Poll,
     time::Duration,
 };
 
@@ -12,6 +14,7 @@ use openraft::{
     storage::{ApplyResponder, EntryResponder, RaftStateMachine},
 };
 use tokio::{
+    runtime::{Handle, RuntimeFlavor},
     sync::{mpsc, watch},
     time::Instant,
 };
@@ -279,6 +282,24 @@ impl Machine {
     }
 }
 
+/// Gives way to the task that this one has woken last. Tokio keeps it for this thread, where no other may steal
+/// it, so an `apply` that blocks would stop it too. `yield_now` would also wait for the I/O driver.
+async fn run_woken_task() {
+    let mut is_done = !has_threads();
+    poll_fn(|cx| {
+        if std::mem::replace(&mut is_done, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+fn has_threads() -> bool {
+    Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread
+}
+
 fn state_is_gone() -> io::Error {
     io::Error::other("the state is gone")
 }
@@ -300,13 +321,25 @@ impl RaftStateMachine<Types> for Machine {
         let mut begun = Instant::now();
         // The proposals that wait for these entries.
         let mut responders = Vec::new();
+        // True after an entry without commands, which may have woken a task.
+        let mut may_have_woken = false;
+        run_woken_task().await;
         while let Some((entry, responder)) = entries.try_next().await? {
             self.since.add(&entry);
             bytes += content_len(&entry);
+            let commands_before = commands;
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(logged) => {
                     commands += u64::from(logged.item.commands());
+                    if commands > commands_before
+                        && std::mem::take(&mut may_have_woken)
+                        && has_threads()
+                    {
+                        // Readers block their threads until the state is published.
+                        self.answer(&mut responders)?;
+                        run_woken_task().await;
+                    }
                     if self.replicated()?.prepare(&logged.item) {
                         self.answer(&mut responders)?;
                         let save = |state: &mut dyn ReplicatedState| {
@@ -315,10 +348,12 @@ impl RaftStateMachine<Types> for Machine {
                         };
                         let started = Instant::now();
                         self.replace_blocking("raft-save", save).await?;
+                        run_woken_task().await;
                         if std::mem::take(&mut self.since.is_rewound) {
                             self.since.rewind_time += started.elapsed();
                         }
                     }
+
                     if let Err(error) = self.apply_item(entry.log_id, &logged.item).await {
                         self.answer(&mut responders)?;
                         return Err(error);
@@ -329,12 +364,14 @@ impl RaftStateMachine<Types> for Machine {
                 }
             }
             self.last = Some(entry.log_id);
+            may_have_woken |= commands == commands_before;
             responders.extend(responder);
             if let Some(snapshot) = self.replacement.take_if(|it| it.meta.last_log_id == self.last)
             {
                 // The results so far must be published as those of the replaced state.
                 self.answer(&mut responders)?;
                 Box::pin(self.restore(*snapshot)).await?;
+                may_have_woken = true;
             }
             let is_much = commands >= COMMANDS_AT_ONCE || bytes >= BYTES_AT_ONCE;
             if is_much || begun.elapsed() >= TIME_AT_ONCE {
@@ -396,5 +433,20 @@ impl Machine {
             responder.send(());
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn woken_task_runs_before_its_thread_blocks() {
+        let applier = tokio::spawn(async {
+            let woken = tokio::spawn(async {});
+            run_woken_task().await;
+            woken.is_finished()
+        });
+        assert!(applier.await.unwrap());
     }
 }
