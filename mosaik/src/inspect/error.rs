@@ -71,7 +71,9 @@ pub enum InspectRefusal {
     #[error("refused: the peer lacks this node's record or tickets; check that the clocks agree")]
     Pending,
     /// The group has another key, or the collection another id.
-    #[error("refused: the key is not that of the group")]
+    #[error(
+        "refused: the key is not that of the group; after a rotation, use the new key, and give the members --rotated-keys"
+    )]
     WrongKey,
     /// Values are not shown outside the programs of their trust zone.
     #[error("refused: it is in a trust zone, whose values are not shown")]

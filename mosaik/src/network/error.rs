@@ -60,6 +60,19 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
     },
+    /// The node has run with [`RotatedKeys`](super::RotatedKeys) that it lacks now.
+    #[error(
+        "this node has run with {flag}, and would admit the replaced key without it: give it that \
+         setting again. If it is obsolete, delete its line in {}", path.display()
+    )]
+    #[non_exhaustive]
+    RotationMissing {
+        /// The setting, as a flag.
+        flag: String,
+        /// The file that records it.
+        path: PathBuf,
+    },
+
     /// The groups in the data directory cannot be read, or there is no directory for them.
     #[error(transparent)]
     Storage(#[from] crate::groups::StorageError),

@@ -10,7 +10,7 @@ use std::{
 use iroh::SecretKey;
 use tokio::time::{Instant, sleep};
 
-use super::error::Error;
+use super::{error::Error, rotations::ROTATIONS_FILE};
 use crate::{
     system::{
         disk::{self, Disk},
@@ -28,7 +28,7 @@ const FORMER_RUN: Duration = Duration::from_secs(3);
 /// The pause between two attempts to lock the directory.
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// The entries of a data directory that would be made anew if they seemed to be missing.
-const ENTRIES: [&str; 4] = [KEY_FILE, START_FILE, LOCK_FILE, "groups"];
+const ENTRIES: [&str; 5] = [KEY_FILE, ROTATIONS_FILE, START_FILE, LOCK_FILE, "groups"];
 
 /// A data directory that belongs to this node as long as it runs.
 #[derive(Debug)]

@@ -11,6 +11,7 @@ pub(crate) mod fuzzing;
 mod goodbye;
 mod identity;
 mod local;
+mod rotations;
 mod simulated;
 mod start;
 mod startup_log;

@@ -14,6 +14,7 @@ use super::{
     goodbye::Goodbye,
     identity::DataDir,
     local::LocalNode,
+    rotations::RotationRecord,
     simulated::SimulatedNode,
     startup_log::{AddressSummary, DiscoveryMethods},
 };
@@ -69,6 +70,16 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         None if config.storage == Storage::Disk => return Err(StorageError::NoDataDir.into()),
         None => None,
     };
+    let keyring = Keyring::new(config.rotated_secrets).bound_to(original);
+    let group_keyrings = config
+        .rotated_keys
+        .iter()
+        .map(|(name, keys)| (name.clone(), Keyring::new(Some(*keys))))
+        .collect();
+    let rotations = data_dir
+        .as_ref()
+        .map(|it| RotationRecord::open(it.path(), &keyring, &group_keyrings))
+        .transpose()?;
     let keys = sim.as_ref().map_or_else(Random::from_system, |sim| sim.net().keys().clone());
     let secret_key = secret_key(&config, data_dir.as_deref(), &keys)?;
     let random = match &sim {
@@ -95,7 +106,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let now = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
     let parts = TransportSetup {
         network: network_id,
-        keyring: Keyring::new(config.rotated_secrets).bound_to(original),
+        keyring,
         secret_key: secret_key.clone(),
         start: data_dir.as_ref().map_or(Ok(now), |data_dir| data_dir.start(now))?,
         config: config.transport.clone(),
@@ -160,7 +171,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         clock,
         random: random.clone(),
         config: groups_config,
-        named: NamedSettings::new(&config.rotated_keys, &config.awaited_restores, &readiness),
+        named: NamedSettings::new(group_keyrings, &config.awaited_restores, &readiness),
         build,
         storage: config.storage,
         store,
@@ -182,6 +193,9 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     });
     if !config.ticket_validators.is_empty() {
         watch_gate(&tasks, &discovery, &transport);
+    }
+    if let Some(rotations) = rotations {
+        tasks.spawn("network.rotations", rotations.keep(tasks.clone()));
     }
     transport.listen();
     discovery.start_sources(&random);

@@ -4,16 +4,10 @@
 //! its keys, and its peer responds with the newest that both have. So `[original]`, `[new, original]` and
 //! `[new]` each work with their neighbours, and two rollouts replace a key.
 
-use std::{
-    io,
-    path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{io, path::Path, sync::Arc};
 
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use super::{AccessLog, AccessRecord};
 use crate::{
@@ -55,6 +49,11 @@ impl RotatedKeys {
         Self::parse(&text::read_file(&text::path(path.as_ref()))?)
     }
 
+    /// Returns the keys, the new one first, without the original one.
+    pub fn keys(self) -> impl Iterator<Item = Digest> {
+        [self.current].into_iter().chain(self.previous).filter_map(|key| key.or(None))
+    }
+
     fn parse(content: &str) -> io::Result<Self> {
         let lines = content.split(['\n', '\r']).map(text::clean).filter(|it| !it.is_empty());
         let is_original = |line: &str| line.eq_ignore_ascii_case("original");
@@ -94,7 +93,7 @@ pub(crate) struct Keyring(Option<(RotatedKeys, Arc<KeyringUse>)>);
 
 #[derive(Debug, Default)]
 struct KeyringUse {
-    is_bound: AtomicBool,
+    is_bound: watch::Sender<bool>,
     peers: AccessLog,
 }
 
@@ -108,9 +107,25 @@ impl Keyring {
         let known =
             |key| if key == AccessKey::Rotated(original) { AccessKey::Original } else { key };
         Self(self.0.clone().map(|(keys, used)| {
-            used.is_bound.store(true, Ordering::Relaxed);
+            used.is_bound.send_replace(true);
             (RotatedKeys { current: known(keys.current), previous: keys.previous.map(known) }, used)
         }))
+    }
+
+    /// Waits until the rotated keys, if there are any, are bound to a network or a group.
+    pub(crate) async fn bound(&self) {
+        if let Some((_, used)) = &self.0 {
+            // Cannot fail: `used` owns the sender.
+            let _ = used.is_bound.subscribe().wait_for(|it| *it).await;
+        }
+    }
+
+    pub(crate) fn is_rotated(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub(crate) fn previous(&self) -> Option<AccessKey> {
+        self.0.as_ref()?.0.previous
     }
 
     /// Returns the proof of the oldest key, which is all that an earlier release reads, and that of a newer.
@@ -150,7 +165,7 @@ impl Keyring {
         let (keys, used) = self.0.as_ref()?;
         Some(RotationReport {
             group: group.map(Into::into),
-            is_used: used.is_bound.load(Ordering::Relaxed),
+            is_used: *used.is_bound.borrow(),
             admits_previous: keys.previous.is_some(),
             outdated: used.peers.records(),
         })

@@ -23,6 +23,7 @@ impl Bank {
         let mut bank =
             Self { nodes: BTreeMap::new(), dir: private_dir().unwrap(), outcomes: Vec::new() };
         symlink(env!("CARGO_BIN_EXE_mosaik-command"), bank.dir.path().join("mosaik")).unwrap();
+        symlink(env!("CARGO_BIN_EXE_ledger-node"), bank.dir.path().join("ledger-node")).unwrap();
         bank.run("start ada ben cleo client").await;
         bank.await_readiness().await;
         bank

@@ -57,7 +57,9 @@ async fn group_key_is_rotated_without_a_failed_payment() {
     bank.run("start late --client --rotated-keys bank.legder=new.key").await;
     bank.run("until mosaik doctor | grep '(late).*refused for an outdated'; do :; done").await;
     bank.run("mosaik doctor | grep 'keys for bank.legder, and no such group'").await;
-    assert_eq!(bank.close("--key-file new.key").await, NO_ERRORS);
+    bank.run("stop ada").await;
+    assert_has(&bank.run("! ./ledger-node --data-dir ada").await, "would admit the replaced key");
+    assert_eq!(bank.close("--rotated-keys bank.ledger=both.keys").await, NO_ERRORS);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use mosaik::{
     inspect::{GroupOverview, InspectError, InspectRefusal},
 };
 
-use crate::{args::KeyArgs, files, output::Output, select};
+use crate::{args::KeyArgs, files, observer::Observer, output::Output, select};
 
 pub struct GroupKeys {
     from_files: Vec<UniqueId>,
@@ -16,7 +16,7 @@ pub struct GroupKeys {
 }
 
 impl GroupKeys {
-    pub fn read(args: &KeyArgs, out: &Output) -> anyhow::Result<Self> {
+    pub fn read(observer: &Observer, args: &KeyArgs, out: &Output) -> anyhow::Result<Self> {
         let from_files =
             args.key_file.iter().map(|path| files::read_secret(path, out).map(UniqueId::from));
         let variable = env::var_os("MOSAIK_GROUP_KEY").filter(|key| !key.is_empty());
@@ -26,7 +26,9 @@ impl GroupKeys {
         let variable =
             variable.map(|key| files::secret("MOSAIK_GROUP_KEY", &key, out)).transpose()?;
         Ok(Self {
-            from_files: from_files.collect::<Result<_, _>>()?,
+            from_files: from_files
+                .chain(observer.rotated_keys.iter().flat_map(|it| it.keys()).map(Ok))
+                .collect::<Result<_, _>>()?,
             from_variable: variable.map(UniqueId::from),
         })
     }

@@ -11,7 +11,7 @@ use mosaik::{
     groups::Storage,
     inspect::{HoldOverview, InspectError, Inspector, Overview, PeerOverview, Survey},
     iroh::EndpointAddr,
-    network::{CloseReason, NetworkBuilder},
+    network::{CloseReason, NetworkBuilder, RotatedKeys},
     primitives::ShortFmtExt,
     tickets::{Expiration, SharedKey},
 };
@@ -41,6 +41,7 @@ const MAX_NAMED: usize = 3;
 pub struct Observer {
     pub network: Network,
     pub discovery: discovery::Config,
+    pub rotated_keys: Vec<RotatedKeys>,
     pub wait: Duration,
     pub timeout: Duration,
 }
@@ -70,6 +71,7 @@ impl Observer {
         let discovery = builder.config().discovery.clone().with_tickets(tickets);
         // It joins no group, so it stores none.
         let builder = builder.with_discovery(discovery.clone()).with_storage(Storage::Memory);
+        let rotated_keys = builder.config().rotated_keys.values().copied().collect();
         let network = builder.build().await?;
         if let Some(ticket) = issue(network.local().id()) {
             network.discovery().add_ticket(ticket)?;
@@ -77,6 +79,7 @@ impl Observer {
         Ok(Self {
             network,
             discovery: discovery.build()?,
+            rotated_keys,
             wait: access.wait,
             timeout: access.timeout,
         })

@@ -15,7 +15,7 @@ use crate::{
     },
     id::UniqueId,
     lifecycle::{Readiness, ReadinessGuard},
-    transport::{Keyring, RotatedKeys, RotationReport},
+    transport::{Keyring, RotationReport},
 };
 
 /// The fewest digits that name a group by its id: as many as the command shows.
@@ -30,20 +30,14 @@ pub(crate) struct NamedSettings {
 
 impl NamedSettings {
     pub(crate) fn new(
-        keys: &BTreeMap<String, RotatedKeys>,
+        keyrings: BTreeMap<String, Keyring>,
         restores: &[String],
         readiness: &Readiness,
     ) -> Self {
         let hold = |name: &String| {
             (name.clone(), readiness.hold(format!("{name} is to be restored, and is not opened")))
         };
-        Self {
-            restores: restores.iter().map(hold).collect(),
-            keyrings: keys
-                .iter()
-                .map(|(name, keys)| (name.clone(), Keyring::new(Some(*keys))))
-                .collect(),
-        }
+        Self { restores: restores.iter().map(hold).collect(), keyrings }
     }
 
     /// Gives a group its rotated keys: those for its id, or else those for its name.

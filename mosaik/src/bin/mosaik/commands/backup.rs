@@ -121,7 +121,7 @@ impl<'a> BackupRun<'a> {
         args: &BackupArgs,
         out: &'a Output,
     ) -> anyhow::Result<Self> {
-        let keys = GroupKeys::read(&args.keys, out)?;
+        let keys = GroupKeys::read(observer, &args.keys, out)?;
         let node = args.node.as_deref().map(|peer| select::peer(observer, peer)).transpose()?;
         let survey = observer.survey().await;
         let overview = observer.overview_with_notes(&survey, out);

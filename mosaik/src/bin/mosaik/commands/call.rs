@@ -30,8 +30,15 @@ pub async fn run(
         let arguments = arguments.iter().map(|it| select::value(it)).collect::<Result<_, _>>()?;
         let mut call = GroupCall::new(method, arguments);
         (call.once, call.timeout) = (once.map(Into::into), observer.wait);
-        return call_group(observer, &survey, group, &GroupKeys::read(keys, out)?, &call, out)
-            .await;
+        return call_group(
+            observer,
+            &survey,
+            group,
+            &GroupKeys::read(observer, keys, out)?,
+            &call,
+            out,
+        )
+        .await;
     }
     let it = it?;
     ensure!(once.is_none(), "--once is for the commands of a group, and {function} is a function");

@@ -13,7 +13,7 @@ use crate::{
 };
 
 pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow::Result<()> {
-    let keys = GroupKeys::read(&args.group.keys, out)?;
+    let keys = GroupKeys::read(observer, &args.group.keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::group(&overview, &args.group.group)?;

@@ -71,7 +71,7 @@ pub async fn read(
 }
 
 pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
-    let keys = GroupKeys::read(&args.collection.keys, out)?;
+    let keys = GroupKeys::read(observer, &args.collection.keys, out)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
     if select::collection(&overview, &args.collection.name).is_err()
         && let Ok(group) = select::group(&overview, &args.collection.name)
@@ -95,7 +95,7 @@ pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow:
 }
 
 pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
-    let keys = GroupKeys::read(&args.collection.keys, out)?;
+    let keys = GroupKeys::read(observer, &args.collection.keys, out)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
     let (mut view, _) = open(observer, &overview, args, &keys, out).await?;
     loop {

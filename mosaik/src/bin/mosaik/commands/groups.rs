@@ -138,7 +138,7 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     | ResetTime(args)
     | Resume(args)
     | Scrub { group: args, .. }) = &change;
-    let keys = GroupKeys::read(&args.keys, out)?;
+    let keys = GroupKeys::read(observer, &args.keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::group(&overview, &args.group)?;

@@ -57,7 +57,7 @@ pub async fn remove(
     keys: &KeyArgs,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let keys = GroupKeys::read(keys, out)?;
+    let keys = GroupKeys::read(observer, keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let peer = select::peer_or_member(observer, &survey, peer)?;

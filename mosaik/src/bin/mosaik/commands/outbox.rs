@@ -49,7 +49,7 @@ pub async fn tap(
     out: &Output,
 ) -> anyhow::Result<()> {
     let outbox = select::outbox(group, args.field.as_deref())?;
-    let keys = GroupKeys::read(&args.keys, out)?;
+    let keys = GroupKeys::read(observer, &args.keys, out)?;
     let mut tap = OutboxTap { observer, out, keys, outbox, position: args.after, left: count };
     let mut noted = None;
     let mut ended = tap.follow(survey, group).await?;

@@ -23,7 +23,7 @@ async fn open(
     key: impl FnOnce(&FieldReport) -> Option<DynamicValue>,
     out: &Output,
 ) -> anyhow::Result<(CollectionView, FieldEntries)> {
-    let keys = GroupKeys::read(&args.keys, out)?;
+    let keys = GroupKeys::read(observer, &args.keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::collection(&overview, &args.name)?;

@@ -41,7 +41,9 @@ pub(crate) enum ClientError {
     NoMembers,
     #[error("has no leader")]
     Offline,
-    #[error("refuses this client; check its key and its tickets")]
+    #[error(
+        "refuses this client; check its key and its tickets, and its rotated keys if the members have some"
+    )]
     Refused,
     #[error("has members of an earlier release, which serves no clients; upgrade mosaik there")]
     EarlierRelease,
