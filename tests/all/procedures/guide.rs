@@ -134,11 +134,15 @@ async fn group_that_awaits_its_restore_does_not_replace_its_backup() {
     let mut bank = Bank::open().await;
     bank.run("mosaik backup bank.ledger good && cp good copy").await;
     bank.run("start spare --network new --quorum 1 --await-restore bank.ledger").await;
-    bank.run("until mosaik groups --network new | grep leader; do :; done").await;
+    bank.run("until mosaik groups --network new | grep 'online.*leader'; do :; done").await;
     for flag in ["", "--local", "--final"] {
         let backup = format!("! mosaik backup bank.ledger good --network new --yes {flag}");
         assert_has(&bank.run(&backup).await, "waits for `mosaik restore`");
     }
+    assert_has(
+        &bank.run("! mosaik get bank.ledger --network new").await,
+        "waits for `mosaik restore`",
+    );
     bank.run("cmp good copy && mosaik restore bank.ledger good --network new --wait 60s").await;
     bank.run(&format!("{SET_ADDRESS} --network new")).await;
 }

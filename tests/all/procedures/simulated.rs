@@ -147,6 +147,8 @@ async fn awaited_group_is_unready_and_holds_commands_until_its_restore(mut nodes
     let client = Ledger::client(&nodes[3], key());
     assert!(client.payments().await.is_err() && client.once(2).pay(2).await.is_err());
     assert!(nodes[0].readiness().reasons().concat().contains("waits for `mosaik restore`"));
+    let refusal = members[0].backup(Vec::new()).await.unwrap_err();
+    assert!(refusal.to_string().contains("waits for `mosaik restore`"), "{refusal}");
     members[0].restore(&backup[..]).await.unwrap();
     nodes[0].readiness().wait().await.unwrap();
     assert_eq!(client.once(2).pay(2).await.unwrap(), 1);

@@ -155,6 +155,9 @@ async fn scrub(member: Arc<MemberState>, responses: KeptResponses) -> Result<Fee
 }
 
 async fn set_frozen(member: Arc<MemberState>, is_frozen: bool) -> Result<Feed, InspectRefusal> {
+    if is_frozen {
+        backup::ensure_restored(&member).map_err(failed)?;
+    }
     upkeep::request(&member, UpkeepRequest::SetFrozen(is_frozen)).await.map_err(failed)?;
     Ok(once(InspectResponse::Done))
 }

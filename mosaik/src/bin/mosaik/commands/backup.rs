@@ -56,22 +56,30 @@ pub async fn backup(
         let group = select::group(&run.overview, group)?;
         confirm_replacing([&args.path], out).await?;
         if is_final {
-            run.freeze(&[(group, args.path.clone())]).await?;
+            run.confirm_freeze(&[(group, args.path.clone())]).await?;
+            run.freeze(group).await?;
         }
         let saved = run.save(group, &args.path, consistency).await?;
         return Ok(if is_standard(&args.path) { Ok(()) } else { out.either(&saved, || Ok(())) }?);
     }
     ensure!(!is_standard(&args.path), "the groups of a node need a directory, not standard output");
     let groups = run.groups_of_node()?.into_iter();
-    let files: Vec<_> =
+    let mut files: Vec<_> =
         groups.map(|it| (it, args.path.join(file_name(&name(it), &it.id)))).collect();
     confirm_replacing(files.iter().map(|(_, path)| path), out).await?;
     fs::create_dir_all(&args.path)
         .with_context(|| format!("cannot create {}", args.path.display()))?;
-    if is_final {
-        run.freeze(&files).await?;
-    }
     let mut outcomes = Vec::new();
+    if is_final {
+        run.confirm_freeze(&files).await?;
+        // All are frozen before any is saved, and each that is frozen is saved.
+        for (group, path) in std::mem::take(&mut files) {
+            match run.freeze(group).await {
+                Ok(()) => files.push((group, path)),
+                Err(error) => outcomes.push(Err(error)),
+            }
+        }
+    }
     for (group, path) in files {
         outcomes.push(run.save(group, &path, consistency).await);
     }
@@ -149,24 +157,11 @@ impl<'a> BackupRun<'a> {
         Ok(groups)
     }
 
-    /// Refuses a group that awaits its restore, since its backup would replace the file that it waits for.
-    fn ensure_restored(&self, group: &GroupOverview) -> anyhow::Result<()> {
-        let reason = format!("{} is empty, and waits for `mosaik restore`", name(group));
-        let is_waiting = |peer: PeerId| {
-            let nodes = self.overview.peers.iter().filter(|it| it.id == peer);
-            nodes.flat_map(|it| &it.unready).any(|it| it.ends_with(&reason))
-        };
-        // A follower also waits while it catches up with a group that has data.
-        let member = select::operated_member(self.observer, &self.survey, group, self.node)?;
-        ensure!(!is_waiting(member), reason);
-        Ok(())
-    }
-
-    /// Freezes all groups before any is saved, and none if its file cannot be written or its key is missing.
-    async fn freeze(&self, groups: &[(&GroupOverview, PathBuf)]) -> anyhow::Result<()> {
+    /// Asks before a freeze, unless a group lacks its quorum, any key or a writable file.
+    async fn confirm_freeze(&self, groups: &[(&GroupOverview, PathBuf)]) -> anyhow::Result<()> {
         for (group, path) in groups {
             self.keys.of(group)?;
-            self.ensure_restored(group)?;
+            ensure!(group.is_online, "{} has no quorum; nothing is frozen", name(group));
             match is_standard(path) {
                 true => {
                     ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output")
@@ -183,22 +178,20 @@ impl<'a> BackupRun<'a> {
                 "this stops all writes to {}",
                 list(groups.iter().map(|it| name(it.0)))
             ))
-            .await?;
-        for (group, _) in groups {
-            let name = name(group);
-            let member = select::operated_member(self.observer, &self.survey, group, None)?;
-            let freeze = async |key| {
-                self.observer
-                    .inspector()
-                    .set_frozen(member, group.id, &GroupKey::new(key), true)
-                    .await
-            };
-            self.keys
-                .try_each(group, freeze)
-                .await
-                .with_context(|| format!("the freeze of {name} has failed"))?;
-            self.out.note(format_args!("{name} is frozen until `mosaik groups resume {name}`"));
-        }
+            .await
+    }
+
+    async fn freeze(&self, group: &GroupOverview) -> anyhow::Result<()> {
+        let name = name(group);
+        let member = select::operated_member(self.observer, &self.survey, group, None)?;
+        let freeze = async |key| {
+            self.observer.inspector().set_frozen(member, group.id, &GroupKey::new(key), true).await
+        };
+        self.keys
+            .try_each(group, freeze)
+            .await
+            .with_context(|| format!("the freeze of {name} has failed"))?;
+        self.out.note(format_args!("{name} is frozen until `mosaik groups resume {name}`"));
         Ok(())
     }
 
@@ -210,7 +203,6 @@ impl<'a> BackupRun<'a> {
     ) -> anyhow::Result<Value> {
         let name = name(group);
         let saving = async {
-            self.ensure_restored(group)?;
             let member = select::operated_member(self.observer, &self.survey, group, self.node)?;
             ensure!(
                 !group.is_closed() || consistency == Consistency::Weak,

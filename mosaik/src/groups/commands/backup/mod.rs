@@ -24,6 +24,7 @@ use super::{
 use crate::groups::{
     Consistency, Index, MemberState, OperateError,
     consensus::raft::{RaftNode, transmission_limit},
+    member::upkeep::MemberUpkeep,
     replica::{
         format::{Format, LogFormats},
         state::{self, LogTime, Replica, ServiceState, StartState, retained::apply_log},
@@ -52,6 +53,11 @@ pub(crate) async fn encode_backup(
     if core.config().zone.is_some() {
         return Err(BackupError::InTrustZone);
     }
+    if consistency == Consistency::Strong && ensure_restored(core).is_err() {
+        // It may only be behind a group that has its state.
+        node_with(core, consistency).await?;
+    }
+    ensure_restored(core).map_err(BackupError::State)?;
     let was_exact = core.results().is_exact();
     let replacements = core.results().read(|it| it.confirmation.replacements());
     let encoded = async {
@@ -103,6 +109,7 @@ pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> 
     let consistency =
         if core.leader_status().borrow().online { Consistency::Strong } else { Consistency::Weak };
     let node = node_with(core, consistency).await.or(Err(NO_STATE))?;
+    ensure_restored(core)?;
     let snapshot = node.encode_state().await.ok_or(NO_STATE)?.map_err(|it| it.to_string())?;
     let member = core.clone();
     let convert = move || {
@@ -116,6 +123,14 @@ pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> 
         declared.convert_state(state, &from, &to)
     };
     core.tasks().blocking("groups.state", convert).await.ok_or(NO_STATE)?
+}
+
+/// Fails while the group awaits its restore. Its backup would replace the file that it waits for.
+pub(crate) fn ensure_restored(core: &MemberState) -> Result<(), String> {
+    match core.service::<MemberUpkeep>().awaits_restore() && core.origin().is_new() {
+        true => Err("the group is empty here, and waits for `mosaik restore`".into()),
+        false => Ok(()),
+    }
 }
 
 /// Returns the format of a snapshot of this version, in a log that begins in `base`.

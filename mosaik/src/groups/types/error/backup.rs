@@ -39,11 +39,13 @@ pub enum BackupError {
     /// The backup is of another state machine, or of a version from which there is no migration.
     #[error("the backup does not fit this state machine: {0}")]
     Mismatch(#[from] StorageError),
-    /// The state could not be encoded or migrated, or is far beyond this member's `state_limit`.
+    /// The state awaits its restore, could not be encoded or migrated, or is far beyond this member's `state_limit`.
     #[error("{0}")]
     State(String),
     /// The group has applied a command or a backup already.
-    #[error("the group has a state already: restore into a new group, before its first command")]
+    #[error(
+        "the group has a state already: restore into a new group, before its first command; start all its members with empty data directories and --await-restore"
+    )]
     NotNew,
     /// The leader was lost, another backup came between, or the machine refused the state, which is
     /// logged. The backup may still take effect, as a whole; restoring it again is safe.
