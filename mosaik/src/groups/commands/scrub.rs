@@ -11,7 +11,7 @@ use std::{
 
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     requests::{MemberRequest, decode, encode},
@@ -36,7 +36,7 @@ const SCRUB_TIMEOUT: Duration = Duration::from_secs(300);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The pause before a member tries again.
+/// The pause before a member tries again, and the time for which a silent member is awaited.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// What a [scrub](crate::groups::Group::scrub) does with the responses that the keys of `once` keep.
@@ -91,23 +91,38 @@ pub(crate) async fn scrub(
 }
 
 async fn await_member(core: &MemberState, peer: PeerId, scrubbed_us: u64) -> Result<(), String> {
+    let started = Instant::now();
+    let mut responded_at = started;
     loop {
         sleep(POLL_INTERVAL).await;
-        match progress_of(core, peer).await.ok_or("it cannot be reached")? {
-            progress if progress.scrubbed_us >= scrubbed_us => return Ok(()),
-            ScrubProgress { error: Some(error), .. } => return Err(shown(error)),
-            _ => {}
+        match progress_of(core, peer).await {
+            Ok(progress) if progress.scrubbed_us >= scrubbed_us => return Ok(()),
+            // An error is that of the last attempt, so the next one is awaited.
+            Ok(ScrubProgress { error: Some(error), .. })
+                if started.elapsed() >= RETRY_PAUSE * 2 =>
+            {
+                return Err(shown(error));
+            }
+            Ok(_) => responded_at = Instant::now(),
+            Err(error) if responded_at.elapsed() >= RETRY_PAUSE => return Err(error),
+            Err(_) => {}
         }
     }
 }
 
-async fn progress_of(core: &MemberState, peer: PeerId) -> Option<ScrubProgress> {
+async fn progress_of(core: &MemberState, peer: PeerId) -> Result<ScrubProgress, String> {
     if peer == core.local() {
-        return Some(core.service::<MemberUpkeep>().scrub_progress());
+        return Ok(core.service::<MemberUpkeep>().scrub_progress());
     }
-    let bond = core.bonds().borrow().iter().find(|it| it.bond.peer() == peer)?.bond.clone();
-    let request = encode(&(core.node()?.incarnation(), MemberRequest::ScrubProgress));
-    decode(&bond.request(request, core.limit()).await.ok()?)
+    let bond =
+        core.bonds().borrow().iter().find(|it| it.bond.peer() == peer).map(|it| it.bond.clone());
+    let (bond, node) = bond.zip(core.node()).ok_or("it cannot be reached")?;
+    let request = encode(&(node.incarnation(), MemberRequest::ScrubProgress));
+    let response = bond
+        .request(request, core.limit())
+        .await
+        .map_err(|error| format!("it does not respond: {error}"))?;
+    Ok(decode(&response).ok_or("it is not in this incarnation of the group")?)
 }
 
 /// Returns the task that rewrites this node's files after each scrub.
@@ -155,7 +170,8 @@ async fn scrub_files(
         || store.read(&group, |_| ()).is_some() && is_covered() != Some(true)
     {
         // The entry begins a snapshot, unless one is under way or fails.
-        if let Some(node) = core.node().filter(|_| pauses.peek() == RETRY_PAUSE) {
+        if pauses.peek() == RETRY_PAUSE {
+            let node = core.node().ok_or("it has not rejoined its group yet")?;
             node.snapshot().await.or(Err("it has stopped"))?;
             if let Some(error) = core.health().snapshot_error() {
                 return Err(error.to_string());

@@ -4,6 +4,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
@@ -41,6 +42,9 @@ impl StoredEntry {
 /// Describes a snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredSnapshot {
+    /// Shared by all clones, so that the store finds a file that no change can name any more.
+    #[serde(skip)]
+    pub(super) usage: Arc<()>,
     /// The number in the file's name.
     pub(super) file: u64,
     /// The index of the last log entry that the snapshot covers.

@@ -1,6 +1,12 @@
 //! The task that commits as one batch all changes that were queued during the previous fsync.
 
-use std::{any::Any, collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    any::Any,
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use tokio::{
     sync::{mpsc, oneshot},
@@ -129,16 +135,38 @@ impl GroupCommit {
 
 /// The files that are no longer needed, until they are deleted. The next start deletes those that remain.
 #[derive(Debug, Default)]
-pub(super) struct Garbage(Mutex<BTreeSet<PathBuf>>);
+pub(super) struct Garbage {
+    files: Mutex<BTreeSet<PathBuf>>,
+    /// The snapshots that this process has written. A member that stops may never name its last one.
+    snapshots: Mutex<BTreeMap<PathBuf, Weak<()>>>,
+}
 
 impl Garbage {
     pub(super) fn add(&self, files: Vec<PathBuf>) {
-        self.0.lock().extend(files);
+        self.files.lock().extend(files);
+    }
+
+    /// Counts a snapshot as garbage once `usage` has no clone left. It blocks.
+    pub(super) fn watch(&self, disk: &Disk, snapshot: PathBuf, usage: &Arc<()>) {
+        let is_deleted = |path: &PathBuf| disk.open(path).is_err_and(|error| is_absent(&error));
+        let mut snapshots = self.snapshots.lock();
+        snapshots.retain(|path, usage| usage.strong_count() > 0 || !is_deleted(path));
+        snapshots.insert(snapshot, Arc::downgrade(usage));
+    }
+
+    /// Returns the snapshots that no member and no queued change names.
+    pub(super) fn unused_snapshots(&self) -> Vec<PathBuf> {
+        let snapshots = self.snapshots.lock();
+        snapshots
+            .iter()
+            .filter(|(_, usage)| usage.strong_count() == 0)
+            .map(|(path, _)| path.clone())
+            .collect()
     }
 
     /// Returns the last error. It blocks.
     pub(super) fn delete(&self, disk: &Disk) -> Result<(), StorageError> {
-        let files = Vec::from_iter(self.0.lock().clone());
+        let files = Vec::from_iter(self.files.lock().clone());
         self.delete_files(disk, files)
     }
 
@@ -147,7 +175,7 @@ impl Garbage {
         for file in files {
             match disk.remove(&file) {
                 Err(error) if !is_absent(&error) => outcome = Err(StorageError::io(&file)(error)),
-                _ => _ = self.0.lock().remove(&file),
+                _ => _ = self.files.lock().remove(&file),
             }
         }
         outcome

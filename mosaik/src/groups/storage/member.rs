@@ -56,14 +56,21 @@ impl DiskStore {
         bytes: Rope,
         provenance: Bytes,
     ) -> Result<StoredSnapshot, StorageError> {
-        let mut snapshot =
-            StoredSnapshot { file: u64::from_le_bytes(self.random.bytes()), index, hash, meta };
+        let mut snapshot = StoredSnapshot {
+            usage: Default::default(),
+            file: u64::from_le_bytes(self.random.bytes()),
+            index,
+            hash,
+            meta,
+        };
         let size = bytes.len();
+        let garbage = self.garbage.clone();
         let write = |folder: super::folder::StoreFolder| async move {
             // Seeded randomness repeats its numbers after a restart.
             while folder.disk.open(&snapshot.path(&folder)).is_ok() {
                 snapshot.file = snapshot.file.wrapping_add(1);
             }
+            garbage.watch(&folder.disk, snapshot.path(&folder), &snapshot.usage);
             snapshot.write(&folder, &bytes).await?;
             snapshot.write_provenance(&folder, &provenance).await.map(|()| snapshot)
         };

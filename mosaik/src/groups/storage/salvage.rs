@@ -174,7 +174,13 @@ mod tests {
         assert_eq!(kept(&[entry(1, 3)]), [0, 1]);
         assert_eq!(kept(&[entry(2, 2)]), [0, 1]);
         assert_eq!(kept(&[entry(2, 1), entry(2, 2)]), [0]);
-        let snapshot = StoredSnapshot { file: 1, index: 3, hash: [0; 32], meta: Bytes::new() };
+        let snapshot = StoredSnapshot {
+            usage: Default::default(),
+            file: 1,
+            index: 3,
+            hash: [0; 32],
+            meta: Bytes::new(),
+        };
         assert_eq!(kept(&[entry(2, 3), entry(2, 4), StoredChange::Snapshot(snapshot)]), [4]);
     }
 }

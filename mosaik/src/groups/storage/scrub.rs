@@ -38,6 +38,10 @@ impl DiskStore {
                 .filter(|it| *it != group)
                 .filter_map(|it| self.read(&it, |it| it.id.session())),
         );
+        let unused = self.garbage.unused_snapshots();
+        // A writer that has ended has dropped its changes, though they may be on disk.
+        self.write(GroupId::zero(), Vec::new()).await.ok_or_else(|| self.interrupted())?;
+        self.garbage.add(unused);
         let garbage = self.garbage.clone();
         self.in_folder(|folder| async move {
             garbage.add(folder.unused(BACKUP, &|session| others.contains(&session))?);

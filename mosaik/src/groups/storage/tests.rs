@@ -44,8 +44,7 @@ fn open(folder: &Path) -> DiskWriter {
     block_on_real(DiskWriter::open(real(folder), owner())).unwrap()
 }
 
-/// Returns an empty log in a data directory.
-pub(crate) async fn new_log(data_dir: &Path) -> StoredLog {
+async fn open_store(data_dir: &Path) -> DiskStore {
     let store = DiskStore::open(
         Disk::Real,
         data_dir,
@@ -54,7 +53,12 @@ pub(crate) async fn new_log(data_dir: &Path) -> StoredLog {
         Random::from_seed(1),
         Tasks::new(),
     );
-    store.await.unwrap().start(GroupId::zero(), Some(new_member())).await.unwrap()
+    store.await.unwrap()
+}
+
+/// Returns an empty log in a data directory.
+pub(crate) async fn new_log(data_dir: &Path) -> StoredLog {
+    open_store(data_dir).await.start(GroupId::zero(), Some(new_member())).await.unwrap()
 }
 
 /// Reads the member of [`new_log`] from the files.
@@ -107,6 +111,7 @@ fn random_changes_are_read_back_and_an_idle_member_does_not_pin_the_log() {
             (_, 2) => StoredChange::Vote { term: step, candidate: Default::default() },
             (Some(Some(last)), 3) => StoredChange::TruncateAfter(last.checked_sub(2)),
             (Some(Some(index)), 4..10) => StoredChange::Snapshot(StoredSnapshot {
+                usage: Default::default(),
                 file: step,
                 index,
                 hash: [0; 32],
@@ -289,12 +294,40 @@ fn a_leader_refutes_a_member_that_lacks_what_it_acknowledged_in_that_term() {
 #[test]
 fn a_snapshot_is_read_whole_and_is_a_leftover_until_the_log_names_it() {
     let ((folder, mut writer), bytes) = (filled(), Random::from_seed(1).bytes::<1000>());
-    let snapshot =
-        StoredSnapshot { file: 7, index: 5, hash: blake3::hash(&bytes).into(), meta: Bytes::new() };
+    let snapshot = StoredSnapshot {
+        usage: Default::default(),
+        file: 7,
+        index: 5,
+        hash: blake3::hash(&bytes).into(),
+        meta: Bytes::new(),
+    };
     let store = real(folder.path());
     block_on_real(snapshot.write(&store, &Bytes::copy_from_slice(&bytes).into())).unwrap();
     assert_eq!(snapshot.read(&store).unwrap(), bytes[..]);
     assert_eq!(open(folder.path()).leftovers, [snapshot.path(&store)]);
     commit(&mut writer, GroupId::zero(), StoredChange::Snapshot(snapshot));
     assert!(open(folder.path()).leftovers.is_empty());
+}
+
+#[tokio::test]
+async fn scrub_deletes_only_the_snapshots_that_no_change_can_name() {
+    let group = GroupId::from("scrubbed");
+    let dir = tempdir().unwrap();
+    let store = open_store(dir.path()).await;
+    store.start(group, Some(new_member())).await.unwrap();
+    let write = async || {
+        store
+            .write_snapshot(1, Bytes::new(), [0; 32], Bytes::new().into(), Bytes::new())
+            .await
+            .unwrap()
+    };
+    let snapshots = [write().await, write().await, write().await];
+    let paths = snapshots.each_ref().map(|it| it.path(&store.folder));
+    let [named, _pending, abandoned] = snapshots;
+    drop(abandoned);
+    store.write(group, vec![StoredChange::Snapshot(named)]).await.unwrap();
+    for time_us in [1, 2] {
+        store.scrub(group, time_us).await.unwrap();
+    }
+    assert_eq!(paths.map(|it| it.exists()), [true, true, false]);
 }

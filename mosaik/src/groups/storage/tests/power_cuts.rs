@@ -48,6 +48,7 @@ impl LogRun {
                 let (file, hash) =
                     (u64::from_le_bytes(self.random.bytes()), blake3::hash(b"state"));
                 let snapshot = StoredSnapshot {
+                    usage: Default::default(),
                     file,
                     index: count - 1,
                     hash: hash.into(),
