@@ -111,6 +111,9 @@ async fn votes_spread_over_three_sites() {
     let mut bank = Bank::open().await;
     assert_has(&bank.follow("Spreading voters over sites").await, "with the failure domain north");
     bank.run("mosaik groups | grep -E '\\((ada|ben|cleo)\\) +learner'").await;
+    bank.run("stop fay").await;
+    bank.run("start gus").await;
+    bank.run("until mosaik doctor | grep 'failure-domain to .*(gus)'; do :; done").await;
     assert_eq!(bank.close("").await, NO_ERRORS);
 }
 
@@ -119,6 +122,7 @@ async fn votes_spread_over_three_sites() {
 async fn repaired_record_is_in_the_nightly_backup() {
     let mut bank = Bank::open().await;
     bank.run(SET_ADDRESS).await;
+    assert_has(&bank.run("! mosaik get bank.ledger --limit 1").await, "by its path");
     let repair = bank.follow("Repairing a record").await;
     assert_eq!(
         Vec::from_iter(repair.lines()),

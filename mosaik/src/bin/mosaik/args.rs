@@ -330,9 +330,9 @@ pub struct EntryArgs {
     /// `get` of a group: fields, keys and indices, such as accounts/ann/balance
     #[arg(allow_negative_numbers = true)]
     pub key: Option<String>,
-    /// Most entries of each field
-    #[arg(long, default_value_t = 1000)]
-    pub limit: u32,
+    /// Most entries of each field of a collection [default: 1000]
+    #[arg(long)]
+    pub limit: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

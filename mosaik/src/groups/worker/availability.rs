@@ -152,16 +152,19 @@ impl Availability<'_> {
             let fits = is_member || !is_twin && self.was_member;
             return Some(if fits { Unready::Waiting(refusal) } else { Unready::Refused(refusal) });
         }
+        let is_refused = candidates.iter().any(|peer| self.cx.bonds.was_refused_by(peer))
+            && self.peers.statuses().is_empty()
+            && !self.cx.core.is_observer();
+        let refusal = format!(
+            "{name} is refused by its other members: rotated keys differ, or one side lacks the other's tickets"
+        );
         Some(Unready::Waiting(match outage {
-            Some(outage) => outage,
-            None if candidates.iter().any(|peer| self.cx.bonds.was_refused_by(peer))
-                && self.peers.statuses().is_empty()
-                && !self.cx.core.is_observer() =>
-            {
-                format!(
-                    "{name} is refused by its other members: rotated keys differ, or one side lacks the other's tickets"
-                )
+            // A member that is leaving refuses bonds too.
+            Some(outage) if is_refused => {
+                format!("{refusal}. If they have stopped since: {outage}")
             }
+            Some(outage) => outage,
+            None if is_refused => refusal,
             None if has_leader => format!("{name} has not caught up with its leader yet"),
             None => format!("{name} has no leader yet"),
         }))

@@ -36,7 +36,8 @@ async fn open(
     let member = member_to_read(observer, group, out)?;
     let mut query = EntryQuery::default();
     query.key = args.key.as_deref().map(select::value).transpose()?;
-    (query.field, query.limit) = (args.collection.field.clone(), args.limit);
+    query.field = args.collection.field.clone();
+    query.limit = args.limit.unwrap_or(1000);
     read(observer, member, group, keys, query).await
 }
 
@@ -76,7 +77,10 @@ pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow:
     if select::collection(&overview, &args.collection.name).is_err()
         && let Ok(group) = select::group(&overview, &args.collection.name)
     {
-        ensure!(args.collection.field.is_none(), "name the field of a group's state in the path");
+        ensure!(
+            args.collection.field.is_none() && args.limit.is_none(),
+            "--field and --limit are for collections; select a part of a group's state by its path"
+        );
         let member = member_to_read(observer, group, out)?;
         let path = args.key.as_deref().unwrap_or_default();
         let read = async |key| {

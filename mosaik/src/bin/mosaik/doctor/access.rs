@@ -36,7 +36,12 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         for record in rotation.outdated.iter().filter(|it| is_current(it, survey)) {
             add(
                 format!("{} of {name}", record.reason),
-                "give it the new key, if it is yours and still runs",
+                match survey.response(&record.peer) {
+                    Some(_) => "give it the new key, if it is yours",
+                    None => {
+                        "it is not in the network now; if it was a run of `mosaik`, give your scripts the new key"
+                    }
+                },
                 record.peer,
             );
         }
@@ -46,7 +51,13 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     {
         let text =
             format!("would be refused by the validator {}: {}", record.validator, record.reason);
-        add(text, "give it a ticket before the dry run ends", record.peer);
+        let advice = match survey.response(&record.peer) {
+            Some(_) => "give it a ticket before the dry run ends",
+            None => {
+                "it is not in the network now; if it was a run of `mosaik`, give your scripts a ticket"
+            }
+        };
+        add(text, advice, record.peer);
     }
     let findings = found.into_iter().map(|((text, advice), peers)| {
         Finding::warning("access", format_args!("{}: {text}", observer.titles(&peers)), advice)

@@ -60,10 +60,7 @@ fn bootstrap_node((peer, outcome): (String, anyhow::Result<Duration>)) -> Findin
         Some(InspectError::Unsupported) => {
             return Finding::ok("bootstrap", format_args!("{peer} is reached"));
         }
-        Some(InspectError::NotAdmitted(CloseReason::DifferentNetwork)) => {
-            "use the same --network and --network-secret-file as that node, and its --rotated-secrets"
-        }
-        Some(InspectError::NotAdmitted(_)) => "show a ticket with --ticket or --shared-key-file",
+        Some(InspectError::NotAdmitted(reason)) => admission_advice(*reason),
         _ => "check that the node runs with this id at this address, and that UDP gets through",
     };
     Finding::problem("bootstrap", format_args!("{peer}: {error:#}"), advice)
@@ -78,6 +75,15 @@ fn responsive(observer: &Observer, survey: &Survey) -> Vec<PeerId> {
     observer.peers().into_iter().filter(has_responded).collect()
 }
 
+const fn admission_advice(reason: CloseReason) -> &'static str {
+    match reason {
+        CloseReason::DifferentNetwork => {
+            "use the same --network and --network-secret-file as that node, and its --rotated-secrets"
+        }
+        _ => "show a ticket with --ticket or --shared-key-file",
+    }
+}
+
 fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let failures = observer.peers().into_iter().filter_map(|peer| {
         let error = survey.response(&peer)?.err()?;
@@ -85,7 +91,7 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             InspectError::Unsupported | InspectError::Refused(InspectRefusal::Disabled) => {
                 "its streams, functions and groups are not checked"
             }
-            InspectError::NotAdmitted(_) => "show a ticket with --ticket or --shared-key-file",
+            InspectError::NotAdmitted(reason) => admission_advice(*reason),
             _ => "if it runs, check that UDP gets through; a dead node leaves the catalog after 5 min",
         };
         Some(Finding::warning("peers", format_args!("{}: {error}", observer.title(&peer)), advice))

@@ -211,6 +211,11 @@ impl SettingsCheck<'_> {
             };
             let is_refused = reports().any(|it| it.health.as_ref().is_none_or(|it| it.is_refused));
             findings.push(match may_differ && !is_refused {
+                true if option == "quorum" => Finding::warning(
+                    CHECK,
+                    text,
+                    "run as many members as the new quorum, and then finish the rollout",
+                ),
                 true => Finding::warning(CHECK, text, "finish the rollout"),
                 false => Finding::problem(
                     CHECK,
@@ -294,7 +299,8 @@ impl SettingsCheck<'_> {
         {
             let text = format!("{name} accepts no commands; its nodes are {all}");
             let advice = "start enough members for a quorum, and wait while they apply their logs; \
-                if they are gone for good, use `mosaik groups recover`";
+                if they are gone for good, use `mosaik groups recover`. Nodes with another \
+                secret look the same, so check that they do not run";
             findings.push(Finding::problem(CHECK, text, advice));
         }
         let option = |peer, option| {
@@ -388,19 +394,31 @@ impl SettingsCheck<'_> {
             .groups
             .iter()
             .filter_map(|it| self.redundancy(it))
-            .chain(self.overview.groups.iter().filter_map(critical_domain))
+            .chain(self.overview.groups.iter().filter_map(|it| critical_domain(self.observer, it)))
             .chain(findings)
             .chain(outages)
             .collect()
     }
 }
 
-fn critical_domain(group: &GroupOverview) -> Option<Finding> {
+fn critical_domain(observer: &Observer, group: &GroupOverview) -> Option<Finding> {
     let name = select::name(&group.id, &group.name);
     let text = format!(
         "{name} loses its quorum with the failure domain {}",
         group.critical_domain.as_ref()?
     );
-    let advice = "run members in three domains or more, and give each its --failure-domain";
+    let catalog = observer.network.discovery().catalog();
+    let lacks_domain = |peer: &&PeerId| {
+        catalog.get(peer).is_some_and(|it| it.label("failure-domain").is_none_or(str::is_empty))
+    };
+    let members = group.members.iter().filter(|it| it.role != MemberRole::Observer);
+    let without = Vec::from_iter(members.map(|it| &it.peer).filter(lacks_domain));
+    let advice = match without.is_empty() {
+        true => "run healthy members in three domains or more".into(),
+        false => format!(
+            "give --failure-domain to {}: no vote moves until all have one",
+            observer.titles(without)
+        ),
+    };
     Some(Finding::warning("quorum", text, advice))
 }
