@@ -12,7 +12,7 @@
 //! `sim rollouts`: a build with other results is rolled out, with `--kills` among crashes
 //! (`skips-stop-snapshot`, `answers-unconfirmed`, `skips-comparison`, `overrules-majority`).
 //! `sim clocks`: timers, locks, topics and keys under wrong clocks, slow disks and cuts.
-//! `sim settings`: rollouts of new keys, tickets, quorums and failure domains, by seed in turn.
+//! `sim settings`: rollouts of new keys, tickets, quorums and failure domains, and a move, by seed in turn.
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 //! `sim crowds`: what 1,000 clients and 1,000 readers cost the writers of a map.
 

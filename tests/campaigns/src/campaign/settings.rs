@@ -1,4 +1,4 @@
-//! Rollouts of new keys, tickets, quorums and failure domains, among power cuts and partitions.
+//! Rollouts of new keys, tickets, quorums and failure domains, and moves, among power cuts and partitions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,13 +8,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use mosaik::{
-    Network,
-    groups::Group,
+    GroupKey, Network, PeerId,
+    groups::{BackupError, Group},
+    inspect::Inspector,
     network::{NetworkBuilder, RotatedKeys},
     testing::{DiskFaults, Faults, Simulation, reconfigure},
 };
-use mosaik_tests::ledger::{Ledger, LedgerSettings, TicketStage};
-use rand::{prelude::*, rngs::StdRng};
+use mosaik_tests::ledger::{KEY, Ledger, LedgerSettings, TicketStage};
+use rand::{prelude::*, rngs::StdRng, seq::IteratorRandom};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -65,11 +66,12 @@ pub fn run_seeds(first: u64, runs: u64, each: impl FnMut(u64, SettingsOutcome) +
 async fn run(simulation: Simulation, seed: u64) -> SettingsOutcome {
     use SettingChange::{Domains, Keys, Quorum, Tickets};
     let new = RotatedKeys::new("new");
-    let (count, changes) = match seed % 4 {
+    let (count, changes) = match seed % 5 {
         0 => (4, vec![Keys(new.with_original()), Keys(new)]),
         1 => (4, vec![Tickets(TicketStage::DryRun), Tickets(TicketStage::Required)]),
         2 => (6, vec![Quorum(5), Quorum(3)]),
-        _ => (DOMAINS.len(), vec![Domains]),
+        3 => (DOMAINS.len(), vec![Domains]),
+        _ => (7, Vec::new()),
     };
     let mut run = SettingsRun {
         nodes: simulation.nodes_with_disks(count).await,
@@ -79,7 +81,14 @@ async fn run(simulation: Simulation, seed: u64) -> SettingsOutcome {
         random: StdRng::seed_from_u64(seed),
         outcome: Arc::default(),
     };
-    let error = run.play(&changes).await.err();
+    let error = match changes.is_empty() {
+        true => timeout(LIMIT * 5, run.move_group())
+            .await
+            .context("the move does not end")
+            .flatten()
+            .err(),
+        false => run.play(&changes).await.err(),
+    };
     let mut outcome = run.outcome();
     outcome.findings.extend(error.map(|error| format!("{changes:?}: {error:#}")));
     outcome
@@ -128,8 +137,76 @@ impl SettingsRun {
             .context("payments stand still, or the votes do not spread")?
     }
 
+    /// Moves the group from the nodes 1 to 3 to the nodes 4 to 6, by a final backup.
+    async fn move_group(&mut self) -> Result<()> {
+        (0..4).for_each(|node| self.open(node));
+        self.check().await?;
+        self.among_faults(async |inspector, peer, member| {
+            Ok(inspector.set_frozen(peer, *member.id(), &GroupKey::from_secret(KEY), true).await?)
+        })
+        .await;
+        let backup = self
+            .among_faults(async |_, _, member| {
+                let mut backup = Vec::new();
+                member.backup(&mut backup).await?;
+                Ok(backup)
+            })
+            .await;
+        for node in 1..4 {
+            self.nodes[node].leave().await;
+            self.members.remove(&node);
+            self.tasks.remove(&node);
+        }
+        let foundings = std::mem::take(&mut self.outcome.lock().expect("no task panics").foundings);
+        ensure!(foundings.len() == 1, "the old group was founded {} times", foundings.len());
+        for node in 4..7 {
+            reconfigure(&mut self.nodes, node, |it| it.await_restore("bank.ledger")).await;
+            self.open(node);
+        }
+        sleep(Duration::from_millis(self.random.random_range(0..5000))).await;
+        ensure!(
+            self.nodes[4..].iter().all(|it| !it.readiness().is_ready()),
+            "an empty member is ready"
+        );
+        self.among_faults(async |_, _, member| match member.restore(&backup[..]).await {
+            // An interrupted attempt has taken effect, or else the check finds the loss.
+            Err(BackupError::NotNew) => Ok(()),
+            restored => Ok(restored?),
+        })
+        .await;
+        self.check().await
+    }
+
+    /// Repeats an operator's step at random members until it succeeds. A fault hits the first attempts.
+    async fn among_faults<T>(
+        &mut self,
+        step: impl AsyncFn(Inspector, PeerId, Group<Ledger>) -> Result<T>,
+    ) -> T {
+        let mut faults = 0..3;
+        loop {
+            let (node, member) = self.members.iter().choose(&mut self.random).expect("members run");
+            let node = &self.nodes[*node];
+            let attempt = timeout(
+                secs(30),
+                step(node.inspector().clone(), node.local().id(), member.clone()),
+            );
+            let fault = async {
+                sleep(Duration::from_micros(1 << self.random.random_range(8..17))).await;
+                if faults.next().is_some() {
+                    self.inject_fault().await;
+                }
+                sleep(Duration::from_millis(self.random.random_range(0..12_000))).await;
+                self.nodes.heal();
+            };
+            match tokio::join!(attempt, fault).0.context("no response").flatten() {
+                Ok(output) => return output,
+                Err(error) => tracing::info!(%error, "a step of the move is repeated"),
+            }
+        }
+    }
+
     async fn inject_fault(&mut self) {
-        let mut all = Vec::from_iter(0..self.nodes.len());
+        let mut all = Vec::from_iter(self.tasks.keys().copied());
         all.shuffle(&mut self.random);
         let (some, others) = all.split_at(self.random.random_range(1..all.len()));
         if self.random.random() {
@@ -201,6 +278,9 @@ impl SettingsRun {
 
     /// Returns true unless a failure domain has three of the votes.
     async fn are_votes_spread(&self) -> Result<bool> {
+        if self.nodes.len() < DOMAINS.len() {
+            return Ok(true);
+        }
         let report = self.nodes[1].inspector().status(self.nodes[1].local().id()).await?;
         let catalog = self.nodes[1].discovery().catalog();
         let domains = Vec::from_iter(
@@ -209,11 +289,8 @@ impl SettingsRun {
                 .iter()
                 .filter_map(|it| catalog.get(it)?.label("failure-domain")),
         );
-        Ok(self.nodes.len() < DOMAINS.len()
-            || domains.len() == 5
-                && DOMAINS
-                    .iter()
-                    .all(|domain| domains.iter().filter(|it| *it == domain).count() < 3))
+        Ok(domains.len() == 5
+            && DOMAINS.iter().all(|domain| domains.iter().filter(|it| *it == domain).count() < 3))
     }
 
     async fn check(&self) -> Result<()> {
