@@ -134,6 +134,8 @@ pub struct RolloutPlan {
     /// True if the nodes have key files and name each other in `--bootstrap`. Otherwise they meet in
     /// the local directory, and one in memory has a new id after each start.
     pub has_bootstrap: bool,
+    /// True if the upgrade from a release also begins a rotation of the secret and the keys.
+    pub rotates: bool,
     pub is_busy: bool,
     pub has_faults: bool,
     pub has_guests: bool,
@@ -183,6 +185,7 @@ impl RolloutPlan {
             change,
             behaviour: None,
             from: from.clone(),
+            rotates: from.is_some() && seed % 3 == 2,
             dir,
         };
         if options.rollout.changes_behaviour() {

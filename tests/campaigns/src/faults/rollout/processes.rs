@@ -112,6 +112,15 @@ impl<'a> ServiceProcesses<'a> {
         if plan.storage == MemberStorage::Disk {
             command.args(["--storage", "disk", "--data-dir"]).arg(home.join("data"));
         }
+        if plan.rotates && !matches!(build, ServiceBuild::Released(_)) {
+            let keys = home.join("both.keys");
+            fs::write(&keys, "new\noriginal\n")?;
+            command.args(
+                ["rollout.journal", super::node::MAP]
+                    .map(|group| format!("--rotated-keys={group}={}", keys.display())),
+            );
+            command.arg("--rotated-secrets").arg(keys);
+        }
         // The local directory is in `TMPDIR`.
         command.env("TMPDIR", if plan.has_bootstrap { &home } else { &plan.dir });
         if plan.has_bootstrap {
