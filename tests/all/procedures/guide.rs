@@ -165,3 +165,23 @@ async fn node_without_the_rotated_secret_is_not_recovered() {
     let recover = format!("! mosaik groups recover bank.ledger --yes --bootstrap {ada}");
     assert_has(&bank.run(&recover).await, "under another secret");
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn old_members_are_reported_during_and_after_a_restore() {
+    let mut bank = Bank::open().await;
+    bank.run(
+        "mosaik backup bank.ledger old && for n in 1 2 3; do mosaik call bank.ledger pay $n; done",
+    )
+    .await;
+    bank.run("stop client ben cleo").await;
+    bank.run("until mosaik status | grep 'accepts no commands'; do :; done").await;
+    assert_has(&bank.run("! mosaik restore bank.ledger old --wait 3s").await, "(ada) has a state");
+    bank.run("stop ada").await;
+    bank.run("start fay gus hal --await-restore bank.ledger").await;
+    bank.run("mosaik restore bank.ledger old --wait 60s").await;
+    bank.run("start ada ben cleo").await;
+    bank.run("until mosaik status | grep 'returned after a restore'; do :; done").await;
+    bank.run("stop ada ben cleo").await;
+    bank.run("until mosaik status; do sleep 1; done").await;
+}

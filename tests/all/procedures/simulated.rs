@@ -221,3 +221,33 @@ async fn feed_behind_a_freeze_is_not_acknowledged(nodes: [Network; 3]) {
     sleep(secs(1)).await;
     assert_eq!(members[0].read(|it| it.payments.len()), counts.iter().sum::<usize>());
 }
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn old_members_that_return_do_not_undo_a_restore(mut nodes: [Network; 6]) {
+    let old = join(&nodes[..3]).await;
+    old[0].once(1).pay(1).await.unwrap();
+    let mut backup = Vec::new();
+    old[0].backup(&mut backup).await.unwrap();
+    for id in 10..30 {
+        old[0].once(id).pay(id).await.unwrap();
+    }
+    for node in &nodes[..3] {
+        node.leave().await;
+    }
+    let restored = join(&nodes[3..]).await;
+    restored[0].restore(&backup[..]).await.unwrap();
+    restored[0].once(2).pay(2).await.unwrap();
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let old = join(&nodes[..3]).await;
+    sleep(secs(60)).await;
+    assert_eq!(old[0].read(|it| it.payments.len()), 21);
+    for node in &nodes[..3] {
+        node.leave().await;
+    }
+    for member in &restored {
+        assert_eq!(member.read(|it| it.payments.clone()), [1, 2]);
+    }
+    assert_eq!(restored[1].once(3).pay(3).await.unwrap(), 2);
+}

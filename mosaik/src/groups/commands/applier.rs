@@ -51,6 +51,7 @@ pub(crate) struct IncarnationFlags {
     pub(crate) outdated: bool,
     /// True once the group's handles read this replica.
     pub(crate) is_revealed: bool,
+    pub(crate) is_restored: bool,
     pub(crate) lineage: Lineage,
 }
 
@@ -202,6 +203,7 @@ impl ReplicaApplier {
             began: self.replica.start_digest(),
             outdated: self.replica.is_outdated(),
             is_revealed: self.is_revealed,
+            is_restored: self.replica.origin().restored.is_some(),
             lineage: self.replica.history().lineage(),
         };
         self.channels.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);

@@ -238,6 +238,7 @@ impl ActiveIncarnation {
             logged: node.last().index().0,
             applied: node.applied().cursor.index().0,
             is_revealed: flags.is_revealed,
+            is_restored: flags.is_restored,
             open: flags.open,
             dissolved: flags.dissolved,
             yielded_to: flags.yielded_to,

@@ -235,7 +235,7 @@ impl SettingsCheck<'_> {
             findings.push(Finding::problem(
                 CHECK,
                 text,
-                "the group is split; check that they reach each other",
+                "the group is split; check that they reach each other. If old members have returned after a restore, stop them",
             ));
         }
         findings.extend(self.overview.groups.iter().flat_map(|it| self.group(it)));

@@ -137,6 +137,8 @@ pub(crate) struct FormationView {
     pub(crate) applied: u64,
     /// True once an applied membership has included this member, so that the application reads its state.
     pub(crate) is_revealed: bool,
+    /// True if the state began with a backup.
+    pub(crate) is_restored: bool,
     /// `Open` has been applied, and no `Dissolve` before it.
     pub(crate) open: bool,
     /// `Dissolve` has been applied, and no `Open` before it.

@@ -158,7 +158,12 @@ impl Formation {
             None => challenger.beats(&winner),
         };
         if has_lost {
-            self.propose_once(state, FormationProposal::Yield { winner: challenger.incarnation });
+            if !self.keeps_restore(view, challenger.incarnation) {
+                self.propose_once(
+                    state,
+                    FormationProposal::Yield { winner: challenger.incarnation },
+                );
+            }
         } else {
             let loser = challenger.incarnation;
             self.send(from, Message::Prevail { nonce, winner, loser });
@@ -179,10 +184,23 @@ impl Formation {
                 && self.now < challenge.again_at
         });
         let able = view.leading && view.open && self.yield_winner(state, view).is_none();
-        if is_expected && able && !self.is_yielding(state) {
+        if is_expected
+            && able
+            && !self.is_yielding(state)
+            && !self.keeps_restore(view, winner.incarnation)
+        {
             state.challenge = None;
             self.propose_once(state, FormationProposal::Yield { winner: winner.incarnation });
         }
+    }
+
+    /// Returns true if this incarnation must not yield, since the winner may be the group that its restore has
+    /// replaced. The restore may as well be a stray test, so an operator stops one side.
+    fn keeps_restore(&self, view: &FormationView, winner: IncarnationId) -> bool {
+        let their_root = self.peers.leader_of(winner).and_then(|(_, status)| status.lineage.root());
+        view.is_restored
+            && self.config.strict.is_some()
+            && view.lineage.root().unwrap_or(view.incarnation) != their_root.unwrap_or(winner)
     }
 
     /// Keeps the log after a yield until a winner is seen alive, then leaves. The leader withdraws

@@ -177,6 +177,7 @@ impl Raft {
             logged: self.logged().0,
             applied: replica.index().0,
             is_revealed: self.is_revealed,
+            is_restored: false,
             open: replica.is_open(),
             dissolved: replica.is_dissolved(),
             yielded_to: replica.yielded_to(),
