@@ -57,14 +57,19 @@ impl RotatedKeys {
     fn parse(content: &str) -> io::Result<Self> {
         let lines = content.split(['\n', '\r']).map(text::clean).filter(|it| !it.is_empty());
         let is_original = |line: &str| line.eq_ignore_ascii_case("original");
-        let advice =
-            "write the new key on its first line, and at most the previous one on a second";
+        // A misspelling of that word would be a key that anyone can guess.
+        let is_key = |line: &str| {
+            line.len() > 10 || strsim::osa_distance(&line.to_lowercase(), "original") > 2
+        };
+        let advice = "write the new key on its first line, and at most the previous one or the word `original` on a second";
         match Vec::from_iter(lines)[..] {
-            [key] if !is_original(key) => Ok(Self::new(key)),
-            [key, previous] if !is_original(key) && is_original(previous) => {
+            [key] if is_key(key) => Ok(Self::new(key)),
+            [key, previous] if is_key(key) && is_original(previous) => {
                 Ok(Self::new(key).with_original())
             }
-            [key, previous] if !is_original(key) => Ok(Self::new(key).with_previous(previous)),
+            [key, previous] if is_key(key) && is_key(previous) => {
+                Ok(Self::new(key).with_previous(previous))
+            }
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, advice)),
         }
     }
@@ -212,7 +217,7 @@ mod tests {
 
     #[test]
     fn file_without_one_new_key_is_refused() {
-        for content in [" \n", "original", "Original\nb", "a\nb\nc"] {
+        for content in [" \n", "b\norignal", "original", "Original\nb", "a\nb\nc"] {
             assert!(RotatedKeys::parse(content).is_err(), "{content}");
         }
     }

@@ -50,6 +50,10 @@ async fn scrub_erases_an_address_from_all_files() {
 #[ignore = "long"]
 async fn group_key_is_rotated_without_a_failed_payment() {
     let mut bank = Bank::open().await;
+    assert_has(
+        &bank.run("echo early > new.key && mosaik get bank.ledger --key-file new.key").await,
+        "lack --rotated-keys",
+    );
     let transcript = bank.follow("Replacing a leaked key").await;
     assert_has(&transcript, "still admits the previous key of bank.ledger");
     assert!(!transcript.contains("uses the previous key"), "{transcript}");

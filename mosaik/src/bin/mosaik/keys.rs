@@ -13,6 +13,7 @@ use crate::{args::KeyArgs, files, observer::Observer, output::Output, select};
 pub struct GroupKeys {
     from_files: Vec<UniqueId>,
     from_variable: Option<UniqueId>,
+    out: Output,
 }
 
 impl GroupKeys {
@@ -29,6 +30,7 @@ impl GroupKeys {
             from_files: from_files
                 .chain(observer.rotated_keys.iter().flat_map(|it| it.keys()).map(Ok))
                 .collect::<Result<_, _>>()?,
+            out: *out,
             from_variable: variable.map(UniqueId::from),
         })
     }
@@ -55,7 +57,17 @@ impl GroupKeys {
             match request(key).await {
                 Err(InspectError::Refused(InspectRefusal::WrongKey)) => {}
                 Err(error @ InspectError::Field(_)) => return Err(anyhow!("{error} with --field")),
-                outcome => return Ok(outcome?),
+                outcome => {
+                    if outcome.is_ok()
+                        && !group.is_collection
+                        && !self.from_files.is_empty()
+                        && !self.from_files.contains(&key)
+                    {
+                        self.out.note(format_args!("{} accepts only MOSAIK_GROUP_KEY, and no key file; if you have replaced that key, \
+                             its members lack --rotated-keys", select::name(&group.id, &group.name)));
+                    }
+                    return Ok(outcome?);
+                }
             }
         }
         Err(InspectError::from(InspectRefusal::WrongKey).into())

@@ -46,7 +46,7 @@ pub fn printable(text: &str) -> String {
     if text.contains(char::is_control) { text.chars().map(escaped).collect() } else { text.into() }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Output {
     pub is_json: bool,
     is_coloured: bool,

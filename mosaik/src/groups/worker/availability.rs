@@ -165,6 +165,12 @@ impl Availability<'_> {
             }
             Some(outage) => outage,
             None if is_refused => refusal,
+            None if self
+                .active
+                .is_some_and(|it| it.flags().open && self.missing_voters(&it.view()).is_some()) =>
+            {
+                format!("{name} has fewer voters than this node's quorum; start more members")
+            }
             None if has_leader => format!("{name} has not caught up with its leader yet"),
             None => format!("{name} has no leader yet"),
         }))

@@ -274,7 +274,9 @@ impl<'a> BackupRun<'a> {
                 !select::report(&self.survey, it, group).is_some_and(|it| it.is_observer)
             });
             let member = select::operated_member(self.observer, &self.survey, group, node)?;
-            if let Some(stale) = group.reported_by.filter(|_| !group.is_online && group.index > 0) {
+            if let Some(stale) =
+                group.reported_by.filter(|_| !group.is_online && group.committed > 0)
+            {
                 bail!(
                     "{} has a state already; give all members empty data directories",
                     self.observer.title(&stale)
