@@ -1,24 +1,52 @@
 //! Lists the peers that the end of a rotation or of a dry run would shut out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use mosaik::{
     PeerId,
-    inspect::{AccessRecord, Survey},
+    futures::{StreamExt, stream},
+    inspect::{AccessRecord, NodeReport, Survey},
 };
+use tokio::time::{Instant, timeout};
 
 use super::Finding;
 use crate::observer::Observer;
 
+/// The age beyond which the record of a peer that is gone is left out.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(86_400);
+
+/// A report, with the times since the start of the check between which it was made.
+struct TimedReport {
+    report: NodeReport,
+    requested: Duration,
+    received: Duration,
+}
+
 pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
-    // This node has just met every other, and so knows who lacks the network's new secret.
-    let own = observer.inspector().status(observer.network.local().id()).await;
-    let own = own.iter().flat_map(|it| &it.rotations).filter(|it| it.group.is_none());
-    let reported =
-        survey.reports().flat_map(|(peer, it)| it.rotations.iter().map(move |it| (Some(peer), it)));
+    let local = observer.network.local().id();
+    let reports = timed_reports(observer, survey).await;
+    let is_current = |record: &AccessRecord, of: &TimedReport| match reports.get(&record.peer) {
+        // The latest time of the record, and the earliest start of the peer's present run.
+        Some(peer) => {
+            of.received.saturating_add(peer.report.uptime)
+                >= peer.requested.saturating_add(record.age)
+        }
+        None => survey.response(&record.peer).is_some() || record.age < FORGOTTEN_AFTER,
+    };
+    let rotations = reports.iter().flat_map(|(peer, timed)| {
+        timed
+            .report
+            .rotations
+            .iter()
+            .map(move |it| (Some(*peer).filter(|it| *it != local), timed, it))
+    });
     let mut found = BTreeMap::<(String, &str), BTreeSet<PeerId>>::new();
     let mut add = |text, advice, peer| _ = found.entry((text, advice)).or_default().insert(peer);
-    for (peer, rotation) in reported.chain(own.map(|it| (None, it))) {
+    // This node has just met every other, and so knows who lacks the network's new secret.
+    for (peer, timed, rotation) in rotations {
         let name = rotation.group.as_deref().unwrap_or("the network");
         match peer {
             Some(peer) if !rotation.is_used => add(
@@ -33,7 +61,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             ),
             _ => {}
         }
-        for record in rotation.outdated.iter().filter(|it| is_current(it, survey)) {
+        for record in rotation.outdated.iter().filter(|it| is_current(it, timed)) {
             add(
                 format!("{} of {name}", record.reason),
                 match survey.response(&record.peer) {
@@ -46,8 +74,9 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             );
         }
     }
-    for record in
-        survey.reports().flat_map(|(_, it)| &it.dry_runs).filter(|it| is_current(it, survey))
+    for record in reports
+        .values()
+        .flat_map(|timed| timed.report.dry_runs.iter().filter(|it| is_current(it, timed)))
     {
         let text =
             format!("would be refused by the validator {}: {}", record.validator, record.reason);
@@ -65,11 +94,34 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Returns false for a record of a peer's earlier run, or of one that has been gone for a day.
-fn is_current(record: &AccessRecord, survey: &Survey) -> bool {
-    match survey.response(&record.peer) {
-        Some(Ok(report)) => record.age <= report.uptime + std::time::Duration::from_millis(500),
-        Some(Err(_)) => true,
-        None => record.age.as_secs() < 86_400,
+/// Returns all reports, and requests anew those of nodes that have a record or are named in one. The times of a
+/// survey are too vague to tell a record from one of a run that ended a moment earlier.
+async fn timed_reports(observer: &Observer, survey: &Survey) -> BTreeMap<PeerId, TimedReport> {
+    let local = observer.network.local().id();
+    let own = observer.inspector().status(local).await;
+    let known = BTreeMap::from_iter(survey.reports().chain(own.iter().map(|it| (local, it))));
+    let mut involved = BTreeSet::new();
+    for (peer, report) in &known {
+        let records = report.rotations.iter().flat_map(|it| &it.outdated).chain(&report.dry_runs);
+        involved.extend(records.flat_map(|it| [*peer, it.peer]));
     }
+    let started = Instant::now();
+    let request = async |(peer, known): (PeerId, &NodeReport)| {
+        let requested = started.elapsed();
+        if involved.contains(&peer)
+            && let Ok(Ok(report)) =
+                timeout(observer.timeout, observer.inspector().status(peer)).await
+        {
+            return (peer, TimedReport { report, requested, received: started.elapsed() });
+        }
+        (
+            peer,
+            TimedReport {
+                report: known.clone(),
+                requested: Duration::ZERO,
+                received: Duration::ZERO,
+            },
+        )
+    };
+    stream::iter(known).map(request).buffer_unordered(4).collect().await
 }
