@@ -14,8 +14,9 @@ use crate::{
     transport::{AccessKey, Keyring},
 };
 
-/// Has the flag of each rotation on a line, without its file.
-pub(super) const ROTATIONS_FILE: &str = "node.rotations";
+/// Has the flag of each rotation on a line, without its file. With the stem `node`, it would share its
+/// temporary file with `node.start`.
+pub(super) const ROTATIONS_FILE: &str = "rotations";
 
 pub(super) struct RotationRecord {
     path: PathBuf,
