@@ -278,7 +278,8 @@ impl<'a> BackupRun<'a> {
                 group.reported_by.filter(|_| !group.is_online && group.committed > 0)
             {
                 bail!(
-                    "{} has a state already; give all members empty data directories",
+                    "{} has a state already; to replace it, move the members' data directories aside, \
+                     and keep them until the restore has succeeded",
                     self.observer.title(&stale)
                 );
             }
