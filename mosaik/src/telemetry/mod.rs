@@ -114,133 +114,133 @@ metrics! {
     NODE_READY: Gauge "mosaik.network.ready" Count Network
         "1 if the node is ready, as `/readyz` says, else 0";
     CONNECTIONS_OPENED: Counter "mosaik.network.connections.opened" Count Network
-        "Connections to other nodes that were made, of both directions and all lanes";
+        "Connections opened to or from peers";
     CONNECTIONS_REFUSED: Counter "mosaik.network.connections.refused" Count Reason
-        "Connections from others that were not admitted, or closed for what they sent; `duplicate` is normal";
+        "Incoming connections refused, or closed for invalid data. The reason `duplicate` is normal";
     STREAMS_REFUSED: Counter "mosaik.network.streams.refused" Count Reason
-        "QUIC streams of admitted peers that were refused";
+        "QUIC streams refused on accepted connections";
     EGRESS_BYTES: Counter "mosaik.network.egress.bytes" Bytes Network
-        "Bytes that the node's socket sent, with everything that QUIC adds";
+        "Bytes sent, including QUIC overhead";
     INGRESS_BYTES: Counter "mosaik.network.ingress.bytes" Bytes Network
-        "Bytes that the node's socket received, with everything that QUIC adds";
+        "Bytes received, including QUIC overhead";
 
     TICKETS_REFUSED: Counter "mosaik.tickets.refused" Count Reason
-        "Times that a peer was judged by its tickets and did not pass; `missing` if it showed none";
+        "Ticket checks that peers failed. The reason `missing` means that no ticket was shown";
 
     DECLASSIFIED: Counter "mosaik.zones.declassified" Count Network
-        "Values of the node's trust zones that the program has declassified";
+        "Sealed values taken out of trust zones with `declassify`";
 
     CATALOG_SIZE: Gauge "mosaik.discovery.catalog.size" Count Network
-        "Other nodes in the catalog";
+        "Peers that this node knows (its catalog)";
     GOSSIP_NEIGHBORS: Gauge "mosaik.discovery.gossip.neighbors" Count Network
         "Neighbours in the gossip overlay";
     CATALOG_SYNCS: Counter "mosaik.discovery.catalog.syncs" Count Network
-        "Exchanges of catalogs that were completed, whoever began them";
+        "Completed exchanges of catalogs with peers";
     PEERS_DISCOVERED: Counter "mosaik.discovery.peers.discovered" Count Network
-        "Nodes that came into the catalog";
+        "Peers added to the catalog";
     PEERS_UPDATED: Counter "mosaik.discovery.peers.updated" Count Network
-        "Entries in the catalog that were replaced by newer ones";
+        "Peer records replaced by newer versions";
     PEERS_DEPARTED: Counter "mosaik.discovery.peers.departed" Count Network
-        "Nodes that left the catalog: they said goodbye or fell silent";
+        "Peers removed from the catalog because they left or fell silent";
     DISCOVERY_REFUSALS: Counter "mosaik.discovery.refusals" Count Reason
-        "Records, frames, exchanges and files from elsewhere that were not believed or broke the rules; `stale` is normal";
+        "Discovery records, messages and files refused as invalid. The reason `stale` is normal";
 
     SUBSCRIPTIONS_ACCEPTED: Counter "mosaik.streams.connections.accepted" Count Network
-        "Subscriptions that this node's producers accepted";
+        "Channels to consumers that this node accepted";
     SUBSCRIPTIONS_REJECTED: Counter "mosaik.streams.connections.rejected" Count Reason
-        "Subscriptions that this node refused";
+        "Channels to consumers that this node refused";
     PRODUCERS_ACTIVE: Gauge "mosaik.streams.producers.active" Count Network
         "Streams that this node produces";
     PRODUCER_CONSUMERS: Gauge "mosaik.streams.producer.consumers" Count Stream
-        "Consumers that are subscribed to this node's producer";
+        "Consumers connected to this producer";
     PRODUCER_ACCEPTED: Counter "mosaik.streams.producer.consumers.accepted" Count Stream
-        "Subscriptions that the producer accepted";
+        "Channels that this producer accepted";
     PRODUCER_REJECTED: Counter "mosaik.streams.producer.consumers.rejected" Count StreamAndReason
-        "Subscriptions that the producer refused";
+        "Channels that this producer refused";
     PRODUCER_ITEMS_SENT: Counter "mosaik.streams.producer.items.sent" Count Stream
-        "Items that were sent, once for each consumer";
+        "Items sent, counted once for each consumer";
     PRODUCER_ITEMS_DROPPED: Counter "mosaik.streams.producer.items.dropped" Count Stream
-        "Items that were skipped for consumers that lagged, or not sent to those that were cut for it";
+        "Items not sent because a consumer was too slow";
     PRODUCER_BYTES_SENT: Counter "mosaik.streams.producer.bytes.sent" Bytes Stream
-        "Bytes of those items, without framing and encryption";
+        "Bytes of items sent, without framing and encryption";
     CONSUMERS_ACTIVE: Gauge "mosaik.streams.consumers.active" Count Stream
-        "Consumers that this node has of the stream";
+        "The stream's consumers on this node";
     CONSUMER_PRODUCERS: Gauge "mosaik.streams.consumer.producers" Count Stream
-        "Producers that they are subscribed to";
+        "Producers connected to this node's consumers";
     CONSUMER_FAULTS: Counter "mosaik.streams.consumer.faults" Count StreamAndReason
-        "Subscriptions that ended for what the producer sent: `too_long`, `truncated`, `overdue` or `undecodable`";
+        "Channels closed because the producer's data was `too_long`, `truncated`, `overdue` or `undecodable`";
     CONSUMER_ITEMS_RECEIVED: Counter "mosaik.streams.consumer.items.received" Count Stream
-        "Items that were handed to the application";
+        "Items handed to the application";
     CONSUMER_ITEMS_UNDECODABLE: Counter "mosaik.streams.consumer.items.undecodable" Count Stream
-        "Items that their type refused, and that were skipped";
+        "Items skipped because they failed to decode";
     CONSUMER_BYTES_RECEIVED: Counter "mosaik.streams.consumer.bytes.received" Bytes Stream
-        "Bytes of those items, without framing and encryption";
+        "Bytes of items received, without framing and encryption";
     MESSAGES_UNKNOWN: Counter "mosaik.streams.messages.unknown" Count Stream
-        "Messages about subscriptions that were not understood: of a later version, or noise";
+        "Unrecognized control messages on channels, possibly from a later release";
     DATUMS_TOTAL: Counter "mosaik.streams.datums.total" Count Stream
         "Items that this node sent and received";
     BYTES_TOTAL: Counter "mosaik.streams.bytes.total" Bytes Stream
-        "Bytes of those items, without framing and encryption";
+        "Bytes of items sent and received, without framing and encryption";
 
     FUNCTION_HANDLERS: Gauge "mosaik.functions.handlers.active" Count Network
         "Functions that this node serves";
     CALLS_ACCEPTED: Counter "mosaik.functions.calls.accepted" Count Function
-        "Calls that this node began to work on; each is then in flight, completed or failed";
+        "Calls that this node began to handle";
     CALLS_INFLIGHT: Gauge "mosaik.functions.calls.inflight" Count Function
-        "Calls that this node works on";
+        "Calls that this node is handling";
     CALLS_COMPLETED: Counter "mosaik.functions.calls.completed" Count Function
-        "Calls that this node has answered, by the function's own error as well";
+        "Calls that this node answered, even if the function returned an error";
     CALLS_FAILED: Counter "mosaik.functions.calls.failed" Count Function
-        "Calls that it took and did not answer: the function panicked, or nobody waited any more";
+        "Calls left unanswered because the function panicked or the caller stopped waiting";
     CALLS_REJECTED: Counter "mosaik.functions.calls.rejected" Count Reason
-        "Calls that it refused; `handler_busy` sends their callers to another handler";
+        "Calls that this node refused. After `handler_busy`, the caller tries another handler";
     CALL_ATTEMPTS: Counter "mosaik.functions.calls.attempts" Count Function
-        "Times that this node asked a handler";
+        "Attempts by this node to call a handler";
     CALLS_ANSWERED: Counter "mosaik.functions.calls.answered" Count Function
         "Calls by this node that a handler has answered";
 
     GROUPS_ACTIVE: Gauge "mosaik.groups.active" Count Network
         "Groups that this node takes part in";
     GROUP_FAILED: Gauge "mosaik.groups.failed" Count GroupAndReason
-        "1 for a group that has ended on this node: `stored_types`, `stored_version`, `damaged`, `storage`, `declaration` or `panicked`";
+        "1 if the group has failed on this node. Reasons: `stored_types`, `stored_version`, `damaged`, `storage`, `declaration`, `panicked`";
     GROUP_ONCE_KEYS: Gauge "mosaik.groups.once.keys" Count Group
-        "Keys that the group keeps for `once`";
+        "Idempotency keys that the group keeps for `once`";
     GROUP_ONCE_FILL: Gauge "mosaik.groups.once.fill" Count Group
-        "The percentage at 100 of which the node with the most keys of `once` gets no new one";
+        "How full the heaviest caller's quota of `once` keys is, in percent. At 100, its new keys are refused";
     GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
         "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
     GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group
-        "Requests that this member has served to clients: batches of commands, queries and reads";
+        "Client requests that this member has served";
     CLIENT_ONLINE: Gauge "mosaik.groups.client.online" Count Group
-        "1 if a member has accepted this node's client, and its latest request has succeeded";
+        "1 if the group has accepted this client, and the client's latest request succeeded";
     CLIENT_CALLS: Counter "mosaik.groups.client.calls" Count Group
-        "Commands and batches that this node has submitted as a client";
+        "Commands and batches that this client has submitted";
     CLIENT_OUTSTANDING: Gauge "mosaik.groups.client.calls.outstanding" Count Group
-        "Those of them that wait for their response";
+        "This client's commands and batches that await a response";
     CLIENT_FAILURES: Counter "mosaik.groups.client.failures" Count GroupAndReason
-        "Failed attempts of this node's client: `no_members`, `no_leader`, `unreachable`, `refused`, `version` or `request`";
+        "This client's failed attempts. Reasons: `no_members`, `no_leader`, `unreachable`, `refused`, `version`, `request`";
     GROUP_SESSIONS: Gauge "mosaik.groups.sessions" Count Group
-        "Sessions of members and clients that the group keeps; beyond 4,096 of clients, the idlest ends";
+        "Sessions kept to detect repeated commands. Beyond 4,096 clients, the longest-idle client's session ends";
     GROUP_TAILING_READERS: Gauge "mosaik.groups.readers.tailing" Count Group
-        "Readers that tail this member; further ones are refused at 256";
+        "Collection readers that get their updates from this member, at most 256";
     GROUP_TIMER_RUNS: Counter "mosaik.groups.timers.runs" Count Group
-        "Timers that this member has run while it led";
+        "Timers that this member ran as leader";
     GROUP_BONDS: Gauge "mosaik.groups.bonds.active" Count Group
-        "Other members that this one is connected with";
+        "Members connected to this member";
     GROUP_BYTES_SENT: Counter "mosaik.groups.bonds.bytes.sent" Bytes Group
-        "Bytes of messages to other members, snapshots among them, without framing, encryption and heartbeats";
+        "Bytes sent to members, including snapshots but not framing, encryption or heartbeats";
     GROUP_BYTES_RECEIVED: Counter "mosaik.groups.bonds.bytes.received" Bytes Group
-        "Bytes of messages from other members, in the same way";
+        "Bytes received from members, including snapshots but not framing, encryption or heartbeats";
     GROUP_MESSAGES_SENT: Counter "mosaik.groups.bonds.messages.sent" Count Group
-        "Those messages to other members";
+        "Messages sent to members, excluding heartbeats";
     GROUP_MESSAGES_RECEIVED: Counter "mosaik.groups.bonds.messages.received" Count Group
-        "Those messages from other members";
+        "Messages received from members, excluding heartbeats";
     GROUP_ELECTIONS: Counter "mosaik.groups.raft.elections" Count Group
-        "Terms that this member has seen begin; each begins with an election";
+        "Elections (new Raft terms) that this member has seen";
     GROUP_LEADER_CHANGES: Counter "mosaik.groups.raft.leader.changes" Count Group
-        "Leaders that this member has seen come, other than the one before";
+        "Changes of leader that this member has seen";
     GROUP_TERM: Gauge "mosaik.groups.raft.term" Count Group
-        "The current term, as far as this member knows";
+        "The latest Raft term that this member knows";
     GROUP_LEADER: Gauge "mosaik.groups.raft.leader" Count Group
         "1 if this member leads and is in contact with a quorum, else 0";
     GROUP_LAG: Gauge "mosaik.groups.raft.lag" Count Group
@@ -248,34 +248,34 @@ metrics! {
     GROUP_COMMITTED: Gauge "mosaik.groups.raft.committed" Count Group
         "The index of the last command that is committed and applied here";
     GROUP_VOTERS: Gauge "mosaik.groups.raft.committee.voters" Count Group
-        "Members that vote, as far as this one knows";
+        "Voters known to this member";
     GROUP_NON_VOTERS: Gauge "mosaik.groups.raft.committee.non_voters" Count Group
-        "Members that receive the log and do not vote, as far as this one knows";
+        "Non-voting members known to this member";
     GROUP_SIZE: Gauge "mosaik.groups.raft.committee.size" Count Group
-        "All members, as far as this one knows";
+        "All members known to this member";
     GROUP_STATE_BYTES: Gauge "mosaik.groups.state.bytes" Bytes Group
-        "The encoded size of the state; for a state machine, as of its last snapshot or checkpoint";
+        "The state's encoded size. A state machine is measured at each snapshot or checkpoint";
     GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
         "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
-        "On the leader: the largest error of a member's clock or of the group's time that `status` reports";
+        "The largest error in any member's clock or the group's time. Only the leader reports it";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
         "Voters that may still fail before the group loses its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
-        "Members that this one, while it led, has taken in, made voters or learners, or taken out; by `MembershipReason`";
+        "Members that this node added, promoted, demoted or removed as leader, by `MembershipReason`";
 
     RESULTS_CONFIRMED: Gauge "mosaik.groups.results.confirmed" Count Group
         "1 if this member answers from its own state; 0 while it gets its results from the leader";
     RESULTS_DIFFERS: Gauge "mosaik.groups.results.differs" Count Group
-        "1 while this member's state differs from the group's; expected of another build during a rollout";
+        "1 while this member's state differs from the group's, which can be normal during a rollout";
     RESULTS_LOADS: Counter "mosaik.groups.results.loads" Count Group
-        "Times that this member has replaced its state, which differed, with the leader's";
+        "Times that this member replaced its diverged state with the leader's";
     RESULTS_RECOMPUTED: Gauge "mosaik.groups.results.recomputed" Count Group
-        "Commands in the last range that this member has reported as computed anew";
+        "Commands in this member's latest recomputation, whose results may differ from what callers were told";
     RESULTS_CLOSED: Gauge "mosaik.groups.results.closed" Count Group
-        "1 while the group takes no commands because no member has the acknowledged state";
+        "1 while the group refuses commands because no member's state matches the results that callers received";
     RESULTS_PROBLEM: Gauge "mosaik.groups.results.problem" Count Group
-        "1 while this member's results have a fault, which `mosaik doctor` names";
+        "1 while this member's results have a problem, such as a nondeterministic command. Run `mosaik doctor`";
 
     MAP_SIZE: Gauge "mosaik.collections.map.size" Count Group
         "Entries of a map";
@@ -294,11 +294,11 @@ metrics! {
     LOCKS_HELD: Gauge "mosaik.collections.locks.held" Count Group
         "Locks that are held";
     COLLECTION_SYNCS: Counter "mosaik.collections.syncs.started" Count Group
-        "Snapshots that a collection's member began to install, from its leader or from its own disk";
+        "Snapshots that this member began to load from the leader or from disk";
     JOBS_WAITING: Gauge "mosaik.collections.jobs.waiting" Count Group
-        "Jobs of work queues that can be taken, or will be later";
+        "Queued jobs, including delayed jobs";
     JOBS_TAKEN: Gauge "mosaik.collections.jobs.taken" Count Group
-        "Jobs that somebody works on";
+        "Jobs that workers are processing";
     JOBS_DEAD: Gauge "mosaik.collections.jobs.dead" Count Group
-        "Jobs that were taken as often as they may be, and given up";
+        "Jobs given up after their last allowed attempt";
 }
