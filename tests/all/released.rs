@@ -1,4 +1,4 @@
-//! Today's nodes beside those of the first release, which `tests/released.sh --of 97981d3 nodes` builds.
+//! Today's nodes beside those of 0.1.0, which `tests/released.sh --of 97981d3 nodes` builds.
 //! Later releases are tested by the scenario `rollout` of the fault harness.
 
 use std::{env, fs, path::Path, time::Duration};

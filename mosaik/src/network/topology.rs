@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The data-flow graph of a network as one node infers it. Its sources are the catalog (each peer's
-/// produced streams and groups), the node's own subscriptions in both directions, and its own
+/// produced streams and groups), the node's own channels in both directions, and its own
 /// groups. Flows between two peers and the leaders of other groups are not visible.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -20,7 +20,7 @@ pub struct Topology {
     /// All nodes that are known, the local one included, and what they do.
     #[debug("{:?}", nodes.iter().map(|(node, roles)| (Short(node), roles)).collect::<Vec<_>>())]
     pub nodes: BTreeMap<PeerId, NodeRoles>,
-    /// The subscriptions from and to the local node.
+    /// The channels from and to the local node.
     pub flows: BTreeSet<Flow>,
     /// The leader of each group that the local node takes part in.
     #[debug("{:?}", leaders.iter().map(|(group, node)| (group, Short(node))).collect::<Vec<_>>())]

@@ -6,7 +6,7 @@ use crate::schema::Datum;
 
 /// Selects the items of a stream that a consumer wants. At present it always selects all.
 ///
-/// It travels in the subscription, so that a later version can have conditions that the producer
+/// It travels in the request for a channel, so that a later version can have conditions that the producer
 /// applies before anything is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -36,12 +36,12 @@ pub enum SubscribeError {
     /// reports free capacity, and every second.
     #[error("the producer has no free place")]
     NoCapacity,
-    /// This node has 4,096 subscriptions at the producer's node. Tried again with growing pauses of
+    /// This node has 4,096 channels at the producer's node. Tried again with growing pauses of
     /// up to 30 s.
     #[error("this node has too many subscriptions at the producer's node")]
     TooManySubscriptions,
     /// This version of the type cannot read the producer's; the consumer's log says what would
-    /// work. A producer of the previous release of mosaik refuses any other version. Tried again when
+    /// work. A producer of mosaik 0.1.1 or earlier refuses any other version. Tried again when
     /// the producer's record changes, or after 30 s.
     #[error("the types differ: {}", difference_text(.producer, .consumer, .difference.as_ref()))]
     SchemaMismatch {

@@ -34,7 +34,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         schema::decode_prefix::<Subscribe>(bytes).is_ok()
     })
     .sample(encoded(&subscribe(Some(id), 1, From::Live, None)))
-    // The previous release sends no layout id.
+    // 0.1.1 sends no layout id.
     .sample(encoded(&(VERSION, id, Some(id), 1_u64, 7_u64, From::Live, Some(id))))
     .sample(encoded(&subscribe(None, u64::MAX, From::Retained, Some(id))))
     .sample(encoded(&subscribe(

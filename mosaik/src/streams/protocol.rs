@@ -67,7 +67,7 @@ pub(super) struct Subscribe {
     /// The share group that it is a member of.
     pub(super) group: Option<UniqueId>,
     /// The layout id of the consumer's type, which says that it reads [`ProducerMessage::Layout`].
-    /// The previous release ends its request before this field.
+    /// 0.1.1 ends its request before this field.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) layout: Option<UniqueId>,
 }

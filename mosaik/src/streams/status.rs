@@ -24,7 +24,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum State {
-    /// The subscription is accepted and its data stream is being opened.
+    /// The channel is accepted and its data stream is being opened.
     Connecting,
     /// Data flow.
     Connected,

@@ -12,7 +12,7 @@ use crate::{
 
 /// Shows and operates a running mosaik network
 ///
-/// The command joins the network as an observer, and leaves when it is done. It ignores the
+/// The command joins the network, and leaves when it is done. It ignores the
 /// variables that describe one node (key, data directory, addresses, tags, labels, storage, metrics
 /// and console), since that node may be running; its own key is in --secret-key-file or
 /// MOSAIK_OPERATOR_KEY_FILE. `bootstrap` is a node of its own, and reads all variables.

@@ -1,4 +1,4 @@
-//! At a leader: logs its limits for the keys of `once`, once no node of the third release follows the log.
+//! At a leader: logs its limits for the keys of `once`, once no node of 0.1.2 follows the log.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ pub(crate) async fn prepare_for_keys(
     Ok(())
 }
 
-/// Returns a member that runs the third release or serves a reader of it. Unless the table is nearly full,
+/// Returns a member that runs 0.1.2 or serves a reader of it. Unless the table is nearly full,
 /// a silent member counts as one.
 pub(crate) async fn find_earlier_release(
     core: &MemberState,

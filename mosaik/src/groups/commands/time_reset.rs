@@ -26,7 +26,7 @@ pub(crate) enum ResetResponse {
     Done(u64),
     /// This member would skip the entry.
     EarlierRelease(PeerId),
-    /// This member may be of an earlier release.
+    /// This member may be of 0.1.2 or earlier.
     Disconnected(PeerId),
 }
 
@@ -72,7 +72,7 @@ pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result
     let date_us = now_us.saturating_sub(core.clock().ahead_us());
     let time_us = backup.time_us.max(date_us.saturating_add(backup.ahead_us));
     let is_ahead = time_us.saturating_sub(now_us) > micros(MAX_SLEWED);
-    // The time of an earlier release would stand still.
+    // The time of 0.1.2 or earlier would stand still.
     if is_ahead && (backup.ahead_us > 0 || earlier_release(core).is_none()) {
         reset(core, Some(LogTime { time_us, ..backup })).await?;
     }

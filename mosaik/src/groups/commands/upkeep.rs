@@ -26,7 +26,7 @@ pub(crate) enum UpkeepRequest {
     SetFrozen(bool),
 }
 
-/// The marks after the entry, or a member that runs or serves the third release, which would skip it.
+/// The marks after the entry, or a member that runs or serves 0.1.2, which would skip it.
 pub(crate) type UpkeepResponse = Result<OperatorMarks, PeerId>;
 
 /// Returns once the entry is committed, also across a change of leader.

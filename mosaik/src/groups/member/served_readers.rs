@@ -22,7 +22,7 @@ pub(crate) const KEEP_FOR: Duration = Duration::from_secs(40);
 pub(crate) struct ServedReaders {
     /// The time of each one's last request.
     seen_at: Mutex<BTreeMap<PeerId, Instant>>,
-    /// The time of the last request by the third release.
+    /// The time of the last request by 0.1.2.
     pub(crate) earlier_release_at: Mutex<Option<Instant>>,
 }
 

@@ -20,7 +20,7 @@ pub enum LeadershipPreference {
     /// and follows normally.
     Reluctant {
         /// The multiplier for `election_timeout` and its jitter, which count from the end of the
-        /// previous leader's lease. Zero is treated as one.
+        /// leader timeout. Zero is treated as one.
         factor: u32,
     },
 

@@ -341,7 +341,7 @@ pub(super) fn join_log(
 ) -> Result<bool, RestoreError> {
     let formats = cx.core.formats();
     let members = peers.statuses().iter().filter(|(_, it)| it.incarnation == Some(incarnation));
-    // Members of an earlier release make no claim.
+    // Members of 0.1.1 make no claim.
     let rank = |(peer, status): &(&PeerId, &FormationStatus)| {
         (peers.claim(peer).is_some_and(|it| it.log.is_some()), status.leading, status.open)
     };
@@ -353,7 +353,7 @@ pub(super) fn join_log(
         let log = claim.log?;
         Some((formats.get(log.base)?, formats.get(log.agreed)?, log.generation))
     };
-    // An earlier release bonds only with members that have its commands and responses.
+    // 0.1.1 bonds only with members that have its commands and responses.
     let Some((base, agreed, generation)) = peers.claim(leader).map_or_else(own, claimed) else {
         return Ok(false);
     };

@@ -23,7 +23,7 @@ pub struct StreamOverview {
     pub producers: Vec<PeerRate>,
     /// The nodes that consume it.
     pub consumers: BTreeSet<PeerId>,
-    /// Its subscriptions.
+    /// Its channels.
     pub flows: Vec<FlowOverview>,
     /// The items that all producers send a second.
     pub rate: Option<f64>,
@@ -39,7 +39,7 @@ pub struct PeerRate {
     pub rate: Option<f64>,
 }
 
-/// The subscriptions of one node to one producer.
+/// The channels of one node to one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct FlowOverview {

@@ -65,7 +65,7 @@ use crate::{
 /// Each producer may have another version of the type: its items are converted by serde's rules for
 /// names, aliases and defaults. See [upgrading](crate::guide::upgrading).
 ///
-/// Clones share the subscriptions: each item goes to one of them. The subscriptions end with the
+/// Clones share the channels: each item goes to one of them. The channels end with the
 /// last clone.
 pub struct Consumer<D> {
     core: Arc<ConsumerState>,
@@ -278,7 +278,7 @@ impl<D> Stream for Consumer<D> {
 }
 
 impl<D> Clone for Consumer<D> {
-    /// Another handle to the same subscriptions: each item goes to one of them.
+    /// Another handle to the same channels: each item goes to one of them.
     fn clone(&self) -> Self {
         let key = self.core.reader.lock().new_key();
         Self { core: self.core.clone(), codec: self.codec, key, _ends: self._ends.clone() }

@@ -215,7 +215,7 @@ impl<D, S> Builder<'_, D, S> {
         self.on_lag(if disconnect { OnLag::Disconnect } else { OnLag::DropOldest })
     }
 
-    /// Sets the number of recent items replayed to a late consumer, up to 16 MiB. Default 0: it
+    /// Sets the number of recent items sent to a late consumer, up to 16 MiB. Default 0: it
     /// gets only new items. Only items sent while the producer was online count; see
     /// [`online_when`](Builder::online_when).
     pub fn retain(mut self, items: usize) -> Self {

@@ -49,7 +49,7 @@ pub struct ProducerConfig {
     pub buffer_size: usize,
     /// The policy for a consumer that lags further.
     pub on_lag: OnLag,
-    /// The number of recent items replayed to a late consumer.
+    /// The number of recent items sent to a late consumer.
     pub retain: usize,
     /// The series that other producers send as well, and the number of the first item in it.
     pub(in crate::streams) series: Option<(UniqueId, u64)>,

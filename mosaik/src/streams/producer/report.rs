@@ -18,11 +18,11 @@ pub struct ProducerReport {
     pub is_online: bool,
     /// The number of items that it has accepted.
     pub sent: u64,
-    /// Its subscriptions.
+    /// Its channels.
     pub subscriptions: Vec<SubscriptionReport>,
 }
 
-/// One subscription, as its producer sees it.
+/// One channel, as its producer sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SubscriptionReport {

@@ -109,7 +109,7 @@ impl BondHandle {
         &self.status
     }
 
-    /// Returns the last reading of the peer's clock; `None` for an earlier release.
+    /// Returns the last reading of the peer's clock; `None` for 0.1.2 or earlier.
     pub(crate) fn clock(&self) -> Option<ClockReading> {
         *self.state.shared.clock.lock()
     }

@@ -148,12 +148,12 @@ async fn check_tickets(group: &BondGroup, link: &Link) -> Option<bool> {
     timeout(TICKET_CHECK_TIMEOUT, (group.check_tickets)(link.peer())).await.ok()
 }
 
-/// Earlier releases frame their messages differently, so their version is taken from the hello.
+/// 0.1.0 frames its messages differently, so its version is taken from the hello.
 fn is_of_earlier_release(link: &Link) -> bool {
     link.version() < u32::from(VERSION)
 }
 
-/// Refuses the third release, which sends no clock, once it cannot follow the log.
+/// Refuses 0.1.2, which sends no clock, once it cannot follow the log.
 fn release_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
     let advice = "that node cannot read this group's keys of `once`, scrub or final backup: upgrade mosaik there";
     (theirs.clock_ms.is_none() && group.formats.as_ref()?.excludes_third_release()).then(|| {

@@ -223,10 +223,10 @@ pub(super) struct Hello {
     /// `None` from a release without formats.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) formats: Option<FormatClaim>,
-    /// The `sets_digest` of its own format; `None` from an earlier release.
+    /// The `sets_digest` of its own format; `None` from 0.1.2 or earlier.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) sets: Option<UniqueId>,
-    /// The sender's clock, in milliseconds since 1970; `None` from an earlier release.
+    /// The sender's clock, in milliseconds since 1970; `None` from 0.1.2 or earlier.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) clock_ms: Option<u64>,
     /// The validators that the receiver may require or lack; `None` from a release whose settings must be equal.

@@ -31,7 +31,7 @@ const ENDED_PAUSE: Duration = Duration::from_millis(250);
 
 impl<M: StateMachine> Group<M> {
     /// Transfers leadership to any suitable voter, and returns when another member leads. A newly
-    /// elected leader first waits for responses from the others, at most for a lease
+    /// elected leader first waits for responses from the others, at most for the leader timeout
     /// (`election_timeout` plus its jitter).
     ///
     /// Dropping the future does not cancel the request.
@@ -46,7 +46,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Transfers leadership to this voter, and returns when it leads. A newly elected leader first
-    /// waits for a response from the voter, at most for a lease.
+    /// waits for a response from the voter, at most for the leader timeout.
     ///
     /// Dropping the future does not cancel the request.
     ///
@@ -139,7 +139,7 @@ impl<M: StateMachine> Group<M> {
     /// itself. Leases and keys keep their remaining time. Call it on any member, once the clocks are right.
     ///
     /// # Errors
-    /// [`OperateError::Unsuitable`] names a member of an earlier release, or a voter that is not
+    /// [`OperateError::Unsuitable`] names a member of 0.1.2 or earlier, or a voter that is not
     /// connected. [`OperateError::Timeout`] if no
     /// leader has confirmed it within `forward_timeout`; repeating it is safe.
     /// [`OperateError::GroupTerminated`] if the group has ended on this node.
@@ -152,7 +152,7 @@ impl<M: StateMachine> Group<M> {
     /// so. Call it on any member that is no observer. Dropping the future may not cancel it.
     ///
     /// # Errors
-    /// [`OperateError::Unsuitable`] names a member of an earlier release. [`OperateError::Timeout`] if the
+    /// [`OperateError::Unsuitable`] names a member of 0.1.2 or earlier. [`OperateError::Timeout`] if the
     /// group has no leader; repeating it is safe. [`OperateError::GroupTerminated`] if the group has ended
     /// on this node.
     pub async fn scrub(&self, responses: KeptResponses) -> Result<ScrubReport, OperateError> {
@@ -205,9 +205,9 @@ impl<M: StateMachine> Group<M> {
     /// this node next leads. Returns `None` if the group has ended on this node, and
     /// [`Group::failure`] then has the error; if it had ended before the call, after 250 ms.
     ///
-    /// A leader that is cut off notices only after a lease (`election_timeout` plus its jitter),
-    /// and its messages may arrive later still. Pass the token to the external systems that the
-    /// work touches, and have them refuse a token smaller than the largest they have seen.
+    /// A leader that is cut off notices only after the leader timeout (`election_timeout` plus its
+    /// jitter), and its messages may arrive later still. Pass the token to the external systems that
+    /// the work touches, and have them refuse a token smaller than the largest they have seen.
     ///
     /// An elastic group has a leader on each side of a split that outlasts
     /// [`reform_after`](crate::groups::ConsensusConfig::reform_after).

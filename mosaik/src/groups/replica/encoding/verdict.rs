@@ -5,7 +5,8 @@ use super::response::MachineResponse;
 /// The start of a marker. It is no valid varint.
 const MARKER: &[u8] = b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xffmosaik";
 
-/// Refusals are stored and sent as the messages of panics, which clients of earlier releases understand.
+/// Refusals are stored and sent as the messages of panics, which clients of releases before 0.1.3
+/// understand.
 pub(crate) const STATE_IS_FULL: &str =
     "the collection has reached its `state_limit`; nothing was written";
 pub(crate) const KEPT_TOO_LONG: &str =

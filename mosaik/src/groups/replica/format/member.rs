@@ -113,7 +113,7 @@ struct MemberFormatsState {
     earlier_releases: Vec<PeerId>,
     /// True if the log has, or is about to get, an entry that those cannot read.
     has_services: bool,
-    /// The same for an entry that the third release cannot read.
+    /// The same for an entry that 0.1.2 cannot read.
     excludes_third_release: bool,
 }
 
@@ -178,14 +178,14 @@ impl MemberFormats {
         self.state.lock().has_services = true;
     }
 
-    /// Returns true if a member of an earlier release is bonded, which could not read such an entry.
+    /// Returns true if a member of 0.1.1 is bonded, which could not read such an entry.
     pub(crate) fn holds_services(&self) -> bool {
         let state = self.state.lock();
         !state.has_services && !state.earlier_releases.is_empty()
     }
 
-    /// At a serving member: allows such an entry unless it is held. From then on, earlier releases are
-    /// refused.
+    /// At a serving member: allows such an entry unless it is held. From then on, releases before
+    /// 0.1.2 are refused.
     pub(crate) fn use_services(&self) -> Result<(), NotYet> {
         let mut state = self.state.lock();
         state.has_services |= state.earlier_releases.is_empty();

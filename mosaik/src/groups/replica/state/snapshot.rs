@@ -149,7 +149,7 @@ pub(super) struct ReplicaStatus {
     pub(super) version: u32,
     pub(super) switches: FormatSwitches,
     pub(super) services: Option<ServiceState>,
-    /// `None` while the third release can read the state.
+    /// `None` while 0.1.2 can read the state.
     pub(super) marks: Option<OperatorMarks>,
 }
 

@@ -83,7 +83,7 @@ pub(crate) enum ClientRequest {
     Read { format: FormatId, command: Bytes },
     /// From an unconfirmed member to the leader.
     Recall(RecallRequest),
-    /// To a follower: checks that it reaches the leader of this term. An earlier release refuses it.
+    /// To a follower: checks that it reaches the leader of this term. 0.1.2 refuses it.
     Probe { term: Term },
     /// To a follower: passes an encoded `Open` or `Run` on to the leader.
     Forward(Bytes),
@@ -107,16 +107,16 @@ pub(crate) enum ClientResponse {
     Stale,
     /// The request may have been logged.
     Interrupted,
-    /// Members of an earlier release keep the session from being opened.
+    /// Members of 0.1.1 keep the session from being opened.
     NotYet(Vec<UpgradeHold>),
     Opened,
     /// The index of the last applied command, and each outcome with the format of its response.
     Outcomes(Index, Vec<(ApplyOutcome, Option<FormatId>)>),
-    /// The response of a read; an earlier release sends `None` in place of `Refused`.
+    /// The response of a read; 0.1.2 sends `None` in place of `Refused`.
     Read(Option<Bytes>),
     Recalled(Vec<ApplyOutcome>),
     /// The follower has reached the leader.
     Reached,
-    /// Nothing was logged. A client of an earlier release takes this for a malformed response.
+    /// Nothing was logged. A client of 0.1.2 takes this for a malformed response.
     Refused(RequestRefusal),
 }

@@ -125,7 +125,7 @@ impl SubscriberLease {
         self.send(action()).await
     }
 
-    /// Members of an earlier release keep no leases, and so refuse none.
+    /// Members of 0.1.2 keep no leases, and so refuse none.
     async fn send(&self, action: LeaseAction) -> bool {
         let sent_at = Instant::now();
         let response = self.requests.poll(LeaseRequest { action, ..self.request.clone() }).await;

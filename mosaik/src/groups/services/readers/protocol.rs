@@ -36,7 +36,7 @@ pub(crate) enum TailRequest {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct TailEnvelope {
     pub(crate) request: TailRequest,
-    /// False from the third release, whose message ends before it.
+    /// False from 0.1.2, whose message ends before it.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) reads_hashed_keys: bool,
 }

@@ -34,7 +34,7 @@ const WARN_AT_STARTS: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TailEnd {
     Requested,
-    /// The members do not serve it: they run an earlier release, or it does not fit them. As an
+    /// The members do not serve it: they run 0.1.1, or it does not fit them. As an
     /// observer it gets in, or learns what differs.
     Refused,
 }

@@ -17,13 +17,13 @@ pub(crate) const MAX_TRANSFER_BYTES: u64 = 2 << 40;
 ///
 /// Members may have different values. `heartbeat_interval`, `election_timeout` and
 /// `election_timeout_jitter` come from the founder: a joining member adopts them from the leader
-/// unless its own lease is longer: it then keeps its election timeouts. So a rollout raises those.
-/// All other values apply to each member separately.
+/// unless its own leader timeout is longer: it then keeps its election timeouts. So a rollout raises
+/// those. All other values apply to each member separately.
 ///
-/// A silent leader is replaced after its lease plus a random delay. The lease, during which no
-/// other member can be elected, is `election_timeout + election_timeout_jitter`. The delay lies
-/// between `election_timeout` and the lease. With a lease under 1 s, the two together take at most
-/// 1 s and the jitter.
+/// A silent leader is replaced after its leader timeout plus a random delay. The leader timeout,
+/// during which no other member can be elected, is `election_timeout + election_timeout_jitter`. The
+/// delay lies between `election_timeout` and the leader timeout. With a leader timeout under 1 s, the
+/// two together take at most 1 s and the jitter.
 ///
 /// ```
 /// use std::time::Duration;
@@ -75,8 +75,8 @@ pub struct ConsensusConfig {
     #[serde(default = "default_replace_after")]
     pub replace_after: Duration,
     /// The time without a quorum after which the reachable members of an elastic group go on by
-    /// themselves. It is raised to four leases, and they also wait until their connections to the others
-    /// have timed out. Default 15 s.
+    /// themselves. It is raised to four leader timeouts, and they also wait until their connections
+    /// to the others have timed out. Default 15 s.
     #[serde(default = "default_reform_after")]
     pub reform_after: Duration,
     /// The most bytes of commands and responses that a group keeps for a replay after it has reformed;

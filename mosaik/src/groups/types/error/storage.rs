@@ -88,8 +88,8 @@ pub enum StorageError {
         version: u32,
         /// True for a collection or a replicated struct.
         is_collection: bool,
-        /// The first field or command that differs, and what would work. Earlier releases do not store
-        /// their types.
+        /// The first field or command that differs, and what would work. Releases before 0.1.2 do not
+        /// store their types.
         difference: Option<String>,
     },
     /// The state machine refused its stored state or its log, for the given reason.

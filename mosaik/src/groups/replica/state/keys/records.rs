@@ -88,7 +88,7 @@ impl<R: KeyRecord> KeyRecords<R> {
         }
     }
 
-    /// Writes the same bytes as the third release.
+    /// Writes the same bytes as 0.1.2.
     pub(super) fn serialize_by_digest<S: Serializer>(
         &self,
         serializer: S,
