@@ -258,7 +258,7 @@ metrics! {
     GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
         "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
-        "The largest error in any member's clock or the group's time. Only the leader reports it";
+        "On the leader, the largest error in a member's clock or the group's time. Small errors count as 0";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
         "Voters that may still fail before the group loses its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
