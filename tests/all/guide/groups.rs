@@ -94,35 +94,6 @@ mod fencing {
     }
 }
 
-mod lease {
-    use mosaik::groups::ApplyContext;
-    #[mosaik::group_state("guide.lease", quorum = 3)]
-    #[derive(Default, Clone)]
-    pub struct Lease {
-        until: i64,
-    }
-
-    #[mosaik::group_state]
-    impl Lease {
-        /// Takes the lease if it is free, and returns true if so.
-        pub fn take(&mut self, seconds: u32, ctx: &ApplyContext) -> bool {
-            let now = ctx.timestamp().timestamp();
-            let free = self.until <= now;
-            if free {
-                self.until = now + i64::from(seconds);
-            }
-            free
-        }
-    }
-
-    #[test]
-    fn runs() {
-        let mut lease = Lease::default();
-        assert!(lease.take(10, &ApplyContext::for_tests()));
-        assert!(!lease.take(10, &ApplyContext::for_tests()));
-    }
-}
-
 mod raffle {
     use mosaik::{UniqueId, groups::ApplyContext};
 
