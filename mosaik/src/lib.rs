@@ -48,10 +48,11 @@
 //! - [`inspect`] shows what any node does, as the [`mosaik` command and the
 //!   console](guide::operating) do.
 //! - [`trace`] carries the context of a distributed trace with calls, commands and stream items.
+//! - `web`, with the feature `axum`, has the parts of a [web service](guide::http).
 //! - `#[mosaik::main]` runs a program as a node, and `#[mosaik::network_test]` runs a test with
 //!   several; [`testing`] injects faults.
 //!
-//! The [`guide`] has a chapter on each.
+//! The [`guide`] has a chapter on each, and says [which to choose](guide::which_tool).
 
 // Labels each item with the features that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -80,6 +81,8 @@ pub mod tickets;
 pub mod trace;
 mod transport;
 mod util;
+#[cfg(feature = "axum")]
+pub mod web;
 
 pub use bytes::{Bytes, BytesMut};
 #[cfg(feature = "main")]

@@ -21,7 +21,7 @@ pub fn example(name: &'static str) -> PathBuf {
 }
 
 fn build(name: &str) -> PathBuf {
-    let mut cargo = Command::new(env!("CARGO"));
+    let mut cargo = cargo();
     cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     cargo.args([
         "build",
@@ -31,13 +31,6 @@ fn build(name: &str) -> PathBuf {
         name,
     ]);
     cargo.args((!cfg!(debug_assertions)).then_some("--release"));
-    // Build scripts watch the variables that cargo has set for this test, and would run again.
-    for (key, _) in env::vars_os() {
-        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|it| key.to_string_lossy().starts_with(it))
-        {
-            cargo.env_remove(key);
-        }
-    }
     let output = cargo.output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let executable =
@@ -47,4 +40,18 @@ fn build(name: &str) -> PathBuf {
         .rev()
         .find_map(executable)
         .expect("cargo names it")
+}
+
+/// Returns a command that runs cargo from within a test.
+#[must_use]
+pub fn cargo() -> Command {
+    let mut cargo = Command::new(env!("CARGO"));
+    // Build scripts watch the variables that cargo has set for this test, and would run again.
+    for (key, _) in env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|it| key.to_string_lossy().starts_with(it))
+        {
+            cargo.env_remove(key);
+        }
+    }
+    cargo
 }

@@ -33,8 +33,8 @@ pub mod transfer;
 pub mod unix;
 
 pub use counter::{Counter, PANIC, execute_with_retry};
-pub use examples::example;
-pub use process::{NodeProcess, Process, http_get};
+pub use examples::{cargo, example};
+pub use process::{NodeProcess, Process, http_get, http_request};
 
 /// The polling interval of [`eventually`].
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -135,9 +135,24 @@ impl Drop for Process {
 /// # Errors
 /// If nothing listens there, or it does not respond within 10 s.
 pub fn http_get(address: SocketAddr, path: &str) -> io::Result<(u16, String)> {
+    http_request(address, &format!("GET {path}"), "", "")
+}
+
+/// Like [`http_get`], for a `target` such as `POST /orders`. Each of the `headers` ends with its line break.
+///
+/// # Errors
+/// Those of [`http_get`].
+pub fn http_request(
+    address: SocketAddr,
+    target: &str,
+    headers: &str,
+    body: &str,
+) -> io::Result<(u16, String)> {
     let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
     stream.set_read_timeout(Some(scaled(secs(10))))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let request =
+        format!("{target} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(request.as_bytes())?;
     stream.read_to_string(&mut response)?;
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());

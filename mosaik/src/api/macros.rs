@@ -104,7 +104,6 @@ macro_rules! __declare_collection {
 /// # Ok(())
 /// # }
 /// ```
-#[doc(hidden)]
 #[macro_export]
 macro_rules! collection {
     ($($declaration:tt)*) => { $crate::private::__declare_collection!($crate, $($declaration)*); };

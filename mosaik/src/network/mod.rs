@@ -282,7 +282,7 @@ impl Network {
     }
 
     /// Returns the tasks that end with the node.
-    #[cfg(feature = "console")]
+    #[cfg(any(feature = "axum", feature = "console"))]
     pub(crate) fn tasks(&self) -> &Tasks {
         &self.tasks
     }

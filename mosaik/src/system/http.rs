@@ -1,4 +1,4 @@
-//! The accept loop and the connection settings of the HTTP servers: the exporter and the console.
+//! The accept loop and the connection settings of the HTTP servers.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,13 +7,15 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::Semaphore,
-    time::sleep,
+    time::{Instant, sleep},
 };
 
 use super::tasks::Tasks;
 
 /// The pause after a failed accept, for example with too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The shortest time between two warnings about clients that were not accepted.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) type HttpStream = TokioIo<TcpStream>;
 
@@ -28,10 +30,20 @@ pub(crate) async fn accept_loop<F: Future<Output = ()> + Send + 'static>(
     serve: impl Fn(HttpStream) -> F,
 ) {
     let slots = Arc::new(Semaphore::new(max_clients));
+    let mut next_warning = Instant::now();
+    let mut warn = |reason: &str| {
+        if next_warning <= Instant::now() {
+            next_warning = Instant::now() + WARNING_INTERVAL;
+            tracing::warn!(reason, max_clients, "cannot accept {client}");
+        }
+    };
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
+                let Ok(slot) = slots.clone().try_acquire_owned() else {
+                    warn("too many connections are open");
+                    continue;
+                };
                 let serving = serve(TokioIo::new(stream));
                 tasks.spawn(task, async move {
                     serving.await;
@@ -39,7 +51,7 @@ pub(crate) async fn accept_loop<F: Future<Output = ()> + Send + 'static>(
                 });
             }
             Err(error) => {
-                tracing::debug!(%error, "cannot accept {client}");
+                warn(&error.to_string());
                 sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -16,6 +16,8 @@ use metrics::{Recorder, Unit};
 
 #[cfg(feature = "prometheus")]
 pub(crate) use self::prometheus::Exporter;
+#[cfg(feature = "axum")]
+pub(crate) use self::prometheus::{EXPOSITION, ExporterGuard};
 pub(crate) use self::{
     sample::{Metered, Reasons, Sample},
     sampler::{Meters, Sampler},

@@ -66,6 +66,9 @@ pub(crate) struct Sampler {
     sampled: Vec<SampledSource>,
     #[debug(skip)]
     rounds: u64,
+    /// True if the process had an exporter at the last round.
+    #[cfg(feature = "prometheus")]
+    is_exported: bool,
 }
 
 /// A source and its last published values.
@@ -91,7 +94,17 @@ impl Sampler {
         let (sender, added) = mpsc::unbounded_channel();
         let network = Arc::<str>::from(network_label(network));
         let labels = vec![Label::new("network", SharedString::from_shared(network))];
-        (Self { labels, added, sampled: Vec::new(), rounds: 0 }, Meters(sender))
+        (
+            Self {
+                labels,
+                added,
+                sampled: Vec::new(),
+                rounds: 0,
+                #[cfg(feature = "prometheus")]
+                is_exported: false,
+            },
+            Meters(sender),
+        )
     }
 
     /// Adds a source for as long as the node lives.
@@ -113,6 +126,13 @@ impl Sampler {
     /// are forgotten.
     pub(super) fn round(&mut self) {
         let whole = self.rounds.is_multiple_of(ROUNDS_TO_ALL);
+        // An exporter that starts after the node lacks the values that have not changed since.
+        #[cfg(feature = "prometheus")]
+        let whole = {
+            let was_exported =
+                std::mem::replace(&mut self.is_exported, super::prometheus::has_recorders());
+            whole || was_exported != self.is_exported
+        };
         self.rounds += 1;
         if whole {
             to_recorders(&|recorder| ALL.iter().for_each(|metric| metric.describe(recorder)));

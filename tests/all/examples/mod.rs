@@ -1,9 +1,9 @@
 //! The examples, as the processes that users start.
 
 mod attested;
-mod auction;
 mod bootstrap;
 mod calculator;
+mod counter;
 mod first_hour;
 mod group_chat;
 mod hello;

@@ -3,6 +3,8 @@
 mod clients;
 mod clocks;
 mod collections;
+mod events;
+mod http;
 mod large;
 mod locks;
 mod once;

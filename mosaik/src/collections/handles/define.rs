@@ -40,7 +40,6 @@ pub trait CollectionFromDef {
 
 /// A definition that opens a collection for reading. Implemented by
 /// `collection!`.
-#[doc(hidden)]
 pub trait CollectionReader {
     /// The handle.
     type Reader;
@@ -58,7 +57,6 @@ pub trait CollectionReader {
 
 /// A definition that opens a collection for writing. Implemented by
 /// `collection!`.
-#[doc(hidden)]
 pub trait CollectionWriter {
     /// The handle.
     type Writer;
@@ -74,10 +72,8 @@ pub trait CollectionWriter {
 }
 
 /// The handle by which a defined collection is read.
-#[doc(hidden)]
 pub type ReaderOf<C> = <C as CollectionReader>::Reader;
 /// The handle by which a defined collection is written.
-#[doc(hidden)]
 pub type WriterOf<C> = <C as CollectionWriter>::Writer;
 
 macro_rules! definition {

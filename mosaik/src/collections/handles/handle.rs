@@ -17,7 +17,6 @@ macro_rules! handle {
             }
 
             /// The same as `new`.
-            #[doc(hidden)]
             #[must_use]
             pub fn writer(network: &crate::network::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
                 Self::new(network, store_id)
@@ -36,7 +35,6 @@ macro_rules! handle {
             }
 
             /// The same as `new_with_config`.
-            #[doc(hidden)]
             #[must_use]
             pub fn writer_with_config(
                 network: &crate::network::Network,

@@ -15,7 +15,7 @@ use crate::{
         table,
         types::wire::{CommandReader, put_number, put_value},
     },
-    groups::{Offset, OutboxError, Subscription},
+    groups::{Offset, OutboxError, OutboxHandle, Subscription},
     schema::{self, EncodeError},
 };
 
@@ -278,6 +278,12 @@ impl<T: Value> CollectionClient<WorkQueue<T>> {
 impl<T: Value> Writes<Topic<T>> {
     forward! { Topic;
         push(item: T) -> Writing<Offset, T>;
+    }
+}
+
+impl<T: Value> From<&CollectionClient<Topic<T>>> for OutboxHandle<T> {
+    fn from(topic: &CollectionClient<Topic<T>>) -> Self {
+        topic.writer().into()
     }
 }
 

@@ -17,10 +17,14 @@ use std::{
 use futures::future::join_all;
 use tokio::net::TcpListener;
 
-pub(super) use self::recorders::{evict_idle, publish};
-use self::{recorders::ExporterGuard, server::ExporterLimits};
+pub(crate) use self::recorders::ExporterGuard;
+pub(super) use self::recorders::{evict_idle, has_recorders, publish};
+use self::server::ExporterLimits;
 use super::sampler::network_label;
 use crate::{id::NetworkId, lifecycle::Readiness, system::tasks::Tasks, util::sync::Mutex};
+
+/// The content type of metrics.
+pub(crate) const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The exporter sockets of this process, by address.
 static SOCKETS: LazyLock<Mutex<HashMap<SocketAddr, Arc<ExporterSocket>>>> =

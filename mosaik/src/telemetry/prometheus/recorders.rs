@@ -55,6 +55,11 @@ fn expiring_recorder(after: Duration) -> PrometheusRecorder {
     PrometheusBuilder::new().idle_timeout(MetricKindMask::ALL, Some(after)).build_recorder()
 }
 
+/// Returns true if the process has had an exporter.
+pub(in crate::telemetry) fn has_recorders() -> bool {
+    RECORDERS.get().is_some()
+}
+
 /// Publishes to the exporter, if there has been one.
 pub(in crate::telemetry) fn publish(publish: &dyn Fn(&dyn Recorder)) {
     if let Some(recorders) = RECORDERS.get() {
@@ -105,13 +110,18 @@ pub(super) fn upkeep() {
 
 /// A guard that counts one live exporter.
 #[derive(Debug)]
-pub(super) struct ExporterGuard(());
+pub(crate) struct ExporterGuard(());
 
 impl ExporterGuard {
-    pub(super) fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         EXPORTING.fetch_add(1, Ordering::Relaxed);
         recorders();
         Self(())
+    }
+
+    #[cfg(feature = "axum")]
+    pub(crate) fn render(&self) -> String {
+        render()
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::{ExporterSocket, recorders};
+use super::{EXPOSITION, ExporterSocket, recorders};
 use crate::system::{
     http::{self, HttpStream},
     tasks::Tasks,
@@ -35,7 +35,6 @@ const MAX_HEADERS: usize = 64;
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 const TEXT: &str = "text/plain; charset=utf-8";
-const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The limits on HTTP clients. Tests lower them.
 #[derive(Clone, Copy, Debug)]

@@ -140,6 +140,12 @@ impl<T: Value, const IS_WRITER: bool> Topic<T, IS_WRITER> {
     }
 }
 
+impl<T: Value, const IS_WRITER: bool> From<&Topic<T, IS_WRITER>> for OutboxHandle<T> {
+    fn from(topic: &Topic<T, IS_WRITER>) -> Self {
+        topic.outbox()
+    }
+}
+
 /// A write of a [`Topic`] as a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

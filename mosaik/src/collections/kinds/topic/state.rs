@@ -244,6 +244,12 @@ impl<T: Value> TopicState<T> {
         offset
     }
 
+    /// Returns the offset of the last item that was pushed; [`Offset::START`] before the first.
+    #[must_use]
+    pub fn end(&self) -> Offset {
+        self.outbox.end()
+    }
+
     /// Returns the number of items that are kept.
     #[must_use]
     pub fn len(&self) -> usize {

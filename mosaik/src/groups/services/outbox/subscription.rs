@@ -203,6 +203,37 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         sealed::within(self.reads.core.config().zone, || batch.decode())
     }
 
+    /// Reads a batch whole, or else item by item. `reads_each` remembers which to try first.
+    async fn read_items(
+        &self,
+        request: OutboxRead,
+        reads_each: &mut bool,
+    ) -> Result<OutboxBatch<DecodedItem<T>>, OutboxError> {
+        if *reads_each && let Some(batch) = self.read_each(request.clone()).await {
+            return Ok(batch);
+        }
+        let whole = self.read(request.clone()).await;
+        *reads_each = whole.is_err();
+        match whole {
+            Ok(batch) => Ok(batch.map(Ok)),
+            Err(error) => self.read_each(request).await.ok_or(error),
+        }
+    }
+
+    /// Waits a while for the items after an offset.
+    #[cfg(feature = "axum")]
+    pub(crate) async fn read_after(
+        &self,
+        offset: Offset,
+    ) -> Result<OutboxBatch<DecodedItem<T>>, OutboxError> {
+        self.read_items(OutboxRead { after: Some(offset), holder: None }, &mut false).await
+    }
+
+    #[cfg(feature = "axum")]
+    pub(crate) fn core(&self) -> &GroupCaller {
+        &self.reads.core
+    }
+
     async fn execute(&self, operation: OutboxOperation) -> Result<OutboxResponse, OutboxError> {
         execute(&self.reads.core, &self.address, operation).await
     }
@@ -396,7 +427,8 @@ impl<T: StateMachineMessage> OutboxReader<T> {
     async fn read_batch(&mut self) -> Result<(), OutboxError> {
         let holder = self.named.as_ref().and_then(|it| Some((it.name.clone(), it.holder?)));
         let request = OutboxRead { after: Some(self.position), holder };
-        let OutboxBatch { after, lost, items, claim } = self.read(request).await?;
+        let OutboxBatch { after, lost, items, claim } =
+            self.outbox.read_items(request, &mut self.reads_each).await?;
         match (claim, &mut self.named) {
             (Some(ClaimStatus::Displaced), Some(named)) => {
                 named.cursor.marks.fail(OutboxError::Displaced);
@@ -418,23 +450,6 @@ impl<T: StateMachineMessage> OutboxReader<T> {
         self.position = items.last().map_or(after, |(offset, _)| *offset);
         self.items = items.into();
         if lost > 0 { Err(OutboxError::Trimmed { lost }) } else { Ok(()) }
-    }
-
-    async fn read(
-        &mut self,
-        request: OutboxRead,
-    ) -> Result<OutboxBatch<DecodedItem<T>>, OutboxError> {
-        if self.reads_each
-            && let Some(batch) = self.outbox.read_each(request.clone()).await
-        {
-            return Ok(batch);
-        }
-        let whole = self.outbox.read(request.clone()).await;
-        self.reads_each = whole.is_err();
-        match whole {
-            Ok(batch) => Ok(batch.map(Ok)),
-            Err(error) => self.outbox.read_each(request).await.ok_or(error),
-        }
     }
 }
 

@@ -1,0 +1,232 @@
+//! The events that the streams of one feed share. One task follows the outbox, and each stream has only a
+//! position, so a slow stream delays no other.
+
+use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tokio::{
+    sync::{Mutex, watch},
+    time::{sleep, timeout},
+};
+
+use crate::{
+    groups::{
+        Offset, OutboxError, OutboxHandle, StateMachineMessage, services::outbox::OutboxItem,
+    },
+    system::tasks::guarded,
+};
+
+/// The size of the latest events that a feed keeps. A stream that is further behind reads from the group.
+const RECENT_BYTES: usize = 8 * 1024 * 1024;
+/// The number of such reads that are kept, because many browsers resume from about one position.
+const OLDER_PAGES: usize = 8;
+/// The most that a stream takes at once, and so holds while its browser is slow. A larger event goes alone.
+const CHUNK_BYTES: usize = 16 * 1024;
+/// The size that an event counts beside its text and its item.
+const EVENT_OVERHEAD: usize = 128;
+/// The time after which a read counts as failed, so that browsers try another node.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// The pause after a failed read.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// Returns the text of an item's event.
+pub(super) type Render<T> = dyn Fn(Offset, &T) -> Result<Bytes, String> + Send + Sync;
+
+pub(super) struct CachedEvent<T> {
+    pub(super) offset: Offset,
+    /// `None` if the item cannot be decoded or rendered.
+    pub(super) content: Option<(T, Bytes)>,
+    size: usize,
+}
+
+/// The reason why a stream cannot go on from its position.
+pub(super) enum Interruption {
+    /// The next item is trimmed or unreadable, or a restore has undone the position.
+    Gap,
+    Failed(OutboxError),
+}
+
+impl From<OutboxError> for Interruption {
+    fn from(error: OutboxError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// All events in a range of offsets.
+struct EventPage<T> {
+    after: Offset,
+    events: VecDeque<Arc<CachedEvent<T>>>,
+    size: usize,
+}
+
+impl<T> EventPage<T> {
+    const fn new(after: Offset) -> Self {
+        Self { after, events: VecDeque::new(), size: 0 }
+    }
+
+    fn end(&self) -> Offset {
+        self.events.back().map_or(self.after, |it| it.offset)
+    }
+
+    fn push(&mut self, event: Arc<CachedEvent<T>>) {
+        self.size += event.size;
+        self.events.push_back(event);
+    }
+
+    fn shrink(&mut self) {
+        while self.size > RECENT_BYTES
+            && let Some(oldest) = self.events.pop_front()
+        {
+            self.size -= oldest.size;
+            self.after = oldest.offset;
+        }
+    }
+
+    /// Returns the next events, or `None` if the page lacks them.
+    fn chunk(&self, position: Offset) -> Option<Vec<Arc<CachedEvent<T>>>> {
+        (self.after..self.end()).contains(&position).then(|| {
+            let first = self.events.partition_point(|it| it.offset <= position);
+            let mut size = 0;
+            let fits = |event: &&Arc<CachedEvent<T>>| {
+                size += event.size;
+                size <= CHUNK_BYTES.max(event.size)
+            };
+            self.events.range(first..).take_while(fits).cloned().collect()
+        })
+    }
+}
+
+struct CachedPages<T> {
+    /// `None` until the group has responded.
+    recent: Option<Result<EventPage<T>, OutboxError>>,
+    older: VecDeque<EventPage<T>>,
+}
+
+impl<T> CachedPages<T> {
+    fn chunk(&self, position: Offset) -> Option<Vec<Arc<CachedEvent<T>>>> {
+        self.recent.iter().flatten().chain(&self.older).find_map(|page| page.chunk(position))
+    }
+}
+
+pub(super) struct EventCache<T> {
+    pub(super) outbox: OutboxHandle<T>,
+    render: Box<Render<T>>,
+    pages: watch::Sender<CachedPages<T>>,
+    /// Streams read older pages one at a time, so that they share them, and cannot overload the group.
+    reading: Mutex<()>,
+}
+
+impl<T: StateMachineMessage> EventCache<T> {
+    pub(super) fn new(outbox: OutboxHandle<T>, render: Box<Render<T>>) -> Self {
+        let pages = watch::Sender::new(CachedPages { recent: None, older: VecDeque::new() });
+        Self { outbox, render, pages, reading: Mutex::default() }
+    }
+
+    /// Keeps the recent events current, for ever.
+    pub(super) async fn run(self: Arc<Self>) {
+        loop {
+            if let Err(Interruption::Failed(error)) = self.follow().await {
+                self.restart(Err(error));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn restart(&self, recent: Result<EventPage<T>, OutboxError>) {
+        self.pages.send_replace(CachedPages { recent: Some(recent), older: VecDeque::new() });
+    }
+
+    async fn follow(&self) -> Result<Infallible, Interruption> {
+        let mut position = self.outbox.end().await?;
+        self.restart(Ok(EventPage::new(position)));
+        loop {
+            let page = self.read(position).await?;
+            position = page.end();
+            self.pages.send_if_modified(|pages| {
+                let Some(Ok(recent)) = &mut pages.recent else { return false };
+                page.events.iter().for_each(|event| recent.push(event.clone()));
+                recent.shrink();
+                !page.events.is_empty()
+            });
+        }
+    }
+
+    /// Waits for the events after a position. Cancel safe.
+    pub(super) async fn next(
+        &self,
+        position: Offset,
+    ) -> Result<Vec<Arc<CachedEvent<T>>>, Interruption> {
+        let mut changes = self.pages.subscribe();
+        loop {
+            let (chunk, end) = {
+                let pages = changes.borrow_and_update();
+                let end = pages.recent.as_ref().map(|it| it.as_ref().map(EventPage::end));
+                (pages.chunk(position), end.transpose().map_err(OutboxError::clone)?)
+            };
+            match (chunk, end) {
+                (Some(chunk), _) => {
+                    return check_sequence(position, chunk[0].offset).map(|()| chunk);
+                }
+                (None, Some(end)) if position < end => {
+                    self.read_older(position).await?;
+                    continue;
+                }
+                (None, Some(end)) if position > end => self.check_exists(position).await?,
+                (None, _) => {}
+            }
+            // This value holds the sender.
+            let _ = changes.changed().await;
+        }
+    }
+
+    async fn read_older(&self, position: Offset) -> Result<(), Interruption> {
+        let _reading = self.reading.lock().await;
+        if self.pages.borrow().chunk(position).is_none() {
+            let page = self.read(position).await?;
+            self.pages.send_if_modified(|pages| {
+                pages.older.push_front(page);
+                pages.older.truncate(OLDER_PAGES);
+                false
+            });
+        }
+        Ok(())
+    }
+
+    /// Waits a while for items, and returns an empty page if none comes.
+    async fn read(&self, position: Offset) -> Result<EventPage<T>, Interruption> {
+        let batch = timeout(READ_TIMEOUT, self.outbox.read_after(position));
+        let batch = batch.await.or(Err(OutboxError::Offline))??;
+        match batch.items.first() {
+            _ if batch.lost > 0 => return Err(Interruption::Gap),
+            Some((first, _)) => check_sequence(position, *first)?,
+            None => self.check_exists(position).await?,
+        }
+        let mut page = EventPage::new(position);
+        let mut failure = None;
+        for (offset, item) in batch.items {
+            let content = item.and_then(|item| {
+                let text = guarded(|| (self.render)(offset, &item))??;
+                Ok((item, text))
+            });
+            let content = content.map_err(|reason| failure = Some((offset, reason))).ok();
+            let size = content.as_ref().map_or(0, |(item, text)| item.encoded_len() + text.len());
+            page.push(Arc::new(CachedEvent { offset, content, size: size + EVENT_OVERHEAD }));
+        }
+        if let Some((offset, reason)) = failure {
+            let name = &self.outbox.core().config().title.name;
+            tracing::warn!(%offset, reason, "an item of {name} cannot be sent as an event, so browsers begin anew");
+        }
+        Ok(page)
+    }
+
+    /// Fails if the position is beyond the outbox's end, as it is after a restore.
+    async fn check_exists(&self, position: Offset) -> Result<(), Interruption> {
+        if position <= self.outbox.end().await? { Ok(()) } else { Err(Interruption::Gap) }
+    }
+}
+
+/// Fails unless `next` directly follows `position`. After a restore, a later offset has a lower number.
+fn check_sequence(position: Offset, next: Offset) -> Result<(), Interruption> {
+    let is_next = position.sequence().checked_add(1) == Some(next.sequence());
+    if is_next { Ok(()) } else { Err(Interruption::Gap) }
+}

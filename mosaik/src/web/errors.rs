@@ -1,0 +1,185 @@
+//! Gives each error of mosaik its status. No match has a wildcard, so a new variant needs a decision.
+
+use std::fmt;
+
+use axum::{
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+
+use iroh::endpoint::ApplicationClose;
+
+use super::Problem;
+use crate::{
+    collections::{self, LockError, TxError},
+    functions::CallError,
+    groups::{CommandError, OnceError, OutboxError, QueryError, RequestRefusal, StateMachine},
+    transport::CloseReason,
+};
+
+/// A status, and the text that the HTTP client sees.
+type Class = (StatusCode, &'static str);
+
+const CONFLICT: Class =
+    (StatusCode::CONFLICT, "The request was not applied, because its condition does not hold.");
+const GONE: Class = (StatusCode::GONE, "The requested items are no longer kept.");
+const TOO_LARGE: Class =
+    (StatusCode::PAYLOAD_TOO_LARGE, "The request was not applied, because it is too large.");
+const KEY_REUSED: Class = (
+    StatusCode::UNPROCESSABLE_ENTITY,
+    "The request was not applied, because another request has used its Idempotency-Key.",
+);
+const DEFECT: Class = (
+    StatusCode::INTERNAL_SERVER_ERROR,
+    "The request was not applied, and fails until the service is corrected.",
+);
+const NO_RESULT: Class = (
+    StatusCode::BAD_GATEWAY,
+    "The request has run, wholly or in part, but has no result. Check its effect.",
+);
+const UNAVAILABLE: Class =
+    (StatusCode::SERVICE_UNAVAILABLE, "The request was not applied. Repeat it in a moment.");
+const UNKNOWN: Class = (
+    StatusCode::GATEWAY_TIMEOUT,
+    "The request may have been applied. Repeat it only with the same Idempotency-Key.",
+);
+const FULL: Class =
+    (StatusCode::INSUFFICIENT_STORAGE, "The request was not applied, because the service is full.");
+
+fn of_command<M: StateMachine>(error: &CommandError<M>) -> Class {
+    use CommandError::*;
+    #[expect(deprecated)]
+    match error {
+        // During a rollout, a later attempt or another node has the group's types.
+        Offline(_) | NotYet(..) | Outdated(..) => UNAVAILABLE,
+        Timeout(_) | Lagging { .. } | Lost | GroupTerminated => UNKNOWN,
+        TooLarge { .. } | TooMany { .. } => TOO_LARGE,
+        Panicked { .. } | Skipped { .. } | NoCommands | Encoding(..) | Rejected { .. } => DEFECT,
+        Undecodable { .. } => NO_RESULT,
+        Refused(_, refusal) => of_refusal(*refusal),
+        Once(_, error) => of_key(*error),
+    }
+}
+
+fn of_query<M: StateMachine>(error: &QueryError<M>) -> Class {
+    match error {
+        QueryError::Offline(_) | QueryError::GroupTerminated => UNAVAILABLE,
+        QueryError::Encoding(..) | QueryError::Unanswerable(..) => DEFECT,
+    }
+}
+
+fn of_write<T>(error: &collections::Error<T>) -> Class {
+    use collections::Error::*;
+    match error {
+        Offline(_) | NotYet(..) | Outdated(..) | Conflict(_) => UNAVAILABLE,
+        Timeout(_) | Lagging(_) | Lost(_) | NetworkDown | Failed(_) => UNKNOWN,
+        TooLarge { .. } => TOO_LARGE,
+        OutOfRange(_) | Mismatch(_) => CONFLICT,
+        Encoding(..) | Refused(_) => DEFECT,
+        Full(_) => FULL,
+        Request(_, refusal) => of_refusal(*refusal),
+        Once(_, error) => of_key(*error),
+    }
+}
+
+fn of_transaction(error: &TxError) -> Class {
+    use TxError::*;
+    match error {
+        Offline | NotYet(_) | Conflict => UNAVAILABLE,
+        Timeout | Lost | NetworkDown | Failed(_) => UNKNOWN,
+        TooLarge { .. } => TOO_LARGE,
+        Aborted(_) => CONFLICT,
+        Encoding(_) | Refused => DEFECT,
+        Full => FULL,
+        Request(refusal) => of_refusal(*refusal),
+    }
+}
+
+fn of_lock(error: &LockError) -> Class {
+    match error {
+        LockError::Lost => NO_RESULT,
+        LockError::TooManyWaiters => UNAVAILABLE,
+        LockError::Write(error) => of_write(error),
+    }
+}
+
+fn of_outbox(error: &OutboxError) -> Class {
+    use OutboxError::*;
+    match error {
+        Offline | GroupTerminated => UNAVAILABLE,
+        Trimmed { .. } => GONE,
+        Displaced => CONFLICT,
+        Undecodable { .. } | NameRefused | NotDone(_) | Unreadable(_) => DEFECT,
+    }
+}
+
+fn of_call<E>(error: &CallError<E>) -> Class {
+    use CallError::*;
+    let is = |close: &ApplicationClose, reason| {
+        close.error_code == ApplicationClose::from(reason).error_code
+    };
+    match error {
+        // The caller has lost its ticket while the function ran.
+        Rejected(close) if is(close, CloseReason::NotAllowed) => NO_RESULT,
+        Rejected(close)
+            if is(close, CloseReason::CallNotAllowed) || is(close, CloseReason::SchemaMismatch) =>
+        {
+            DEFECT
+        }
+        Rejected(_) | Unavailable | NetworkDown | Unsupported(_) => UNAVAILABLE,
+        Timeout | Transport(_) => UNKNOWN,
+        Application(_) | HandlerFailed | Decode(_) => NO_RESULT,
+        TooLarge { .. } => TOO_LARGE,
+        Encode(_) => DEFECT,
+    }
+}
+
+const fn of_refusal(refusal: RequestRefusal) -> Class {
+    use RequestRefusal::*;
+    match refusal {
+        TooLarge => TOO_LARGE,
+        Frozen => UNAVAILABLE,
+        // The missing ticket is this node's, so 403 would blame the wrong party.
+        NotAllowed | Malformed | ForeignCaller | Unreadable => DEFECT,
+    }
+}
+
+const fn of_key(error: OnceError) -> Class {
+    match error {
+        OnceError::KeyReused => KEY_REUSED,
+        OnceError::Full => UNAVAILABLE,
+        OnceError::Elastic | OnceError::KeptTooLong => DEFECT,
+    }
+}
+
+/// Returns the problem for a value that JSON cannot hold.
+pub(super) fn unserializable(cause: impl fmt::Display) -> Problem {
+    Problem::new(DEFECT.0, DEFECT.1).with_cause(format_args!("the result is no JSON: {cause}"))
+}
+
+macro_rules! responses {
+    ($([$($generics:tt)*] $error:ty => $classify:ident,)*) => {$(
+        impl<$($generics)*> From<$error> for Problem {
+            fn from(error: $error) -> Self {
+                let (status, detail) = $classify(&error);
+                Self::new(status, detail).with_cause(error)
+            }
+        }
+
+        impl<$($generics)*> IntoResponse for $error {
+            fn into_response(self) -> Response {
+                Problem::from(self).into_response()
+            }
+        }
+    )*};
+}
+
+responses! {
+    [M: StateMachine] CommandError<M> => of_command,
+    [M: StateMachine] QueryError<M> => of_query,
+    [T] collections::Error<T> => of_write,
+    [] TxError => of_transaction,
+    [] LockError => of_lock,
+    [] OutboxError => of_outbox,
+    [E: fmt::Debug] CallError<E> => of_call,
+}

@@ -1,0 +1,199 @@
+//! An outbox or a topic as server-sent events.
+
+use std::{convert::Infallible, fmt, sync::Arc, time::Duration};
+
+use axum::{
+    body::Body,
+    response::{IntoResponse, Response},
+};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use serde::Serialize;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::DropGuard;
+
+use super::{
+    LastEventId, Problem,
+    cache::{EventCache, Interruption},
+    errors::unserializable,
+    extract::NO_POSITION,
+};
+use crate::groups::{Offset, OutboxHandle, StateMachineMessage};
+
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
+/// The longest silence on a stream. Proxies close idle connections, and only a write finds a dead browser.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// Makes a browser reconnect after a second.
+const RETRY: &str = "retry: 1000\n";
+
+/// Sends an outbox or a topic to browsers, as server-sent events whose ids are offsets. See the
+/// [guide](crate::guide::http#live-views).
+///
+/// Create one feed when the program starts, and clone it: its streams share one subscription.
+#[derive(Clone, derive_more::Debug)]
+#[debug("EventFeed({:?})", cache.outbox)]
+pub struct EventFeed<T> {
+    cache: Arc<EventCache<T>>,
+    _task: Arc<DropGuard>,
+}
+
+impl<T: StateMachineMessage> EventFeed<T> {
+    /// Creates a feed that sends each item as JSON. `source` is the handle of an outbox, or a reference to
+    /// a topic or its client.
+    pub fn new(source: impl Into<OutboxHandle<T>>) -> Self {
+        Self::with_view(source, T::clone)
+    }
+
+    /// Like [`new`](Self::new), but sends what `view` returns, so that private fields stay on this node.
+    pub fn with_view<V: Serialize>(
+        source: impl Into<OutboxHandle<T>>,
+        view: impl Fn(&T) -> V + Send + Sync + 'static,
+    ) -> Self {
+        let render = move |offset, item: &T| {
+            let json = serde_json::to_string(&view(item)).map_err(|it| it.to_string())?;
+            Ok(event("message", Some(&offset), &json))
+        };
+        let cache = Arc::new(EventCache::new(source.into(), Box::new(render)));
+        let tasks = cache.outbox.core().tasks().child();
+        tasks.spawn("web.feed", cache.clone().run());
+        Self { cache, _task: Arc::new(tasks.cancel_on_drop()) }
+    }
+
+    /// Returns the events after `last`. A new browser gets those from now on.
+    pub async fn stream(&self, last: LastEventId) -> EventStream<T> {
+        let start = async {
+            let end = self.cache.outbox.end().await?;
+            Ok((end, position_only(end)))
+        };
+        self.resume_or(last, start).await
+    }
+
+    /// Like [`stream`](Self::stream), but a new browser first gets the result of a query, as the event
+    /// `state`. The query is not awaited for a browser that resumes.
+    ///
+    /// The query returns its result with [`Outbox::end`](crate::groups::Outbox::end). Both then come from one
+    /// state, so the events neither miss nor repeat a change.
+    pub async fn stream_with_state<V: Serialize, E: Into<Problem>>(
+        &self,
+        last: LastEventId,
+        query: impl IntoFuture<Output = Result<(V, Offset), E>>,
+    ) -> EventStream<T> {
+        let start = async {
+            let (state, offset) = query.await.map_err(Into::into)?;
+            let json = serde_json::to_string(&state).map_err(unserializable)?;
+            Ok((offset, event("state", Some(&offset), &json)))
+        };
+        self.resume_or(last, start).await
+    }
+
+    async fn resume_or(
+        &self,
+        LastEventId(last): LastEventId,
+        start: impl Future<Output = Result<(Offset, Bytes), Problem>>,
+    ) -> EventStream<T> {
+        let start = match last {
+            Some(last) => Ok((last, position_only(last))),
+            None => start.await,
+        };
+        // A browser never reconnects after an error status, so a failure is an event too.
+        let (position, first) = match start {
+            Ok((position, first)) => (Some(position), first),
+            Err(problem) => (None, problem_event(problem)),
+        };
+        EventStream { feed: self.clone(), first, position, filter: Box::new(|_| true) }
+    }
+}
+
+/// The response of an [`EventFeed`] to one browser. It ends when the node drains.
+#[derive(derive_more::Debug)]
+#[debug("EventStream({position:?})")]
+#[must_use = "return it from the handler"]
+pub struct EventStream<T> {
+    feed: EventFeed<T>,
+    first: Bytes,
+    /// The offset of the last item that was sent or left out; `None` once the stream has ended.
+    position: Option<Offset>,
+    filter: Box<dyn FnMut(&T) -> bool + Send>,
+}
+
+impl<T: StateMachineMessage> EventStream<T> {
+    /// Sends only the items for which `keep` returns true, such as those of one user.
+    pub fn filter(mut self, mut keep: impl FnMut(&T) -> bool + Send + 'static) -> Self {
+        Self { filter: Box::new(move |item| (self.filter)(item) && keep(item)), ..self }
+    }
+
+    /// Waits for the next part of the body.
+    async fn next(&mut self) -> Option<Vec<Bytes>> {
+        let cache = &self.feed.cache;
+        let core = cache.outbox.core();
+        let deadline = Instant::now() + KEEP_ALIVE;
+        let mut position = self.position.take()?;
+        let mut texts = Vec::new();
+        while texts.is_empty() {
+            tokio::task::consume_budget().await;
+            let events = tokio::select! {
+                biased;
+                () = core.shutdown().started() => return None,
+                () = core.tasks().token().cancelled() => return None,
+                () = sleep_until(deadline) => {
+                    texts.push(position_only(position));
+                    break;
+                }
+                events = cache.next(position) => events,
+            };
+            let outcome = events.and_then(|events| {
+                for event in events {
+                    let (item, text) = event.content.as_ref().ok_or(Interruption::Gap)?;
+                    texts.extend((self.filter)(item).then(|| text.clone()));
+                    position = event.offset;
+                }
+                Ok(())
+            });
+            if let Err(interruption) = outcome {
+                texts.push(match interruption {
+                    Interruption::Gap => event("reset", Some(&NO_POSITION), "null"),
+                    Interruption::Failed(error) => problem_event(error.into()),
+                });
+                return Some(texts);
+            }
+        }
+        self.position = Some(position);
+        Some(texts)
+    }
+}
+
+impl<T: StateMachineMessage> IntoResponse for EventStream<T> {
+    fn into_response(mut self) -> Response {
+        let first = stream::iter([RETRY.into(), std::mem::take(&mut self.first)]);
+        let rest = stream::unfold(self, |mut this| async {
+            // A single event may be large, and all streams then share its bytes.
+            let part = match &this.next().await?[..] {
+                [only] => only.clone(),
+                texts => texts.concat().into(),
+            };
+            Some((part, this))
+        });
+        let headers = [
+            ("content-type", EVENT_STREAM),
+            ("cache-control", "no-store"),
+            // Nginx would otherwise hold events back.
+            ("x-accel-buffering", "no"),
+        ];
+        (headers, Body::from_stream(first.chain(rest).map(Ok::<_, Infallible>))).into_response()
+    }
+}
+
+fn event(name: &str, id: Option<&dyn fmt::Display>, json: &str) -> Bytes {
+    let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
+    // JSON escapes the line breaks in its strings, but a `RawValue` may have some between them.
+    format!("event: {name}\n{id}data: {}\n\n", json.replace(['\r', '\n'], " ")).into()
+}
+
+fn problem_event(problem: Problem) -> Bytes {
+    event("problem", None, &problem.report().to_string())
+}
+
+/// Returns the text that sets a browser's last event id without an event.
+fn position_only(position: Offset) -> Bytes {
+    format!("id: {position}\n\n").into()
+}

@@ -1,0 +1,152 @@
+//! Serves a router for as long as its node runs.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use axum::{
+    Router,
+    extract::ConnectInfo,
+    http::{Request, StatusCode, header::CONTENT_TYPE},
+    routing::get,
+};
+use futures::TryFutureExt;
+use hyper::{
+    body::Incoming,
+    service::{Service, service_fn},
+};
+use hyper_util::service::TowerToHyperService;
+use tokio::{net::TcpListener, time::timeout};
+use tokio_util::task::TaskTracker;
+
+use super::events::EVENT_STREAM;
+use crate::{
+    lifecycle::DrainGuard,
+    network::Network,
+    system::http::{self, HttpStream},
+    telemetry::{EXPOSITION, ExporterGuard},
+};
+
+/// The time for which a connection may lack a whole request head. It exceeds the minute for which proxies
+/// reuse an idle connection.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
+/// The largest request head, and the buffer for a slow HTTP client.
+const BUFFER_BYTES: usize = 64 * 1024;
+/// The most open connections. Further ones are closed.
+const MAX_CONNECTIONS: usize = 65_536;
+/// The time that a drain gives a connection which has no request, or an event stream.
+const CLOSING: Duration = Duration::from_millis(250);
+
+/// Serves HTTP/1.1 until the node [drains](Network::drain). It then closes the listener, ends the event
+/// streams, and returns when the other requests are finished. The node's groups work until then.
+///
+/// It raises the process's limit on open files as far as it may. Connections get three quarters of that
+/// limit, so that they cannot keep the node from its own files. Handlers can extract
+/// `ConnectInfo<SocketAddr>`.
+pub fn serve(
+    network: &Network,
+    listener: TcpListener,
+    routes: Router,
+) -> impl Future<Output = ()> + Send + 'static + use<> {
+    let drain = network.drain_guard();
+    let tasks = network.tasks().clone();
+    async move {
+        if let Ok(address) = listener.local_addr() {
+            tracing::info!("HTTP is served at http://{address}");
+        }
+        // Otherwise axum builds the handlers' services for each request.
+        let routes = routes.with_state(());
+        let open = TaskTracker::new();
+        let serve = |stream| open.track_future(serve_client(stream, routes.clone(), drain.clone()));
+        let limit = MAX_CONNECTIONS.min(raise_file_limit() / 4 * 3);
+        tokio::select! {
+            () = http::accept_loop(&listener, &tasks, "web.client", "an HTTP client", limit, serve) => {}
+            _ = tasks.until_cancelled(drain.started()) => {}
+        }
+        drop(listener);
+        open.close();
+        open.wait().await;
+    }
+}
+
+async fn serve_client(stream: HttpStream, routes: Router, drain: DrainGuard) {
+    // These fail only if the connection is closed already.
+    let Ok(address) = stream.inner().set_nodelay(true).and_then(|()| stream.inner().peer_addr())
+    else {
+        return;
+    };
+    let routes = TowerToHyperService::new(routes);
+    let is_awaited = AtomicBool::new(false);
+    let service = service_fn(|mut request: Request<Incoming>| {
+        is_awaited.store(true, Ordering::Relaxed);
+        request.extensions_mut().insert(ConnectInfo(address));
+        routes.call(request).inspect_ok(|response| {
+            let ends = response.headers().get(CONTENT_TYPE).is_none_or(|it| it != EVENT_STREAM);
+            is_awaited.store(ends, Ordering::Relaxed);
+        })
+    });
+    let mut settings = http::connection(HEAD_TIMEOUT, BUFFER_BYTES);
+    let mut connection =
+        pin!(settings.keep_alive(true).serve_connection(stream, service).with_upgrades());
+    let served = tokio::select! {
+        biased;
+        served = &mut connection => served,
+        () = drain.started() => {
+            connection.as_mut().graceful_shutdown();
+            loop {
+                match timeout(CLOSING, &mut connection).await {
+                    Ok(served) => break served,
+                    Err(_) if is_awaited.load(Ordering::Relaxed) => {}
+                    Err(_) => return,
+                }
+            }
+        }
+    };
+    if let Err(error) = served {
+        tracing::debug!(%error, "cannot respond to an HTTP client");
+    }
+}
+
+/// Returns the new limit. The usual one, 1,024, is too low for event streams.
+fn raise_file_limit() -> usize {
+    #[cfg(unix)]
+    {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+        let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+        // The old limit stays if the system refuses this one.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+        if let Some(Ok(limit)) = getrlimit(Resource::Nofile).current.map(usize::try_from) {
+            return limit;
+        }
+    }
+    usize::MAX
+}
+
+/// Returns the routes `/healthz` and `/readyz`, to merge into yours.
+///
+/// `/readyz` has status 503 while the node is not [ready](crate::network::Readiness). It gives no reasons,
+/// because they name your groups; `mosaik status` shows them.
+pub fn health_routes<S: Clone + Send + Sync + 'static>(network: &Network) -> Router<S> {
+    let readiness = network.readiness().clone();
+    let ready = move || async move {
+        if readiness.probe().await.is_empty() {
+            (StatusCode::OK, "ready\n")
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
+        }
+    };
+    Router::new().route("/healthz", get("alive\n")).route("/readyz", get(ready))
+}
+
+/// Returns the route `/metrics`, with the [metrics](crate::guide::metrics) of this process from now on.
+/// They name your groups and streams, so keep the route from the public.
+pub fn metrics_route<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let exporter = Arc::new(ExporterGuard::begin());
+    let render = move || async move { ([(CONTENT_TYPE, EXPOSITION)], exporter.render()) };
+    Router::new().route("/metrics", get(render))
+}
