@@ -14,11 +14,11 @@ block() {
                       inside { block = block $0 "\n" }' "$checkout/$1"
 }
 
-# Writes the manifest and the program of the page $1 into the package.
+# Writes the manifest and the program $2 of the page $1 into the package.
 follow() {
     sed -i '/^\[dependencies\]$/,$d' Cargo.toml
     block "$1" '[dependencies]' >> Cargo.toml
-    block "$1" '#[mosaik::main' > src/main.rs
+    block "$1" "#[mosaik::main(\"$2" > src/main.rs
 }
 
 git clone --quiet "$checkout" "$folder/mosaik"
@@ -26,9 +26,9 @@ cd "$folder"
 cargo new --quiet hello && cd hello
 cp "$checkout/Cargo.lock" .
 
-follow mosaik/docs/getting-started.md
+follow mosaik/docs/getting-started.md getting-started
 cargo build
-follow README.md
+follow README.md hello
 
 talk() {
     cargo build

@@ -55,7 +55,7 @@ async fn data_directory_of_an_earlier_release_opens() {
 }
 
 #[test]
-#[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
+#[ignore = "needs a node of release 0.1.0: tests/released.sh --of 97981d3 nodes"]
 fn old_and_new_nodes_discover_each_other_locally() {
     let (name, dir) = (unique_name(), private_dir().unwrap());
     let arguments = [&name, "watch", dir.path().to_str().expect("a path of ASCII characters")];
@@ -67,7 +67,7 @@ fn old_and_new_nodes_discover_each_other_locally() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
+#[ignore = "needs a node of release 0.1.0: tests/released.sh --of 97981d3 nodes"]
 async fn streams_flow_both_ways() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
@@ -95,7 +95,7 @@ async fn streams_flow_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
+#[ignore = "needs a node of release 0.1.0: tests/released.sh --of 97981d3 nodes"]
 async fn old_nodes_are_listed_without_a_report() {
     let name = unique_name();
     let (node, producer) = (lone(&name).build().await.unwrap(), released(&[&name, "produce"]));
@@ -120,7 +120,7 @@ fn join(node: &Network) -> Group<Counter> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
+#[ignore = "needs a node of release 0.1.0: tests/released.sh --of 97981d3 nodes"]
 async fn old_group_members_are_refused_with_both_versions_named() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();

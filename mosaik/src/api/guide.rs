@@ -1,6 +1,7 @@
 //! The user guide, with one module for each chapter. It exists only in the documentation.
 //!
-//! Begin with [getting started](crate::guide::getting_started).
+//! Begin with [getting started](crate::guide::getting_started), or with the
+//! [tutorial](crate::guide::tutorial).
 
 // The chapters are also read as plain files, where their links point to files. Here `links.md`
 // comes first and redirects them to items. Their examples are tested in `tests/all/guide`.
@@ -8,6 +9,14 @@
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/getting-started.md")]
 pub mod getting_started {}
+
+#[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/which-tool.md")]
+pub mod which_tool {}
+
+#[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/tutorial.md")]
+pub mod tutorial {}
 
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/glossary.md")]
@@ -60,6 +69,11 @@ pub mod quorums {}
 #[doc = include_str!("../../docs/services.md")]
 #[cfg_attr(not(feature = "macros"), allow(rustdoc::broken_intra_doc_links))]
 pub mod services {}
+
+#[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/http.md")]
+#[cfg_attr(not(feature = "axum"), allow(rustdoc::broken_intra_doc_links))]
+pub mod http {}
 
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/storage.md")]

@@ -11,6 +11,7 @@ mod deploying;
 mod discovery;
 mod functions;
 mod groups;
+mod http;
 mod layers;
 mod metrics;
 mod networks;
@@ -23,6 +24,7 @@ mod streams;
 mod testing;
 mod tickets;
 mod tracing;
+mod tutorial;
 mod types;
 mod upgrading;
 mod zones;
@@ -89,14 +91,15 @@ fn each_example_is_a_part_of_a_test() {
         let (page, name) =
             (read(&path), path.file_stem().unwrap().to_str().unwrap().to_lowercase());
         let mut blocks = examples(&page).peekable();
-        if blocks.peek().is_none() {
+        // The tutorial's own test compiles its blocks.
+        if blocks.peek().is_none() || name == "tutorial" {
             continue;
         }
         let test = format!("tests/all/guide/{name}.rs");
         let sources = match name.as_str() {
             "getting-started" => vec!["examples/getting-started.rs"],
-            "readme" => vec!["examples/hello.rs", test.as_str()],
-            "services" => vec!["examples/auction/service.rs", test.as_str()],
+            "readme" => vec!["examples/counter.rs", "examples/hello.rs", test.as_str()],
+            "services" => vec!["examples/shop/mailer.rs", test.as_str()],
             "tracing" => vec!["examples/traced.rs", test.as_str()],
             _ => vec![test.as_str()],
         };
