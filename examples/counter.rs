@@ -14,7 +14,7 @@ impl Counter {
     }
 }
 
-#[mosaik::main("counter")]
+#[mosaik::main("counter", offline = true)] // on this machine and its LAN
 async fn main(network: mosaik::Network) -> anyhow::Result<()> {
     let counter = Counter::join(&network, mosaik::groups::GroupKey::from_secret("open sesame"));
     counter.when().online().await; // once three processes run

@@ -112,7 +112,7 @@ END
     cargo build --manifest-path "$folder/Cargo.toml" --workspace --example released-service
 }
 
-# The nodes of the first release share streams with today's, and refuse their groups.
+# The nodes of 0.1.0 share streams with today's, and refuse their groups.
 first_nodes() {
     unpack "$1" "$1"
     as_members "$1" mosaik mosaik-macros examples examples/orderbook tests

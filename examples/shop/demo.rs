@@ -36,8 +36,10 @@ pub async fn run(network: &Network) -> Result<()> {
         ("mailer", command(&["mailer"])),
     ];
     let serve = async {
+        // Until the servers have founded their group, `open` would print an error.
+        sleep(RESTART_PAUSE).await;
         let opened = timeout(START_TIMEOUT, succeed(command(&["open", "96", "19.90"]))).await;
-        opened.context("the servers do not respond; see their logs above")??;
+        opened.context("no seats could be added; see the errors above")??;
         println!("the shop is at http://{}/", listener.local_addr()?);
         balance(listener, apis).await
     };
@@ -50,7 +52,7 @@ pub async fn run(network: &Network) -> Result<()> {
 
 /// Repeats a command until it succeeds.
 async fn succeed(mut command: Command) -> Result<()> {
-    while !command.output().await?.status.success() {
+    while !command.status().await?.success() {
         sleep(RESTART_PAUSE).await;
     }
     Ok(())
@@ -65,7 +67,11 @@ async fn supervise(network: &Network, name: &str, mut command: Command) -> Resul
         let mut process = command.spawn()?;
         println!("{name} is process {}", process.id().unwrap_or_default());
         let status = process.wait().await?;
-        ensure!(status.code() != Some(1), "{name} has failed; see its error above");
+        // The mailer also ends if it was cut off for long, and another may have taken over.
+        ensure!(
+            status.code() != Some(1) || name == "mailer",
+            "{name} has failed; see its error above"
+        );
         if timeout(RESTART_PAUSE, drain.started()).await.is_ok() {
             return Ok(());
         }

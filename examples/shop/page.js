@@ -60,7 +60,12 @@ function showSeat(seat) {
 	button.textContent = seat.buyer ?? String(seat.number);
 	button.title = `Seat ${seat.number}, ${seat.price} before tax, ${button.className}`;
 	button.disabled = seat.is_sold;
-	button.onclick = () => choose(seat).catch(report);
+	button.onclick = () => {
+		button.disabled = true;
+		choose(seat)
+			.catch(report)
+			.finally(() => (button.disabled = button.className === "sold"));
+	};
 }
 
 /** @param {number} from */

@@ -39,6 +39,8 @@ async function install(example) {
 const mosaik = (command) =>
 	new Promise((done) => execFile(resolve(folder, "mosaik-command"), [command], { env }, (_, output) => done(output)));
 
+const leader = async () => /\((server-\d)\) +leader/.exec(await mosaik("groups"))[1];
+
 await install(picture ? "shop" : "shop-7");
 // With the usual limit on open files, which an API node must raise.
 const demo = spawn("sh", ["-c", "ulimit -Sn 1024 && exec ./shop demo"], { cwd, env, detached: true, stdio: ["ignore", "pipe", "inherit"] });
@@ -113,7 +115,7 @@ try {
 	};
 
 	await buy();
-	await restart(/\((server-\d)\) +leader/.exec(await mosaik("groups"))[1], "SIGKILL");
+	await restart(await leader(), "SIGKILL");
 	await restart("api-1", "SIGKILL");
 	await restart("mailer", "SIGKILL");
 	await install("shop");
@@ -135,6 +137,7 @@ try {
 	while (streams.length < STREAMS) {
 		streams.push(...(await within("streams to open", Promise.all(Array.from({ length: 50 }, openStream)))));
 	}
+	await restart(await leader(), "SIGKILL");
 	await buy(MARKUP);
 	const sale = `${JSON.stringify(MARKUP)},"is_sold":true`;
 	await until(page, "all streams have the sale", () => streams.every((stream) => stream.text.includes(sale)));

@@ -18,8 +18,12 @@ use crate::{
 
 /// The size of the latest events that a feed keeps. A stream that is further behind reads from the group.
 const RECENT_BYTES: usize = 8 * 1024 * 1024;
-/// The number of such reads that are kept, because many browsers resume from about one position.
-const OLDER_PAGES: usize = 8;
+/// The size of the older events that it keeps, because many browsers resume from about one position.
+const OLDER_BYTES: usize = 32 * 1024 * 1024;
+/// The size from which a page of older events is cut short, so that many positions fit.
+const PAGE_BYTES: usize = 256 * 1024;
+/// The most reads of older events that are under way at once.
+const OLDER_READS: usize = 8;
 /// The most that a stream takes at once, and so holds while its browser is slow. A larger event goes alone.
 const CHUNK_BYTES: usize = 16 * 1024;
 /// The size that an event counts beside its text and its item.
@@ -32,16 +36,20 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Returns the text of an item's event.
 pub(super) type Render<T> = dyn Fn(Offset, &T) -> Result<Bytes, String> + Send + Sync;
 
+pub(super) type NextEvents<T> = Result<Vec<Arc<CachedEvent<T>>>, Interruption>;
+
 pub(super) struct CachedEvent<T> {
     pub(super) offset: Offset,
+    /// `None` if it cannot be decoded.
+    pub(super) item: Option<T>,
     /// `None` if the item cannot be decoded or rendered.
-    pub(super) content: Option<(T, Bytes)>,
+    pub(super) text: Option<Bytes>,
     size: usize,
 }
 
 /// The reason why a stream cannot go on from its position.
 pub(super) enum Interruption {
-    /// The next item is trimmed or unreadable, or a restore has undone the position.
+    /// The next item is trimmed, or a restore has undone the position.
     Gap,
     Failed(OutboxError),
 }
@@ -100,9 +108,24 @@ struct CachedPages<T> {
     /// `None` until the group has responded.
     recent: Option<Result<EventPage<T>, OutboxError>>,
     older: VecDeque<EventPage<T>>,
+    /// The outbox is known to lack the items up to this one.
+    trimmed: Offset,
 }
 
 impl<T> CachedPages<T> {
+    const fn new(recent: Option<Result<EventPage<T>, OutboxError>>) -> Self {
+        Self { recent, older: VecDeque::new(), trimmed: Offset::START }
+    }
+
+    fn add_older(&mut self, page: EventPage<T>) {
+        let mut size = 0;
+        self.older.retain(|kept| {
+            size += kept.size.max(PAGE_BYTES);
+            size < OLDER_BYTES
+        });
+        self.older.push_front(page);
+    }
+
     fn chunk(&self, position: Offset) -> Option<Vec<Arc<CachedEvent<T>>>> {
         self.recent.iter().flatten().chain(&self.older).find_map(|page| page.chunk(position))
     }
@@ -112,14 +135,14 @@ pub(super) struct EventCache<T> {
     pub(super) outbox: OutboxHandle<T>,
     render: Box<Render<T>>,
     pages: watch::Sender<CachedPages<T>>,
-    /// Streams read older pages one at a time, so that they share them, and cannot overload the group.
-    reading: Mutex<()>,
+    /// Streams at one position take the same lock, and so share one read of older events.
+    reading: [Mutex<()>; OLDER_READS],
 }
 
 impl<T: StateMachineMessage> EventCache<T> {
     pub(super) fn new(outbox: OutboxHandle<T>, render: Box<Render<T>>) -> Self {
-        let pages = watch::Sender::new(CachedPages { recent: None, older: VecDeque::new() });
-        Self { outbox, render, pages, reading: Mutex::default() }
+        let pages = watch::Sender::new(CachedPages::new(None));
+        Self { outbox, render, pages, reading: Default::default() }
     }
 
     /// Keeps the recent events current, for ever.
@@ -133,14 +156,14 @@ impl<T: StateMachineMessage> EventCache<T> {
     }
 
     fn restart(&self, recent: Result<EventPage<T>, OutboxError>) {
-        self.pages.send_replace(CachedPages { recent: Some(recent), older: VecDeque::new() });
+        self.pages.send_replace(CachedPages::new(Some(recent)));
     }
 
     async fn follow(&self) -> Result<Infallible, Interruption> {
         let mut position = self.outbox.end().await?;
         self.restart(Ok(EventPage::new(position)));
         loop {
-            let page = self.read(position).await?;
+            let page = self.read(position, usize::MAX).await?;
             position = page.end();
             self.pages.send_if_modified(|pages| {
                 let Some(Ok(recent)) = &mut pages.recent else { return false };
@@ -151,12 +174,10 @@ impl<T: StateMachineMessage> EventCache<T> {
         }
     }
 
-    /// Waits for the events after a position. Cancel safe.
-    pub(super) async fn next(
-        &self,
-        position: Offset,
-    ) -> Result<Vec<Arc<CachedEvent<T>>>, Interruption> {
+    /// Waits for the events after a position.
+    pub(super) async fn next(self: Arc<Self>, position: Offset) -> NextEvents<T> {
         let mut changes = self.pages.subscribe();
+        let mut last_end = None;
         loop {
             let (chunk, end) = {
                 let pages = changes.borrow_and_update();
@@ -171,50 +192,79 @@ impl<T: StateMachineMessage> EventCache<T> {
                     self.read_older(position).await?;
                     continue;
                 }
-                (None, Some(end)) if position > end => self.check_exists(position).await?,
+                // While the cache advances, the first check holds.
+                (None, Some(end)) if position > end && last_end.is_none_or(|last| end <= last) => {
+                    self.check_exists(position).await?
+                }
                 (None, _) => {}
             }
+            last_end = end;
             // This value holds the sender.
             let _ = changes.changed().await;
         }
     }
 
     async fn read_older(&self, position: Offset) -> Result<(), Interruption> {
-        let _reading = self.reading.lock().await;
+        let _reading =
+            self.reading[(position.sequence() % OLDER_READS as u64) as usize].lock().await;
+        if position < self.pages.borrow().trimmed {
+            return Err(Interruption::Gap);
+        }
         if self.pages.borrow().chunk(position).is_none() {
-            let page = self.read(position).await?;
-            self.pages.send_if_modified(|pages| {
-                pages.older.push_front(page);
-                pages.older.truncate(OLDER_PAGES);
-                false
-            });
+            let page = self.read(position, PAGE_BYTES).await?;
+            self.update_quietly(|pages| pages.add_older(page));
         }
         Ok(())
     }
 
+    /// Changes the pages without waking the streams that wait for new events.
+    fn update_quietly(&self, update: impl FnOnce(&mut CachedPages<T>)) {
+        self.pages.send_if_modified(|pages| {
+            update(pages);
+            false
+        });
+    }
+
     /// Waits a while for items, and returns an empty page if none comes.
-    async fn read(&self, position: Offset) -> Result<EventPage<T>, Interruption> {
+    async fn read(&self, position: Offset, max_bytes: usize) -> Result<EventPage<T>, Interruption> {
         let batch = timeout(READ_TIMEOUT, self.outbox.read_after(position));
         let batch = batch.await.or(Err(OutboxError::Offline))??;
         match batch.items.first() {
-            _ if batch.lost > 0 => return Err(Interruption::Gap),
+            _ if batch.lost > 0 => {
+                self.update_quietly(|pages| pages.trimmed = batch.after);
+                return Err(Interruption::Gap);
+            }
             Some((first, _)) => check_sequence(position, *first)?,
-            None => self.check_exists(position).await?,
+            // If the group is only slow, the next read checks again.
+            None => {
+                if let Err(Interruption::Gap) = self.check_exists(position).await {
+                    return Err(Interruption::Gap);
+                }
+            }
         }
         let mut page = EventPage::new(position);
         let mut failure = None;
         for (offset, item) in batch.items {
-            let content = item.and_then(|item| {
-                let text = guarded(|| (self.render)(offset, &item))??;
-                Ok((item, text))
-            });
-            let content = content.map_err(|reason| failure = Some((offset, reason))).ok();
-            let size = content.as_ref().map_or(0, |(item, text)| item.encoded_len() + text.len());
-            page.push(Arc::new(CachedEvent { offset, content, size: size + EVENT_OVERHEAD }));
+            let text = item
+                .as_ref()
+                .map_err(String::clone)
+                .and_then(|item| guarded(|| (self.render)(offset, item))?);
+            let text = text.map_err(|reason| failure = Some((offset, reason))).ok();
+            let size =
+                item.as_ref().map_or(0, T::encoded_len) + text.as_ref().map_or(0, Bytes::len);
+            page.push(Arc::new(CachedEvent {
+                offset,
+                item: item.ok(),
+                text,
+                size: size + EVENT_OVERHEAD,
+            }));
+            if page.size >= max_bytes {
+                break;
+            }
         }
         if let Some((offset, reason)) = failure {
             let name = &self.outbox.core().config().title.name;
-            tracing::warn!(%offset, reason, "an item of {name} cannot be sent as an event, so browsers begin anew");
+            tracing::warn!(%offset, reason, "an item of {name} cannot be sent as an event; browsers get a `reset`");
         }
         Ok(page)
     }

@@ -35,13 +35,13 @@ const DEFECT: Class = (
 );
 const NO_RESULT: Class = (
     StatusCode::BAD_GATEWAY,
-    "The request has run, wholly or in part, but has no result. Check its effect.",
+    "The request may have been applied, wholly or in part. Check its effect before you repeat it.",
 );
 const UNAVAILABLE: Class =
     (StatusCode::SERVICE_UNAVAILABLE, "The request was not applied. Repeat it in a moment.");
 const UNKNOWN: Class = (
     StatusCode::GATEWAY_TIMEOUT,
-    "The request may have been applied. Repeat it only with the same Idempotency-Key.",
+    "The request may have been applied. Repeat it only if it has an Idempotency-Key.",
 );
 const FULL: Class =
     (StatusCode::INSUFFICIENT_STORAGE, "The request was not applied, because the service is full.");
@@ -86,7 +86,8 @@ fn of_transaction(error: &TxError) -> Class {
     use TxError::*;
     match error {
         Offline | NotYet(_) | Conflict => UNAVAILABLE,
-        Timeout | Lost | NetworkDown | Failed(_) => UNKNOWN,
+        // A transaction has no key that would make a repetition safe, and neither has a call.
+        Timeout | Lost | NetworkDown | Failed(_) => NO_RESULT,
         TooLarge { .. } => TOO_LARGE,
         Aborted(_) => CONFLICT,
         Encoding(_) | Refused => DEFECT,
@@ -127,8 +128,7 @@ fn of_call<E>(error: &CallError<E>) -> Class {
             DEFECT
         }
         Rejected(_) | Unavailable | NetworkDown | Unsupported(_) => UNAVAILABLE,
-        Timeout | Transport(_) => UNKNOWN,
-        Application(_) | HandlerFailed | Decode(_) => NO_RESULT,
+        Timeout | Transport(_) | Application(_) | HandlerFailed | Decode(_) => NO_RESULT,
         TooLarge { .. } => TOO_LARGE,
         Encode(_) => DEFECT,
     }

@@ -7,14 +7,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 
 use super::{
     LastEventId, Problem,
-    cache::{EventCache, Interruption},
+    cache::{EventCache, Interruption, NextEvents},
     errors::unserializable,
     extract::NO_POSITION,
 };
@@ -23,8 +23,8 @@ use crate::groups::{Offset, OutboxHandle, StateMachineMessage};
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
 /// The longest silence on a stream. Proxies close idle connections, and only a write finds a dead browser.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
-/// Makes a browser reconnect after a second.
-const RETRY: &str = "retry: 1000\n";
+/// The mean time after which a browser reconnects. It varies, so that they do not all come at once.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// Sends an outbox or a topic to browsers, as server-sent events whose ids are offsets. See the
 /// [guide](crate::guide::http#live-views).
@@ -83,7 +83,7 @@ impl<T: StateMachineMessage> EventFeed<T> {
             let json = serde_json::to_string(&state).map_err(unserializable)?;
             Ok((offset, event("state", Some(&offset), &json)))
         };
-        self.resume_or(last, start).await
+        EventStream { has_state: true, ..self.resume_or(last, start).await }
     }
 
     async fn resume_or(
@@ -100,7 +100,14 @@ impl<T: StateMachineMessage> EventFeed<T> {
             Ok((position, first)) => (Some(position), first),
             Err(problem) => (None, problem_event(problem)),
         };
-        EventStream { feed: self.clone(), first, position, filter: Box::new(|_| true) }
+        EventStream {
+            feed: self.clone(),
+            first,
+            position,
+            filter: Box::new(|_| true),
+            has_state: false,
+            reading: None,
+        }
     }
 }
 
@@ -114,6 +121,9 @@ pub struct EventStream<T> {
     /// The offset of the last item that was sent or left out; `None` once the stream has ended.
     position: Option<Offset>,
     filter: Box<dyn FnMut(&T) -> bool + Send>,
+    has_state: bool,
+    /// The read that a keep-alive has interrupted.
+    reading: Option<BoxFuture<'static, NextEvents<T>>>,
 }
 
 impl<T: StateMachineMessage> EventStream<T> {
@@ -131,6 +141,7 @@ impl<T: StateMachineMessage> EventStream<T> {
         let mut texts = Vec::new();
         while texts.is_empty() {
             tokio::task::consume_budget().await;
+            let reading = self.reading.get_or_insert_with(|| cache.clone().next(position).boxed());
             let events = tokio::select! {
                 biased;
                 () = core.shutdown().started() => return None,
@@ -139,13 +150,19 @@ impl<T: StateMachineMessage> EventStream<T> {
                     texts.push(position_only(position));
                     break;
                 }
-                events = cache.next(position) => events,
+                events = reading => events,
             };
+            self.reading = None;
             let outcome = events.and_then(|events| {
-                for event in events {
-                    let (item, text) = event.content.as_ref().ok_or(Interruption::Gap)?;
-                    texts.extend((self.filter)(item).then(|| text.clone()));
-                    position = event.offset;
+                for next in events {
+                    position = next.offset;
+                    match &next.text {
+                        _ if next.item.as_ref().is_some_and(|item| !(self.filter)(item)) => {}
+                        Some(text) => texts.push(text.clone()),
+                        None if self.has_state => return Err(Interruption::Gap),
+                        // Beginning anew would only lose the items that follow.
+                        None => texts.push(event("reset", Some(&position), "null")),
+                    }
                 }
                 Ok(())
             });
@@ -164,7 +181,9 @@ impl<T: StateMachineMessage> EventStream<T> {
 
 impl<T: StateMachineMessage> IntoResponse for EventStream<T> {
     fn into_response(mut self) -> Response {
-        let first = stream::iter([RETRY.into(), std::mem::take(&mut self.first)]);
+        let retry = self.feed.cache.outbox.core().random().jittered(RETRY, 0.5).as_millis();
+        let first =
+            stream::iter([format!("retry: {retry}\n").into(), std::mem::take(&mut self.first)]);
         let rest = stream::unfold(self, |mut this| async {
             // A single event may be large, and all streams then share its bytes.
             let part = match &this.next().await?[..] {

@@ -1,6 +1,8 @@
 //! Serves a router for as long as its node runs.
 
 use std::{
+    io,
+    net::SocketAddr,
     pin::pin,
     sync::{
         Arc,
@@ -21,7 +23,11 @@ use hyper::{
     service::{Service, service_fn},
 };
 use hyper_util::service::TowerToHyperService;
-use tokio::{net::TcpListener, time::timeout};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
 use tokio_util::task::TaskTracker;
 
 use super::events::EVENT_STREAM;
@@ -75,11 +81,8 @@ pub fn serve(
 }
 
 async fn serve_client(stream: HttpStream, routes: Router, drain: DrainGuard) {
-    // These fail only if the connection is closed already.
-    let Ok(address) = stream.inner().set_nodelay(true).and_then(|()| stream.inner().peer_addr())
-    else {
-        return;
-    };
+    // This fails only if the connection is closed already.
+    let Ok(address) = configure(stream.inner()) else { return };
     let routes = TowerToHyperService::new(routes);
     let is_awaited = AtomicBool::new(false);
     let service = service_fn(|mut request: Request<Incoming>| {
@@ -110,6 +113,16 @@ async fn serve_client(stream: HttpStream, routes: Router, drain: DrainGuard) {
     if let Err(error) = served {
         tracing::debug!(%error, "cannot respond to an HTTP client");
     }
+}
+
+/// Lets the system close a connection whose client has vanished or stopped reading. Returns its address.
+fn configure(stream: &TcpStream) -> io::Result<SocketAddr> {
+    let socket = SockRef::from(stream);
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(HEAD_TIMEOUT))?;
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(HEAD_TIMEOUT))?;
+    stream.set_nodelay(true)?;
+    stream.peer_addr()
 }
 
 /// Returns the new limit. The usual one, 1,024, is too low for event streams.

@@ -131,7 +131,11 @@ async fn browsers_share_their_reads_and_a_slow_one_delays_no_other(nodes: [Netwo
         browsers[1].event().await.unwrap();
         assert_eq!(browsers[1].last.0.unwrap().sequence(), line + 1);
     }
-    assert_eq!(rendered.load(Ordering::Relaxed), 28, "the feed had dropped its oldest events");
+    assert_eq!(
+        rendered.load(Ordering::Relaxed),
+        19 + 2,
+        "the feed had dropped its two oldest events"
+    );
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -201,8 +205,15 @@ async fn topic_is_filtered_and_a_bad_item_does_not_end_the_feed(nodes: [Network;
     assert_eq!(browser.event().await.unwrap(), r#"message "a\n\nid: 1-1\r""#);
     assert_eq!((browser.block().await.unwrap().as_str(), browser.last.0), ("", Some(skipped)));
 
-    writers[0].push("bad".into()).await.unwrap();
-    browser.expect_reset().await;
+    let state = async { Ok::<_, Problem>(((), skipped)) };
+    let mut with_state = Browser::new(feed.stream_with_state(browser.last, state).await);
+    let mut unaffected = Browser::new(feed.stream(NEW).await.filter(|text| text != "bad"));
+    writers[0].extend(["bad".into(), "next".into()]).await.unwrap();
+    with_state.expect_reset().await;
+    assert_eq!(browser.event().await.unwrap(), "reset null");
+    for browser in [&mut browser, &mut unaffected] {
+        assert_eq!(browser.event().await.unwrap(), r#"message "next""#);
+    }
     for feed in [feed, EventFeed::new(&writers[1])] {
         let mut browser = Browser::new(feed.stream(NEW).await);
         writers[0].push("good".into()).await.unwrap();

@@ -63,7 +63,8 @@ async fn errors_of_collections_and_calls_hide_their_text() {
     assert_eq!(status(TxError::Aborted(secret.into())).await, 409);
     assert_eq!(status(TxError::TooLarge { size: 2, limit: 1 }).await, 413);
     assert_eq!(status(CallError::Application(secret)).await, 502);
-    assert_eq!(status(CallError::<()>::Transport(secret.into())).await, 504);
+    assert_eq!(status(CallError::<()>::Transport(secret.into())).await, 502);
+    assert_eq!(status(TxError::Timeout).await, 502);
     for (reason, expected) in [
         (CloseReason::HandlerBusy, 503),
         (CloseReason::CallNotAllowed, 500),

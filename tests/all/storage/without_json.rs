@@ -1,4 +1,4 @@
-//! `tests/stored/5/unreadable` is from the third release, which could not open it again. Its groups have
+//! `tests/stored/5/unreadable` is from release 0.1.2, which could not open it again. Its groups have
 //! the fields below without their attributes, and 25 commands each; only `Draft` has no snapshot.
 
 use std::{collections::BTreeMap, path::Path};

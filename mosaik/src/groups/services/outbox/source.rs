@@ -38,7 +38,7 @@ use crate::{
 
 /// The most items in one read.
 const BATCH_ITEMS: usize = 4096;
-/// The most bytes of items in a peer's read. A larger item goes alone.
+/// The most bytes of items in one read. A larger item goes alone.
 const BATCH_BYTES: usize = 1024 * 1024;
 /// The most subscribers that a report names.
 const MAX_REPORTED: usize = 16;
@@ -300,18 +300,14 @@ impl<S: OutboxItem> OutboxSource<S> {
     async fn serve(self, request: OutboxRead) -> Option<OutboxBatch<S::Value>> {
         // It would drop the fields that its own types lack.
         self.core.upgrade()?.formats().log().filter(|log| !log.binding.is_partial)?;
-        self.read(request, BATCH_BYTES).await
+        self.read(request).await
     }
 
     /// Waits a while for items. Returns `None` if the member is offline, and so may lack some.
-    pub(super) async fn read(
-        &self,
-        request: OutboxRead,
-        max_bytes: usize,
-    ) -> Option<OutboxBatch<S::Value>> {
+    pub(super) async fn read(&self, request: OutboxRead) -> Option<OutboxBatch<S::Value>> {
         let core = self.core.upgrade()?;
         if core.results().is_confirmed() {
-            let batch = self.read_own(request.clone(), max_bytes).await;
+            let batch = self.read_own(request.clone()).await;
             if core.results().is_confirmed() {
                 return batch;
             }
@@ -332,7 +328,6 @@ impl<S: OutboxItem> OutboxSource<S> {
     async fn read_own(
         &self,
         OutboxRead { after, holder }: OutboxRead,
-        max_bytes: usize,
     ) -> Option<OutboxBatch<S::Value>> {
         let core = self.core.upgrade()?;
         let claim = |outbox: &Outbox<S>| holder.as_ref().map(|it| outbox.claim_status(&it.0, it.1));
@@ -363,10 +358,8 @@ impl<S: OutboxItem> OutboxSource<S> {
         };
         let fits = |(_, item): &(Offset, &S)| {
             let is_first = bytes == 0;
-            if max_bytes < usize::MAX {
-                bytes += 1 + item.encoded_len();
-            }
-            is_first || bytes <= max_bytes
+            bytes += 1 + item.encoded_len();
+            is_first || bytes <= BATCH_BYTES
         };
         let items = outbox.after(after).take(BATCH_ITEMS).take_while(fits);
         Some(OutboxBatch {
@@ -429,8 +422,6 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
     }
 
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {
-        self.read(OutboxRead { after, holder: None }, BATCH_BYTES)
-            .map(|it| it.map(OutboxBatch::encode))
-            .boxed()
+        self.read(OutboxRead { after, holder: None }).map(|it| it.map(OutboxBatch::encode)).boxed()
     }
 }

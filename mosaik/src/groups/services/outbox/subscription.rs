@@ -125,7 +125,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         let leases = Arc::new(Poller::local(core.clone(), owner.clone(), lease));
         let read = move |request| {
             let source = source.clone();
-            async move { source.read(request, usize::MAX).await }
+            async move { source.read(request).await }
         };
         Self {
             address,
