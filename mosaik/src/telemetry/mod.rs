@@ -135,7 +135,7 @@ metrics! {
     CATALOG_SIZE: Gauge "mosaik.discovery.catalog.size" Count Network
         "Peers that this node knows (its catalog)";
     GOSSIP_NEIGHBORS: Gauge "mosaik.discovery.gossip.neighbors" Count Network
-        "Neighbours in the gossip overlay";
+        "Peers with which this node directly exchanges discovery updates";
     CATALOG_SYNCS: Counter "mosaik.discovery.catalog.syncs" Count Network
         "Completed exchanges of catalogs with peers";
     PEERS_DISCOVERED: Counter "mosaik.discovery.peers.discovered" Count Network
@@ -208,7 +208,7 @@ metrics! {
     GROUP_ONCE_KEYS: Gauge "mosaik.groups.once.keys" Count Group
         "Idempotency keys that the group keeps for `once`";
     GROUP_ONCE_FILL: Gauge "mosaik.groups.once.fill" Count Group
-        "How full the heaviest caller's quota of `once` keys is, in percent. At 100, its new keys are refused";
+        "The highest percentage that any node has used of its quota of `once` keys. At 100, that node's new keys are refused";
     GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
         "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
     GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group
@@ -220,7 +220,7 @@ metrics! {
     CLIENT_OUTSTANDING: Gauge "mosaik.groups.client.calls.outstanding" Count Group
         "This client's commands and batches that await a response";
     CLIENT_FAILURES: Counter "mosaik.groups.client.failures" Count GroupAndReason
-        "This client's failed attempts. Reasons: `no_members`, `no_leader`, `unreachable`, `refused`, `version`, `request`";
+        "This client's failed attempts to call the group. Reasons: `no_members`, `no_leader`, `unreachable`, `refused`, `version`, `request`";
     GROUP_SESSIONS: Gauge "mosaik.groups.sessions" Count Group
         "Sessions kept to detect repeated commands. Beyond 4,096 clients, the longest-idle client's session ends";
     GROUP_TAILING_READERS: Gauge "mosaik.groups.readers.tailing" Count Group
@@ -256,15 +256,15 @@ metrics! {
     GROUP_SIZE: Gauge "mosaik.groups.raft.committee.size" Count Group
         "All members known to this member";
     GROUP_STATE_BYTES: Gauge "mosaik.groups.state.bytes" Bytes Group
-        "The state's encoded size. A state machine is measured at each snapshot or checkpoint";
+        "The state's encoded size. Except for collections, it is updated only at snapshots and checkpoints";
     GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
         "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
-        "On the leader, the largest error in a member's clock or the group's time. Small errors count as 0";
+        "On the leader, the most seconds by which a member's clock or the group's clock is off. Small errors show as 0";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
         "Voters that may still fail before the group loses its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
-        "Members that this node added, promoted, demoted or removed as leader, by `MembershipReason`";
+        "Members that this node added, promoted, demoted or removed as leader. `reason` is a `MembershipReason`";
 
     RESULTS_CONFIRMED: Gauge "mosaik.groups.results.confirmed" Count Group
         "1 if this member answers from its own state; 0 while it gets its results from the leader";
@@ -273,11 +273,11 @@ metrics! {
     RESULTS_LOADS: Counter "mosaik.groups.results.loads" Count Group
         "Times that this member replaced its diverged state with the leader's";
     RESULTS_RECOMPUTED: Gauge "mosaik.groups.results.recomputed" Count Group
-        "Commands in this member's latest recomputation, whose results may differ from what callers were told";
+        "How many commands the latest `Recomputed` event names. They ran again, so their results may differ from what callers got";
     RESULTS_CLOSED: Gauge "mosaik.groups.results.closed" Count Group
         "1 while the group refuses commands because no member's state matches the results that callers received";
     RESULTS_PROBLEM: Gauge "mosaik.groups.results.problem" Count Group
-        "1 while this member's results have a problem, such as a nondeterministic command. Run `mosaik doctor`";
+        "1 while this member reports a fault in applying commands, such as nondeterminism. `mosaik doctor` names the fault";
 
     MAP_SIZE: Gauge "mosaik.collections.map.size" Count Group
         "Entries of a map";
