@@ -91,6 +91,11 @@ pub(crate) fn within<R>(zone: Option<&'static ZoneLabel>, run: impl FnOnce() -> 
     in_scope(zone.map_or(Audience::Anybody, Audience::Zone), run)
 }
 
+/// Returns true if this thread encodes and decodes outside any zone.
+pub(crate) fn is_for_anybody() -> bool {
+    matches!(AUDIENCE.get(), Audience::Anybody)
+}
+
 /// Encodes or decodes what does not leave this node: samples of a type, and keys that are looked for.
 pub(crate) fn locally<R>(run: impl FnOnce() -> R) -> R {
     in_scope(Audience::Nobody, run)

@@ -1,11 +1,11 @@
-//! Stored values: decoded once and kept with their original encoding.
+//! Stored values: checked by decoding, and kept with their original encoding.
 
 use std::{any::TypeId, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{StateWriter, decode_stored};
+use super::{StateWriter, decode_stored, stored_value::StoredValue};
 use crate::{
     collections::types::{
         slot::StoredEncoding,
@@ -19,15 +19,28 @@ use crate::{
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Opaque;
 
-/// A decoded value and its original encoding.
+/// A value and its original encoding.
 #[derive(derive_more::Debug)]
 #[debug("element of {} bytes", encoded.len())]
 pub struct Element<T> {
-    pub(crate) value: T,
+    value: StoredValue<T>,
     encoded: StoredEncoding,
 }
 
 impl<T> Element<T> {
+    /// See [`StoredValue::get`].
+    pub(crate) fn value(&self) -> &T {
+        self.value.get(&self.encoded)
+    }
+
+    /// See [`StoredValue::copy`].
+    pub(crate) fn copy(&self) -> T
+    where
+        T: Clone,
+    {
+        self.value.copy(&self.encoded)
+    }
+
     /// Returns the original encoding.
     pub(crate) fn encoded(&self) -> &[u8] {
         &self.encoded
@@ -55,18 +68,21 @@ impl<T: Value> Element<T> {
     /// Decodes an element from a snapshot.
     pub(crate) fn decode(encoded: &[u8]) -> Result<Arc<Self>, Malformed> {
         let value = decode_value(encoded)?;
-        Ok(Arc::new(Self { value, encoded: encoded.into() }))
+        Ok(Arc::new(Self { value: StoredValue::new(value, encoded), encoded: encoded.into() }))
     }
 
     /// Creates an element for a migration; see [`encode_migrated`].
     pub(crate) fn migrated(value: T) -> Arc<Self> {
-        Arc::new(Self { encoded: encode_migrated(&value)[..].into(), value })
+        Arc::new(Self {
+            encoded: encode_migrated(&value)[..].into(),
+            value: StoredValue::Decoded(value),
+        })
     }
 
     /// Decodes an element from a command. See [`cloned_once`].
     pub(crate) fn take(encoded: &[u8]) -> Result<Arc<Self>, Malformed> {
         let value = take_value(encoded)?;
-        Ok(Arc::new(Self { value, encoded: encoded.into() }))
+        Ok(Arc::new(Self { value: StoredValue::new(value, encoded), encoded: encoded.into() }))
     }
 }
 

@@ -78,6 +78,11 @@ impl FieldFormats {
     }
 }
 
+/// Returns true if [`decode_stored`] converts values to the program's own types.
+pub(super) fn is_converted() -> bool {
+    CURRENT.with_borrow(|formats| formats.as_ref().is_some_and(|it| it.own.is_some()))
+}
+
 /// Decodes a stored value.
 #[inline]
 pub(crate) fn decode_stored<T: DeserializeOwned>(stored: &[u8]) -> Result<T, DecodeError> {

@@ -46,6 +46,7 @@ mod rows;
 mod spec;
 mod state_writer;
 mod stored_format;
+pub(crate) mod stored_value;
 mod transacting;
 mod transaction;
 mod translator;

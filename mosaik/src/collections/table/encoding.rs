@@ -6,6 +6,7 @@ use crate::{
         store::{
             CommandContext, EntryExpiry, StateWriter,
             element::{decode_key, decode_value},
+            stored_value::StoredValue,
             take_owner,
         },
         types::{
@@ -103,7 +104,7 @@ fn take_entry<K: Key, V: Value>(
     let key = input.bytes()?;
     let value = input.bytes()?;
     let expiry = take_expiry(input)?;
-    keep((decode_key(key)?, decode_value(value)?), (key, value), expiry)
+    keep((decode_key(key)?, StoredValue::new(decode_value(value)?, value)), (key, value), expiry)
 }
 
 pub(in crate::collections) fn take_expiry(

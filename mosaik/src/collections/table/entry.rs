@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::hidden::HiddenEntries;
 use crate::collections::{
-    store::{EntryExpiry, ExpiryTrigger, MAX_EVENTS, RowChange, element},
+    store::{
+        EntryExpiry, ExpiryTrigger, MAX_EVENTS, RowChange, element, stored_value::StoredValue,
+    },
     types::{
         slot::{self, Keyed, StoredEncoding},
         value::{Key, Value},
@@ -12,10 +14,10 @@ use crate::collections::{
     },
 };
 
-/// A decoded entry and its original encoding.
+/// An entry and its original encoding.
 pub(in crate::collections) struct TableEntry<K, V> {
     pub(in crate::collections) key: K,
-    pub(in crate::collections) value: V,
+    value: StoredValue<V>,
     hash: u64,
     pub(super) key_len: u32,
     /// The key, then the value.
@@ -24,6 +26,19 @@ pub(in crate::collections) struct TableEntry<K, V> {
 }
 
 impl<K, V> TableEntry<K, V> {
+    /// See [`StoredValue::get`].
+    pub(in crate::collections) fn value(&self) -> &V {
+        self.value.get(self.value_bytes())
+    }
+
+    /// See [`StoredValue::copy`].
+    pub(in crate::collections) fn copy(&self) -> V
+    where
+        V: Clone,
+    {
+        self.value.copy(self.value_bytes())
+    }
+
     pub(in crate::collections) fn value_bytes(&self) -> &[u8] {
         self.encoded.get(self.key_len as usize..).unwrap_or_default()
     }
@@ -141,13 +156,13 @@ pub(super) fn entry<K: Key, V: Value>(
     value: &[u8],
     expiry: Option<EntryExpiry>,
 ) -> Result<TableEntry<K, V>, Malformed> {
-    let decoded = (element::take_key(key)?, element::take_value(value)?);
+    let decoded = (element::take_key(key)?, StoredValue::new(element::take_value(value)?, value));
     keep(decoded, (key, value), expiry)
 }
 
 /// Builds an entry from a decoded key and value and their encodings.
 pub(super) fn keep<K, V>(
-    decoded: (K, V),
+    decoded: (K, StoredValue<V>),
     (key, value): (&[u8], &[u8]),
     expiry: Option<EntryExpiry>,
 ) -> Result<TableEntry<K, V>, Malformed> {

@@ -11,6 +11,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::{BufMut, BytesMut};
 
+pub(super) use self::{encoding::take_expiry, entry::TableEvent};
 use self::{
     entry::{SharedTableEntry, TableEntry, entry, keep},
     hidden::HiddenEntries,
@@ -25,8 +26,7 @@ use super::{
         wire::{Malformed, put_bytes, put_number},
     },
 };
-
-pub(super) use self::{encoding::take_expiry, entry::TableEvent};
+use crate::collections::store::stored_value::StoredValue;
 
 /// The number of [hidden] entries that one expiry command removes.
 const PURGED_AT_ONCE: usize = 128;
@@ -167,7 +167,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     ) -> EntryTable<L, W> {
         let mut table = EntryTable::default();
         for entry in self.iter() {
-            table.set_migrated(convert(&entry.key, &entry.value), entry.expiry());
+            table.set_migrated(convert(&entry.key, entry.value()), entry.expiry());
         }
         assert!(
             table.len() == self.len(),
@@ -179,7 +179,10 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     pub(super) fn set_migrated(&mut self, entry: (K, V), expiry: Option<EntryExpiry>) {
         let key = element::encode_migrated(&entry.0);
         let value = element::encode_migrated(&entry.1);
-        self.set(Arc::new(keep(entry, (&key, &value), expiry).expect("a key is under 4 GiB")));
+        self.set(Arc::new(
+            keep((entry.0, StoredValue::Decoded(entry.1)), (&key, &value), expiry)
+                .expect("a key is under 4 GiB"),
+        ));
     }
 
     /// Returns true if every key of this table is also in `other`.
@@ -451,6 +454,6 @@ impl<K: Key, V: Value> IntoIterator for EntryTable<K, V> {
 
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for EntryTable<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.iter().map(|entry| (&entry.key, &entry.value))).finish()
+        f.debug_map().entries(self.iter().map(|entry| (&entry.key, entry.value()))).finish()
     }
 }

@@ -145,10 +145,10 @@ impl<T: Value> ChangeSource for CellKind<T> {
     fn to_change(event: CellEvent<T>) -> CellChange<T> {
         match event {
             CellEvent::Written { element, before } => CellChange::Written {
-                value: element.value.clone(),
-                before: before.map(|before| before.value.clone()),
+                value: element.copy(),
+                before: before.map(|before| before.copy()),
             },
-            CellEvent::Cleared(before) => CellChange::Cleared { before: before.value.clone() },
+            CellEvent::Cleared(before) => CellChange::Cleared { before: before.copy() },
         }
     }
 }
@@ -157,7 +157,7 @@ impl<T: Value> CellState<T> {
     /// The value, if there is one.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        self.0.as_ref().map(|element| element.value.clone())
+        self.0.as_ref().map(|element| element.value().clone())
     }
 
     /// Returns the value and its stored encoding.
@@ -183,7 +183,7 @@ impl<T: Value> CellState<T> {
     /// If the new value cannot be encoded. That fails the migration.
     #[must_use]
     pub fn map<U: Value>(&self, convert: impl FnOnce(&T) -> U) -> CellState<U> {
-        CellState(self.0.as_ref().map(|element| Element::migrated(convert(&element.value))))
+        CellState(self.0.as_ref().map(|element| Element::migrated(convert(element.value()))))
     }
 
     /// Returns the stored encoding of the value.
@@ -299,6 +299,6 @@ impl<T> Default for CellState<T> {
 
 impl<T: fmt::Debug> fmt::Debug for CellState<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.as_ref().map(|element| &element.value).fmt(f)
+        self.0.as_ref().map(|element| element.value()).fmt(f)
     }
 }

@@ -36,7 +36,7 @@ impl<K: Key, V: Value> Iterator for MapIter<K, V> {
 
     fn next(&mut self) -> Option<(K, V)> {
         let entry = self.entries.next()?;
-        Some((entry.key.clone(), entry.value.clone()))
+        Some((entry.key.clone(), entry.value().clone()))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -74,7 +74,7 @@ impl<K: Key, V: Value> Iterator for MapValues<K, V> {
     type Item = V;
 
     fn next(&mut self) -> Option<V> {
-        self.0.entries.next().map(|entry| entry.value.clone())
+        self.0.entries.next().map(|entry| entry.value().clone())
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

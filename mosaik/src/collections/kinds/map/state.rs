@@ -164,11 +164,11 @@ impl<K: Key, V: Value> ChangeSource for MapKind<K, V> {
         match event {
             TableEvent::Inserted { entry, before, .. } => MapChange::Inserted {
                 key: entry.0.key.clone(),
-                value: entry.0.value.clone(),
-                before: before.map(|before| before.0.value.clone()),
+                value: entry.0.copy(),
+                before: before.map(|before| before.0.copy()),
             },
             TableEvent::Removed(entry) | TableEvent::Expired(entry) => {
-                MapChange::Removed { key: entry.0.key.clone(), value: entry.0.value.clone() }
+                MapChange::Removed { key: entry.0.key.clone(), value: entry.0.copy() }
             }
             TableEvent::Cleared => MapChange::Cleared,
             TableEvent::Hidden { .. } => unreachable!("the change buffer drops it"),
@@ -198,7 +198,7 @@ impl<K: Key, V: Value> MapState<K, V> {
     /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &K) -> Option<V> {
-        self.0.get(key).map(|entry| entry.value.clone())
+        self.0.get(key).map(|entry| entry.value().clone())
     }
 
     /// Returns the encoded value of an encoded key.
@@ -208,12 +208,12 @@ impl<K: Key, V: Value> MapState<K, V> {
 
     /// Returns the value of a key and its stored encoding.
     pub(super) fn keep(&self, key: &K) -> Option<(V, Vec<u8>)> {
-        self.0.get(key).map(|entry| (entry.value.clone(), entry.value_bytes().to_vec()))
+        self.0.get(key).map(|entry| (entry.value().clone(), entry.value_bytes().to_vec()))
     }
 
     /// All entries, in the order in which every member has them.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> + '_ {
-        self.0.iter().map(|entry| (&entry.key, &entry.value))
+        self.0.iter().map(|entry| (&entry.key, entry.value()))
     }
 
     /// Converts each entry, for a [migration](crate::guide::upgrading). Entries keep their expiry.

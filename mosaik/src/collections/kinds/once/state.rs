@@ -137,7 +137,7 @@ impl<T: Value> ChangeSource for OnceKind<T> {
     fn to_change(event: CellEvent<T>) -> OnceChange<T> {
         // No command of a `Once` clears its cell.
         let (CellEvent::Written { element, .. } | CellEvent::Cleared(element)) = event;
-        OnceChange::Written { value: element.value.clone() }
+        OnceChange::Written { value: element.copy() }
     }
 }
 

@@ -60,8 +60,8 @@ impl<T> PartialEq for TopicItem<T> {
 impl<T: Value> OutboxItem for TopicItem<T> {
     type Value = T;
 
-    fn value(&self) -> &T {
-        &self.0.value
+    fn value(&self) -> T {
+        self.0.copy()
     }
 
     fn encoded_len(&self) -> usize {
@@ -229,7 +229,7 @@ impl<T: Value> ChangeSource for TopicKind<T> {
     fn to_change(event: Self::Event) -> TopicChange<T> {
         match event {
             TopicChange::Pushed { offset, item } => {
-                TopicChange::Pushed { offset, item: item.value().clone() }
+                TopicChange::Pushed { offset, item: item.value() }
             }
             TopicChange::Trimmed { until } => TopicChange::Trimmed { until },
         }
@@ -264,7 +264,7 @@ impl<T: Value> TopicState<T> {
 
     /// Iterates over the items that are kept, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (Offset, &T)> {
-        self.outbox.iter().map(|(offset, item)| (offset, item.value()))
+        self.outbox.iter().map(|(offset, item)| (offset, item.0.value()))
     }
 
     /// Returns each named subscriber with the number of items that it has not marked done.

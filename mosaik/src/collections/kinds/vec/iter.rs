@@ -34,7 +34,7 @@ impl<T: Value> Iterator for VecIter<T> {
     type Item = T;
 
     fn next(&mut self) -> Option<T> {
-        self.elements.next().map(|element| element.value.clone())
+        self.elements.next().map(|element| element.value().clone())
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -44,7 +44,7 @@ impl<T: Value> Iterator for VecIter<T> {
 
 impl<T: Value> DoubleEndedIterator for VecIter<T> {
     fn next_back(&mut self) -> Option<T> {
-        self.elements.next_back().map(|element| element.value.clone())
+        self.elements.next_back().map(|element| element.value().clone())
     }
 }
 

@@ -200,10 +200,10 @@ impl<T: Value> ChangeSource for VecKind<T> {
     fn to_change(event: VecEvent<T>) -> VecChange<T> {
         match event {
             VecEvent::Inserted(index, element) => {
-                VecChange::Inserted { index, value: element.value.clone() }
+                VecChange::Inserted { index, value: element.copy() }
             }
             VecEvent::Removed(index, element) => {
-                VecChange::Removed { index, value: element.value.clone() }
+                VecChange::Removed { index, value: element.copy() }
             }
             VecEvent::Swapped(one, other) => VecChange::Swapped { one, other },
             VecEvent::Truncated(len) => VecChange::Truncated { len },
@@ -228,19 +228,19 @@ impl<T: Value> VecState<T> {
     /// The element at this index, counted from 0.
     #[must_use]
     pub fn get(&self, index: u64) -> Option<T> {
-        self.at(index).map(|element| element.value.clone())
+        self.at(index).map(|element| element.value().clone())
     }
 
     /// The first element.
     #[must_use]
     pub fn front(&self) -> Option<T> {
-        self.elements.front().map(|element| element.value.clone())
+        self.elements.front().map(|element| element.value().clone())
     }
 
     /// The last element.
     #[must_use]
     pub fn back(&self) -> Option<T> {
-        self.elements.back().map(|element| element.value.clone())
+        self.elements.back().map(|element| element.value().clone())
     }
 
     /// Returns true if an element equals `value`.
@@ -263,7 +263,7 @@ impl<T: Value> VecState<T> {
 
     /// All elements in order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + ExactSizeIterator + '_ {
-        self.elements.iter().map(|element| &element.value)
+        self.elements.iter().map(|element| element.value())
     }
 
     /// Converts each element, for a [migration](crate::guide::upgrading).

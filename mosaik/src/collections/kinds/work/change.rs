@@ -102,7 +102,7 @@ impl<T: Value> ChangeSource for WorkKind<T> {
 
     fn to_change(event: WorkEvent<T>) -> WorkChange<T> {
         match event {
-            WorkEvent::Pushed(id, value) => WorkChange::Pushed { id, value: value.value.clone() },
+            WorkEvent::Pushed(id, value) => WorkChange::Pushed { id, value: value.copy() },
             WorkEvent::Taken(id, by) => WorkChange::Taken { id, by },
             WorkEvent::GivenBack(id) => WorkChange::GivenBack { id },
             WorkEvent::Done(id) => WorkChange::Done { id },

@@ -217,7 +217,7 @@ impl<T> WorkState<T> {
     /// The jobs that were given up, with their ids, the oldest first.
     pub fn dead_letters(&self) -> impl Iterator<Item = (u64, &T)> + '_ {
         let dead = self.jobs.iter().filter(|(_, entry)| entry.phase == JobPhase::Dead);
-        dead.map(|(id, entry)| (*id, &entry.value.value))
+        dead.map(|(id, entry)| (*id, entry.value.value()))
     }
 
     /// Converts each job, for a [migration](crate::guide::upgrading). Jobs keep their ids,
@@ -230,7 +230,7 @@ impl<T> WorkState<T> {
         let mut state = WorkState { next: self.next, ..WorkState::default() };
         for (id, job) in &self.jobs {
             let JobEntry { first_id, priority, max_attempts, attempts, phase, .. } = *job;
-            let value = Element::migrated(convert(&job.value.value));
+            let value = Element::migrated(convert(job.value.value()));
             state.set(
                 *id,
                 Some(JobEntry { first_id, value, priority, max_attempts, attempts, phase }),

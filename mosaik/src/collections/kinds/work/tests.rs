@@ -166,7 +166,7 @@ impl Twins {
                 });
                 assert_eq!(taken, expected);
                 let found = self.queue.state.find_assignment(self.queue.at().caller, assignment);
-                let found = found.map(|(id, job)| (id, job.attempts, job.value.value.clone()));
+                let found = found.map(|(id, job)| (id, job.attempts, job.value.copy()));
                 assert_eq!(found, taken);
                 self.assignments.extend(taken.map(|(id, ..)| (id, assignment)));
             }

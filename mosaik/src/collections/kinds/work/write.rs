@@ -270,7 +270,7 @@ impl JobRequest {
                     let root = self.published.load();
                     let found =
                         root.state::<WorkKind<T>>(self.field).find_assignment(self.by, self.number);
-                    return Ok(found.map(|(id, job)| (id, job.attempts, job.value.value.clone())));
+                    return Ok(found.map(|(id, job)| (id, job.attempts, job.value.copy())));
                 }
                 Err(StoreCallError::Failed(error)) => return Err(error),
             }

@@ -47,7 +47,7 @@ const MAX_REPORTED: usize = 16;
 pub(crate) trait OutboxItem: Clone + Send + Sync + 'static {
     type Value: StateMachineMessage;
 
-    fn value(&self) -> &Self::Value;
+    fn value(&self) -> Self::Value;
 
     fn encoded_len(&self) -> usize;
 }
@@ -55,8 +55,8 @@ pub(crate) trait OutboxItem: Clone + Send + Sync + 'static {
 impl<T: StateMachineMessage> OutboxItem for T {
     type Value = T;
 
-    fn value(&self) -> &T {
-        self
+    fn value(&self) -> T {
+        self.clone()
     }
 
     fn encoded_len(&self) -> usize {
@@ -365,7 +365,7 @@ impl<S: OutboxItem> OutboxSource<S> {
         Some(OutboxBatch {
             after: after.max(outbox.trimmed()),
             lost: outbox.lost_after(after),
-            items: items.map(|(offset, item)| (offset, item.value().clone())).collect(),
+            items: items.map(|(offset, item)| (offset, item.value())).collect(),
             claim: claim(&outbox),
         })
     }

@@ -1,0 +1,143 @@
+//! A client's reads: sends concurrent ones in one request, and keeps weak ones from going back.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tokio::{sync::oneshot, task::yield_now, time::timeout};
+use tokio_util::task::TaskTracker;
+
+use super::{
+    ClientConnection, ClientError,
+    protocol::{
+        ClientRequest, ClientResponse, MAX_READS, ReadBatch, ReadFloor, ReadResult, ReadTypes,
+    },
+};
+use crate::{groups::Index, id::PeerId, util::sync::Mutex};
+
+/// The longest time that a read waits for the requests under way. So a slow link or query adds no more.
+const PATIENCE: Duration = Duration::from_millis(1);
+/// A larger read goes alone.
+const MAX_GATHERED_BYTES: usize = 4096;
+
+/// Makes the reads of a handle weak, and holds the version that the latest has seen.
+pub(crate) type WeakReads = Arc<Mutex<Option<Index>>>;
+
+/// Reads share a request if they agree in this.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct ReadTarget {
+    pub(super) member: PeerId,
+    pub(super) types: ReadTypes,
+    pub(super) is_weak: bool,
+    pub(super) limit: Duration,
+}
+
+type ReadWaiter = oneshot::Sender<Result<ReadResult, ClientError>>;
+type WaitingBatch = (ReadTarget, Vec<(Bytes, ReadWaiter)>);
+
+pub(super) struct ReadGatherer {
+    /// A task exists for each batch.
+    waiting: Mutex<VecDeque<WaitingBatch>>,
+    under_way: TaskTracker,
+    /// The latest state that this client has written or read. Without it, a weak read is a strong one.
+    floor: Mutex<Option<ReadFloor>>,
+}
+
+impl ReadGatherer {
+    pub(super) fn new() -> Self {
+        let under_way = TaskTracker::new();
+        under_way.close();
+        Self { waiting: Mutex::default(), under_way, floor: Mutex::default() }
+    }
+
+    /// Call it before the write's caller learns of its outcome.
+    pub(super) fn on_write(&self, written: ReadFloor) {
+        self.raise_floor(written, |_| true);
+    }
+
+    /// Indices of two incarnations have no order, so `is_outdated` decides between them.
+    fn raise_floor(&self, seen: ReadFloor, is_outdated: impl FnOnce(Option<ReadFloor>) -> bool) {
+        match &mut *self.floor.lock() {
+            Some(floor) if floor.incarnation == seen.incarnation => {
+                floor.index = floor.index.max(seen.index);
+            }
+            floor if is_outdated(*floor) => *floor = Some(seen),
+            _ => {}
+        }
+    }
+}
+
+/// Makes one attempt at a read.
+pub(super) async fn read(
+    connection: &Arc<ClientConnection>,
+    target: ReadTarget,
+    read: Bytes,
+) -> Result<ReadResult, ClientError> {
+    // A response that is cut short drops the waiters of the remaining reads.
+    if let Some(response) = enqueue(connection, target, &read)
+        && let Ok(result) = response.await
+    {
+        return result;
+    }
+    Ok(Box::pin(send(connection, target, vec![read])).await?.pop().flatten())
+}
+
+/// Returns `None` if the read is to go alone.
+fn enqueue(
+    connection: &Arc<ClientConnection>,
+    target: ReadTarget,
+    read: &Bytes,
+) -> Option<oneshot::Receiver<Result<ReadResult, ClientError>>> {
+    let ReadGatherer { waiting, under_way, .. } = &connection.reads;
+    let mut waiting = waiting.lock();
+    if read.len() > MAX_GATHERED_BYTES || waiting.is_empty() && under_way.is_empty() {
+        return None;
+    }
+    let (waiter, response) = oneshot::channel();
+    match waiting.iter_mut().rfind(|(known, reads)| *known == target && reads.len() < MAX_READS) {
+        Some((_, reads)) => reads.push((read.clone(), waiter)),
+        None => {
+            waiting.push_back((target, vec![(read.clone(), waiter)]));
+            drop(waiting);
+            connection.core.tasks().spawn("groups.reads", send_oldest(connection.clone()));
+        }
+    }
+    Some(response)
+}
+
+async fn send_oldest(connection: Arc<ClientConnection>) {
+    let ReadGatherer { waiting, under_way, .. } = &connection.reads;
+    let _ = timeout(PATIENCE, under_way.wait()).await;
+    // The callers that a response has just woken may add their next reads.
+    yield_now().await;
+    let Some((target, batch)) = waiting.lock().pop_front() else { return };
+    let (reads, waiters): (Vec<Bytes>, Vec<ReadWaiter>) = batch.into_iter().unzip();
+    match send(&connection, target, reads).await {
+        Ok(results) => {
+            waiters.into_iter().zip(results).for_each(|(it, result)| _ = it.send(Ok(result)))
+        }
+        // One read may be the cause, so each is sent alone.
+        Err(ClientError::Unanswerable(_) | ClientError::Request(_)) => {}
+        Err(error) => waiters.into_iter().for_each(|it| _ = it.send(Err(error.clone()))),
+    }
+}
+
+async fn send(
+    connection: &ClientConnection,
+    ReadTarget { member, types, is_weak, limit }: ReadTarget,
+    reads: Vec<Bytes>,
+) -> Result<Vec<ReadResult>, ClientError> {
+    let gatherer = &connection.reads;
+    let _under_way = gatherer.under_way.token();
+    let floor = *gatherer.floor.lock();
+    let request =
+        ClientRequest::Reads(ReadBatch { types, floor: floor.filter(|_| is_weak), reads });
+    let ClientResponse::Reads(incarnation, results) =
+        connection.request(member, &request, limit).await?
+    else {
+        return Err(ClientError::Offline);
+    };
+    if let Some(index) = results.iter().flatten().map(|(index, _)| *index).max() {
+        gatherer.raise_floor(ReadFloor { incarnation, index }, |current| current == floor);
+    }
+    Ok(results)
+}
