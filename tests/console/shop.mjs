@@ -42,8 +42,8 @@ const mosaik = (command) =>
 const leader = async () => /\((server-\d)\) +leader/.exec(await mosaik("groups"))[1];
 
 await install(picture ? "shop" : "shop-7");
-// With the usual limit on open files, which an API node must raise.
-const demo = spawn("sh", ["-c", "ulimit -Sn 1024 && exec ./shop demo"], { cwd, env, detached: true, stdio: ["ignore", "pipe", "inherit"] });
+// With the usual limit on open files, which an API node must raise. It then has 5,130 event streams at most.
+const demo = spawn("sh", ["-c", "ulimit -Sn 1024 && ulimit -Hn 7600 && exec ./shop demo"], { cwd, env, detached: true, stdio: ["ignore", "pipe", "inherit"] });
 /** @type {string[]} */
 const lines = [];
 createInterface({ input: demo.stdout }).on("line", (line) => lines.push(line));
@@ -142,6 +142,10 @@ try {
 	const sale = `${JSON.stringify(MARKUP)},"is_sold":true`;
 	await until(page, "all streams have the sale", () => streams.every((stream) => stream.text.includes(sale)));
 	assert(streams.every((stream) => stream.isOpen));
+	await assert.rejects(async () => {
+		while (streams.length < STREAMS + 200) streams.push(await openStream());
+	});
+	assert((await fetch(`http://${api}/healthz`)).ok);
 	const memory = /VmRSS:\s*(.*)/.exec(await readFile(`/proc/${pid("api-1")}/status`, "utf8"))[1];
 
 	// The page got the state once, and then a hold and a sale for each purchase.

@@ -6,7 +6,6 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-
 use iroh::endpoint::ApplicationClose;
 
 use super::Problem;
@@ -27,7 +26,7 @@ const TOO_LARGE: Class =
     (StatusCode::PAYLOAD_TOO_LARGE, "The request was not applied, because it is too large.");
 const KEY_REUSED: Class = (
     StatusCode::UNPROCESSABLE_ENTITY,
-    "The request was not applied, because another request has used its Idempotency-Key.",
+    "The request was not applied, because a different one with its Idempotency-Key was.",
 );
 const DEFECT: Class = (
     StatusCode::INTERNAL_SERVER_ERROR,

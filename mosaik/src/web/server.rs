@@ -12,12 +12,14 @@ use std::{
 };
 
 use axum::{
-    Router,
+    BoxError, Router,
+    body::{Body, HttpBody},
     extract::ConnectInfo,
     http::{Request, StatusCode, header::CONTENT_TYPE},
     routing::get,
 };
-use futures::TryFutureExt;
+use futures::{FutureExt, stream};
+use http_body_util::{BodyExt, StreamBody};
 use hyper::{
     body::Incoming,
     service::{Service, service_fn},
@@ -26,20 +28,22 @@ use hyper_util::service::TowerToHyperService;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
+    sync::Semaphore,
     time::timeout,
 };
 use tokio_util::task::TaskTracker;
 
-use super::events::EVENT_STREAM;
+use super::{Problem, events::EVENT_STREAM};
 use crate::{
     lifecycle::DrainGuard,
     network::Network,
     system::http::{self, HttpStream},
     telemetry::{EXPOSITION, ExporterGuard},
+    util::sync::Mutex,
 };
 
-/// The time for which a connection may lack a whole request head. It exceeds the minute for which proxies
-/// reuse an idle connection.
+/// The time for which a connection may lack a whole request head, or the next part of a body. It exceeds
+/// the minute for which proxies reuse an idle connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 /// The largest request head, and the buffer for a slow HTTP client.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -47,6 +51,8 @@ const BUFFER_BYTES: usize = 64 * 1024;
 const MAX_CONNECTIONS: usize = 65_536;
 /// The time that a drain gives a connection which has no request, or an event stream.
 const CLOSING: Duration = Duration::from_millis(250);
+const TOO_MANY_STREAMS: &str =
+    "too many event streams are open; add API nodes, or raise the hard limit on open files";
 
 /// Serves HTTP/1.1 until the node [drains](Network::drain). It then closes the listener, ends the event
 /// streams, and returns when the other requests are finished. The node's groups work until then.
@@ -68,8 +74,12 @@ pub fn serve(
         // Otherwise axum builds the handlers' services for each request.
         let routes = routes.with_state(());
         let open = TaskTracker::new();
-        let serve = |stream| open.track_future(serve_client(stream, routes.clone(), drain.clone()));
         let limit = MAX_CONNECTIONS.min(raise_file_limit() / 4 * 3);
+        // Event streams never end, and must leave connections for probes and other requests.
+        let streams = Arc::new(Semaphore::new(limit / 10 * 9));
+        let serve = |stream| {
+            open.track_future(serve_client(stream, routes.clone(), streams.clone(), drain.clone()))
+        };
         tokio::select! {
             () = http::accept_loop(&listener, &tasks, "web.client", "an HTTP client", limit, serve) => {}
             _ = tasks.until_cancelled(drain.started()) => {}
@@ -80,17 +90,33 @@ pub fn serve(
     }
 }
 
-async fn serve_client(stream: HttpStream, routes: Router, drain: DrainGuard) {
+async fn serve_client(
+    stream: HttpStream,
+    routes: Router,
+    streams: Arc<Semaphore>,
+    drain: DrainGuard,
+) {
     // This fails only if the connection is closed already.
     let Ok(address) = configure(stream.inner()) else { return };
     let routes = TowerToHyperService::new(routes);
     let is_awaited = AtomicBool::new(false);
+    let stream_permit = Mutex::new(None);
     let service = service_fn(|mut request: Request<Incoming>| {
         is_awaited.store(true, Ordering::Relaxed);
         request.extensions_mut().insert(ConnectInfo(address));
-        routes.call(request).inspect_ok(|response| {
+        routes.call(request.map(with_timeout)).map(|Ok(response)| {
             let ends = response.headers().get(CONTENT_TYPE).is_none_or(|it| it != EVENT_STREAM);
             is_awaited.store(ends, Ordering::Relaxed);
+            // An error closes the connection. Unlike after an error status, a browser then tries again.
+            let permit = (!ends).then(|| streams.try_acquire()).transpose().inspect_err(|_| {
+                Problem::new(StatusCode::SERVICE_UNAVAILABLE, "")
+                    .with_cause(TOO_MANY_STREAMS)
+                    .report();
+            });
+            permit.map(|permit| {
+                *stream_permit.lock() = permit;
+                response
+            })
         })
     });
     let mut settings = http::connection(HEAD_TIMEOUT, BUFFER_BYTES);
@@ -113,6 +139,18 @@ async fn serve_client(stream: HttpStream, routes: Router, drain: DrainGuard) {
     if let Err(error) = served {
         tracing::debug!(%error, "cannot respond to an HTTP client");
     }
+}
+
+/// Makes a body fail if its client stops sending it.
+fn with_timeout(body: Incoming) -> Body {
+    if body.is_end_stream() {
+        return Body::empty();
+    }
+    let frames = stream::try_unfold(body, |mut body| async {
+        let frame = timeout(HEAD_TIMEOUT, body.frame()).await?.transpose()?;
+        Ok::<_, BoxError>(frame.map(|frame| (frame, body)))
+    });
+    Body::new(StreamBody::new(frames))
 }
 
 /// Lets the system close a connection whose client has vanished or stopped reading. Returns its address.

@@ -149,3 +149,21 @@ async fn mounted_routes_report_readiness_and_metrics(nodes: [Network; 1]) {
         scrapes.tick().await;
     }
 }
+
+#[tokio::test]
+async fn body_that_stops_arriving_fails() {
+    let node = mosaik_tests::lone(&mosaik_tests::unique_name()).build().await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let upload = async |body: axum::body::Body| {
+        tokio::time::pause();
+        let read = tokio::time::timeout(secs(100), to_bytes(body, 100)).await;
+        tokio::time::resume();
+        read.unwrap().unwrap_err().to_string()
+    };
+    tokio::spawn(web::serve(&node, listener, Router::new().fallback(upload)));
+    client.write_all(b"POST / HTTP/1.0\r\nContent-Length: 99\r\n\r\n{").await.unwrap();
+    let mut response = String::new();
+    client.read_to_string(&mut response).await.unwrap();
+    assert!(response.ends_with("deadline has elapsed"), "{response}");
+}
