@@ -101,6 +101,39 @@ where
     Ok(T::deserialize(decoder).unwrap_or_default())
 }
 
+/// For `deserialize_with` on a list whose elements take far more memory than bytes.
+pub(crate) fn at_most<'de, const MAX: usize, T, D>(decoder: D) -> Result<Vec<T>, D::Error>
+where
+    T: serde::Deserialize<'de>,
+    D: serde::Deserializer<'de>,
+{
+    struct ListVisitor<const MAX: usize, T>(Vec<T>);
+
+    impl<'de, const MAX: usize, T: serde::Deserialize<'de>> serde::de::Visitor<'de>
+        for ListVisitor<MAX, T>
+    {
+        type Value = Vec<T>;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            write!(f, "at most {MAX} elements")
+        }
+
+        fn visit_seq<A: serde::de::SeqAccess<'de>>(
+            mut self,
+            mut list: A,
+        ) -> Result<Vec<T>, A::Error> {
+            while let Some(element) = list.next_element()? {
+                if self.0.len() == MAX {
+                    return Err(serde::de::Error::invalid_length(MAX + 1, &self));
+                }
+                self.0.push(element);
+            }
+            Ok(self.0)
+        }
+    }
+    decoder.deserialize_seq(ListVisitor::<MAX, T>(Vec::new()))
+}
+
 /// Lets postcard append to an existing buffer.
 pub(super) struct Append<'a>(pub(super) &'a mut BytesMut);
 

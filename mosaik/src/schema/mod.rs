@@ -34,7 +34,7 @@ mod tests;
 
 pub(crate) use canonical::{encode_canonical_into, encode_for_digest};
 pub use codec::{EncodeError, decode, encode, encode_into};
-pub(crate) use codec::{decode_prefix, or_default, take};
+pub(crate) use codec::{at_most, decode_prefix, or_default, take};
 pub use datum::{Datum, Payload};
 pub use decode::DecodeError;
 pub use difference::Difference;

@@ -110,6 +110,10 @@ impl TraceContext {
         format!("00-{}-{}-{flags:02x}", hex(trace_id), hex(parent_id))
     }
 
+    pub(crate) const fn is_sampled(&self) -> bool {
+        self.flags & 1 == 1
+    }
+
     /// Validates a context received from a peer; `None` if it is invalid.
     pub(crate) fn checked(self) -> Option<Self> {
         self.is_valid().then_some(self)

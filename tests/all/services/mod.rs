@@ -10,6 +10,7 @@ mod locks;
 mod once;
 mod outbox;
 mod readers;
+mod reads;
 mod stored;
 mod subscribers;
 mod timers;

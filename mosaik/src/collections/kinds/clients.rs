@@ -15,7 +15,7 @@ use crate::{
         table,
         types::wire::{CommandReader, put_number, put_value},
     },
-    groups::{Offset, OutboxError, OutboxHandle, Subscription},
+    groups::{Offset, OutboxError, OutboxHandle, Subscription, services::clients::ReadOptions},
     schema::{self, EncodeError},
 };
 
@@ -48,7 +48,8 @@ async fn read_encoded<K: CollectionKind>(
         out.put_u8(op);
         rest(out)
     });
-    port.store().read_remote(command).await
+    let options = ReadOptions { weak: port.weak.as_ref(), is_scan: !K::LOOKUPS.contains(&op) };
+    port.store().read_remote(command, options).await
 }
 
 async fn read<K: CollectionKind, R: DeserializeOwned>(
@@ -323,4 +324,38 @@ impl<K: Key> CollectionClient<Locks<K>> {
     ) -> Result<F::Output, LockError> {
         self.writer().while_holding(key, work).await
     }
+}
+
+/// Gives weak reads to the clients of these kinds.
+macro_rules! weak_reads {
+    ($([$($generics:tt)*] $kind:ty;)*) => {$(
+        impl<$($generics)*> CollectionClient<$kind> {
+            /// Returns a handle whose reads a member answers without asking the others. They may miss the latest
+            /// writes of other nodes. They see this client's acknowledged writes, except across the split of an
+            /// elastic group.
+            #[must_use]
+            pub fn weak(&self) -> Self {
+                let mut writer = self.writer().clone();
+                writer.port.weak = Some(Default::default());
+                Self(Writes(writer))
+            }
+
+            /// Returns the version that the latest weak read through this handle has seen. Give concurrent reads
+            /// a handle each. It is `None` if that read had to be a strong one, as it may be during a rollout.
+            #[must_use]
+            pub fn version_seen(&self) -> Option<Version> {
+                self.writer().port.weak.as_ref()?.lock().map(Version)
+            }
+        }
+    )*};
+}
+
+weak_reads! {
+    [K: Key, V: Value] Map<K, V>;
+    [T: Key] Set<T>;
+    [T: Value] Vec<T>;
+    [T: Value] Cell<T>;
+    [T: Value] Once<T>;
+    [P: OrderedKey, K: Key, V: Value, const CAP: u64] PriorityQueue<P, K, V, CAP>;
+    [T: Value] WorkQueue<T>;
 }

@@ -37,6 +37,12 @@ fn shown_value(root: &Root, field: u32, stored: &[u8]) -> Option<BytesMut> {
 }
 
 impl CollectionContent for StoreRows {
+    fn is_lookup(&self, command: &[u8]) -> bool {
+        let (root, mut input) = (self.published.load(), CommandReader(command));
+        let field = input.index().ok().and_then(|field| root.fields.get(field));
+        field.zip(input.byte().ok()).is_some_and(|(field, op)| field.lookups().contains(&op))
+    }
+
     fn evaluate(&self, member: &MemberState, command: &[u8]) -> Option<(Index, Bytes)> {
         let root = self.published.root();
         let mut input = CommandReader(command);

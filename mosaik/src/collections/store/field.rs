@@ -45,6 +45,9 @@ pub(super) trait FieldState: Send + Sync {
     fn jobs(&self) -> Option<WorkCounts>;
     /// Returns a copy to try commands on. Its changes reach no listener.
     fn trial(&self) -> Box<dyn WorkingField>;
+
+    /// Returns [`CollectionKind::LOOKUPS`].
+    fn lookups(&self) -> &'static [u8];
 }
 
 pub(super) struct TypedFieldState<K: CollectionKind>(pub(super) K::State);
@@ -99,6 +102,10 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
 
     fn trial(&self) -> Box<dyn WorkingField> {
         DoubleBufferedField::<K>::new(None).with(self.0.clone())
+    }
+
+    fn lookups(&self) -> &'static [u8] {
+        K::LOOKUPS
     }
 }
 

@@ -38,6 +38,9 @@ pub trait CollectionKind: Sized + 'static {
     /// The name of the method that sends each opcode, for the report of a replay.
     const METHODS: &[&str];
 
+    /// The opcodes of the reads that take about constant time, and so need no thread of their own.
+    const LOOKUPS: &[u8] = &[];
+
     /// The opcodes that remove entries without naming them, and have no response.
     const BULK_REMOVALS: &[u8] = &[];
 

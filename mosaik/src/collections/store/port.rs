@@ -26,6 +26,7 @@ use crate::{
     },
     groups::{
         CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, OnceKey, Reply,
+        services::clients::{ReadOptions, WeakReads},
     },
     schema::{EncodeError, check_sent},
 };
@@ -48,6 +49,8 @@ pub struct Port<K: CollectionKind> {
     /// The key of every write through this port.
     key: Option<OnceKey>,
     #[debug(skip)]
+    pub(crate) weak: Option<WeakReads>,
+    #[debug(skip)]
     kind: PhantomData<fn() -> K>,
     /// Keeps the state alive that the field's handles share, for kinds that need it.
     #[debug(skip)]
@@ -56,7 +59,7 @@ pub struct Port<K: CollectionKind> {
 
 impl<K: CollectionKind> Port<K> {
     pub(crate) fn new(store: Arc<Store>, field: u32) -> Self {
-        Self { store, field, key: None, kind: PhantomData, shared: Arc::default() }
+        Self { store, field, key: None, weak: None, kind: PhantomData, shared: Arc::default() }
     }
 
     pub(crate) fn store(&self) -> &Arc<Store> {
@@ -183,11 +186,15 @@ impl<K: CollectionKind> Port<K> {
 
 impl Store {
     /// On a client: has a member run a command on a copy of its state, and returns the response.
-    pub(crate) async fn read_remote(&self, command: EncodedWrite) -> Result<Bytes, Error<()>> {
+    pub(crate) async fn read_remote(
+        &self,
+        command: EncodedWrite,
+        options: ReadOptions<'_>,
+    ) -> Result<Bytes, Error<()>> {
         let command = command.map_err(|error| Error::Encoding((), error))?;
         let client = self.client().ok_or(Error::NetworkDown)?;
         let response =
-            self.core.tasks().until_cancelled(client.connection.read_collection(command));
+            self.core.tasks().until_cancelled(client.connection.read_collection(command, options));
         response
             .await
             .ok_or(Error::NetworkDown)?
@@ -264,6 +271,7 @@ impl<K: CollectionKind> Clone for Port<K> {
         Self {
             shared: self.shared.clone(),
             key: self.key.clone(),
+            weak: self.weak.clone(),
             ..Self::new(self.store.clone(), self.field)
         }
     }

@@ -6,7 +6,10 @@ use tokio::time::sleep;
 
 use crate::groups::{
     member::state::MemberState,
-    types::{ids::MemberId, index::Index},
+    types::{
+        ids::{IncarnationId, MemberId},
+        index::Index,
+    },
 };
 
 /// The pause before a retry, if the leader was unknown or not ready.
@@ -20,6 +23,18 @@ pub(crate) struct ReadBarrier {
 }
 
 impl ReadBarrier {
+    /// Returns a barrier for a weak read, if this member is online and has applied that index.
+    pub(crate) fn reached(
+        core: &MemberState,
+        incarnation: IncarnationId,
+        applied: Index,
+    ) -> Option<Self> {
+        let node = core.node().filter(|node| node.incarnation() == incarnation)?;
+        let is_reached =
+            node.applied().cursor.index() >= applied && core.leader_status().borrow().online;
+        is_reached.then(|| Self { member: node.me(), applied })
+    }
+
     /// Returns true if the state at `index` may serve the read: it is recent enough, and the member
     /// id is unchanged. Call it while the state cannot change; a member that restarts drops its
     /// Raft node before it replaces its state.

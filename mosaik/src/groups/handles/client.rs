@@ -11,8 +11,12 @@ use super::group::{CommandSender, SyncFuture};
 use crate::{
     functions::PeerCaller,
     groups::{
-        CommandError, Committed, CommittedMany, GroupFailure, OnceKey, QueryError, StateMachine,
-        services::clients::{ClientConnection, ClientHandle, ReadError, protocol::QUERIES},
+        CommandError, Committed, CommittedMany, GroupFailure, Index, OnceKey, QueryError,
+        StateMachine,
+        services::clients::{
+            ClientConnection, ClientHandle, ReadError, ReadOptions, WeakReads,
+            protocol::{QUERIES, ReadTypes},
+        },
     },
     id::GroupId,
     lifecycle::Wait,
@@ -29,12 +33,13 @@ type QueryCaller<M> = PeerCaller<<M as StateMachine>::Query, <M as StateMachine>
 pub struct Client<M: StateMachine> {
     handle: Arc<ClientHandle>,
     /// Created by the first query.
-    queries: Arc<OnceLock<QueryCaller<M>>>,
+    queries: Arc<OnceLock<(QueryCaller<M>, ReadTypes)>>,
+    weak: Option<WeakReads>,
 }
 
 impl<M: StateMachine> Client<M> {
     pub(crate) fn new(handle: Arc<ClientHandle>) -> Self {
-        Self { handle, queries: Arc::default() }
+        Self { handle, queries: Arc::default(), weak: None }
     }
 
     pub(crate) fn connection(&self) -> &Arc<ClientConnection> {
@@ -108,7 +113,21 @@ impl<M: StateMachine> Client<M> {
         self.sender().execute_many(commands.into_iter().collect())
     }
 
-    /// Runs a [strong](crate::groups::Consistency::Strong) query at a member. Cancel safe.
+    /// Like [`weak`](Self::weak), for a hand-written state machine.
+    #[must_use]
+    pub fn with_weak_queries(&self) -> Self {
+        Self { weak: Some(WeakReads::default()), ..self.clone() }
+    }
+
+    /// Returns the index that the latest weak read through this handle has seen. Give concurrent reads
+    /// a handle each. It is `None` if that read had to be a strong one, as it may be during a rollout.
+    #[must_use]
+    pub fn version_seen(&self) -> Option<Index> {
+        *self.weak.as_ref()?.lock()
+    }
+
+    /// Runs a [strong](crate::groups::Consistency::Strong) query at a member, unless this client is
+    /// [weak](Self::with_weak_queries). Cancel safe.
     ///
     /// # Errors
     /// [`QueryError::Offline`] if no member has answered within `query_timeout`; for the rest see
@@ -120,11 +139,14 @@ impl<M: StateMachine> Client<M> {
     {
         let connection = self.connection().clone();
         let queries = self.queries.clone();
+        let weak = self.weak.clone();
         SyncFuture::new(async move {
-            let caller = queries.get_or_init(|| connection.caller(QUERIES));
+            let caller =
+                queries.get_or_init(|| (connection.caller(QUERIES), ReadTypes::of_queries::<M>()));
             let core = &connection.core;
             let limit = core.config().consensus().query_timeout;
-            let read = timeout(limit, connection.call(caller, &query, limit / 2));
+            let options = ReadOptions { weak: weak.as_ref(), is_scan: false };
+            let read = timeout(limit, connection.query(caller, &query, options, limit / 2));
             match core.tasks().until_cancelled(read).await {
                 Some(Ok(Ok(result))) => Ok(result),
                 Some(Ok(Err(ReadError::Encoding(error)))) => {
@@ -145,7 +167,7 @@ impl<M: StateMachine> Client<M> {
 
 impl<M: StateMachine> Clone for Client<M> {
     fn clone(&self) -> Self {
-        Self { handle: self.handle.clone(), queries: self.queries.clone() }
+        Self { handle: self.handle.clone(), queries: self.queries.clone(), weak: self.weak.clone() }
     }
 }
 

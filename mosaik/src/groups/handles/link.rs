@@ -76,6 +76,14 @@ impl<M: GroupStateImplBlock> Group<M> {
 }
 
 impl<M: GroupStateImplBlock> Client<M> {
+    /// Returns a handle whose reads a member answers without asking the others. They may miss the latest
+    /// writes of other nodes. They see this client's acknowledged writes, except across the split of an
+    /// elastic group.
+    #[must_use]
+    pub fn weak(&self) -> ClientOf<M> {
+        M::__over(self.with_weak_queries())
+    }
+
     /// Like [`Group::once`].
     pub fn once(&self, key: impl Into<OnceKey>) -> M::HandleOver<WithKey<M>> {
         M::__over(WithKey(self.__route().0, key.into()))

@@ -119,6 +119,9 @@ pub(crate) trait CollectionContent: Send + Sync {
     /// it is called on a thread that may block.
     fn command(&self, write: &RowWrite) -> Result<RowCommand, String>;
 
+    /// Returns true if [`Self::evaluate`] takes about constant time for this command.
+    fn is_lookup(&self, command: &[u8]) -> bool;
+
     /// Runs a command of one field on a copy of the state. Returns the version and the response, or `None`
     /// if it is refused. It may visit every entry.
     fn evaluate(

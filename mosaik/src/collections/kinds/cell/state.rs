@@ -62,6 +62,7 @@ impl<T: Value> CollectionKind for CellKind<T> {
     type State = CellState<T>;
     type Event = CellEvent<T>;
 
+    const LOOKUPS: &[u8] = &[op::GET, op::IS_SOME];
     const METHODS: &[&str] = &["write", "clear", "compare_exchange"];
 
     fn encoding() -> &'static KindEncoding {

@@ -59,6 +59,7 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
 
     const REDO: Option<Redo<Self::State, Self::Event>> = Some(|state, events| state.0.redo(events));
 
+    const LOOKUPS: &[u8] = &[op::GET, op::CONTAINS, op::LEN];
     const METHODS: &[&str] = op::METHODS;
     const BULK_REMOVALS: &[u8] = &[op::CLEAR];
 

@@ -43,6 +43,7 @@ impl<T: Key> CollectionKind for SetKind<T> {
 
     const REDO: Option<Redo<Self::State, Self::Event>> = Some(|state, events| state.0.redo(events));
 
+    const LOOKUPS: &[u8] = &[op::CONTAINS, op::LEN];
     const METHODS: &[&str] = op::METHODS;
     const BULK_REMOVALS: &[u8] = &[op::CLEAR];
 

@@ -82,6 +82,7 @@ impl<T: Value> CollectionKind for VecKind<T> {
     type State = VecState<T>;
     type Event = VecEvent<T>;
 
+    const LOOKUPS: &[u8] = &[op::GET, op::BACK, op::LEN];
     const METHODS: &[&str] = &[
         "push_back",
         "push_front",

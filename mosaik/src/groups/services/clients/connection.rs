@@ -9,10 +9,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     format::ClientFormat,
+    gather::{self, ReadGatherer, ReadOptions, ReadTarget},
     health::ClientHealth,
     protocol::{
         CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
-        MemberGreeting, ServingStatus, function_id,
+        MemberGreeting, ReadResult, ReadTypes, ServingStatus, function_id,
     },
 };
 use crate::{
@@ -22,7 +23,7 @@ use crate::{
         replica::format::Format, types::key::KeyProof,
     },
     id::PeerId,
-    schema::{self, EncodeError, Sent, evolution::Fidelity},
+    schema::{self, EncodeError, Sent, evolution::Fidelity, sealed},
     transport::{AccessKey, CloseReason, decode_message},
     util::{backoff::Backoff, sync::Mutex},
 };
@@ -31,6 +32,8 @@ use crate::{
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// The time for a member to respond to a greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time after which a client checks again whether a member takes gathered reads.
+const REGREETING: Duration = Duration::from_secs(10);
 
 /// The reason why an attempt has failed. The text follows the group's name in the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -120,9 +123,19 @@ pub(crate) struct MemberContact {
     pub(crate) peer: PeerId,
     pub(crate) status: ServingStatus,
     pub(super) format: Arc<ClientFormat>,
+    greeted_at: Instant,
 }
 
 impl MemberContact {
+    /// Types that convert may still mean something else on the other side of a migration.
+    fn check_version(&self) -> Result<(), ClientError> {
+        match &self.format.refusal {
+            None => Ok(()),
+            Some(CallOutcome::Outdated(why)) => Err(ClientError::Unanswerable(why.to_string())),
+            Some(_) => Err(ClientError::NotYet),
+        }
+    }
+
     pub(super) fn leads(&self) -> bool {
         self.status.leader == self.peer
     }
@@ -138,6 +151,7 @@ pub(crate) struct ClientConnection {
     calls: PeerCaller<Bytes, Bytes, ()>,
     state: Mutex<ClientConnectionState>,
     pub(crate) health: ClientHealth,
+    pub(super) reads: ReadGatherer,
 }
 
 #[derive(Default)]
@@ -161,7 +175,16 @@ impl ClientConnection {
         let members = functions.handler_pool(name, deltas, config.validators.clone(), config.zone);
         let [greetings, calls] =
             [GREETING, CALLS].map(|it| members.caller(function_id(&config.id, it)));
-        Self { core, members, key, greetings, calls, state: Mutex::default(), health }
+        Self {
+            core,
+            members,
+            key,
+            greetings,
+            calls,
+            state: Mutex::default(),
+            health,
+            reads: ReadGatherer::new(),
+        }
     }
 
     /// Returns the caller of a function that the members serve with [`ClientAccess::serve`](super::ClientAccess::serve).
@@ -217,7 +240,7 @@ impl ClientConnection {
         let format = format.ok_or_else(malformed)?;
         self.state.lock().format = Some(format.clone());
         self.health.on_accepted(format.misfit.as_deref());
-        Ok(MemberContact { peer, status, format })
+        Ok(MemberContact { peer, status, format, greeted_at: Instant::now() })
     }
 
     /// Greets the members, the best first, until one fits. It does not wait for a slow one before it
@@ -268,12 +291,8 @@ impl ClientConnection {
         limit: Duration,
     ) -> Result<Res, ReadError> {
         let attempt = |member: Arc<MemberContact>, limit| async move {
-            // Types that convert may still mean something else on the other side of a migration.
-            match &member.format.refusal {
-                None => Ok(caller.call(member.peer, request.clone(), limit).await?),
-                Some(CallOutcome::Outdated(why)) => Err(ClientError::Unanswerable(why.to_string())),
-                Some(_) => Err(ClientError::NotYet),
-            }
+            member.check_version()?;
+            Ok(caller.call(member.peer, request.clone(), limit).await?)
         };
         self.read(limit, attempt).await
     }
@@ -301,7 +320,9 @@ impl ClientConnection {
             let is_fresh = known.is_none();
             let source = match known {
                 Some(source) => Ok(source),
-                None => self.search(unable.clone(), |it| it.status.can_read).await.map(Arc::new),
+                None => Box::pin(self.search(unable.clone(), |it| it.status.can_read))
+                    .await
+                    .map(Arc::new),
             };
             let error = match source {
                 Ok(source) => {
@@ -362,14 +383,18 @@ impl ClientConnection {
 
     /// Runs a command of a collection on a copy of its current state, and returns the response. The
     /// error is the outcome that a write would have.
-    pub(crate) async fn read_collection(&self, command: Bytes) -> Result<Bytes, CallOutcome> {
+    pub(crate) async fn read_collection(
+        self: &Arc<Self>,
+        command: Bytes,
+        options: ReadOptions<'_>,
+    ) -> Result<Bytes, CallOutcome> {
         let refused = |refusal| CallOutcome::Refused { index: Default::default(), refusal };
         if command.len() > MAX_COMMAND_BYTES {
             return Err(refused(RequestRefusal::TooLarge));
         }
         let limit = self.core.config().consensus().query_timeout;
         let attempt = |member: Arc<MemberContact>, limit| {
-            self.try_read_collection(member.peer, &command, limit)
+            self.try_read_collection(member, &command, options, limit)
         };
         match timeout(limit, self.read(limit / 2, attempt)).await {
             Ok(Ok(response)) => response,
@@ -382,16 +407,82 @@ impl ClientConnection {
         }
     }
 
+    /// Makes one attempt. Returns `None` if the member cannot answer in this way, so that the read needs a
+    /// strong request of its own.
+    async fn read_gathered(
+        self: &Arc<Self>,
+        member: &MemberContact,
+        types: ReadTypes,
+        read: &Bytes,
+        options: ReadOptions<'_>,
+        limit: Duration,
+    ) -> Result<Option<Bytes>, ClientError> {
+        let mut result: ReadResult = None;
+        if member.status.read_types == Some(types) {
+            let target =
+                ReadTarget { member: member.peer, types, is_weak: options.weak.is_some(), limit };
+            result = gather::read(self, target, read.clone(), options.is_scan).await?;
+        } else if member.greeted_at.elapsed() > REGREETING {
+            let (connection, known) = (self.clone(), member.clone());
+            self.core
+                .tasks()
+                .spawn("groups.greeting", async move { connection.refresh_source(&known).await });
+        }
+        let (version, response) = result.unzip();
+        options.weak.inspect(|seen| *seen.lock() = version);
+        Ok(response)
+    }
+
+    /// Like [`Self::call`] for a query, which shares a request with others if the member has these types.
+    pub(crate) async fn query<Req: Sent + Clone, Res: Sent>(
+        self: &Arc<Self>,
+        (caller, types): &(PeerCaller<Req, Res, ()>, ReadTypes),
+        query: &Req,
+        options: ReadOptions<'_>,
+        limit: Duration,
+    ) -> Result<Res, ReadError> {
+        let zone = self.core.config().zone;
+        let encoded = sealed::within(zone, || schema::encode_sent(query));
+        let encoded = &encoded.map_err(ReadError::Encoding)?;
+        let attempt = |member: Arc<MemberContact>, limit| async move {
+            member.check_version()?;
+            match self.read_gathered(&member, *types, encoded, options, limit).await? {
+                Some(result) => sealed::within(zone, || schema::decode(&result))
+                    .map_err(|error| CallError::<()>::Decode(error).into()),
+                None => Ok(Box::pin(caller.call(member.peer, query.clone(), limit)).await?),
+            }
+        };
+        self.read(limit, attempt).await
+    }
+
+    /// Greets the source again, since its rollout may have ended.  A failure shows at the next read.
+    async fn refresh_source(&self, known: &MemberContact) {
+        let replace = |contact: MemberContact, since: Instant| {
+            let mut state = self.state.lock();
+            let source =
+                state.source.as_mut().filter(|it| it.peer == known.peer && it.greeted_at == since);
+            source.map(|source| *source = Arc::new(contact)).is_some()
+        };
+        let now = Instant::now();
+        if replace(MemberContact { greeted_at: now, ..known.clone() }, known.greeted_at)
+            && let Ok(contact) = self.greet(known.peer).await
+        {
+            replace(contact, now);
+        }
+    }
+
     async fn try_read_collection(
-        &self,
-        peer: PeerId,
+        self: &Arc<Self>,
+        member: Arc<MemberContact>,
         command: &Bytes,
+        options: ReadOptions<'_>,
         limit: Duration,
     ) -> Result<Result<Bytes, CallOutcome>, ClientError> {
+        let peer = member.peer;
         let known = self.state.lock().format.clone().filter(|format| !format.may_refuse());
         let format = match known {
             Some(format) => format,
-            None => self.greet(peer).await?.format,
+            None => Box::pin(self.greet(peer)).await?.format,
         };
         if let Some(refusal) = &format.refusal {
             return Ok(Err(refusal.clone()));
@@ -402,8 +493,15 @@ impl ClientConnection {
             Some(Err(error)) => return Ok(Err(CallOutcome::NotYet(error.needs()))),
             None => command.clone(),
         };
-        let request = ClientRequest::Read { format: format.agreed, command: agreed };
-        let response = match self.request(peer, &request, limit).await {
+        let types = ReadTypes::Collection(format.agreed);
+        let response = match self.read_gathered(&member, types, &agreed, options, limit).await? {
+            Some(response) => Ok(ClientResponse::Read(Some(response))),
+            None => {
+                let request = ClientRequest::Read { format: format.agreed, command: agreed };
+                Box::pin(self.request(peer, &request, limit)).await
+            }
+        };
+        let response = match response {
             Ok(ClientResponse::Read(response)) => response.ok_or_else(malformed)?,
             Ok(_) => return Err(ClientError::Offline),
             Err(ClientError::Request(refusal)) => {

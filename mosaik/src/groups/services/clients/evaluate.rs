@@ -40,7 +40,10 @@ impl EncodedQueries {
         let evaluate = move |query: &Bytes| {
             let result =
                 weak.upgrade()?.query(sealed::within(zone, || schema::decode(query)).ok()?);
-            Some((result.state_position(), sealed::within(zone, || schema::encode(&*result)).ok()?))
+            Some((
+                result.state_position(),
+                sealed::within(zone, || schema::encode_sent(&*result)).ok()?,
+            ))
         };
         member
             .core()
@@ -105,7 +108,8 @@ fn evaluate_now(
     };
     let (started, mut bytes, mut results) = (Instant::now(), 0, Vec::new());
     for read in reads {
-        let result = guarded(|| evaluate(read)).ok().flatten();
+        let result = guarded(|| evaluate(read)).unwrap_or_else(|panic| {
+tracing::warn!(group = %core.config().id.fmt_short(), panic, "a client's read has panicked"); None });
         bytes += result.as_ref().map_or(0, |(_, reply)| reply.len());
         results.push(result);
         if bytes >= RESULT_BYTES || started.elapsed() >= EVALUATION_TIME {

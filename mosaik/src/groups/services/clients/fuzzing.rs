@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::protocol::{
-    CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, MemberGreeting, RecallRequest,
-    ServingStatus,
+    CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, MemberGreeting, ReadBatch,
+    ReadFloor, ReadTypes, RecallRequest, ServingStatus,
 };
 use crate::{
     groups::{
@@ -44,8 +44,14 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         can_read: true,
         generation: 1,
         format: Some(format.encode()),
+        read_types: Some(ReadTypes::Collection(id)),
     };
     let requests = [
+        ClientRequest::Reads(ReadBatch {
+            types: ReadTypes::Collection(id),
+            floor: Some(ReadFloor { incarnation, index: Index(7) }),
+            reads: vec![Bytes::from_static(&[0, 7]); 2],
+        }),
         ClientRequest::Recall(RecallRequest {
             incarnation,
             index: Index(7),
@@ -91,7 +97,16 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         ),
         messages("groups/member-greeting", &[MemberGreeting::Admitted(proof, Some(status))]),
         messages("groups/client-request", &requests),
-        messages("groups/client-response", &[ClientResponse::Outcomes(Index(7), vec![outcome])]),
+        messages(
+            "groups/client-response",
+            &[
+                ClientResponse::Outcomes(Index(7), vec![outcome]),
+                ClientResponse::Reads(
+                    incarnation,
+                    vec![None, Some((Index(7), Bytes::from_static(&[7])))],
+                ),
+            ],
+        ),
         Decoder::new("groups/outbox-command", |bytes| OutboxCommand::decode(bytes).is_some())
             .sample(OutboxAddress::of_field("sold").command(&done)),
     ]

@@ -12,15 +12,22 @@ use super::{
         ClientRequest, ClientResponse, MAX_READS, ReadBatch, ReadFloor, ReadResult, ReadTypes,
     },
 };
-use crate::{groups::Index, id::PeerId, util::sync::Mutex};
+use crate::{groups::Index, id::PeerId, trace::TraceContext, util::sync::Mutex};
 
-/// The longest time that a read waits for the requests under way. So a slow link or query adds no more.
+/// The longest time that a read waits for the requests under way, however slow their link is.
 const PATIENCE: Duration = Duration::from_millis(1);
 /// A larger read goes alone.
 const MAX_GATHERED_BYTES: usize = 4096;
 
 /// Makes the reads of a handle weak, and holds the version that the latest has seen.
 pub(crate) type WeakReads = Arc<Mutex<Option<Index>>>;
+
+#[derive(Clone, Copy)]
+pub(crate) struct ReadOptions<'a> {
+    pub(crate) weak: Option<&'a WeakReads>,
+    /// True for a read that may visit every entry, and would delay the others of its request.
+    pub(crate) is_scan: bool,
+}
 
 /// Reads share a request if they agree in this.
 #[derive(Clone, Copy, PartialEq)]
@@ -71,9 +78,14 @@ pub(super) async fn read(
     connection: &Arc<ClientConnection>,
     target: ReadTarget,
     read: Bytes,
+    is_scan: bool,
 ) -> Result<ReadResult, ClientError> {
+    // A shared request would be missing from a trace that is sampled.
+    let is_traced = TraceContext::current().is_some_and(|it| it.is_sampled());
     // A response that is cut short drops the waiters of the remaining reads.
-    if let Some(response) = enqueue(connection, target, &read)
+    if !is_scan
+        && !is_traced
+        && let Some(response) = enqueue(connection, target, &read)
         && let Ok(result) = response.await
     {
         return result;
@@ -110,8 +122,18 @@ async fn send_oldest(connection: Arc<ClientConnection>) {
     // The callers that a response has just woken may add their next reads.
     yield_now().await;
     let Some((target, batch)) = waiting.lock().pop_front() else { return };
-    let (reads, waiters): (Vec<Bytes>, Vec<ReadWaiter>) = batch.into_iter().unzip();
-    match send(&connection, target, reads).await {
+    let (reads, mut waiters): (Vec<Bytes>, Vec<ReadWaiter>) = batch.into_iter().unzip();
+    let abandoned = async {
+        for waiter in &mut waiters {
+            waiter.closed().await;
+        }
+    };
+    let response = tokio::select! {
+        biased;
+        () = abandoned => return,
+        response = send(&connection, target, reads) => response,
+    };
+    match response {
         Ok(results) => {
             waiters.into_iter().zip(results).for_each(|(it, result)| _ = it.send(Ok(result)))
         }

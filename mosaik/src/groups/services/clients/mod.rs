@@ -10,15 +10,18 @@
 //! | `connection.rs` | a client's side: finds the leader, or a member to read from |
 //! | `format.rs` | the way between a client's types and the agreed ones |
 //! | `sender.rs` | sends a client's calls, as `commands/proposer.rs` does for a member |
+//! | `gather.rs`, `evaluate.rs` | a client's and a member's side of reads that share a request |
 //! | `health.rs` | a client's readiness, log lines and metrics |
 //! | `poll.rs` | requests that wait for news, on a member or a client |
 //! | `relay.rs` | an unconfirmed member's calls to its leader |
 //! | `query.rs` | runs a query on a member |
 
 pub(crate) mod connection;
+mod evaluate;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod gather;
 mod health;
 mod poll;
 pub(crate) mod protocol;
@@ -29,6 +32,7 @@ mod server;
 
 pub(crate) use self::{
     connection::{ClientConnection, ClientError, ReadError, exchange, malformed},
+    gather::{ReadOptions, WeakReads},
     health::ClientHealth,
     poll::{Poller, poll_limit, wait_for_news, wait_until_current},
     relay::{RelayError, call_leader, relay_responses},

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     groups::{
-        RequestRefusal,
+        RequestRefusal, StateMachine,
         replica::{
             encoding::session_id::SessionId,
             format::{FormatId, UpgradeHold},
@@ -18,6 +18,7 @@ use crate::{
         },
     },
     id::{FunctionId, GroupId, PeerId},
+    schema::{Fingerprint, checked_schema_of},
 };
 
 /// The names of the functions. The first two take and return these messages as bytes; the others have
@@ -54,6 +55,7 @@ pub(crate) struct ClientGreeting {
 
 /// The response to a [`ClientGreeting`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "nearly every greeting is admitted")]
 pub(crate) enum MemberGreeting {
     Refused,
     /// The proof is there if the client has given one. The status is `None` while the member is offline.
@@ -71,6 +73,9 @@ pub(crate) struct ServingStatus {
     pub(crate) generation: u8,
     /// The agreed format, unless it is the one that the client knows.
     pub(crate) format: Option<Bytes>,
+    /// The types in which the member takes a [`ReadBatch`]; `None` if it takes none.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(crate) read_types: Option<ReadTypes>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -89,7 +94,47 @@ pub(crate) enum ClientRequest {
     Forward(Bytes),
     /// From that follower to the leader.
     Forwarded { client: PeerId, request: Bytes },
+    /// To a member whose status has `read_types`.
+    Reads(ReadBatch),
 }
+
+/// The most reads in a [`ReadBatch`]. One with more is malformed.
+pub(super) const MAX_READS: usize = 256;
+
+/// Identifies the encoding of reads and their results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ReadTypes {
+    Collection(FormatId),
+    Queries([Fingerprint; 2]),
+}
+
+impl ReadTypes {
+    pub(crate) fn of_queries<M: StateMachine>() -> Self {
+        Self::Queries(
+            [checked_schema_of::<M::Query>(), checked_schema_of::<M::QueryResult>()]
+                .map(|it| it.layout_id()),
+        )
+    }
+}
+
+/// The oldest state that may serve a weak read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReadFloor {
+    pub(crate) incarnation: IncarnationId,
+    pub(crate) index: Index,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ReadBatch {
+    pub(crate) types: ReadTypes,
+    /// A member that has this state responds at once. Otherwise the reads are strong.
+    pub(crate) floor: Option<ReadFloor>,
+    #[serde(deserialize_with = "crate::schema::at_most::<MAX_READS, _, _>")]
+    pub(crate) reads: Vec<Bytes>,
+}
+
+/// The index of the state and the encoded result; `None` if the read cannot be decoded, or panics.
+pub(crate) type ReadResult = Option<(Index, Bytes)>;
 
 /// Requests the kept outcomes of the sender's calls `first..=last`, which are applied by `index`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -119,4 +164,9 @@ pub(crate) enum ClientResponse {
     Reached,
     /// Nothing was logged. A client of 0.1.2 takes this for a malformed response.
     Refused(RequestRefusal),
+    /// The results of the first reads of a batch, at least one.
+    Reads(
+        IncarnationId,
+        #[serde(deserialize_with = "crate::schema::at_most::<MAX_READS, _, _>")] Vec<ReadResult>,
+    ),
 }

@@ -11,7 +11,7 @@ use super::{
     connection::{ClientConnection, ClientError, MemberContact, RETRY_PAUSE, malformed},
     format::ClientFormat,
     health::ClientHealth,
-    protocol::{ClientRequest, ClientResponse, session_id},
+    protocol::{ClientRequest, ClientResponse, ReadFloor, session_id},
 };
 use crate::{
     functions::Functions,
@@ -393,6 +393,12 @@ impl<'a> BatchSender for SessionSender<'a> {
         }
         let response = response?;
         client.contacted_at = Some(Instant::now());
+        if let ClientResponse::Outcomes(index, _) = response {
+            client
+                .connection
+                .reads
+                .on_write(ReadFloor { incarnation: self.leader.status.incarnation, index });
+        }
         // A later request may still be applied.
         let is_last = self.sent_below == Some(batch.first + batch.calls);
         let earlier_doubt = if is_last { earlier_doubt } else { client.in_doubt_below };

@@ -7,12 +7,14 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::sync::Semaphore;
 
 use super::{
+    evaluate::{EncodedQueries, evaluate, read_types},
     protocol::{
         CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
-        MEMBER_QUERIES, MemberGreeting, QUERIES, ServingStatus, function_id, session_id,
+        MEMBER_QUERIES, MemberGreeting, QUERIES, ReadBatch, ReadTypes, ServingStatus, function_id,
+        session_id,
     },
     query::strong,
     relay::{forward, probe, recall},
@@ -26,7 +28,6 @@ use crate::{
         commands::{
             acceptance::accept_run,
             key_limits::prepare_for_keys,
-            reads::catch_up,
             request_error::GroupRequestError,
             service::{UncommittedLimit, parse_run},
         },
@@ -215,6 +216,7 @@ fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> 
             && (core.collection().is_none() || core.results().is_confirmed()),
         generation: log.generation,
         format: (known != Some(agreed.id())).then(|| agreed.encode()),
+        read_types: read_types(core),
     })
 }
 
@@ -249,6 +251,7 @@ pub(crate) fn serve_queries<M: StateMachine>(
     access: &Arc<ClientAccess>,
     member: &Arc<TypedMember<M>>,
 ) {
+    EncodedQueries::serve(member);
     let member = Arc::downgrade(member);
     let relayed = member.clone();
     access.serve_uncounted(MEMBER_QUERIES, move |query: M::Query, _| {
@@ -288,9 +291,23 @@ async fn respond(
         }
         ClientRequest::Forwarded { .. } => return Err(RequestRefusal::Malformed.into()),
         ClientRequest::Read { format, command } => {
-            return Ok(Box::pin(read(core, evaluations, format, command))
-                .await
-                .ok_or(NOT_CURRENT)??);
+            let batch = ReadBatch {
+                types: ReadTypes::Collection(format),
+                floor: None,
+                reads: vec![command],
+            };
+            return Ok(
+                match Box::pin(evaluate(core, evaluations, batch)).await.ok_or(NOT_CURRENT)? {
+                    ClientResponse::Reads(_, mut results) => ClientResponse::Read(Some(
+                        results.pop().flatten().ok_or(RequestRefusal::Unreadable)?.1,
+                    )),
+                    stale => stale,
+                },
+            );
+        }
+        ClientRequest::Reads(batch) => {
+            (1..batch.reads.len()).for_each(|_| core.counts().count_client_request());
+            return Box::pin(evaluate(core, evaluations, batch)).await.ok_or(NOT_CURRENT);
         }
         ClientRequest::Recall(request) => {
             let outcomes = Box::pin(recall(core, client, request)).await;
@@ -418,38 +435,4 @@ async fn log(
         .is_exact()
         .then_some(ClientResponse::Outcomes(last, outcomes))
         .ok_or(GroupRequestError::NOT_SERVING)
-}
-
-/// Returns `None` while the member's state is not current.
-async fn read(
-    core: &Arc<MemberState>,
-    evaluations: &Arc<Semaphore>,
-    format: FormatId,
-    command: Bytes,
-) -> Option<Result<ClientResponse, RequestRefusal>> {
-    let content = core.collection().filter(|_| core.results().is_confirmed())?.clone();
-    let barrier = timeout(core.config().consensus().query_timeout, catch_up(core)).await.ok()??;
-    let permit = evaluations.clone().acquire_owned().await.ok()?;
-    let binding = core.formats().log()?.binding;
-    if binding.agreed.id() != format || binding.is_partial {
-        return Some(Ok(ClientResponse::Stale));
-    }
-    let member = core.clone();
-    let evaluate = move || {
-        let _permit = permit;
-        let up = binding.up.as_ref().map(|up| up.commands([&command], Fidelity::Lossless));
-        let own = up.map_or(Some(command.clone()), |own| own.ok()?.pop());
-        let Some((index, reply)) = own.and_then(|own| content.evaluate(&member, &own)) else {
-            return Some(Err(RequestRefusal::Unreadable));
-        };
-        let reply = match &binding.down {
-            Some(down) => match down.reply(&[command], &reply) {
-                Ok(reply) => Bytes::copy_from_slice(reply.as_bytes()),
-                Err(_) => return Some(Err(RequestRefusal::Unreadable)),
-            },
-            None => reply,
-        };
-        barrier.covers(&member, index).then_some(Ok(ClientResponse::Read(Some(reply))))
-    };
-    core.tasks().blocking("groups.read", evaluate).await?
 }

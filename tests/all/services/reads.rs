@@ -1,0 +1,112 @@
+//! A client's gathered and weak reads.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use mosaik::{
+    Network,
+    collections::{CollectionConfig, Map},
+    groups::{Connect, QueryError, Quorum},
+    testing::LinkQuality,
+};
+use tokio::time::Instant;
+
+use super::{Journal, journals, key, open, pass, position};
+
+async fn maps(nodes: &[Network]) -> Vec<Map<u8, String>> {
+    let config = || CollectionConfig::default().with_quorum(Quorum::Strict(3));
+    open(nodes, |node| Map::new_with_config(node, "texts", config()), Map::when).await
+}
+
+fn latency(ms: u64) -> LinkQuality {
+    LinkQuality::default().with_latency(Duration::from_millis(ms))
+}
+
+#[test]
+fn concurrent_queries_share_requests_and_fail_alone() {
+    mosaik::testing::simulate(1, async |simulation| {
+        let nodes = simulation.nodes(4).await;
+        let _members = journals(&nodes).await;
+        let client = Journal::client(&nodes[3], key());
+        for line in 0..10 {
+            client.write(line).await.unwrap();
+        }
+        client.line(0).await.unwrap();
+        let before = simulation.traffic(&nodes[3]).messages;
+        let lines =
+            join_all((0..1000).map(|at| client.line(if at == 500 { 10 } else { at % 10 }))).await;
+        let sent = simulation.traffic(&nodes[3]).messages - before;
+        assert!(sent < 200, "{sent}");
+        for (at, line) in (0..).zip(lines) {
+            match at {
+                500 => assert!(matches!(line, Err(QueryError::Unanswerable(..))), "{line:?}"),
+                _ => assert_eq!(line.unwrap(), at % 10),
+            }
+        }
+    });
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn reads_beyond_the_size_of_one_response_get_their_own_results(nodes: [Network; 4]) {
+    let writers = maps(&nodes).await;
+    let text = |key: u8| key.to_string().repeat(400_000);
+    for key in 0..8 {
+        writers[0].insert(key, text(key)).await.unwrap();
+    }
+    let client = Map::<u8, String>::client(&nodes[3], "texts");
+    assert_eq!(client.len().await.unwrap(), 8);
+    join_all(
+        (0..9).map(async |key| {
+            assert!(client.get(&key).await.unwrap() == (key < 8).then(|| text(key)))
+        }),
+    )
+    .await;
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn weak_query_may_lag_but_has_the_clients_own_writes(nodes: [Network; 4]) {
+    let members = journals(&nodes).await;
+    let leader = position(&nodes, members[0].leader());
+    let follower = (leader + 1) % 3;
+    nodes.set_links(latency(2));
+    nodes.set_link(leader, follower, latency(100));
+    // The client keeps reading from the first member that it reaches.
+    (0..3).filter(|it| *it != follower).for_each(|member| nodes.cut(3, member));
+    let client = Journal::client(&nodes[3], key());
+    client.lines().await.unwrap();
+    nodes.heal();
+    pass(2).await;
+
+    let weak = client.weak();
+    client.write(1).await.unwrap();
+    assert_eq!(weak.lines().await.unwrap(), [1]);
+    let first = weak.version_seen().unwrap();
+    members[leader].write(2).await.unwrap();
+    let started = Instant::now();
+    assert_eq!((weak.lines().await.unwrap(), weak.version_seen()), (vec![1], Some(first)));
+    assert!(started.elapsed() < Duration::from_millis(10), "{:?}", started.elapsed());
+
+    let (_, _, strong) = tokio::join!(weak.lines(), weak.lines(), client.lines());
+    assert_eq!(strong.unwrap(), [1, 2]);
+    assert_eq!(weak.lines().await.unwrap(), [1, 2]);
+    assert!(weak.version_seen() > Some(first) && client.version_seen().is_none());
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn weak_read_of_a_map_has_its_version_also_in_a_new_incarnation(mut nodes: [Network; 4]) {
+    let client = Map::<u8, String>::client(&nodes[3], "texts");
+    for writes in [20, 3] {
+        let _writers = maps(&nodes).await;
+        pass(10).await;
+        let weak = client.weak();
+        assert_eq!(weak.len().await.unwrap(), 0);
+        for key in 0..writes {
+            let version = client.insert(key, "tea".into()).await.unwrap();
+            assert_eq!(weak.get(&key).await.unwrap().unwrap(), "tea");
+            assert_eq!(weak.version_seen(), Some(version));
+        }
+        for node in 0..3 {
+            nodes.restart(node).await;
+        }
+    }
+}
