@@ -180,7 +180,7 @@ metrics! {
     MESSAGES_UNKNOWN: Counter "mosaik.streams.messages.unknown" Count Stream
         "Unrecognized control messages on channels, possibly from a later release";
     DATUMS_TOTAL: Counter "mosaik.streams.datums.total" Count Stream
-        "Items that this node sent and received";
+        "Items sent plus items received";
     BYTES_TOTAL: Counter "mosaik.streams.bytes.total" Bytes Stream
         "Bytes of items sent and received, without framing and encryption";
 
@@ -195,7 +195,7 @@ metrics! {
     CALLS_FAILED: Counter "mosaik.functions.calls.failed" Count Function
         "Calls left unanswered because the function panicked or the caller stopped waiting";
     CALLS_REJECTED: Counter "mosaik.functions.calls.rejected" Count Reason
-        "Calls that this node refused. After `handler_busy`, the caller tries another handler";
+        "Calls that this node refused";
     CALL_ATTEMPTS: Counter "mosaik.functions.calls.attempts" Count Function
         "Attempts by this node to call a handler";
     CALLS_ANSWERED: Counter "mosaik.functions.calls.answered" Count Function
@@ -222,9 +222,9 @@ metrics! {
     CLIENT_FAILURES: Counter "mosaik.groups.client.failures" Count GroupAndReason
         "This client's failed attempts to call the group. Reasons: `no_members`, `no_leader`, `unreachable`, `refused`, `version`, `request`";
     GROUP_SESSIONS: Gauge "mosaik.groups.sessions" Count Group
-        "Sessions kept to detect repeated commands. Beyond 4,096 clients, the longest-idle client's session ends";
+        "Client sessions that the group keeps to recognize resent commands";
     GROUP_TAILING_READERS: Gauge "mosaik.groups.readers.tailing" Count Group
-        "Collection readers that get their updates from this member, at most 256";
+        "Collection readers that get their updates from this member";
     GROUP_TIMER_RUNS: Counter "mosaik.groups.timers.runs" Count Group
         "Timers that this member ran as leader";
     GROUP_BONDS: Gauge "mosaik.groups.bonds.active" Count Group
@@ -256,24 +256,24 @@ metrics! {
     GROUP_SIZE: Gauge "mosaik.groups.raft.committee.size" Count Group
         "All members known to this member";
     GROUP_STATE_BYTES: Gauge "mosaik.groups.state.bytes" Bytes Group
-        "The state's encoded size. Except for collections, it is updated only at snapshots and checkpoints";
+        "The state's encoded size. Unless the group is a collection, the gauge changes only at snapshots and checkpoints";
     GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
         "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
-        "On the leader, the most seconds by which a member's clock or the group's clock is off. Small errors show as 0";
+        "On the leader, how far the worst clock (a member's or the group's) is from the majority's clocks. Small differences show as 0";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
         "Voters that may still fail before the group loses its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
-        "Members that this node added, promoted, demoted or removed as leader. `reason` is a `MembershipReason`";
+        "Members added, promoted, demoted or removed while this node was leader. `reason` is a `MembershipReason`";
 
     RESULTS_CONFIRMED: Gauge "mosaik.groups.results.confirmed" Count Group
-        "1 if this member answers from its own state; 0 while it gets its results from the leader";
+        "1 if this member answers calls from its own state; 0 while it gets the answers from the leader";
     RESULTS_DIFFERS: Gauge "mosaik.groups.results.differs" Count Group
         "1 while this member's state differs from the group's, which can be normal during a rollout";
     RESULTS_LOADS: Counter "mosaik.groups.results.loads" Count Group
         "Times that this member replaced its diverged state with the leader's";
     RESULTS_RECOMPUTED: Gauge "mosaik.groups.results.recomputed" Count Group
-        "How many commands the latest `Recomputed` event names. They ran again, so their results may differ from what callers got";
+        "Commands that were reapplied, possibly with other results than their callers got, in the latest `Recomputed` event";
     RESULTS_CLOSED: Gauge "mosaik.groups.results.closed" Count Group
         "1 while the group refuses commands because no member's state matches the results that callers received";
     RESULTS_PROBLEM: Gauge "mosaik.groups.results.problem" Count Group
