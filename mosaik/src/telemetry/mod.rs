@@ -260,7 +260,7 @@ metrics! {
     GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
         "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
-        "On the leader, how far the worst clock (a member's or the group's) is from the majority's clocks. Small differences show as 0";
+        "On the leader, the largest error of a member's clock or the group's time. The majority's clocks count as correct. Small differences show as 0";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
         "Voters that may still fail before the group loses its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
@@ -273,7 +273,7 @@ metrics! {
     RESULTS_LOADS: Counter "mosaik.groups.results.loads" Count Group
         "Times that this member replaced its diverged state with the leader's";
     RESULTS_RECOMPUTED: Gauge "mosaik.groups.results.recomputed" Count Group
-        "Commands that were reapplied, possibly with other results than their callers got, in the latest `Recomputed` event";
+        "Reapplied commands that the latest `Recomputed` event reported. Their results may differ from what callers received";
     RESULTS_CLOSED: Gauge "mosaik.groups.results.closed" Count Group
         "1 while the group refuses commands because no member's state matches the results that callers received";
     RESULTS_PROBLEM: Gauge "mosaik.groups.results.problem" Count Group
