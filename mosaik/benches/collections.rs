@@ -9,12 +9,15 @@ mod figures;
 mod stores;
 
 use figures::Figures;
-use stores::{expiry, idle, jobs, late, reads, writes};
+use stores::{expiry, idle, jobs, late, reads, steady, writes};
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
     if let Some(code) = idle::child() {
         return println!("{}", code.await);
+    }
+    if std::env::args().any(|it| it == steady::CHILD) {
+        return println!("{}", steady::run().await);
     }
     let mut figures = Figures::from_args("collections");
     reads::all(&mut figures).await;
@@ -23,5 +26,6 @@ async fn main() {
     jobs::all(&mut figures).await;
     late::all(&mut figures).await;
     idle::all(&mut figures).await;
+    steady::all(&mut figures);
     figures.finish();
 }

@@ -21,8 +21,8 @@ pub fn processor_seconds() -> f64 {
     ticks.map(|ticks| ticks.parse::<f64>().expect("a number")).sum::<f64>() / 100.0
 }
 
-/// Runs this program with `args` in a fresh process and returns its resident bytes and share of one
-/// core. The child prints the result of [`watch`].
+/// Runs this program with `args` in a fresh process and returns the two numbers that it prints, such as
+/// those of [`watch`].
 pub fn of_child(args: &[&str]) -> [f64; 2] {
     let program = std::env::current_exe().expect("this program");
     let output = Command::new(program).args(args).output().expect("it runs");

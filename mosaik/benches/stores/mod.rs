@@ -5,6 +5,7 @@ pub mod idle;
 pub mod jobs;
 pub mod late;
 pub mod reads;
+pub mod steady;
 pub mod writes;
 
 use std::time::Duration;
