@@ -118,7 +118,7 @@ metrics! {
     CONNECTIONS_OPENED: Counter "mosaik.network.connections.opened" Count Network
         "Connections opened to or from peers";
     CONNECTIONS_REFUSED: Counter "mosaik.network.connections.refused" Count Reason
-        "Incoming connections refused, or closed for invalid data. The reason `duplicate` is normal";
+        "Incoming connections refused, or closed for invalid data. Refusals with the reason `duplicate` are harmless";
     STREAMS_REFUSED: Counter "mosaik.network.streams.refused" Count Reason
         "QUIC streams refused on accepted connections";
     EGRESS_BYTES: Counter "mosaik.network.egress.bytes" Bytes Network
@@ -145,7 +145,7 @@ metrics! {
     PEERS_DEPARTED: Counter "mosaik.discovery.peers.departed" Count Network
         "Peers removed from the catalog because they left or fell silent";
     DISCOVERY_REFUSALS: Counter "mosaik.discovery.refusals" Count Reason
-        "Discovery records, messages and files refused as invalid. The reason `stale` is normal";
+        "Discovery records, messages and files refused as invalid. Refusals with the reason `stale` are harmless";
 
     SUBSCRIPTIONS_ACCEPTED: Counter "mosaik.streams.connections.accepted" Count Network
         "Channels to consumers that this node accepted";
@@ -156,9 +156,9 @@ metrics! {
     PRODUCER_CONSUMERS: Gauge "mosaik.streams.producer.consumers" Count Stream
         "Consumers connected to this producer";
     PRODUCER_ACCEPTED: Counter "mosaik.streams.producer.consumers.accepted" Count Stream
-        "Channels that this producer accepted";
+        "Consumers' requests to connect that this producer accepted";
     PRODUCER_REJECTED: Counter "mosaik.streams.producer.consumers.rejected" Count StreamAndReason
-        "Channels that this producer refused";
+        "Consumers' requests to connect that this producer refused";
     PRODUCER_ITEMS_SENT: Counter "mosaik.streams.producer.items.sent" Count Stream
         "Items sent, counted once for each consumer";
     PRODUCER_ITEMS_DROPPED: Counter "mosaik.streams.producer.items.dropped" Count Stream
@@ -178,7 +178,7 @@ metrics! {
     CONSUMER_BYTES_RECEIVED: Counter "mosaik.streams.consumer.bytes.received" Bytes Stream
         "Bytes of items received, without framing and encryption";
     MESSAGES_UNKNOWN: Counter "mosaik.streams.messages.unknown" Count Stream
-        "Unrecognized control messages on channels, possibly from a later release";
+        "Unrecognized control messages on channels, possibly sent by a newer mosaik";
     DATUMS_TOTAL: Counter "mosaik.streams.datums.total" Count Stream
         "Items sent plus items received";
     BYTES_TOTAL: Counter "mosaik.streams.bytes.total" Bytes Stream
@@ -208,7 +208,7 @@ metrics! {
     GROUP_ONCE_KEYS: Gauge "mosaik.groups.once.keys" Count Group
         "Idempotency keys that the group keeps for `once`";
     GROUP_ONCE_FILL: Gauge "mosaik.groups.once.fill" Count Group
-        "The highest percentage that any node has used of its quota of `once` keys. At 100, that node's new keys are refused";
+        "Each node may store a quota of `once` keys. Shows the percentage used of the fullest quota. At 100, that node's new keys are refused";
     GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
         "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
     GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group
@@ -246,9 +246,9 @@ metrics! {
     GROUP_LEADER: Gauge "mosaik.groups.raft.leader" Count Group
         "1 if this member leads and is in contact with a quorum, else 0";
     GROUP_LAG: Gauge "mosaik.groups.raft.lag" Count Group
-        "On the leader, the log entries that its slowest member lacks; 0 on other members";
+        "On the leader, the log entries that the slowest member has yet to receive; 0 on other members";
     GROUP_COMMITTED: Gauge "mosaik.groups.raft.committed" Count Group
-        "The index of the last command that is committed and applied here";
+        "The index of the last command that is committed and applied on this member";
     GROUP_VOTERS: Gauge "mosaik.groups.raft.committee.voters" Count Group
         "Voters known to this member";
     GROUP_NON_VOTERS: Gauge "mosaik.groups.raft.committee.non_voters" Count Group
@@ -260,7 +260,7 @@ metrics! {
     GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
         "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
-        "On the leader, the largest error of a member's clock or the group's time. The majority's clocks count as correct. Small differences show as 0";
+        "How far the worst member's clock, or the group's time, is from most members' clocks. Only the leader reports this, and small differences show as 0";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
         "Voters that may still fail before the group loses its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
@@ -273,9 +273,9 @@ metrics! {
     RESULTS_LOADS: Counter "mosaik.groups.results.loads" Count Group
         "Times that this member replaced its diverged state with the leader's";
     RESULTS_RECOMPUTED: Gauge "mosaik.groups.results.recomputed" Count Group
-        "Reapplied commands that the latest `Recomputed` event reported. Their results may differ from what callers received";
+        "Commands that ran again, possibly with other results than their callers received, according to the latest `Recomputed` event";
     RESULTS_CLOSED: Gauge "mosaik.groups.results.closed" Count Group
-        "1 while the group refuses commands because no member's state matches the results that callers received";
+        "1 while the group refuses commands because no member can reproduce the results that earlier commands returned";
     RESULTS_PROBLEM: Gauge "mosaik.groups.results.problem" Count Group
         "1 while this member reports a fault in applying commands, such as nondeterminism. `mosaik doctor` names the fault";
 
