@@ -260,7 +260,7 @@ metrics! {
     GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
         "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
-        "How far the worst member's clock, or the group's time, is from most members' clocks. Only the leader reports this, and small differences show as 0";
+        "The largest clock error in the group, reported by the leader. Each member's clock and the group's time are compared with the majority's clocks. Small errors show as 0";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
         "Voters that may still fail before the group loses its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
