@@ -222,7 +222,7 @@ metrics! {
     CLIENT_FAILURES: Counter "mosaik.groups.client.failures" Count GroupAndReason
         "This client's failed attempts to call the group. Reasons: `no_members`, `no_leader`, `unreachable`, `refused`, `version`, `request`";
     GROUP_SESSIONS: Gauge "mosaik.groups.sessions" Count Group
-        "Client sessions that the group keeps to recognize resent commands";
+        "Sessions of members and clients that the group keeps to recognize resent commands";
     GROUP_TAILING_READERS: Gauge "mosaik.groups.readers.tailing" Count Group
         "Collection readers that get their updates from this member";
     GROUP_TIMER_RUNS: Counter "mosaik.groups.timers.runs" Count Group
