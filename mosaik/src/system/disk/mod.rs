@@ -28,6 +28,8 @@ use crate::util::rope::Rope;
 pub(crate) const SECTOR: usize = 512;
 /// The most bytes of a file that wait for one sync, which delays those of other files.
 pub(crate) const SYNCED_AT_ONCE: usize = 32 << 20;
+/// The most bytes of a snapshot that are copied for one write.
+const WRITTEN_AT_ONCE: usize = 1 << 20;
 /// The extension of a file that is being written.
 pub(crate) const TEMPORARY: &str = "tmp";
 
@@ -154,9 +156,13 @@ impl Disk {
         let written = async {
             let mut file = self.create(&aside)?;
             file.truncate(0)?;
-            for (at, part) in bytes.chunks(SYNCED_AT_ONCE).enumerate() {
-                file.write_at(at * SYNCED_AT_ONCE, &part).await?;
-                file.sync().await?;
+            for (at, part) in bytes.chunks(WRITTEN_AT_ONCE).enumerate() {
+                let start = at * WRITTEN_AT_ONCE;
+                file.write_at(start, &part).await?;
+                let end = start + part.len();
+                if end == bytes.len() || end.is_multiple_of(SYNCED_AT_ONCE) {
+                    file.sync().await?;
+                }
             }
             before_rename()?;
             self.rename(&aside, path)
