@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use etcd_client::Client;
+use etcd_client::{Client, LockOptions};
 use futures::FutureExt;
 
 use crate::{
@@ -34,6 +34,29 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
                     Ok(())
                 }
                 .boxed()
+            })
+            .await
+        }
+        Workload::Locks { in_flight } => {
+            let etcd = Etcd::start_on_disk(&case.dir).await?;
+            let mut client = etcd.clients[etcd.leader().await?].clone();
+            // One lease serves all locks, as in a session of etcd's own client.
+            let lease = client.lease_grant(3600, None).await?.id();
+            load::calls(case.span, in_flight, (client, lease), |(client, lease), key| {
+                async move {
+                    let options = LockOptions::new().with_lease(*lease);
+                    let lock = client.lock(key.as_str(), Some(options)).await?;
+                    Ok(client.unlock(lock.key()).await.map(drop)?)
+                }
+                .boxed()
+            })
+            .await
+        }
+        Workload::Latency => {
+            let etcd = Etcd::start_on_disk(&case.dir).await?;
+            let client = etcd.clients[etcd.leader().await?].kv_client();
+            load::latencies(case.span, client, |client, key, value| {
+                async move { Ok(client.put(key, value, None).await.map(drop)?) }.boxed()
             })
             .await
         }

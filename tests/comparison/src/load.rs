@@ -11,18 +11,29 @@ use std::{
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use futures::{
-    StreamExt,
+    FutureExt, StreamExt,
     future::{BoxFuture, try_join_all},
     stream::FuturesUnordered,
 };
-use tokio::time::{interval, sleep, timeout};
+use tokio::{
+    sync::Semaphore,
+    time::{interval, sleep, timeout},
+};
 
-use crate::workload::Samples;
+use crate::{
+    server::SETTLE,
+    workload::{PAYLOAD, Samples},
+};
 
 /// The runs of a case. A warm-up precedes them.
 pub const RUNS: usize = 5;
 /// The time after which a lost item or response fails its case.
-const PATIENCE: Duration = Duration::from_secs(20);
+pub const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Gets a permit for each item that a topic's subscriber acknowledges.
+pub static ACKNOWLEDGED: Semaphore = Semaphore::const_new(0);
+
+type Call<C> = for<'a> fn(&'a mut C, &'a String) -> BoxFuture<'a, Result<()>>;
 
 /// The number of items that a consumer has received.
 #[derive(Clone, Default)]
@@ -76,7 +87,7 @@ pub async fn calls<C: Clone + Send + 'static>(
     span: Duration,
     in_flight: usize,
     client: C,
-    call: for<'a> fn(&'a mut C, &'a String) -> BoxFuture<'a, Result<()>>,
+    call: Call<C>,
 ) -> Result<Samples> {
     let mut rates = Vec::new();
     for _ in 0..=RUNS {
@@ -97,6 +108,66 @@ pub async fn calls<C: Clone + Send + 'static>(
         rates.push(done as f64 / begun.elapsed().as_secs_f64());
     }
     Ok(rates.split_off(1))
+}
+
+/// Returns the items per second that pass through a topic. After each `push`, a task waits until
+/// `subscriber` has added a permit to [`ACKNOWLEDGED`].
+pub async fn topic<C: Clone + Send + 'static>(
+    span: Duration,
+    in_flight: usize,
+    subscriber: impl Future<Output = Result<()>>,
+    client: C,
+    push: Call<C>,
+) -> Result<Samples> {
+    let pushing = calls(span, in_flight, (client, push), |(client, push), key| {
+        async move {
+            push(client, key).await?;
+            Ok(ACKNOWLEDGED.acquire().await.map(|permit| permit.forget())?)
+        }
+        .boxed()
+    });
+    tokio::select! {
+        samples = pushing => samples,
+        result = subscriber => anyhow::bail!("the subscriber has ended: {result:?}"),
+    }
+}
+
+/// Stores 25,000 values of 4 kB, and then starts a write to one of 1,000 other keys every 2 ms.
+///
+/// Returns the seconds from each write's scheduled time, so a stall counts for all that it delays.
+pub async fn latencies<C: Clone + Send + 'static>(
+    span: Duration,
+    client: C,
+    put: for<'a> fn(&'a mut C, String, &'static [u8]) -> BoxFuture<'a, Result<()>>,
+) -> Result<Samples> {
+    let mut filling = Vec::new();
+    for first in (1000..26_000).step_by(500) {
+        let mut client = client.clone();
+        filling.push(async move {
+            for number in first..first + 500 {
+                timeout(PATIENCE, put(&mut client, key(number), &[7; 4000])).await??;
+            }
+            anyhow::Ok(())
+        });
+    }
+    try_join_all(filling).await.context("filling the store")?;
+    sleep(SETTLE).await;
+    let (mut writes, mut tick) = (Vec::new(), interval(Duration::from_millis(2)));
+    for number in 0..span.div_duration_f64(tick.period()) as usize {
+        let (scheduled, mut client) = (tick.tick().await, client.clone());
+        writes.push(tokio::spawn(async move {
+            // A store that cannot keep up has a result too: a latency beyond the timeout.
+            let written = timeout(PATIENCE, put(&mut client, key(number % 1000), PAYLOAD)).await;
+            written.unwrap_or(Ok(())).map(|()| scheduled.elapsed().as_secs_f64())
+        }));
+    }
+    try_join_all(writes).await?.into_iter().collect()
+}
+
+/// Returns a key that no earlier request had.
+pub fn request_key() -> String {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    format!("request-{:08}", NEXT.fetch_add(1, Relaxed))
 }
 
 pub fn key(number: usize) -> String {

@@ -1,10 +1,9 @@
-//! mosaik: two nodes for streams and calls, and a client of a strict map with three members.
+//! mosaik: two nodes for streams and calls, and a client of a strict collection with three members.
 
 use std::{
     future::{pending, ready},
     net::SocketAddr,
     path::Path,
-    str::FromStr,
     time::Duration,
 };
 
@@ -12,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use futures::{FutureExt, SinkExt, StreamExt};
 use mosaik::{
     Bytes, Network, SecretKey,
-    collections::{CollectionClient, CollectionConfig, Map},
+    collections::{CollectionClient, CollectionConfig, Locks, Map, Topic},
     discovery,
     functions::Caller,
     groups::{self, Quorum},
@@ -23,7 +22,7 @@ use mosaik::{
 
 use crate::{
     load::{self, Received},
-    server::{Cluster, SETTLE, Server, failovers, ports},
+    server::{Cluster, Member, SETTLE, Server, failovers, ports},
     workload::{Case, PAYLOAD, Samples, Storage, Workload},
 };
 
@@ -34,7 +33,8 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
         Workload::Stream { bytes } => stream(case, bytes).await,
         Workload::Calls { in_flight } => calls(case, in_flight).await,
         Workload::Writes { storage, in_flight } => {
-            let members = Members::start(&case.dir, storage).await?;
+            let role = if storage == Storage::Disk { "disk" } else { "memory" };
+            let members = Members::start(&case.dir, role).await?;
             load::calls(case.span, in_flight, members.client(), |client, key| {
                 async move { Ok(client.insert(key.clone(), PAYLOAD.into()).await.map(drop)?) }
                     .boxed()
@@ -42,7 +42,7 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             .await
         }
         Workload::Reads { in_flight } => {
-            let members = Members::start(&case.dir, Storage::Disk).await?;
+            let members = Members::start(&case.dir, "disk").await?;
             let client = members.client();
             client.extend((0..in_flight).map(|number| (load::key(number), PAYLOAD.into()))).await?;
             load::calls(case.span, in_flight, client, |client, key| {
@@ -50,6 +50,25 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             })
             .await
         }
+        Workload::Once { in_flight } => {
+            let members = Members::start(&case.dir, "disk").await?;
+            load::calls(case.span, in_flight, members.client(), |client, key| {
+                let write = client.once(load::request_key()).insert(key.clone(), PAYLOAD.into());
+                async move { Ok(write.await.map(drop)?) }.boxed()
+            })
+            .await
+        }
+        Workload::Topic { in_flight } => topic(case, in_flight).await,
+        Workload::Locks { in_flight } => {
+            let members = Members::start(&case.dir, "locks").await?;
+            let locks = Locks::<String>::client(&members.network, "locks");
+            load::calls(case.span, in_flight, locks, |locks, key| {
+                async move { Ok(locks.lock(key.clone()).await?.unlock().await?) }.boxed()
+            })
+            .await
+        }
+        Workload::Latency => latencies(case).await,
+        Workload::OverLink(_) => unreachable!("a case has the inner workload"),
         Workload::Failover => failovers::<Members>(&case.dir).await,
     };
     samples.map(Some)
@@ -107,58 +126,82 @@ async fn calls(case: &Case, in_flight: usize) -> Result<Samples> {
     .await
 }
 
+async fn topic(case: &Case, in_flight: usize) -> Result<Samples> {
+    let members = Members::start(&case.dir, "topic").await?;
+    let topic = Topic::<Bytes>::client(&members.network, "topic");
+    let mut items = topic.subscribe("subscriber");
+    let subscriber = async move {
+        loop {
+            items.next().await.context("no item")??.done().await?;
+            load::ACKNOWLEDGED.add_permits(1);
+        }
+    };
+    load::topic(case.span, in_flight, subscriber, topic, |topic, _| {
+        async move { Ok(topic.push(PAYLOAD.into()).await.map(drop)?) }.boxed()
+    })
+    .await
+}
+
+async fn latencies(case: &Case) -> Result<Samples> {
+    let members = Members::start(&case.dir, "disk").await?;
+    let samples = load::latencies(case.span, members.client(), |client, key, value| {
+        async move { Ok(client.insert(key, value.into()).await.map(drop)?) }.boxed()
+    });
+    let samples = samples.await?;
+    // By default one is due every 20,000 writes, which take 40 s.
+    ensure!(
+        case.span.as_secs() < 60 || has_snapshot(&case.dir, case.span)?,
+        "no snapshot was taken"
+    );
+    Ok(samples)
+}
+
+/// Returns true if a snapshot under `dir` is younger than `age`.
+fn has_snapshot(dir: &Path, age: Duration) -> Result<bool> {
+    for file in dir.read_dir()? {
+        let path = file?.path();
+        if path.is_dir() && has_snapshot(&path, age)?
+            || path.extension() == Some("snapshot".as_ref())
+                && path.metadata()?.modified()?.elapsed()? < age
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 fn store_config() -> CollectionConfig {
     CollectionConfig::default().with_quorum(Quorum::Strict(3))
-}
-
-/// The settings of a member's process. As an argument: `NUMBER,PORT,PORT,PORT,memory` or `…,disk`.
-#[derive(Clone, Copy)]
-pub struct Member {
-    number: usize,
-    ports: [u16; 3],
-    storage: Storage,
-}
-
-impl FromStr for Member {
-    type Err = anyhow::Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        let [number, a, b, c, storage] = Vec::from_iter(text.split(','))[..] else {
-            anyhow::bail!("five parts are expected");
-        };
-        let storage = if storage == "disk" { Storage::Disk } else { Storage::Memory };
-        Ok(Self { number: number.parse()?, ports: [a.parse()?, b.parse()?, c.parse()?], storage })
-    }
 }
 
 fn secret_key(member: usize) -> SecretKey {
     SecretKey::from_bytes(&[member as u8 + 1; 32])
 }
 
-fn addresses(ports: [u16; 3]) -> Vec<EndpointAddr> {
+fn addresses(ports: &[u16]) -> Vec<EndpointAddr> {
     let address = |(member, port)| {
         EndpointAddr::new(secret_key(member).public()).with_ip_addr(([127, 0, 0, 1], port).into())
     };
-    ports.into_iter().enumerate().map(address).collect()
+    ports.iter().copied().enumerate().map(address).collect()
 }
 
-impl Member {
-    /// Holds the map until the process is killed, and serves a function that writes to it.
-    pub async fn run(self) -> Result<()> {
-        let mut others = addresses(self.ports);
-        others.remove(self.number);
-        let mut builder = node(self.ports[self.number], others);
-        if self.storage == Storage::Disk {
-            builder = builder.data_dir("data").with_storage(groups::Storage::Disk);
-        }
-        let network = builder.with_secret_key(secret_key(self.number)).build().await?;
-        let store = Store::new_with_config(&network, "store", store_config());
-        let handler = network.functions().handler::<(), (), ()>();
-        let _handler = handler.with_function_id(probe(self.number)).serve(move |(), _| {
-            store.insert("probe".into(), PAYLOAD.into()).map(|it| it.map(drop).map_err(drop))
-        })?;
-        pending().await
+/// Holds its collections until the process is killed, and serves a function that writes to the map.
+pub async fn run(Member { role, number, ports }: Member) -> Result<()> {
+    let mut others = addresses(&ports);
+    others.remove(number);
+    let mut builder = node(ports[number], others);
+    if role != "memory" {
+        builder = builder.data_dir("data").with_storage(groups::Storage::Disk);
     }
+    let network = builder.with_secret_key(secret_key(number)).build().await?;
+    let store = Store::new_with_config(&network, "store", store_config());
+    let _topic = (role == "topic").then(|| Topic::<Bytes>::new(&network, "topic"));
+    let _locks = (role == "locks").then(|| Locks::<String>::new(&network, "locks"));
+    let handler = network.functions().handler::<(), (), ()>();
+    let _handler = handler.with_function_id(probe(number)).serve(move |(), _| {
+        store.insert("probe".into(), PAYLOAD.into()).map(|it| it.map(drop).map_err(drop))
+    })?;
+    pending().await
 }
 
 fn probe(member: usize) -> String {
@@ -173,15 +216,10 @@ struct Members {
 }
 
 impl Members {
-    async fn start(dir: &Path, storage: Storage) -> Result<Self> {
-        let (ports @ [a, b, c], program) = (ports()?, std::env::current_exe()?);
-        let storage = if storage == Storage::Disk { "disk" } else { "memory" };
-        let start = |at: usize| {
-            let arguments = format!("--member {at},{a},{b},{c},{storage}");
-            Server::start(&dir.join(at.to_string()), &program, &arguments).map(Some)
-        };
-        let processes = (0..3).map(start).collect::<Result<_>>()?;
-        let network = node(0, addresses(ports)).build().await?;
+    async fn start(dir: &Path, role: &str) -> Result<Self> {
+        let ports = ports::<3>()?;
+        let processes = Member::start_three(dir, role, &ports)?;
+        let network = node(0, addresses(&ports)).build().await?;
         let probes =
             [0, 1, 2].map(|at| network.functions().caller().with_function_id(probe(at)).build());
         let members = Self { network, probes, processes };
@@ -197,7 +235,7 @@ impl Members {
 
 impl Cluster for Members {
     async fn start_on_disk(dir: &Path) -> Result<Self> {
-        Self::start(dir, Storage::Disk).await
+        Self::start(dir, "disk").await
     }
 
     async fn leader(&self) -> Result<usize> {

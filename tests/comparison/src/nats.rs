@@ -1,11 +1,17 @@
-//! NATS without TLS: one broker for streams and calls, and three with JetStream for a key-value store.
+//! NATS without TLS: one broker for streams and calls, and three with JetStream for all other rows.
 
 use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use async_nats::{
-    Client,
-    jetstream::{self, kv, stream},
+    Client, HeaderMap,
+    header::NATS_MESSAGE_ID,
+    jetstream::{
+        self,
+        consumer::pull,
+        kv,
+        stream::{self, StorageType},
+    },
 };
 use futures::{FutureExt, StreamExt};
 
@@ -19,16 +25,15 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
     let samples = match case.workload {
         Workload::Stream { bytes } => stream(case, bytes).await,
         Workload::Calls { in_flight } => calls(case, in_flight).await,
-        // With files, JetStream acknowledges a write before its fsync.
-        Workload::Writes { storage: Storage::Memory, in_flight } => {
-            let (_servers, store) = start_store(&case.dir).await?;
+        Workload::Writes { storage, in_flight } => {
+            let (_servers, store) = start_store(&case.dir, storage).await?;
             load::calls(case.span, in_flight, store, |store, key| {
                 async move { Ok(store.put(key, PAYLOAD.into()).await.map(drop)?) }.boxed()
             })
             .await
         }
         Workload::Reads { in_flight } => {
-            let (_servers, store) = start_store(&case.dir).await?;
+            let (_servers, store) = start_store(&case.dir, Storage::Memory).await?;
             for key in (0..in_flight).map(load::key) {
                 store.put(key, PAYLOAD.into()).await?;
             }
@@ -36,6 +41,27 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             tokio::time::sleep(SETTLE).await;
             load::calls(case.span, in_flight, store, |store, key| {
                 async move { store.get(key).await?.map(drop).context("no value") }.boxed()
+            })
+            .await
+        }
+        Workload::Once { in_flight } => {
+            let (_servers, context) = start_jetstream(&case.dir, bucket(Storage::Disk)).await?;
+            load::calls(case.span, in_flight, context, |context, key| {
+                async move {
+                    let (subject, mut headers) = (format!("$KV.bench.{key}"), HeaderMap::new());
+                    headers.insert(NATS_MESSAGE_ID, load::request_key().as_str());
+                    context.publish_with_headers(subject, headers, PAYLOAD.into()).await?.await?;
+                    Ok(())
+                }
+                .boxed()
+            })
+            .await
+        }
+        Workload::Topic { in_flight } => topic(case, in_flight).await,
+        Workload::Latency => {
+            let (_servers, store) = start_store(&case.dir, Storage::Disk).await?;
+            load::latencies(case.span, store, |store, key, value| {
+                async move { Ok(store.put(key, value.into()).await.map(drop)?) }.boxed()
             })
             .await
         }
@@ -100,15 +126,68 @@ async fn calls(case: &Case, in_flight: usize) -> Result<Samples> {
     samples
 }
 
-/// Starts three servers with a bucket in memory, and connects to the bucket's leader.
-async fn start_store(dir: &Path) -> Result<(Vec<Server>, kv::Store)> {
+async fn topic(case: &Case, in_flight: usize) -> Result<Samples> {
+    let config = stream::Config { name: "topic".into(), num_replicas: 3, ..Default::default() };
+    let (_servers, context) = start_jetstream(&case.dir, config).await?;
+    let config = pull::Config { durable_name: Some("subscriber".into()), ..Default::default() };
+    let consumer = context.create_consumer_on_stream(config, "topic").await?;
+    // A pull fails until this server has learned of the consumer's leader.
+    tokio::time::sleep(SETTLE).await;
+    let mut items = consumer.messages().await?;
+    let subscriber = async move {
+        loop {
+            // Like mosaik's `done`, `ack` does not wait until the cursor is stored.
+            items
+                .next()
+                .await
+                .context("no item")??
+                .ack()
+                .await
+                .map_err(anyhow::Error::from_boxed)?;
+            load::ACKNOWLEDGED.add_permits(1);
+        }
+    };
+    load::topic(case.span, in_flight, subscriber, context, |context, _| {
+        async move { Ok(context.publish("topic", PAYLOAD.into()).await?.await.map(drop)?) }.boxed()
+    })
+    .await
+}
+
+/// The stream behind a key-value store.
+fn bucket(storage: Storage) -> stream::Config {
+    stream::Config {
+        name: "KV_bench".into(),
+        subjects: vec!["$KV.bench.>".into()],
+        storage: if storage == Storage::Disk { StorageType::File } else { StorageType::Memory },
+        num_replicas: 3,
+        max_messages_per_subject: 1,
+        allow_rollup: true,
+        allow_direct: true,
+        deny_delete: true,
+        discard: stream::DiscardPolicy::New,
+        ..Default::default()
+    }
+}
+
+async fn start_store(dir: &Path, storage: Storage) -> Result<(Vec<Server>, kv::Store)> {
+    let (servers, context) = start_jetstream(dir, bucket(storage)).await?;
+    Ok((servers, context.get_key_value("bench").await?))
+}
+
+/// Starts three servers with a stream, and connects to the stream's leader.
+async fn start_jetstream(
+    dir: &Path,
+    config: stream::Config,
+) -> Result<(Vec<Server>, jetstream::Context)> {
+    // By default, JetStream acknowledges a write to a file before its fsync.
+    std::fs::write(dir.join("nats.conf"), "jetstream { sync_interval: always }")?;
     let [a, b, c, routes @ ..] = ports::<6>()?;
     let (ports, routes) = ([a, b, c], routes.map(|port| format!("nats://127.0.0.1:{port}")));
     let mut servers = Vec::new();
     for (at, (port, route)) in ports.iter().zip(&routes).enumerate() {
         let arguments = format!(
             "-n {at} -a 127.0.0.1 -p {port} -js -sd store --cluster_name bench --cluster {route} \
-             --routes {}",
+             --routes {} -c ../nats.conf",
             routes.join(",")
         );
         servers.push(Server::start(&dir.join(at.to_string()), "nats-server", &arguments)?);
@@ -117,25 +196,16 @@ async fn start_store(dir: &Path) -> Result<(Vec<Server>, kv::Store)> {
     let connect = async |member: usize| {
         async_nats::connect(format!("127.0.0.1:{}", ports[member])).await.map(jetstream::new)
     };
-    // `create_key_value` needs server 2.10.
-    let bucket = stream::Config {
-        name: "KV_bench".into(),
-        subjects: vec!["$KV.bench.>".into()],
-        storage: stream::StorageType::Memory,
-        num_replicas: 3,
-        max_messages_per_subject: 1,
-        allow_rollup: true,
-        allow_direct: true,
-        deny_delete: true,
-        discard: stream::DiscardPolicy::New,
-        ..Default::default()
-    };
     let context = connect(0).await?;
     for _ in 0..60 {
-        if let Ok(created) = context.create_stream(bucket.clone()).await
+        if let Ok(created) = context.create_stream(config.clone()).await
             && let Some(leader) = created.cached_info().cluster.clone().and_then(|it| it.leader)
         {
-            return Ok((servers, connect(leader.parse()?).await?.get_key_value("bench").await?));
+            let mut context = connect(leader.parse()?).await?;
+            // The load generator decides when a write is late.
+            context.set_timeout(2 * load::PATIENCE);
+            tokio::time::sleep(SETTLE).await;
+            return Ok((servers, context));
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }

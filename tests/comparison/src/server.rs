@@ -6,6 +6,7 @@ use std::{
     net::{TcpListener, UdpSocket},
     path::Path,
     process::{Child, Command, Stdio},
+    str::FromStr,
     time::{Duration, Instant},
 };
 
@@ -39,6 +40,38 @@ impl Drop for Server {
     fn drop(&mut self) {
         // Fails only if it has ended already.
         let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// The settings of a member that this program runs. As an argument: `ROLE,NUMBER,PORT,PORT,…`.
+#[derive(Clone)]
+pub struct Member {
+    /// `hiqlite`, or for mosaik `memory`, `disk`, `topic` or `locks`.
+    pub role: String,
+    pub number: usize,
+    pub ports: Vec<u16>,
+}
+
+impl Member {
+    pub fn start_three(dir: &Path, role: &str, ports: &[u16]) -> Result<Vec<Option<Server>>> {
+        let ports = String::from_iter(ports.iter().map(|port| format!(",{port}")));
+        let start = |at: usize| {
+            let arguments = format!("--member {role},{at}{ports}");
+            Server::start(&dir.join(at.to_string()), std::env::current_exe()?, &arguments).map(Some)
+        };
+        (0..3).map(start).collect()
+    }
+}
+
+impl FromStr for Member {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let [role, number, ref ports @ ..] = Vec::from_iter(text.split(','))[..] else {
+            anyhow::bail!("a role and a number are expected");
+        };
+        let ports = ports.iter().map(|port| port.parse()).collect::<Result<_, _>>()?;
+        Ok(Self { role: role.into(), number: number.parse()?, ports })
     }
 }
 
