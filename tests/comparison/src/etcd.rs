@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use etcd_client::{Client, LockOptions};
+use etcd_client::{Client, GetOptions, LockOptions};
 use futures::FutureExt;
 
 use crate::{
@@ -22,15 +22,19 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             })
             .await
         }
-        Workload::Reads { in_flight } => {
+        Workload::Reads { in_flight, is_weak } => {
             let etcd = Etcd::start_on_disk(&case.dir).await?;
             let mut client = etcd.clients[etcd.leader().await?].kv_client();
             for key in (0..in_flight).map(load::key) {
                 client.put(key, PAYLOAD, None).await?;
             }
-            load::calls(case.span, in_flight, client, |client, key| {
+            let options = is_weak.then(|| GetOptions::new().with_serializable());
+            load::calls(case.span, in_flight, (client, options), |(client, options), key| {
                 async move {
-                    ensure!(client.get(key.as_str(), None).await?.count() == 1, "no value");
+                    ensure!(
+                        client.get(key.as_str(), options.clone()).await?.count() == 1,
+                        "no value"
+                    );
                     Ok(())
                 }
                 .boxed()

@@ -36,7 +36,7 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             })
             .await
         }
-        Workload::Reads { in_flight } => {
+        Workload::Reads { in_flight, is_weak: false } => {
             let hiqlite = start.await?;
             for key in (0..in_flight).map(load::key) {
                 put(&hiqlite.client, key, PAYLOAD).await?;

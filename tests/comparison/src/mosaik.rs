@@ -41,9 +41,9 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             })
             .await
         }
-        Workload::Reads { in_flight } => {
+        Workload::Reads { in_flight, is_weak } => {
             let members = Members::start(&case.dir, "disk").await?;
-            let client = members.client();
+            let client = if is_weak { members.client().weak() } else { members.client() };
             client.extend((0..in_flight).map(|number| (load::key(number), PAYLOAD.into()))).await?;
             load::calls(case.span, in_flight, client, |client, key| {
                 async move { client.get(key).await?.map(drop).context("no value") }.boxed()

@@ -32,7 +32,7 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             })
             .await
         }
-        Workload::Reads { in_flight } => {
+        Workload::Reads { in_flight, is_weak: true } => {
             let (_servers, store) = start_store(&case.dir, Storage::Memory).await?;
             for key in (0..in_flight).map(load::key) {
                 store.put(key, PAYLOAD.into()).await?;

@@ -11,7 +11,7 @@ use crate::{
 };
 
 pub async fn measure(case: &Case) -> Result<Option<Samples>> {
-    let Workload::Reads { in_flight } = case.workload else { return Ok(None) };
+    let Workload::Reads { in_flight, is_weak: true } = case.workload else { return Ok(None) };
     let [port] = ports()?;
     let arguments = format!("--bind 127.0.0.1 --port {port}");
     let _server = Server::start(&case.dir, "redis-server", &arguments)?;

@@ -33,6 +33,8 @@ pub enum Workload {
     },
     Reads {
         in_flight: usize,
+        /// False for linearizable reads.
+        is_weak: bool,
     },
     /// Writes on disk, each with a new key by which the store would detect a repetition.
     Once {
@@ -54,7 +56,7 @@ pub enum Workload {
     Failover,
 }
 
-pub const WORKLOADS: [Workload; 24] = [
+pub const WORKLOADS: [Workload; 26] = [
     Workload::Stream { bytes: 64 },
     Workload::Stream { bytes: 1 << 10 },
     Workload::Stream { bytes: 64 << 10 },
@@ -66,8 +68,10 @@ pub const WORKLOADS: [Workload; 24] = [
     Workload::Writes { storage: Storage::Disk, in_flight: 1 },
     Workload::Writes { storage: Storage::Disk, in_flight: 64 },
     Workload::Writes { storage: Storage::Disk, in_flight: 1024 },
-    Workload::Reads { in_flight: 1 },
-    Workload::Reads { in_flight: 64 },
+    Workload::Reads { in_flight: 1, is_weak: false },
+    Workload::Reads { in_flight: 64, is_weak: false },
+    Workload::Reads { in_flight: 1, is_weak: true },
+    Workload::Reads { in_flight: 64, is_weak: true },
     Workload::Once { in_flight: 1 },
     Workload::Once { in_flight: 64 },
     Workload::Topic { in_flight: 1 },
@@ -129,7 +133,11 @@ impl fmt::Display for Workload {
             Self::Writes { storage: Storage::Disk, in_flight } => {
                 write!(f, "writes on disk, {in_flight} in flight")
             }
-            Self::Reads { in_flight } => write!(f, "reads, {in_flight} in flight"),
+            Self::Reads { in_flight, is_weak } => write!(
+                f,
+                "{} reads, {in_flight} in flight",
+                if is_weak { "weak" } else { "strong" }
+            ),
             Self::Once { in_flight } => write!(f, "writes applied once, {in_flight} in flight"),
             Self::Topic { in_flight } => write!(f, "durable topic, {in_flight} in flight"),
             Self::Locks { in_flight } => write!(f, "lock and release, {in_flight} in flight"),
