@@ -170,7 +170,7 @@ metrics! {
     CONSUMER_PRODUCERS: Gauge "mosaik.streams.consumer.producers" Count Stream
         "Producers connected to this node's consumers";
     CONSUMER_FAULTS: Counter "mosaik.streams.consumer.faults" Count StreamAndReason
-        "Channels closed because the producer's data was `too_long`, `truncated`, `overdue` or `undecodable`";
+        "Channels closed because the producer's data was `too_long`, `truncated`, `overdue` (an item still incomplete after 60 s) or `undecodable`";
     CONSUMER_ITEMS_RECEIVED: Counter "mosaik.streams.consumer.items.received" Count Stream
         "Items handed to the application";
     CONSUMER_ITEMS_UNDECODABLE: Counter "mosaik.streams.consumer.items.undecodable" Count Stream
@@ -208,7 +208,7 @@ metrics! {
     GROUP_ONCE_KEYS: Gauge "mosaik.groups.once.keys" Count Group
         "Idempotency keys that the group keeps for `once`";
     GROUP_ONCE_FILL: Gauge "mosaik.groups.once.fill" Count Group
-        "Each node may store a quota of `once` keys. Shows the percentage used of the fullest quota. At 100, that node's new keys are refused";
+        "The highest percentage that any node has used of its quota for `once` keys. At 100, that node's new keys are refused";
     GROUP_OUTBOX_LAG: Gauge "mosaik.groups.outbox.lag" Count Group
         "Items that the slowest named subscriber of the group's outboxes or topics has not marked done";
     GROUP_CLIENT_REQUESTS: Counter "mosaik.groups.clients.requests" Count Group
@@ -220,7 +220,7 @@ metrics! {
     CLIENT_OUTSTANDING: Gauge "mosaik.groups.client.calls.outstanding" Count Group
         "This client's commands and batches that await a response";
     CLIENT_FAILURES: Counter "mosaik.groups.client.failures" Count GroupAndReason
-        "This client's failed attempts to call the group. Reasons: `no_members`, `no_leader`, `unreachable`, `refused`, `version`, `request`";
+        "This client's failed attempts to call the group. Reasons: `no_members`, `no_leader`, `unreachable`, `refused`, `version` (the group has not migrated yet), `request` (a request cannot be processed)";
     GROUP_SESSIONS: Gauge "mosaik.groups.sessions" Count Group
         "Sessions of members and clients that the group keeps to recognize resent commands";
     GROUP_TAILING_READERS: Gauge "mosaik.groups.readers.tailing" Count Group
@@ -260,9 +260,9 @@ metrics! {
     GROUP_STATE_LIMIT: Gauge "mosaik.groups.state.limit.bytes" Bytes Group
         "The member's `state_limit`";
     GROUP_CLOCK_SKEW: Gauge "mosaik.groups.clock_skew_seconds" Seconds Group
-        "The largest clock error in the group, reported by the leader. Each member's clock and the group's time are compared with the majority's clocks. Small errors show as 0";
+        "On the leader, the largest difference from the majority's clocks. A member's clock counts if it is over 5 s off, and the time in the group's log if it is over 60 s ahead";
     GROUP_TOLERATED_FAILURES: Gauge "mosaik.groups.raft.tolerated_failures" Count Group
-        "Voters that may still fail before the group loses its quorum, as far as this member knows";
+        "How many more voters can fail without the group losing its quorum, as far as this member knows";
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
         "Members added, promoted, demoted or removed while this node was leader. `reason` is a `MembershipReason`";
 
@@ -273,9 +273,9 @@ metrics! {
     RESULTS_LOADS: Counter "mosaik.groups.results.loads" Count Group
         "Times that this member replaced its diverged state with the leader's";
     RESULTS_RECOMPUTED: Gauge "mosaik.groups.results.recomputed" Count Group
-        "Commands that ran again, possibly with other results than their callers received, according to the latest `Recomputed` event";
+        "Reapplied commands that the latest `Recomputed` event reports. Their results may differ from those that callers received";
     RESULTS_CLOSED: Gauge "mosaik.groups.results.closed" Count Group
-        "1 while the group refuses commands because no member can reproduce the results that earlier commands returned";
+        "1 while the group refuses commands because a new build computes different results for already acknowledged commands";
     RESULTS_PROBLEM: Gauge "mosaik.groups.results.problem" Count Group
         "1 while this member reports a fault in applying commands, such as nondeterminism. `mosaik doctor` names the fault";
 
