@@ -5,7 +5,7 @@ use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration}
 
 use bytes::Bytes;
 use tokio::{
-    sync::{Mutex, watch},
+    sync::{Mutex, oneshot, watch},
     time::{sleep, timeout},
 };
 
@@ -189,7 +189,7 @@ impl<T: StateMachineMessage> EventCache<T> {
                     return check_sequence(position, chunk[0].offset).map(|()| chunk);
                 }
                 (None, Some(end)) if position < end => {
-                    self.read_older(position).await?;
+                    self.clone().read_older_in_task(position).await?;
                     continue;
                 }
                 // While the cache advances, the first check holds.
@@ -202,6 +202,19 @@ impl<T: StateMachineMessage> EventCache<T> {
             // This value holds the sender.
             let _ = changes.changed().await;
         }
+    }
+
+    /// A stream whose socket is full is not polled, and would keep the lock from the others.
+    async fn read_older_in_task(self: Arc<Self>, position: Offset) -> Result<(), Interruption> {
+        let (mut sender, outcome) = oneshot::channel();
+        let tasks = self.outbox.core().tasks().clone();
+        tasks.spawn("web.catch_up", async move {
+            tokio::select! {
+                read = self.read_older(position) => drop(sender.send(read)),
+                () = sender.closed() => {}
+            }
+        });
+        outcome.await.or(Err(OutboxError::GroupTerminated))?
     }
 
     async fn read_older(&self, position: Offset) -> Result<(), Interruption> {
