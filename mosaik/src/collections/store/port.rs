@@ -26,7 +26,7 @@ use crate::{
     },
     groups::{
         CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, OnceKey, Reply,
-        services::clients::{ReadOptions, WeakReads},
+        services::clients::{ReadOptions, WeakReads, read_collection},
     },
     schema::{EncodeError, check_sent},
 };
@@ -193,8 +193,11 @@ impl Store {
     ) -> Result<Bytes, Error<()>> {
         let command = command.map_err(|error| Error::Encoding((), error))?;
         let client = self.client().ok_or(Error::NetworkDown)?;
-        let response =
-            self.core.tasks().until_cancelled(client.connection.read_collection(command, options));
+        let response = self.core.tasks().until_cancelled(read_collection(
+            &client.connection,
+            command,
+            options,
+        ));
         response
             .await
             .ok_or(Error::NetworkDown)?

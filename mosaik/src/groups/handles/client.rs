@@ -16,6 +16,7 @@ use crate::{
         services::clients::{
             ClientConnection, ClientHandle, ReadError, ReadOptions, WeakReads,
             protocol::{QUERIES, ReadTypes},
+            read_query,
         },
     },
     id::GroupId,
@@ -146,7 +147,7 @@ impl<M: StateMachine> Client<M> {
             let core = &connection.core;
             let limit = core.config().consensus().query_timeout;
             let options = ReadOptions { weak: weak.as_ref(), is_scan: false };
-            let read = timeout(limit, connection.query(caller, &query, options, limit / 2));
+            let read = timeout(limit, read_query(&connection, caller, &query, options, limit / 2));
             match core.tasks().until_cancelled(read).await {
                 Some(Ok(Ok(result))) => Ok(result),
                 Some(Ok(Err(ReadError::Encoding(error)))) => {

@@ -9,21 +9,21 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     format::ClientFormat,
-    gather::{self, ReadGatherer, ReadOptions, ReadTarget},
+    gather::ReadGatherer,
     health::ClientHealth,
     protocol::{
         CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
-        MemberGreeting, ReadResult, ReadTypes, ServingStatus, function_id,
+        MemberGreeting, ServingStatus, function_id,
     },
 };
 use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
     groups::{
-        CallOutcome, GroupCaller, GroupKey, MAX_COMMAND_BYTES, Quorum, RequestRefusal,
-        replica::format::Format, types::key::KeyProof,
+        CallOutcome, GroupCaller, GroupKey, Quorum, RequestRefusal, replica::format::Format,
+        types::key::KeyProof,
     },
     id::PeerId,
-    schema::{self, EncodeError, Sent, evolution::Fidelity, sealed},
+    schema::{self, EncodeError, Sent},
     transport::{AccessKey, CloseReason, decode_message},
     util::{backoff::Backoff, sync::Mutex},
 };
@@ -32,8 +32,6 @@ use crate::{
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// The time for a member to respond to a greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time after which a client checks again whether a member takes gathered reads.
-const REGREETING: Duration = Duration::from_secs(10);
 
 /// The reason why an attempt has failed. The text follows the group's name in the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,12 +121,12 @@ pub(crate) struct MemberContact {
     pub(crate) peer: PeerId,
     pub(crate) status: ServingStatus,
     pub(super) format: Arc<ClientFormat>,
-    greeted_at: Instant,
+    pub(super) greeted_at: Instant,
 }
 
 impl MemberContact {
     /// Types that convert may still mean something else on the other side of a migration.
-    fn check_version(&self) -> Result<(), ClientError> {
+    pub(super) fn check_version(&self) -> Result<(), ClientError> {
         match &self.format.refusal {
             None => Ok(()),
             Some(CallOutcome::Outdated(why)) => Err(ClientError::Unanswerable(why.to_string())),
@@ -192,6 +190,10 @@ impl ClientConnection {
         self.members.caller(function_id(&self.core.config().id, name))
     }
 
+    pub(super) fn format(&self) -> Option<Arc<ClientFormat>> {
+        self.state.lock().format.clone()
+    }
+
     pub(super) async fn request(
         &self,
         member: PeerId,
@@ -210,7 +212,7 @@ impl ClientConnection {
         };
         let keyring = &self.core.config().keyring;
         let (proof, newer_proof) = keyring.prove(|key| proof_of(CLIENT_PROOF, key));
-        let known = self.state.lock().format.clone();
+        let known = self.format();
         let greeting = ClientGreeting {
             proof,
             newer_proof: newer_proof.flatten(),
@@ -381,82 +383,8 @@ impl ClientConnection {
         }
     }
 
-    /// Runs a command of a collection on a copy of its current state, and returns the response. The
-    /// error is the outcome that a write would have.
-    pub(crate) async fn read_collection(
-        self: &Arc<Self>,
-        command: Bytes,
-        options: ReadOptions<'_>,
-    ) -> Result<Bytes, CallOutcome> {
-        let refused = |refusal| CallOutcome::Refused { index: Default::default(), refusal };
-        if command.len() > MAX_COMMAND_BYTES {
-            return Err(refused(RequestRefusal::TooLarge));
-        }
-        let limit = self.core.config().consensus().query_timeout;
-        let attempt = |member: Arc<MemberContact>, limit| {
-            self.try_read_collection(member, &command, options, limit)
-        };
-        match timeout(limit, self.read(limit / 2, attempt)).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(error)) => {
-                let group = self.core.config().id.fmt_short();
-                tracing::info!(%group, ?error, "no member can answer a read");
-                Err(CallOutcome::Rejected { index: Default::default() })
-            }
-            Err(_) => Err(CallOutcome::Offline),
-        }
-    }
-
-    /// Makes one attempt. Returns `None` if the member cannot answer in this way, so that the read needs a
-    /// strong request of its own.
-    async fn read_gathered(
-        self: &Arc<Self>,
-        member: &MemberContact,
-        types: ReadTypes,
-        read: &Bytes,
-        options: ReadOptions<'_>,
-        limit: Duration,
-    ) -> Result<Option<Bytes>, ClientError> {
-        let mut result: ReadResult = None;
-        if member.status.read_types == Some(types) {
-            let target =
-                ReadTarget { member: member.peer, types, is_weak: options.weak.is_some(), limit };
-            result = gather::read(self, target, read.clone(), options.is_scan).await?;
-        } else if member.greeted_at.elapsed() > REGREETING {
-            let (connection, known) = (self.clone(), member.clone());
-            self.core
-                .tasks()
-                .spawn("groups.greeting", async move { connection.refresh_source(&known).await });
-        }
-        let (version, response) = result.unzip();
-        options.weak.inspect(|seen| *seen.lock() = version);
-        Ok(response)
-    }
-
-    /// Like [`Self::call`] for a query, which shares a request with others if the member has these types.
-    pub(crate) async fn query<Req: Sent + Clone, Res: Sent>(
-        self: &Arc<Self>,
-        (caller, types): &(PeerCaller<Req, Res, ()>, ReadTypes),
-        query: &Req,
-        options: ReadOptions<'_>,
-        limit: Duration,
-    ) -> Result<Res, ReadError> {
-        let zone = self.core.config().zone;
-        let encoded = sealed::within(zone, || schema::encode_sent(query));
-        let encoded = &encoded.map_err(ReadError::Encoding)?;
-        let attempt = |member: Arc<MemberContact>, limit| async move {
-            member.check_version()?;
-            match self.read_gathered(&member, *types, encoded, options, limit).await? {
-                Some(result) => sealed::within(zone, || schema::decode(&result))
-                    .map_err(|error| CallError::<()>::Decode(error).into()),
-                None => Ok(Box::pin(caller.call(member.peer, query.clone(), limit)).await?),
-            }
-        };
-        self.read(limit, attempt).await
-    }
-
-    /// Greets the source again, since its rollout may have ended.  A failure shows at the next read.
-    async fn refresh_source(&self, known: &MemberContact) {
+    /// Greets the source again, since its rollout may have ended. A failure shows at the next read.
+    pub(super) async fn refresh_source(&self, known: &MemberContact) {
         let replace = |contact: MemberContact, since: Instant| {
             let mut state = self.state.lock();
             let source =
@@ -469,51 +397,6 @@ impl ClientConnection {
         {
             replace(contact, now);
         }
-    }
-
-    async fn try_read_collection(
-        self: &Arc<Self>,
-        member: Arc<MemberContact>,
-        command: &Bytes,
-        options: ReadOptions<'_>,
-        limit: Duration,
-    ) -> Result<Result<Bytes, CallOutcome>, ClientError> {
-        let peer = member.peer;
-        let known = self.state.lock().format.clone().filter(|format| !format.may_refuse());
-        let format = match known {
-            Some(format) => format,
-            None => Box::pin(self.greet(peer)).await?.format,
-        };
-        if let Some(refusal) = &format.refusal {
-            return Ok(Err(refusal.clone()));
-        }
-        let agreed = format.down().map(|down| down.commands([command], Fidelity::Lossless));
-        let agreed = match agreed {
-            Some(Ok(commands)) => commands.concat().into(),
-            Some(Err(error)) => return Ok(Err(CallOutcome::NotYet(error.needs()))),
-            None => command.clone(),
-        };
-        let types = ReadTypes::Collection(format.agreed);
-        let response = match self.read_gathered(&member, types, &agreed, options, limit).await? {
-            Some(response) => Ok(ClientResponse::Read(Some(response))),
-            None => {
-                let request = ClientRequest::Read { format: format.agreed, command: agreed };
-                Box::pin(self.request(peer, &request, limit)).await
-            }
-        };
-        let response = match response {
-            Ok(ClientResponse::Read(response)) => response.ok_or_else(malformed)?,
-            Ok(_) => return Err(ClientError::Offline),
-            Err(ClientError::Request(refusal)) => {
-                return Ok(Err(CallOutcome::Refused { index: Default::default(), refusal }));
-            }
-            Err(error) => return Err(error),
-        };
-        Ok(match format.up().map(|up| up.reply(&[command], &response)) {
-            Some(Ok(own)) => Ok(Bytes::copy_from_slice(own.as_bytes())),
-            Some(Err(error)) => Err(CallOutcome::Outdated(error.to_string().into())),
-            None => Ok(response),
-        })
     }
 }
 

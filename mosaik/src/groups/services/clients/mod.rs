@@ -10,6 +10,7 @@
 //! | `connection.rs` | a client's side: finds the leader, or a member to read from |
 //! | `format.rs` | the way between a client's types and the agreed ones |
 //! | `sender.rs` | sends a client's calls, as `commands/proposer.rs` does for a member |
+//! | `read.rs` | encodes a client's reads, and converts their types |
 //! | `gather.rs`, `evaluate.rs` | a client's and a member's side of reads that share a request |
 //! | `health.rs` | a client's readiness, log lines and metrics |
 //! | `poll.rs` | requests that wait for news, on a member or a client |
@@ -26,6 +27,7 @@ mod health;
 mod poll;
 pub(crate) mod protocol;
 pub(crate) mod query;
+mod read;
 mod relay;
 mod sender;
 mod server;
@@ -35,6 +37,7 @@ pub(crate) use self::{
     gather::{ReadOptions, WeakReads},
     health::ClientHealth,
     poll::{Poller, poll_limit, wait_for_news, wait_until_current},
+    read::{read_collection, read_query},
     relay::{RelayError, call_leader, relay_responses},
     sender::{ClientHandle, flush, start},
     server::{ClientAccess, execute_as, serve, serve_queries},
