@@ -119,6 +119,8 @@ pub(crate) async fn send_batches<S: BatchSender>(
         if under_way.is_empty() && !sender.is_open() {
             return Ok(());
         }
+        // So short a timer would wake a thread for each call of a lone caller.
+        let is_spaced = !may_send && queue.has_work();
         tokio::select! {
             biased;
             Some((batch, response, round_trip)) = under_way.next() => {
@@ -129,8 +131,8 @@ pub(crate) async fn send_batches<S: BatchSender>(
                 bytes_under_way -= batch.run.bytes().len();
                 queue.on_round_trip(&batch, round_trip, limit);
             }
-            () = queue.woken(), if may_send => {}
-            Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if !may_send => {}
+            () = queue.woken(), if !is_spaced => {}
+            Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if is_spaced => {}
             error = sender.abandoned(), if !under_way.is_empty() => return Err(error),
         }
     }

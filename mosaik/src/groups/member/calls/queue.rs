@@ -208,6 +208,11 @@ impl Queue {
         self.calls.lock().len() == 0
     }
 
+    /// Returns true if calls wait to be sent.
+    pub(super) fn has_work(&self) -> bool {
+        self.calls.lock().has_work()
+    }
+
     /// Returns true if the group has ended on this node.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Relaxed)
