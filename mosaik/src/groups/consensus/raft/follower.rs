@@ -10,7 +10,6 @@ use std::{
 
 use bytes::Bytes;
 use futures::{FutureExt, SinkExt, future::BoxFuture};
-use openraft::raft::AppendEntriesResponse;
 use tokio::sync::watch;
 
 use super::{
@@ -19,7 +18,7 @@ use super::{
     errors::RaftServeError,
     messages::{WireAppendResponse, WireVote, encode},
     node::RaftNode,
-    type_config::{AppendRequest, AppendResult, EntryId, Types, Vote},
+    type_config::{AppendRequest, AppendResult, Vote},
     view::RaftView,
     wire::{MessageSink, MessageSource},
 };
@@ -28,27 +27,22 @@ use crate::groups::types::ids::MemberId;
 /// The most requests of one stream that wait for openraft. At the limit, the stream is not read.
 const MAX_PENDING: usize = 64;
 
-type Response = AppendEntriesResponse<Types>;
-
 /// An append that was submitted to openraft.
 struct SubmittedAppend {
     leader: MemberId,
-    previous: Option<EntryId>,
-    last: Option<EntryId>,
+
     /// The append contradicts committed entries, so only its vote was submitted.
     is_impossible: bool,
-    response: BoxFuture<'static, Result<Response, RaftServeError>>,
+    response: BoxFuture<'static, Result<AppendResult, RaftServeError>>,
 }
 
 impl SubmittedAppend {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<AppendResult, RaftServeError>> {
         let response = ready!(self.response.as_mut().poll(cx))?;
-        let is_accepted = response.is_success() && self.is_impossible;
-        if is_accepted || response.is_conflict() && self.previous.is_none() {
-            // Nothing can be in conflict with the beginning of a log.
+        if response.is_ok() && self.is_impossible {
             return Poll::Ready(Err(RaftServeError::Malformed));
         }
-        Poll::Ready(Ok(response.into_stream_result(self.previous, self.last)))
+        Poll::Ready(Ok(response))
     }
 }
 
@@ -162,8 +156,6 @@ impl AppendReceiver {
     /// Submits a request. The first poll enqueues it in openraft, which keeps the stream's order.
     fn submit(&mut self, request: AppendRequest, is_impossible: bool, cx: &mut Context<'_>) {
         let leader = request.vote.leader_id.voted_for;
-        let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let node = self.node.clone();
         let response =
             async move { Ok(node.call_infallible(node.raft().append_entries(request)).await?) };
@@ -172,7 +164,7 @@ impl AppendReceiver {
             Poll::Ready(response) => std::future::ready(response).boxed(),
             Poll::Pending => response,
         };
-        self.pending.push_back(SubmittedAppend { leader, previous, last, is_impossible, response });
+        self.pending.push_back(SubmittedAppend { leader, is_impossible, response });
     }
 }
 

@@ -147,15 +147,17 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1);
     // Openraft refuses to start unless the timeouts ascend, so they are raised where needed.
     let election_min = ms(timing.election_min).max(ms(timing.heartbeat).saturating_add(1));
-    // Openraft ticks every 13/64 of this interval. The shared heartbeats bypass it, so it ticks
-    // only during elections. The interval is also the timeout of the heartbeats that it sends on
-    // demand, and must allow for a round trip.
+    // The shared heartbeats replace openraft's. This is the timeout of those that it sends on demand, and must
+    // allow for a round trip.
     let heartbeat = (election_min * 3 / 4).max(1);
     let election_max = ms(timing.election_max).max(election_min.saturating_add(1));
     Config {
         cluster_name: "mosaik".into(),
         heartbeat_interval: heartbeat,
         enable_heartbeat: false,
+        enable_tick: false,
+        // `maintenance.rs` turns it on while there is no leader.
+        enable_elect: false,
         election_timeout_min: election_min,
         election_timeout_max: election_max,
         enable_pre_vote: Some(true),
@@ -168,7 +170,7 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
         // `maintenance.rs` purges: openraft would drop what a member needs after its snapshot.
         max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: ms(limits.snapshot_progress),
-        // The stored commit index may be stale, so a leader that restarts needs a new term.
+        // A leader that restarts would stand at once, without a pre-vote, and disturb its successor.
         enable_leader_restore: Some(false),
         // Otherwise openraft would detect the injected fault before it has an effect.
         #[cfg(any(test, feature = "faults"))]

@@ -4,7 +4,9 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, OptionFuture};
-use openraft::async_runtime::WatchReceiver;
+use openraft::{
+    ServerState, alias::WatchReceiverOf, async_runtime::WatchReceiver, metrics::RaftServerMetrics,
+};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until, timeout},
@@ -18,7 +20,7 @@ use super::{
     shutdown::RaftShutdown,
     snapshot::{Draft, LatestSnapshot, RaftSnapshot, SnapshotPurpose},
     stall::StallDetector,
-    type_config::EntryId,
+    type_config::{EntryId, Types, Vote},
     view::{AppliedPosition, RaftView, Role},
     wire::Wire,
 };
@@ -43,6 +45,14 @@ enum ElectionPlan {
     Due,
     /// Whenever openraft's timer expires.
     Retry,
+    /// Like `Due`, without a pre-vote: the only voter need not wait for the member that it has voted for.
+    Alone,
+}
+
+impl ElectionPlan {
+    fn uses_timer(self) -> bool {
+        matches!(self, Self::Due | Self::Retry | Self::Alone)
+    }
 }
 
 pub(super) struct MaintenanceTask {
@@ -73,6 +83,7 @@ impl MaintenanceTask {
     ) {
         let token = self.tasks.token().clone();
         let mut metrics = self.raft.server_metrics();
+        let mut published: Option<ViewSource> = None;
         let mut snapshotting: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
         let mut delayed_purge: Option<(PurgePlan, Instant)> = None;
         let mut busy = false;
@@ -80,19 +91,20 @@ impl MaintenanceTask {
         let mut plan = ElectionPlan::Never;
         loop {
             let before = std::mem::replace(&mut plan, self.plan_election(election_delay));
-            self.raft
-                .runtime_config()
-                .tick(matches!(plan, ElectionPlan::Due | ElectionPlan::Retry));
-            if plan == ElectionPlan::Due && before != plan {
+            if matches!(plan, ElectionPlan::Due | ElectionPlan::Alone) && before != plan {
                 // Openraft's timer would wait a whole election timeout beyond the lease. This fails
                 // only when the core has stopped, which the metrics branch detects.
-                let _ = Box::pin(self.raft.trigger().elect(true)).await;
+                let _ = Box::pin(self.raft.trigger().elect(plan == ElectionPlan::Due)).await;
+            }
+            if plan.uses_timer() != before.uses_timer() {
+                self.raft.runtime_config().elect(plan.uses_timer());
             }
             let due = if let ElectionPlan::At(due) = plan { Some(due) } else { None };
             tokio::select! {
                 () = token.cancelled() => break,
-                changed = metrics.changed() => {
-                    if changed.is_err() {
+                source = next_source(&mut metrics, published) => {
+                    published = source;
+                    if source.is_none() {
                         // A requested shutdown is not a failure.
                         if !token.is_cancelled() {
                             self.fail("the consensus core has stopped");
@@ -160,7 +172,15 @@ impl MaintenanceTask {
             Role::Leader | Role::Stopped => ElectionPlan::Never,
             _ if view.is_stalled => ElectionPlan::Never,
             Role::Candidate => ElectionPlan::Retry,
-            _ if view.members.is_quorum(|voter| *voter == self.me) => ElectionPlan::Retry,
+            _ if view.members.is_quorum(|voter| *voter == self.me) => match self.log.vote() {
+                Some(vote)
+                    if vote.leader_id.voted_for != self.me
+                        && !(view.changing && view.is_healthy) =>
+                {
+                    ElectionPlan::Alone
+                }
+                _ => ElectionPlan::Retry,
+            },
             _ if view.is_healthy => ElectionPlan::Never,
             _ => match self.contact.end_promise_after(election_delay) {
                 // Without a leader an election is under way, which this member must not overrule.
@@ -275,4 +295,25 @@ async fn purge_due(purge: Option<(PurgePlan, Instant)>) -> Option<PurgePlan> {
         sleep_until(at).await;
     }
     Some(plan)
+}
+
+/// The parts of openraft's metrics that make a view: role, vote, and the effective and committed membership.
+type ViewSource = (ServerState, Vote, [Option<EntryId>; 2]);
+
+/// Waits until the view has to change, while the metrics change with each append. Returns `None` once the
+/// core has stopped. Cancel safe.
+async fn next_source(
+    metrics: &mut WatchReceiverOf<Types, RaftServerMetrics<Types>>,
+    known: Option<ViewSource>,
+) -> Option<ViewSource> {
+    loop {
+        metrics.changed().await.ok()?;
+        let now = metrics.borrow_watched();
+        let memberships =
+            [&now.membership_config, &now.committed_membership_config].map(|it| *it.log_id());
+        let source = Some((now.state, now.vote, memberships));
+        if source != known {
+            return source;
+        }
+    }
 }

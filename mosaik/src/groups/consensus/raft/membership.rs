@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 
 use openraft::{
-    ChangeMembers,
+    ChangeMembers, EntryPayload,
     errors::{ChangeMembershipError, ClientWriteError, InitializeError, RaftError},
-    raft::VoteRequest,
+    raft::{Precondition, VoteRequest},
 };
 use tokio::time::timeout;
 
 use super::{
     errors::ChangeError,
     node::RaftNode,
-    type_config::{LeaderId, Types, Vote, entry_id},
+    type_config::{LeaderId, RaftMembership, Types, Vote, entry_id},
 };
 use crate::groups::types::ids::MemberId;
 
@@ -42,9 +42,7 @@ impl RaftNode {
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
                 Ok(InitializeOutcome::Before)
             }
-            Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
-                Err(ChangeError::Impossible(error.to_string()))
-            }
+            Err(RaftError::APIError(error)) => Err(ChangeError::Impossible(error.to_string())),
             Err(RaftError::Fatal(_)) => Err(ChangeError::Stopped),
         }
     }
@@ -66,11 +64,27 @@ impl RaftNode {
         remove: BTreeSet<MemberId>,
         retain: bool,
     ) -> Result<(), ChangeError> {
-        let changes = vec![
-            RaftMembershipChange::RemoveVoters(remove),
-            RaftMembershipChange::AddVoterIds(promote),
-        ];
-        self.change(RaftMembershipChange::Batch(changes), retain).await
+        self.renew_lease().await;
+        let before =
+            self.raft().with_raft_state(|state| state.membership_state.effective().clone());
+        let before = self.call_infallible(before).await?;
+        let [old] = &before.membership().get_joint_config()[..] else {
+            return Err(ChangeError::Busy);
+        };
+        let new = &(old - &remove) | &promote;
+        // Openraft skips the joint entry where majorities overlap. But members of all releases take the first
+        // set of voters as committed.
+        if new != *old {
+            let members: BTreeSet<MemberId> = before.nodes().map(|(member, ())| *member).collect();
+            let joint = RaftMembership::new(vec![old.clone(), new], members)
+                .map_err(|error| ChangeError::Impossible(error.to_string()))?;
+            let unchanged =
+                Precondition::LastMembershipLogId { last_membership_log_id: *before.log_id() };
+            self.call(self.raft().append_membership(joint, EntryPayload::Blank, [unchanged]))
+                .await?
+                .map_err(change_error)?;
+        }
+        self.change(RaftMembershipChange::AddVoterIds(BTreeSet::new()), retain).await
     }
 
     /// Stops sending the log to learners.
@@ -139,7 +153,7 @@ impl RaftNode {
         let last = Some(entry_id(term, u64::MAX));
         let mut request = VoteRequest::new(Vote { leader_id, committed: false }, last);
         // Bypasses the lease, which this leader has given up.
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = self.log().vote();
         self.call_infallible(self.raft().vote(request)).await?;
         Ok(self.elect().await?)
     }

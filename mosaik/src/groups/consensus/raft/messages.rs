@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use openraft::raft::{
-    StreamAppendError, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendError, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -140,18 +140,8 @@ impl From<AppendResult> for WireAppendResponse {
     fn from(result: AppendResult) -> Self {
         match result {
             Ok(matching) => Self::Matching(matching.map(Into::into)),
-            Err(StreamAppendError::Conflict(at)) => Self::Conflict(at.into()),
-            Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote((&vote).into()),
-        }
-    }
-}
-
-impl From<WireAppendResponse> for AppendResult {
-    fn from(answer: WireAppendResponse) -> Self {
-        match answer {
-            WireAppendResponse::Matching(matching) => Ok(matching.map(Into::into)),
-            WireAppendResponse::Conflict(at) => Err(StreamAppendError::Conflict(at.into())),
-            WireAppendResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            Err(AppendError::Conflict { log_id, .. }) => Self::Conflict(log_id.into()),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote((&vote).into()),
         }
     }
 }
@@ -169,16 +159,20 @@ impl From<&VoteRequest<Types>> for WireVoteRequest {
         Self {
             vote: (&request.vote).into(),
             last: request.last_log_id.map(Into::into),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<WireVoteRequest> for VoteRequest<Types> {
-    fn from(request: WireVoteRequest) -> Self {
-        let mut converted = Self::new(request.vote.into(), request.last.map(Into::into));
-        converted.leadership_transfer = request.transfer;
-        converted
+impl WireVoteRequest {
+    /// The wire does not name the leader that transfers, so a transfer ends the lease of this member's `own`
+    /// vote. No read relies on a lease.
+    pub(super) fn into_request(self, own: Option<Vote>) -> VoteRequest<Types> {
+        VoteRequest {
+            vote: self.vote.into(),
+            last_log_id: self.last.map(Into::into),
+            leadership_transfer_from: own.filter(|_| self.transfer),
+        }
     }
 }
 
@@ -333,7 +327,7 @@ impl TryFrom<WireMembership> for RaftMembership {
     fn try_from(membership: WireMembership) -> Result<Self, RaftServeError> {
         let sets = (1..=MAX_VOTER_SETS).contains(&membership.voters.len());
         let lists = membership.voters.iter().chain([&membership.members]);
-        if !sets || lists.map(Vec::len).any(|len| len > MAX_MEMBERS) {
+        if !sets || lists.map(Vec::len).any(|len| !(1..=MAX_MEMBERS).contains(&len)) {
             return Err(RaftServeError::Malformed);
         }
         let voters = membership.voters.into_iter().map(|set| set.into_iter().collect()).collect();

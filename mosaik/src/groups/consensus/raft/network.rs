@@ -16,7 +16,7 @@ use openraft::{
         Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
     },
     raft::{
-        SnapshotResponse, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
+        AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -24,6 +24,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     contact::{Contact, Heartbeat},
@@ -61,6 +62,7 @@ pub(super) struct RaftSender {
     pub(super) contact: Arc<Contact>,
     pub(super) view: watch::Receiver<RaftView>,
     pub(super) votes: VoteRequests,
+    pub(super) stopped: CancellationToken,
 }
 
 impl RaftSender {
@@ -162,12 +164,12 @@ impl Client {
         match answer {
             // Openraft no longer tracks a member that was removed meanwhile.
             Ok(Ok(_)) if !self.network.view.borrow().members.contains(&self.address.to) => {
-                Err(StreamAppendError::HigherVote(self.no_vote()))
+                Err(AppendError::HigherVote(self.no_vote()))
             }
             Ok(result) => result,
             Err(error) => {
                 self.failed("a heartbeat", &error);
-                Err(StreamAppendError::HigherVote(self.no_vote()))
+                Err(AppendError::HigherVote(self.no_vote()))
             }
         }
     }
@@ -260,7 +262,7 @@ impl Client {
             let slot = self.lane.get_mut();
             let responses: Vec<_> =
                 Replication::new(stream::iter([probe]), lane, slot, session).collect().await;
-            if !matches!(responses[..], [Ok(Err(StreamAppendError::Conflict(_)))]) {
+            if !matches!(responses[..], [Ok(Err(AppendError::Conflict { .. }))]) {
                 break;
             }
         }
@@ -330,8 +332,7 @@ impl NetStreamAppend<Types> for Client {
                 return Ok(answers);
             }
             let none = || -> BoxStream<'s, _> { Box::pin(stream::empty()) };
-            // Openraft's backoff runs inside `input`, so the stream is opened only after the first
-            // request.
+
             let first = tokio::select! {
                 biased;
                 first = input.next() => first,
@@ -358,13 +359,11 @@ impl NetStreamAppend<Types> for Client {
                 }
             };
             let session = self.session(first.vote);
-            // Only between sessions does openraft drop a task whose entries are purged.
-            let is_stale =
-                first.entries.is_empty() && self.network.log.has_given_up(first.prev_log_id);
-            let input =
-                stream::iter([first]).chain(input.take(if is_stale { 0 } else { usize::MAX }));
+            let input = stream::iter([first]).chain(input);
+            // Openraft waits for the responses of a session that it has closed, which would keep the log open.
+            let stopped = self.network.stopped.clone().cancelled_owned();
             let slot = self.lane.get_mut();
-            let answers = Replication::new(input, lane, slot, session);
+            let answers = Replication::new(input, lane, slot, session).take_until(stopped);
             let answers: BoxStream<'s, _> =
                 Box::pin(answers.map(move |answer| answer.map_err(error)));
             Ok(answers)

@@ -140,6 +140,7 @@ impl RaftNode {
             contact: contact.clone(),
             view: view.clone(),
             votes: Default::default(),
+            stopped: tasks.token().clone(),
         });
         let config =
             config(&timing, &limits).validate().map_err(|error| StateError(error.to_string()))?;

@@ -1,7 +1,7 @@
 //! Validates responses before openraft sees them, because openraft asserts that no member
 //! acknowledges entries that were not sent, or loses entries that it has acknowledged.
 
-use openraft::raft::{SnapshotResponse, StreamAppendError, VoteResponse};
+use openraft::raft::{AppendError, SnapshotResponse, VoteResponse};
 use tokio::time::Instant;
 
 use super::{
@@ -88,10 +88,10 @@ impl ResponseValidator {
                 if is(sent.previous, at)
                     && contact.follower(self.term(), &self.member).matched < Some(at.index) =>
             {
-                Ok(Err(StreamAppendError::Conflict(at.into())))
+                Ok(Err(AppendError::Conflict { log_id: at.into(), hint: None }))
             }
             WireAppendResponse::HigherVote(vote) => {
-                Ok(Err(StreamAppendError::HigherVote(self.other_vote(vote)?)))
+                Ok(Err(AppendError::HigherVote(self.other_vote(vote)?)))
             }
             WireAppendResponse::Matching(_) | WireAppendResponse::Conflict(_) => Err(malformed()),
         }
@@ -102,7 +102,7 @@ impl ResponseValidator {
         match answer {
             RaftResponse::Heartbeat(WireAppendResponse::Matching(_)) => Ok(Ok(None)),
             RaftResponse::Heartbeat(WireAppendResponse::HigherVote(vote)) => {
-                Ok(Err(StreamAppendError::HigherVote(self.other_vote(vote)?)))
+                Ok(Err(AppendError::HigherVote(self.other_vote(vote)?)))
             }
             _ => Err(malformed()),
         }

@@ -110,7 +110,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        // Openraft would drop a vote that takes longer than an election timeout, and has no setting for
+        // Openraft would warn of a vote that takes longer than an election timeout, and has no setting for
         // that. Its tasks time only requests, to each of which `network.rs` gives its own timeout.
         let extra = TASK.try_with(|_| 2 * SYNC_LIMIT).unwrap_or_default();
         TokioRuntime::timeout(duration + extra, future)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendError, TransferLeaderRequest, VoteResponse};
 use tokio::time::Instant;
 
 use super::{
@@ -12,8 +12,8 @@ use super::{
     fresh::CommitHold,
     log::LogMatch,
     messages::{
-        Address, RaftRequest, RaftResponse, SnapshotHeader, WireAppendResponse, WireVote, decode,
-        encode,
+        Address, RaftRequest, RaftResponse, SnapshotHeader, WireAppendResponse, WireVote,
+        WireVoteRequest, decode, encode,
     },
     node::RaftNode,
     snapshot::{RaftSnapshot, SnapshotBody},
@@ -51,10 +51,10 @@ impl RaftNode {
                 RaftResponse::ReadIndex(self.confirmed_index(vote.into(), reader).await)
             }
             RaftRequest::Vote(request) => {
-                RaftResponse::Vote((&self.vote(request.into(), true).await?).into())
+                RaftResponse::Vote((&self.vote(request, true).await?).into())
             }
             RaftRequest::PreVote(request) => {
-                RaftResponse::Vote((&self.vote(request.into(), false).await?).into())
+                RaftResponse::Vote((&self.vote(request, false).await?).into())
             }
             RaftRequest::Transfer(transfer) => {
                 let transfer = TransferLeaderRequest::<Types>::from(transfer);
@@ -75,7 +75,7 @@ impl RaftNode {
         if !self.accept_heartbeat(vote.leader(), heartbeat, Instant::now()) {
             let response =
                 self.call_infallible(self.raft().append_entries(vote_alone(vote.into())));
-            if let AppendEntriesResponse::HigherVote(higher) = response.await? {
+            if let Err(AppendError::HigherVote(higher)) = response.await? {
                 return Ok(WireAppendResponse::HigherVote((&higher).into()));
             }
             if has_quorum {
@@ -88,9 +88,10 @@ impl RaftNode {
     /// Responds to a vote request if `is_binding`, and otherwise to a pre-vote request.
     async fn vote(
         &self,
-        request: VoteRequest<Types>,
+        request: WireVoteRequest,
         is_binding: bool,
     ) -> Result<VoteResponse<Types>, RaftServeError> {
+        let request = request.into_request(self.log().vote());
         let candidate = request.vote.leader_id.voted_for;
         let last = self.log().last_entry().and_then(|index| self.log().id_at(index));
         // Two members that ask each other at once would split the vote: the smaller id goes on.
@@ -98,7 +99,7 @@ impl RaftNode {
             && self.me() < candidate
             && request.last_log_id <= last
             && self.network().votes.awaits(candidate, VoteStage::PreVote);
-        let is_admitted = request.leadership_transfer
+        let is_admitted = request.leadership_transfer_from.is_some()
             || !is_outranked
                 && self.contact().admits_vote(&self.current_view(), candidate, is_binding);
         Ok(match self.log().vote() {
@@ -195,7 +196,7 @@ impl RaftNode {
         // Once this vote is accepted, no earlier leader can commit entries on this member.
         let vote = head.vote.into();
         let answer = self.call_infallible(self.raft().append_entries(vote_alone(vote))).await?;
-        if let AppendEntriesResponse::HigherVote(higher) = answer {
+        if let Err(AppendError::HigherVote(higher)) = answer {
             return Ok(encode(&WireVote::from(&higher)));
         }
         self.check_snapshot_position(meta.last_log_id)?;
@@ -234,8 +235,8 @@ impl RaftNode {
             ..vote_alone(vote)
         };
         match self.call_infallible(self.raft().append_entries(commit)).await? {
-            AppendEntriesResponse::HigherVote(higher) => Ok(higher),
-            AppendEntriesResponse::Success => {
+            Err(AppendError::HigherVote(higher)) => Ok(higher),
+            Ok(_) => {
                 self.wait_applied(last.index).await?;
                 Ok(vote)
             }

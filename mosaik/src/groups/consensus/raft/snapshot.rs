@@ -6,10 +6,10 @@ use openraft::RaftSnapshotBuilder;
 
 use super::{
     replicated::{SnapshotSource, StateError},
-    type_config::{CommittedLeader, SnapshotMeta, Types},
+    type_config::{CommittedLeader, RaftMembership, SnapshotMeta, Types},
 };
 use crate::{
-    groups::types::{ids::MemberId, index::Index},
+    groups::types::index::Index,
     system::tasks::Tasks,
     util::{rope::Rope, sync::Mutex},
 };
@@ -25,7 +25,7 @@ pub(super) struct SnapshotBody {
     pub(super) index: Index,
 }
 
-pub(super) type RaftSnapshot = openraft::Snapshot<CommittedLeader, MemberId, (), SnapshotBody>;
+pub(super) type RaftSnapshot = openraft::Snapshot<CommittedLeader, RaftMembership, SnapshotBody>;
 
 /// The last snapshot, made here or received.
 #[derive(Clone, Default)]

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use openraft::{
-    EntryPayload, LogId, OptionalSend, RaftTypeConfig,
+    ChangeMembers, EntryPayload, LogId, OptionalSend, RaftTypeConfig,
     impls::{BoxedErrorSource, InlineBatch},
     raft::{ClientWriteResult, responder::Responder},
     vote::leader_id_std,
@@ -34,6 +34,8 @@ impl RaftTypeConfig for Types {
     // At most one leader in a term, so that a log id is 16 bytes.
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = RaftMembership;
+    type MembershipEdit = ChangeMembers<MemberId, ()>;
     type Payload = RaftPayload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
@@ -52,13 +54,13 @@ pub(super) type LeaderId = leader_id_std::LeaderId<u64, MemberId>;
 pub(super) type CommittedLeader = leader_id_std::CommittedLeaderId<u64>;
 pub(super) type Vote = openraft::Vote<LeaderId>;
 pub(super) type EntryId = LogId<CommittedLeader>;
-pub(super) type RaftPayload = EntryPayload<EntryData, MemberId, ()>;
+pub(super) type RaftPayload = EntryPayload<EntryData, RaftMembership>;
 pub(super) type Entry = openraft::Entry<CommittedLeader, RaftPayload>;
 pub(super) type RaftMembership = openraft::Membership<MemberId, ()>;
-pub(super) type StoredMembership = openraft::StoredMembership<CommittedLeader, MemberId, ()>;
-pub(super) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, MemberId, ()>;
+pub(super) type StoredMembership = openraft::StoredMembership<CommittedLeader, RaftMembership>;
+pub(super) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, RaftMembership>;
 pub(super) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
-pub(super) type AppendResult = openraft::raft::StreamAppendResult<Types>;
+pub(super) type AppendResult = openraft::raft::AppendResult<Types>;
 pub(super) type RpcError = openraft::errors::RPCError<Types>;
 pub(super) type WriteResult = ClientWriteResult<Types>;
 

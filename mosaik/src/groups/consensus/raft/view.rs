@@ -68,7 +68,7 @@ impl From<&StoredMembership> for MembershipConfig {
             term: stored.log_id().as_ref().map_or(Term(0), term_of),
             configs: membership.get_joint_config().clone(),
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             joint: membership.get_joint_config().len() > 1,
         }
     }

@@ -47,8 +47,7 @@ impl RaftLogReader<Types> for RaftLog {
         Ok(self.read(start, end, usize::MAX))
     }
 
-    /// Returns the entries for one append, or none if the first is purged. Openraft may resume an old
-    /// task for a member that awaits a snapshot, and would send later entries in place of those.
+    /// Returns the entries for one append, or none if the first is purged.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -56,8 +55,6 @@ impl RaftLogReader<Types> for RaftLog {
     ) -> Result<Vec<Entry>, io::Error> {
         let entries = self.read(start, end, self.page_bytes);
         if entries.first().is_some_and(|first| first.log_id.index != start) {
-            // Openraft logs a warning, and asks again almost at once.
-            tokio::time::sleep(std::time::Duration::from_millis(250)).await;
             return Ok(Vec::new());
         }
         Ok(entries)

@@ -55,6 +55,8 @@ fn invalid_memberships_are_refused() {
     assert!(RaftMembership::try_from(membership).is_err(), "a voter that is no member");
     let membership = of(vec![vec![member(1)]; 17], vec![member(1)]).unwrap();
     assert!(RaftMembership::try_from(membership).is_err(), "too many sets");
+    let membership = of(vec![vec![member(1)], vec![]], vec![member(1)]).unwrap();
+    assert!(RaftMembership::try_from(membership).is_err(), "a set without a majority");
 }
 
 #[test]

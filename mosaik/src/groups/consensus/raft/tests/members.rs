@@ -136,3 +136,17 @@ async fn initialize_is_idempotent() {
     let refused = cluster.nodes[&2].initialize(set(&[member(1)])).await;
     assert!(matches!(refused, Err(ChangeError::Impossible(_))), "{refused:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn promotion_of_one_voter_is_joint_until_it_commits() {
+    let cluster = Cluster::founded(1, RaftLimits::default()).await;
+    cluster.add(1).await;
+    let node = cluster.nodes[&1].clone();
+    node.add_learner(member(2)).await.unwrap();
+    let change = node.change_voters(set(&[member(2)]), BTreeSet::new(), false);
+    assert!(
+        tokio::time::timeout(Duration::from_secs(1), change).await.is_err(),
+        "the learner does not run"
+    );
+    assert_eq!(cluster.view(1).members.configs, [set(&[member(1)]), set(&[member(1), member(2)])]);
+}
