@@ -81,6 +81,10 @@ released_service() {
     cp Cargo.lock "$folder/"
     sed -e 's|^members = \[|&"service", |' -e "s|^exclude = \[|&\"$1\", |" \
         -e '/^version = \|^mosaik/s|\(version = "=\?\)[^"]*|\1999.0.0|' Cargo.toml >"$folder/Cargo.toml"
+    # A workspace holds one version of openraft 0.10, and it must be the release's.
+    local raft
+    raft=$(sed -n 's/^openraft = [^"]*"\([^"]*\).*/\1/p' "$folder/$1/Cargo.toml")
+    sed -i "/^openraft/s/\"=[^\"]*/\"$raft/" "$folder/Cargo.toml"
     mkdir -p "$folder/service/examples"
     cat >"$folder/service/Cargo.toml" <<END
 [package]
