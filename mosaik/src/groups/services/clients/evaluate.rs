@@ -109,7 +109,10 @@ fn evaluate_now(
     let (started, mut bytes, mut results) = (Instant::now(), 0, Vec::new());
     for read in reads {
         let result = guarded(|| evaluate(read)).unwrap_or_else(|panic| {
-tracing::warn!(group = %core.config().id.fmt_short(), panic, "a client's read has panicked"); None });
+            let group = core.config().id.fmt_short();
+            tracing::warn!(%group, panic, "a client's read has panicked");
+            None
+        });
         bytes += result.as_ref().map_or(0, |(_, reply)| reply.len());
         results.push(result);
         if bytes >= RESULT_BYTES || started.elapsed() >= EVALUATION_TIME {

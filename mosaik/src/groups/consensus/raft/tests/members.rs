@@ -78,12 +78,11 @@ async fn membership_changes_are_serial_and_leader_only() {
 
     cluster.start(4).await;
     node.add_learner(member(4)).await.unwrap();
-    let (one, two) = tokio::join!(
-        node.change_voters(set(&[member(4)]), BTreeSet::new(), false),
+    let results = tokio::join!(
         node.remove_learners(set(&[member(4)])),
+        node.change_voters(set(&[member(4)]), BTreeSet::new(), false)
     );
-    assert_eq!(one, Ok(()));
-    assert!(two.is_err(), "{two:?}");
+    assert_eq!(results, (Ok(()), Err(ChangeError::Busy)));
 }
 
 #[tokio::test(start_paused = true)]
