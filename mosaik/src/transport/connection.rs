@@ -83,6 +83,12 @@ impl FlowLimits {
         Self { bi_streams: 4, uni_streams: 0, window_bytes: Some(512 * 1024) };
 }
 
+/// Returns the limit to give to QUIC so that a peer can always use `needed`. noq returns freed streams and bytes
+/// only once they exceed an eighth of the limit, which never happens if the others stay in use.
+pub(super) fn with_margin(needed: u32) -> u32 {
+    needed.saturating_add(needed / 7)
+}
+
 /// The purpose of a channel binding. Each purpose has its own secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Binding {

@@ -16,7 +16,7 @@ use tokio::{
 use super::{
     Transport,
     close::CloseReason,
-    connection::{Connection, FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind},
+    connection::{Connection, FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind, with_margin},
     error::OpenError,
     hello::{ConnectionTag, LaneSignal},
     link::Link,
@@ -86,7 +86,9 @@ impl SideLane {
             uni_streams,
             // Each expected stream has a full window, so an unread one blocks no other. Streams
             // without a slot share the rest.
-            window_bytes: Some(u64::from(expected + SPARE_WINDOWS) * u64::from(SIDE_WINDOW)),
+            window_bytes: Some(
+                u64::from(with_margin(expected) + SPARE_WINDOWS) * u64::from(SIDE_WINDOW),
+            ),
         });
     }
 

@@ -17,7 +17,7 @@ use crate::{
     id::PeerId,
     transport::{
         close::CloseReason,
-        connection::{Binding, FlowLimits},
+        connection::{Binding, FlowLimits, with_margin},
         error::StreamError,
         stream::{self, RecvHalf, SendHalf},
     },
@@ -103,8 +103,8 @@ impl IrohConnection {
     }
 
     pub(in crate::transport) fn allow(&self, allowance: FlowLimits) {
-        self.inner.set_max_concurrent_bi_streams(VarInt::from_u32(allowance.bi_streams));
-        self.inner.set_max_concurrent_uni_streams(VarInt::from_u32(allowance.uni_streams));
+        self.inner.set_max_concurrent_bi_streams(with_margin(allowance.bi_streams).into());
+        self.inner.set_max_concurrent_uni_streams(with_margin(allowance.uni_streams).into());
         self.inner.set_receive_window(receive_window(allowance));
     }
 

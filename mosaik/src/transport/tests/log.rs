@@ -202,6 +202,26 @@ async fn as_many_log_streams_as_are_reserved_can_be_open_over_quic() {
 }
 
 #[tokio::test]
+async fn closed_streams_leave_room_for_all_reserved_ones_over_quic() {
+    let (a, b) = (quic_node(1).await, quic_node(2).await);
+    let there = a.connect(b.addr().borrow().clone()).await.expect("b is there");
+    let back = link_of(&b, a.id()).await;
+    let mut slots: Vec<LogSlot> = (0..255).map(|_| back.reserve_log()).collect();
+    let open_all = async {
+        // More than the spare streams, and too few for QUIC to return them.
+        for slot in &mut slots[..30] {
+            open(&there, slot).await;
+        }
+        let mut kept = Vec::new();
+        for slot in &mut slots {
+            kept.push(open(&there, slot).await);
+        }
+    };
+    timeout(20 * SECOND, open_all).await.expect("no stream is held back");
+    tokio::join!(a.close(), b.close());
+}
+
+#[tokio::test]
 async fn unknown_slots_and_broken_lanes_over_quic() {
     let (a, b) = (quic_node(1).await, quic_node(2).await);
     let there = a.connect(b.addr().borrow().clone()).await.expect("b is there");
