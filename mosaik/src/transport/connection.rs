@@ -63,7 +63,8 @@ impl LaneKind {
     }
 }
 
-/// The flow-control limits granted to the peer on one connection. Beyond them the peer waits.
+/// The flow-control limits granted to the peer on one connection. Beyond them and [`with_margin`], the
+/// peer waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FlowLimits {
     /// Bidirectional streams that the peer may have open.

@@ -34,7 +34,7 @@ const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// Streams that a peer may open beyond those that are expected, so that one that closes and one
 /// that opens may overlap.
 const SPARE_STREAMS: u32 = 16;
-/// Stream windows shared by the streams that have no slot. Flow control holds back the rest.
+/// Stream windows for the streams that have no slot, which may also use the margin.
 const SPARE_WINDOWS: u32 = 2;
 
 /// The state of one side lane of a link.

@@ -18,6 +18,8 @@ const DELAY: Duration = Duration::from_millis(2);
 const MISS_COST: u32 = 8;
 /// Lets a burst outlast a few misses. Otherwise the packets after one would slow the writes, and cause the next.
 const MAX_CREDIT: u32 = 4 * MISS_COST;
+/// A longer pause ends a burst.
+const BURST_GAP: Duration = Duration::from_millis(50);
 /// No commit index waits during this time after the member has forwarded a command or a read.
 const AWAITED_FOR: Duration = Duration::from_secs(1);
 
@@ -44,8 +46,10 @@ impl CommitDelay {
         } else if let Some(since) = self.since.take() {
             self.credit = if now < since + DELAY {
                 MAX_CREDIT.min(self.credit + 1)
-            } else {
+            } else if now < since + BURST_GAP {
                 self.credit.saturating_sub(MISS_COST)
+            } else {
+                0
             };
         }
         is_empty && self.credit >= MISS_COST && requested().is_none_or(|at| at + AWAITED_FOR < now)
@@ -81,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn long_burst_outlasts_three_misses() {
+    fn long_burst_outlasts_three_misses_but_no_pause() {
         let (mut delay, mut now) = (CommitDelay::default(), Instant::now());
         let mut write_after = |pause: Duration| {
             let is_held = delay.holds(true, now, || None);
@@ -90,6 +94,8 @@ mod tests {
             is_held
         };
         assert_eq!((0..100).filter(|_| write_after(DELAY / 2)).count(), 92);
-        assert_eq!([DELAY; 5].map(write_after), [true, true, true, true, false]);
+        assert_eq!([DELAY; 5].map(&mut write_after), [true, true, true, true, false]);
+        assert_eq!((0..100).filter(|_| write_after(DELAY / 2)).count(), 92);
+        assert_eq!([BURST_GAP; 2].map(write_after), [true, false]);
     }
 }

@@ -30,7 +30,6 @@ const MAX_PENDING: usize = 64;
 /// An append that was submitted to openraft.
 struct SubmittedAppend {
     leader: MemberId,
-
     /// The append contradicts committed entries, so only its vote was submitted.
     is_impossible: bool,
     response: BoxFuture<'static, Result<AppendResult, RaftServeError>>,

@@ -170,7 +170,7 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
         // `maintenance.rs` purges: openraft would drop what a member needs after its snapshot.
         max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: ms(limits.snapshot_progress),
-        // A leader that restarts would stand at once, without a pre-vote, and disturb its successor.
+        // Only `maintenance.rs` and the worker start elections.
         enable_leader_restore: Some(false),
         // Otherwise openraft would detect the injected fault before it has an effect.
         #[cfg(any(test, feature = "faults"))]

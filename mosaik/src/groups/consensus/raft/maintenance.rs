@@ -297,8 +297,8 @@ async fn purge_due(purge: Option<(PurgePlan, Instant)>) -> Option<PurgePlan> {
     Some(plan)
 }
 
-/// The parts of openraft's metrics that make a view: role, vote, and the effective and committed membership.
-type ViewSource = (ServerState, Vote, [Option<EntryId>; 2]);
+/// The parts of openraft's metrics that make a view: role, vote, leader, and both memberships.
+type ViewSource = (ServerState, Vote, Option<MemberId>, [Option<EntryId>; 2]);
 
 /// Waits until the view has to change, while the metrics change with each append. Returns `None` once the
 /// core has stopped. Cancel safe.
@@ -311,7 +311,7 @@ async fn next_source(
         let now = metrics.borrow_watched();
         let memberships =
             [&now.membership_config, &now.committed_membership_config].map(|it| *it.log_id());
-        let source = Some((now.state, now.vote, memberships));
+        let source = Some((now.state, now.vote, now.current_leader, memberships));
         if source != known {
             return source;
         }

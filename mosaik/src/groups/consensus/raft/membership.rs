@@ -108,7 +108,7 @@ impl RaftNode {
 
     /// Transfers leadership to a voter that has responded recently, and waits for the new leader.
     /// Proposals are refused meanwhile. After two election timeouts this member stands for election
-    /// again, because openraft would wait for ever.
+    /// again, because openraft's election timer is off at a leader.
     pub(crate) async fn transfer_to(&self, member: MemberId) -> Result<(), ChangeError> {
         let impossible = |why: &str| Err(ChangeError::Impossible(why.into()));
         let view = self.view().borrow().clone();
@@ -144,7 +144,7 @@ impl RaftNode {
         }
     }
 
-    /// Steps down after a failed transfer, and stands for election. Openraft starts no election on
+    /// Steps down after a failed transfer, and stands for election. Openraft ignores that request on
     /// a leader, and steps down only for a higher vote. So this member locally grants the next term
     /// to `target`, without notifying it, and stands for the term after that.
     async fn reclaim_leadership(&self, target: MemberId) -> Result<(), ChangeError> {

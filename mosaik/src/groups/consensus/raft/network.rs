@@ -332,7 +332,6 @@ impl NetStreamAppend<Types> for Client {
                 return Ok(answers);
             }
             let none = || -> BoxStream<'s, _> { Box::pin(stream::empty()) };
-
             let first = tokio::select! {
                 biased;
                 first = input.next() => first,
@@ -344,8 +343,16 @@ impl NetStreamAppend<Types> for Client {
             let limit = self.network.timing.append_limit();
             let error =
                 move |error: WireError| rpc_error(error, RPCTypes::AppendEntries, me, to, limit);
-            Box::pin(self.find_match(&first)).await;
-            let lane = match self.lane(limit).await {
+            // Openraft waits for a session that it has closed, which would keep a stopped member's log open.
+            let stopped = self.network.stopped.clone();
+            let opening = Box::pin(async {
+                self.find_match(&first).await;
+                self.lane(limit).await
+            });
+            let Some(opened) = stopped.run_until_cancelled(opening).await else {
+                return Ok(none());
+            };
+            let lane = match opened {
                 Ok(lane) => lane,
                 Err(lost)
                     if !first.entries.is_empty()
@@ -360,10 +367,9 @@ impl NetStreamAppend<Types> for Client {
             };
             let session = self.session(first.vote);
             let input = stream::iter([first]).chain(input);
-            // Openraft waits for the responses of a session that it has closed, which would keep the log open.
-            let stopped = self.network.stopped.clone().cancelled_owned();
             let slot = self.lane.get_mut();
-            let answers = Replication::new(input, lane, slot, session).take_until(stopped);
+            let answers =
+                Replication::new(input, lane, slot, session).take_until(stopped.cancelled_owned());
             let answers: BoxStream<'s, _> =
                 Box::pin(answers.map(move |answer| answer.map_err(error)));
             Ok(answers)

@@ -119,7 +119,7 @@ pub(crate) async fn send_batches<S: BatchSender>(
         if under_way.is_empty() && !sender.is_open() {
             return Ok(());
         }
-        // So short a timer would wake a thread for each call of a lone caller.
+        // Without waiting calls, the timer of `overlaps_at` would wake a thread for nothing.
         let is_spaced = !may_send && queue.has_work();
         tokio::select! {
             biased;
