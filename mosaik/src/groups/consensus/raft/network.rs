@@ -237,6 +237,15 @@ impl Client {
         }
     }
 
+    /// Returns true for a mere commit index to a member whose snapshot is due. Openraft would neither send the
+    /// snapshot nor purge the log until that slow member has responded.
+    fn delays_snapshot(&self, request: &AppendRequest) -> bool {
+        let follower = self.network.contact.follower(request.vote.leader_id.term, &self.address.to);
+        let last = follower.matched.max(follower.snapshot);
+        request.entries.is_empty()
+            && last.is_some_and(|last| last + 1 < self.network.log.first_kept())
+    }
+
     /// Lets the member acknowledge an entry near the commit index, by appends without entries.
     ///
     /// A new leader's openraft starts in the middle of the log, and would send its whole second half
@@ -337,7 +346,9 @@ impl NetStreamAppend<Types> for Client {
                 first = input.next() => first,
                 Some(commit) = self.lost_commit() => Some(commit),
             };
-            let Some(first) = first else { return Ok(none()) };
+            let Some(first) = first.filter(|it| !self.delays_snapshot(it)) else {
+                return Ok(none());
+            };
             let me = self.network.me;
             let to = self.address.to;
             let limit = self.network.timing.append_limit();
