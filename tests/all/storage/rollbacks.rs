@@ -112,3 +112,27 @@ fn voters_refuted_by_a_later_member_keep_their_logs_and_do_not_refound() {
         assert_eq!(count(&disks.online().await[0], 1).await, 6);
     });
 }
+
+#[test]
+fn running_client_writes_after_all_directories_are_restored() {
+    on_disks(4, async |disks| {
+        let _members = disks.online().await;
+        let client = disks.member(3).client();
+        let copies =
+            [0, 1, 2].map(|at| (disks.store(at), disks.root.path().join(format!("old{at}"))));
+        client.execute(1).await.unwrap();
+        let mut members = Vec::new();
+        for (is_restored, amount) in [(false, 10), (true, 100)] {
+            for (at, (store, old)) in copies.iter().enumerate() {
+                disks.crash(at).await;
+                if is_restored { copy(old, store) } else { copy(store, old) }
+            }
+            for at in 0..3 {
+                members.insert(0, disks.rejoin(at).await);
+            }
+            sleep(secs(20)).await;
+            client.execute(amount).await.unwrap();
+            assert_eq!(count(&members[0], 1).await, amount + 2);
+        }
+    });
+}

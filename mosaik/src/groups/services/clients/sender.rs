@@ -300,6 +300,16 @@ impl ClientSender {
                 self.in_doubt_below = earlier_doubt;
                 self.end_session();
             }
+            // No repetition can fill this gap.
+            Some((_, ApplyOutcomeKind::Gap { expected }))
+                if batch.run.view().is_some_and(|run| expected < run.lowest_outstanding) =>
+            {
+                let config = self.connection.core.config();
+                let group = config.id.fmt_short();
+                tracing::warn!(%group, "{} has lost commands that it acknowledged to this client", config.title.name);
+                self.in_doubt_below = earlier_doubt;
+                self.end_session();
+            }
             // The request has overtaken another.
             Some((first, ApplyOutcomeKind::Gap { expected })) if expected < first => {}
             // The group has switched, so no call of the earlier format is applied from now on.
