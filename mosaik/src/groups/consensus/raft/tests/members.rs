@@ -78,11 +78,12 @@ async fn membership_changes_are_serial_and_leader_only() {
 
     cluster.start(4).await;
     node.add_learner(member(4)).await.unwrap();
+    // A change of voters reads the membership first, so the removal overtakes it.
     let results = tokio::join!(
-        node.remove_learners(set(&[member(4)])),
-        node.change_voters(set(&[member(4)]), BTreeSet::new(), false)
+        node.change_voters(set(&[member(4)]), BTreeSet::new(), false),
+        node.remove_learners(set(&[member(4)]))
     );
-    assert_eq!(results, (Ok(()), Err(ChangeError::Busy)));
+    assert_eq!(results, (Err(ChangeError::Busy), Ok(())));
 }
 
 #[tokio::test(start_paused = true)]
