@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the other systems' servers from Debian's packages, and prints the table of performance.md.
-# Takes about 35 minutes after the build. `--help` shows how to choose rows and systems.
+# Takes about 25 minutes after the build. `--help` shows how to choose rows and systems.
 set -euo pipefail
 cd "$(dirname "$0")"
 
