@@ -3,6 +3,7 @@
 pub(crate) mod backoff;
 pub(crate) mod config;
 pub(crate) mod fmt;
+pub(crate) mod hasher;
 pub(crate) mod hex;
 pub(crate) mod many;
 pub(crate) mod outline;

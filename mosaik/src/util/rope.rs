@@ -4,6 +4,8 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 
+use super::hasher::{BackgroundHasher, HASHED_AT_ONCE};
+
 /// A copy is cheap.
 #[derive(Clone, Default, derive_more::Debug)]
 #[debug("Rope of {} bytes", self.len())]
@@ -72,11 +74,11 @@ impl Rope {
 
     /// Returns the blake3 hash.
     pub(crate) fn hash(&self) -> [u8; 32] {
-        let mut hasher = blake3::Hasher::new();
-        for chunk in self.chunks(64 << 10) {
+        let mut hasher = BackgroundHasher::new();
+        for chunk in self.chunks(HASHED_AT_ONCE) {
             hasher.update(&chunk);
         }
-        hasher.finalize().into()
+        hasher.finish()
     }
 }
 

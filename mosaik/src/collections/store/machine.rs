@@ -39,7 +39,7 @@ use crate::{
         sealed::{self, ZoneLabel},
     },
     system::tasks::{Tasks, panic_text},
-    util::rope::RopeBuilder,
+    util::{hasher::BackgroundHasher, rope::RopeBuilder},
 };
 
 pub(super) struct StoreMachine {
@@ -389,13 +389,10 @@ impl FrozenMachine for Arc<Root> {
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
-        let mut hasher = blake3::Hasher::new();
-        let hash = |batch: &[u8]| {
-            hasher.update(batch);
-        };
-        guarded(|| in_batches(|out| encode_fields(self, out), hash))
+        let mut hasher = BackgroundHasher::new();
+        guarded(|| in_batches(|out| encode_fields(self, out), |batch| hasher.update(batch)))
             .map_err(|_| EncodeError::Refused)?;
-        Ok(Digest::from_bytes(hasher.finalize().into()))
+        Ok(Digest::from_bytes(hasher.finish()))
     }
 }
 

@@ -17,6 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::FutureExt;
+use tokio::time::Instant;
 
 pub use self::simulated::DiskCondition;
 pub(crate) use self::simulated::SimDisk;
@@ -30,6 +31,9 @@ pub(crate) const SECTOR: usize = 512;
 pub(crate) const SYNCED_AT_ONCE: usize = 32 << 20;
 /// The most bytes of a snapshot that are copied for one write.
 const WRITTEN_AT_ONCE: usize = 1 << 20;
+/// The bytes between two syncs of a file, for each second that its fastest sync has taken. Small steps let
+/// the log's syncs pass, and at this size their fixed costs add at most 2 s for each GiB.
+const STEP_PER_SYNC_SECOND: f64 = (512 << 20) as f64;
 /// The extension of a file that is being written.
 pub(crate) const TEMPORARY: &str = "tmp";
 
@@ -156,14 +160,7 @@ impl Disk {
         let written = async {
             let mut file = self.create(&aside)?;
             file.truncate(0)?;
-            for (at, part) in bytes.chunks(WRITTEN_AT_ONCE).enumerate() {
-                let start = at * WRITTEN_AT_ONCE;
-                file.write_at(start, &part).await?;
-                let end = start + part.len();
-                if end == bytes.len() || end.is_multiple_of(SYNCED_AT_ONCE) {
-                    file.sync().await?;
-                }
-            }
+            file.write_synced(bytes).await?;
             before_rename()?;
             self.rename(&aside, path)
         };
@@ -207,6 +204,22 @@ impl DiskFile {
             }
             Self::Simulated(disk, inode) => disk.write(*inode, offset, bytes).await,
         }
+    }
+
+    /// Fills an empty file, and syncs it in steps.
+    async fn write_synced(&mut self, bytes: &Rope) -> io::Result<()> {
+        let (mut written, mut next_sync, mut step) = (0, 0, SYNCED_AT_ONCE);
+        for part in bytes.chunks(WRITTEN_AT_ONCE) {
+            self.write_at(written, &part).await?;
+            written += part.len();
+            if written >= next_sync.min(bytes.len()) {
+                let started = Instant::now();
+                self.sync().await?;
+                step = step.min((started.elapsed().as_secs_f64() * STEP_PER_SYNC_SECOND) as usize);
+                next_sync = written + step;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn truncate(&mut self, size: usize) -> io::Result<()> {
