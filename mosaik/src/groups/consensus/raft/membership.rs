@@ -65,10 +65,11 @@ impl RaftNode {
         retain: bool,
     ) -> Result<(), ChangeError> {
         self.renew_lease().await;
-        let before =
-            self.raft().with_raft_state(|state| state.membership_state.effective().clone());
-        let before = self.call_infallible(before).await?;
-        let [old] = &before.membership().get_joint_config()[..] else {
+        let state = self.raft().with_raft_state(|state| state.membership_state.clone());
+        let state = self.call_infallible(state).await?;
+        let before = state.effective();
+        let is_committed = state.committed().log_id() == before.log_id();
+        let ([old], true) = (&before.membership().get_joint_config()[..], is_committed) else {
             return Err(ChangeError::Busy);
         };
         let new = &(old - &remove) | &promote;

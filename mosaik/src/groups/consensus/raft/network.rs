@@ -9,7 +9,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use futures::{FutureExt, Stream, StreamExt, stream};
 use openraft::{
-    OptionalSend, RPCTypes, RaftNetworkFactory,
+    LogIdOptionExt, OptionalSend, RPCTypes, RaftNetworkFactory,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{
@@ -242,14 +242,13 @@ impl Client {
     fn delays_snapshot(&self, request: &AppendRequest) -> bool {
         let follower = self.network.contact.follower(request.vote.leader_id.term, &self.address.to);
         let last = follower.matched.max(follower.snapshot);
-        request.entries.is_empty()
-            && last.is_some_and(|last| last + 1 < self.network.log.first_kept())
+        request.entries.is_empty() && last.is_some() && self.network.log.has_given_up(last)
     }
 
     /// Lets the member acknowledge an entry near the commit index, by appends without entries.
     ///
-    /// A new leader's openraft starts in the middle of the log, and would send its whole second half
-    /// before it commits anything. [`Replication`] leaves out what is acknowledged.
+    /// If the member lacks a new leader's last entry, openraft goes back to the middle of the log, and would send
+    /// its whole second half before it commits anything. [`Replication`] leaves out what is acknowledged.
     async fn find_match(&mut self, first: &AppendRequest) -> Option<()> {
         let network = self.network.clone();
         let vote = first.vote;
@@ -367,7 +366,7 @@ impl NetStreamAppend<Types> for Client {
                 Ok(lane) => lane,
                 Err(lost)
                     if !first.entries.is_empty()
-                        && self.network.log.has_given_up(first.prev_log_id) =>
+                        && self.network.log.has_given_up(first.prev_log_id.index()) =>
                 {
                     return Err(error(lost));
                 }

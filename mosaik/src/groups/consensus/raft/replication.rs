@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{Future, Stream, StreamExt};
+use openraft::LogIdOptionExt;
 use tokio::time::{Instant, Sleep};
 
 use super::{
@@ -185,8 +186,8 @@ where
         self.progress = Instant::now();
         let ReplicationContext { exchange, contact, log, .. } = &self.session;
         let result = exchange.append(&sent, answer, contact)?;
-        self.is_given_up =
-            sent.is_given_up(log) && result.as_ref().is_ok_and(|last| log.has_given_up(*last));
+        self.is_given_up = sent.is_given_up(log)
+            && result.as_ref().is_ok_and(|last| log.has_given_up(last.index()));
         Ok(result)
     }
 

@@ -1,7 +1,10 @@
 //! Validates responses before openraft sees them, because openraft asserts that no member
 //! acknowledges entries that were not sent, or loses entries that it has acknowledged.
 
-use openraft::raft::{AppendError, SnapshotResponse, VoteResponse};
+use openraft::{
+    LogIdOptionExt,
+    raft::{AppendError, SnapshotResponse, VoteResponse},
+};
 use tokio::time::Instant;
 
 use super::{
@@ -49,7 +52,7 @@ impl InFlightAppend {
     /// Returns true if the entries of this append are no longer kept. One without entries only
     /// carries the commit index, also to a member that receives a snapshot.
     pub(super) fn is_given_up(&self, log: &RaftLog) -> bool {
-        self.last != self.previous && log.has_given_up(self.previous)
+        self.last != self.previous && log.has_given_up(self.previous.index())
     }
 }
 

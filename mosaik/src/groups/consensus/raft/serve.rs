@@ -215,8 +215,8 @@ impl RaftNode {
         Ok(encode(&WireVote::from(&answer.vote)))
     }
 
-    /// Commits the log up to a snapshot's `last` entry, and replaces the state there. Openraft cannot
-    /// install a snapshot that ends before its log does. Returns this member's vote.
+    /// Commits the log up to a snapshot's `last` entry, and replaces the state there. Openraft ignores
+    /// a snapshot that ends at or before its commit index. Returns this member's vote.
     async fn install_within_log(
         &self,
         vote: Vote,

@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 
 use super::{RaftLog, RaftLogState, content_len};
-use crate::groups::consensus::raft::{limits::RaftLimits, type_config::EntryId};
+use crate::groups::consensus::raft::limits::RaftLimits;
 
 /// The most memory for those further entries, in snapshots: small ones are mostly overhead.
 const MAX_EXTRA_SNAPSHOTS: usize = 4;
@@ -73,11 +73,8 @@ impl RaftLog {
     }
 
     /// Returns true if the entries after `matched` are no longer kept for a lagging member.
-    pub(in crate::groups::consensus::raft) fn has_given_up(
-        &self,
-        matched: Option<EntryId>,
-    ) -> bool {
-        matched.map_or(0, |id| id.index.saturating_add(1)) < self.first_kept()
+    pub(in crate::groups::consensus::raft) fn has_given_up(&self, matched: Option<u64>) -> bool {
+        matched.map_or(0, |index| index.saturating_add(1)) < self.first_kept()
     }
 }
 

@@ -84,6 +84,13 @@ async fn membership_changes_are_serial_and_leader_only() {
         node.remove_learners(set(&[member(4)]))
     );
     assert_eq!(results, (Err(ChangeError::Busy), Ok(())));
+
+    node.add_learner(member(4)).await.unwrap();
+    let results = tokio::join!(
+        node.remove_learners(set(&[member(4)])),
+        node.change_voters(set(&[member(4)]), BTreeSet::new(), false)
+    );
+    assert_eq!(results, (Ok(()), Err(ChangeError::Busy)));
 }
 
 #[tokio::test(start_paused = true)]
