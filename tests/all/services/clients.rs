@@ -32,7 +32,10 @@ async fn client_has_the_commands_and_queries_of_a_member(nodes: [Network; 4]) {
     let panicked = within(client.write(u64::MAX)).await;
     assert!(matches!(panicked, Err(CommandError::Panicked { .. })), "{panicked:?}");
     let panicked = within(client.line(9)).await;
-    assert!(matches!(panicked, Err(QueryError::Unanswerable(..))), "{panicked:?}");
+    assert!(
+        matches!(&panicked, Err(QueryError::Unanswerable(_, why)) if why.contains("panicked")),
+        "{panicked:?}"
+    );
     // A node may be a member and a client at once.
     assert_eq!(within(Journal::client(&nodes[1], key()).write(9)).await.unwrap(), 3);
     assert_eq!(within(members[1].write(10)).await.unwrap(), 4);

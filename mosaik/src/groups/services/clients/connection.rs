@@ -99,10 +99,12 @@ impl<E: Debug> From<CallError<E>> for ClientError {
                 CloseReason::SchemaMismatch => Self::Unanswerable(error.to_string()),
                 _ => Self::Unreachable(error.to_string()),
             },
-            CallError::HandlerFailed
-            | CallError::TooLarge { .. }
-            | CallError::Decode(_)
-            | CallError::Unsupported(_) => Self::Unanswerable(error.to_string()),
+            CallError::HandlerFailed => Self::Unanswerable(
+                "the member has panicked, or cannot send the result; see its log".into(),
+            ),
+            CallError::TooLarge { .. } | CallError::Decode(_) | CallError::Unsupported(_) => {
+                Self::Unanswerable(error.to_string())
+            }
             _ => Self::Unreachable(error.to_string()),
         }
     }
