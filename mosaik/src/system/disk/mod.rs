@@ -31,9 +31,9 @@ pub(crate) const SECTOR: usize = 512;
 pub(crate) const SYNCED_AT_ONCE: usize = 32 << 20;
 /// The most bytes of a snapshot that are copied for one write.
 const WRITTEN_AT_ONCE: usize = 1 << 20;
-/// The bytes between two syncs of a file, for each second that its fastest sync has taken. Small steps let
-/// the log's syncs pass, and at this size their fixed costs add at most 2 s for each GiB.
-const STEP_PER_SYNC_SECOND: f64 = (512 << 20) as f64;
+/// A large file is synced in small steps, which let the log's syncs pass. The steps grow as far as needed
+/// to write this many bytes a second.
+const TARGET_WRITE_RATE: f64 = (128 << 20) as f64;
 /// The extension of a file that is being written.
 pub(crate) const TEMPORARY: &str = "tmp";
 
@@ -208,15 +208,15 @@ impl DiskFile {
 
     /// Fills an empty file, and syncs it in steps.
     async fn write_synced(&mut self, bytes: &Rope) -> io::Result<()> {
-        let (mut written, mut next_sync, mut step) = (0, 0, SYNCED_AT_ONCE);
+        let (mut written, mut next_sync) = (0, 0);
         for part in bytes.chunks(WRITTEN_AT_ONCE) {
             self.write_at(written, &part).await?;
             written += part.len();
             if written >= next_sync.min(bytes.len()) {
                 let started = Instant::now();
                 self.sync().await?;
-                step = step.min((started.elapsed().as_secs_f64() * STEP_PER_SYNC_SECOND) as usize);
-                next_sync = written + step;
+                let step = (started.elapsed().as_secs_f64() * TARGET_WRITE_RATE) as usize;
+                next_sync = written + step.min(SYNCED_AT_ONCE);
             }
         }
         Ok(())

@@ -87,19 +87,19 @@ async fn replaced_file_is_old_or_new_after_a_power_cut_at_any_time() {
 #[tokio::test(start_paused = true)]
 async fn large_file_is_synced_in_smaller_steps_on_a_faster_disk() {
     let bytes = vec![2; 6 * WRITTEN_AT_ONCE + 1];
-    // A sync takes 1 to 3 ms more than this, and the last one is the directory's.
-    for (extra_ms, syncs) in [(0, 5..=8), (1000, 3..=3)] {
+    // The first sync is always fast, and the last is the directory's.
+    for (extra_ms, syncs) in [(0, 8), (1000, 4)] {
         let (simulated, disk, _) = disk_with_file(1).await;
-        simulated.set_condition(DiskCondition::Slow(Duration::from_millis(extra_ms)));
         let mut write = Box::pin(disk.replace(FILE.as_ref(), &bytes, || Ok(())));
         let mut waits = 0;
         let counted = std::future::poll_fn(|cx| {
             let poll = write.poll_unpin(cx);
             waits += usize::from(poll.is_pending());
+            simulated.set_condition(DiskCondition::Slow(Duration::from_millis(extra_ms)));
             poll
         });
         counted.await.unwrap();
-        assert!(syncs.contains(&waits), "{waits} syncs of {extra_ms} ms");
+        assert_eq!(waits, syncs);
         simulated.cut_power();
         assert!(disk.read(FILE.as_ref()).unwrap() == bytes);
     }
