@@ -340,8 +340,8 @@ macro_rules! weak_reads {
                 Self(Writes(writer))
             }
 
-            /// Returns the version that the last successful read through this handle has seen. Give concurrent
-            /// reads a handle each. It is `None` if that read had to be a strong one, as during a rollout.
+            /// Returns the version that the latest weak read through this handle has seen. Give concurrent
+            /// reads a handle each. It may be `None` during a rollout, and means nothing after an error.
             #[must_use]
             pub fn version_seen(&self) -> Option<Version> {
                 self.writer().port.weak.as_ref()?.lock().map(Version)

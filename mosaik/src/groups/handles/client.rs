@@ -120,8 +120,8 @@ impl<M: StateMachine> Client<M> {
         Self { weak: Some(WeakReads::default()), ..self.clone() }
     }
 
-    /// Returns the index that the last successful read through this handle has seen. Give concurrent
-    /// reads a handle each. It is `None` if that read had to be a strong one, as during a rollout.
+    /// Returns the index that the latest weak read through this handle has seen. Give concurrent
+    /// reads a handle each. It may be `None` during a rollout, and means nothing after an error.
     #[must_use]
     pub fn version_seen(&self) -> Option<Index> {
         *self.weak.as_ref()?.lock()

@@ -100,7 +100,7 @@ impl<E: Debug> From<CallError<E>> for ClientError {
                 _ => Self::Unreachable(error.to_string()),
             },
             CallError::HandlerFailed => Self::Unanswerable(
-                "the member has panicked, or cannot send the result; see its log".into(),
+                "the request has panicked or failed at the member; see its log".into(),
             ),
             CallError::TooLarge { .. } | CallError::Decode(_) | CallError::Unsupported(_) => {
                 Self::Unanswerable(error.to_string())
