@@ -46,6 +46,31 @@ fn concurrent_queries_share_requests_and_fail_alone() {
     });
 }
 
+#[test]
+fn callers_that_keep_reading_stay_in_one_request() {
+    mosaik::testing::simulate(1, async |simulation| {
+        let nodes = simulation.nodes(4).await;
+        mosaik::testing::Faults::set_links(&nodes[..], latency(0));
+        let _members = journals(&nodes).await;
+        let client = Journal::client(&nodes[3], key());
+        client.lines().await.unwrap();
+        let messages = async |callers: usize| {
+            let before = simulation.traffic(&nodes[3]).messages;
+            let reads = (0..callers).map(|_| client.clone()).map(|client| {
+                tokio::spawn(async move {
+                    for _ in 0..50 {
+                        client.lines().await.unwrap();
+                    }
+                })
+            });
+            futures::future::try_join_all(reads).await.unwrap();
+            simulation.traffic(&nodes[3]).messages - before
+        };
+        let (one, many) = (messages(1).await, messages(20).await);
+        assert!(many < one * 3 / 2, "{many} messages against {one}");
+    });
+}
+
 #[mosaik::network_test(sim, seed = 1)]
 async fn reads_beyond_the_size_of_one_response_get_their_own_results(nodes: [Network; 4]) {
     let writers = maps(&nodes).await;

@@ -123,6 +123,10 @@ async fn send_oldest(connection: Arc<ClientConnection>) {
     yield_now().await;
     let Some((target, batch)) = waiting.lock().pop_front() else { return };
     let (reads, mut waiters): (Vec<Bytes>, Vec<ReadWaiter>) = batch.into_iter().unzip();
+    // Outlasts the waking of the callers. Otherwise the first would send its next read alone, and all others
+    // would wait for that.
+    let _waking = (waiters.len() > 1).then(|| under_way.token());
+
     let abandoned = async {
         for waiter in &mut waiters {
             waiter.closed().await;
@@ -141,6 +145,7 @@ async fn send_oldest(connection: Arc<ClientConnection>) {
         Err(ClientError::Unanswerable(_) | ClientError::Request(_)) => {}
         Err(error) => waiters.into_iter().for_each(|it| _ = it.send(Err(error.clone()))),
     }
+    yield_now().await;
 }
 
 async fn send(
