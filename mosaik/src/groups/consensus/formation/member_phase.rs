@@ -67,7 +67,8 @@ impl Formation {
             state.loss_reported = false;
             return None;
         }
-        if !std::mem::replace(&mut state.loss_reported, true) {
+        // A bond that is about to time out may show an earlier session of a living voter.
+        if view.is_stranded && !std::mem::replace(&mut state.loss_reported, true) {
             let voters = view.membership.voters();
             let dead = voters.iter().filter(|voter| self.peers.is_dead(voter)).count();
             let voters = voters.len();

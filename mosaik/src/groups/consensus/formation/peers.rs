@@ -101,11 +101,14 @@ impl Peers {
         self.bonded.iter().map(|(peer, status)| (peer, &**status))
     }
 
-    /// Returns true if the member's node was last seen with another session, so its log is gone.
+    /// Returns true if the member's node has a later session, so its log is gone. Sessions have no order, and
+    /// an unknown one of a peer that is not bonded may be its newest.
     pub(super) fn is_dead(&self, member: &MemberId) -> bool {
-        self.lives
-            .iter()
-            .any(|(peer, lives)| member.is_of(peer) && lives.present != member.session())
+        self.lives.iter().any(|(peer, lives)| {
+            member.is_of(peer)
+                && lives.present != member.session()
+                && (self.bonded.contains_key(peer) || lives.over.contains(&member.session()))
+        })
     }
 
     /// Returns true if the member's log is gone, or if no founder would wait for the member: its

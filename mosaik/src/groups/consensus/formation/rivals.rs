@@ -284,7 +284,7 @@ impl Formation {
     ) -> Option<PartingPhase> {
         let ours = state.incarnation;
         let kept = self.peers.best_to_join().map(|(_, incarnation)| incarnation)?;
-        let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
+        let lost = view.is_stranded && view.membership.is_lost(|member| self.peers.is_dead(member));
         // A voter on disk may hold the last copy, and the rival may be empty: an operator decides.
         let is_kept = self.config.is_on_disk
             && view.logged > 0

@@ -245,10 +245,31 @@ fn observer_leaves_once_all_voters_are_gone() {
 #[test]
 fn dead_voters_of_a_membership_from_before_a_join_are_no_lost_quorum() {
     for (number, is_reported) in [(0, true), (5, false)] {
-        let mut node = Node::inside(number, strict(3), following(number, 1, OURS()));
+        let view = FormationView { is_stranded: true, ..following(number, 1, OURS()) };
+        let mut node = Node::inside(number, strict(3), view);
         let restarted = |it| FormationStatus { member: MemberId::new(&peer(it), 2), ..idle(it) };
         let effects = [idle(1), idle(2), restarted(1), restarted(2)].map(|it| node.bonded(it));
         let lost = FormationEvent::QuorumUnrecoverable { incarnation: OURS(), dead: 2, voters: 3 };
         assert_eq!(effects.concat().contains(&Effect::Event(lost)), is_reported);
+    }
+}
+
+#[test]
+fn voters_that_rejoined_behind_a_partition_are_no_lost_quorum() {
+    for (is_bonded, is_stranded) in [(false, false), (false, true), (true, false), (true, true)] {
+        let view = FormationView { is_stranded, ..following(0, 1, OURS()) };
+        let mut node = Node::inside(0, strict(3), view.clone());
+        for voter in [1, 2] {
+            node.bonded(idle(voter));
+            if !is_bonded {
+                node.on(Input::Unbonded(peer(voter)));
+            }
+        }
+        let voters = [member(0), MemberId::new(&peer(1), 2), MemberId::new(&peer(2), 2)];
+        let membership =
+            LoggedMembership { configs: vec![voters.into()], ..view.membership.clone() };
+        let effects = node.view(FormationView { membership, ..view });
+        let lost = FormationEvent::QuorumUnrecoverable { incarnation: OURS(), dead: 2, voters: 3 };
+        assert_eq!(effects.contains(&Effect::Event(lost)), is_bonded && is_stranded);
     }
 }
