@@ -88,6 +88,41 @@ async fn reads_beyond_the_size_of_one_response_get_their_own_results(nodes: [Net
     .await;
 }
 
+#[mosaik::network_test(sim, seed = 1)]
+async fn small_reads_do_not_wait_for_a_large_result(nodes: [Network; 4]) {
+    let writers = maps(&nodes).await;
+    writers[0].insert(9, "x".repeat(2_000_000)).await.unwrap();
+    let client = Map::<u8, String>::client(&nodes[3], "texts");
+    assert_eq!(client.len().await.unwrap(), 1);
+    nodes.set_links(latency(1).with_bandwidth(5_000_000));
+    let started = Instant::now();
+    let waits = join_all((0..10).map(async |key| {
+        assert_eq!(client.get(&key).await.unwrap().is_some(), key == 9);
+        started.elapsed()
+    }))
+    .await;
+    assert!(waits[..9].iter().all(|wait| *wait < waits[9] / 4), "{waits:?}");
+}
+
+#[test]
+fn queries_of_a_request_that_timed_out_are_retried_alone() {
+    mosaik::testing::simulate(1, async |simulation| {
+        let nodes = simulation.nodes(4).await;
+        let _members = journals(&nodes).await;
+        let client = Journal::client(&nodes[3], key());
+        client.lines().await.unwrap();
+        (0..3).for_each(|member| mosaik::testing::Faults::cut(&nodes[..], 3, member));
+        let before = simulation.traffic(&nodes[3]).messages;
+        let (results, ()) = tokio::join!(join_all((0..200).map(|_| client.lines())), async {
+            pass(1).await;
+            mosaik::testing::Faults::heal(&nodes[..]);
+        });
+        assert!(results.iter().all(Result::is_ok));
+        let sent = simulation.traffic(&nodes[3]).messages - before;
+        assert!(sent > 300, "{sent} messages, for a greeting and a request of each query");
+    });
+}
+
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
 async fn weak_query_may_lag_but_has_the_clients_own_writes(nodes: [Network; 4]) {
     let members = journals(&nodes).await;

@@ -48,7 +48,7 @@ async fn read_encoded<K: CollectionKind>(
         out.put_u8(op);
         rest(out)
     });
-    let options = ReadOptions { weak: port.weak.as_ref(), is_scan: !K::LOOKUPS.contains(&op) };
+    let options = ReadOptions { weak: port.weak.as_ref(), may_be_slow: !K::LOOKUPS.contains(&op) };
     port.store().read_remote(command, options).await
 }
 

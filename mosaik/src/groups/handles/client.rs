@@ -14,7 +14,7 @@ use crate::{
         CommandError, Committed, CommittedMany, GroupFailure, Index, OnceKey, QueryError,
         StateMachine,
         services::clients::{
-            ClientConnection, ClientHandle, ReadError, ReadOptions, WeakReads,
+            ClientConnection, ClientHandle, ReadError, WeakReads,
             protocol::{QUERIES, ReadTypes},
             read_query,
         },
@@ -146,8 +146,8 @@ impl<M: StateMachine> Client<M> {
                 queries.get_or_init(|| (connection.caller(QUERIES), ReadTypes::of_queries::<M>()));
             let core = &connection.core;
             let limit = core.config().consensus().query_timeout;
-            let options = ReadOptions { weak: weak.as_ref(), is_scan: false };
-            let read = timeout(limit, read_query(&connection, caller, &query, options, limit / 2));
+            let read =
+                timeout(limit, read_query(&connection, caller, &query, weak.as_ref(), limit / 2));
             match core.tasks().until_cancelled(read).await {
                 Some(Ok(Ok(result))) => Ok(result),
                 Some(Ok(Err(ReadError::Encoding(error)))) => {

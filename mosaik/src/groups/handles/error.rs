@@ -129,8 +129,8 @@ pub enum CommandError<M: StateMachine> {
 #[derive(derive_more::Debug, Error)]
 #[non_exhaustive]
 pub enum QueryError<M: StateMachine> {
-    /// No leader could confirm in time that this member is up to date.
-    #[error("the group has no leader that answers")]
+    /// No leader could confirm in time that this member is up to date, or a client's query took too long.
+    #[error("the group has no leader that answers, or the query is too slow for `query_timeout`")]
     #[debug("Offline")]
     Offline(M::Query),
     /// The group was never joined, or has ended on this node: its last handle was dropped, the

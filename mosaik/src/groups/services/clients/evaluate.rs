@@ -114,8 +114,12 @@ fn evaluate_now(
             None
         });
         bytes += result.as_ref().map_or(0, |(_, reply)| reply.len());
+        // The other reads would wait for the transfer of a large result.
+        if bytes > RESULT_BYTES && reads.len() > 1 {
+            break;
+        }
         results.push(result);
-        if bytes >= RESULT_BYTES || started.elapsed() >= EVALUATION_TIME {
+        if started.elapsed() >= EVALUATION_TIME {
             break;
         }
     }

@@ -25,8 +25,8 @@ pub(crate) type WeakReads = Arc<Mutex<Option<Index>>>;
 #[derive(Clone, Copy)]
 pub(crate) struct ReadOptions<'a> {
     pub(crate) weak: Option<&'a WeakReads>,
-    /// True for a read that may visit every entry, and would delay the others of its request.
-    pub(crate) is_scan: bool,
+    /// True for a read that goes alone, because it could delay the others of its request.
+    pub(crate) may_be_slow: bool,
 }
 
 /// Reads share a request if they agree in this.
@@ -78,12 +78,12 @@ pub(super) async fn read(
     connection: &Arc<ClientConnection>,
     target: ReadTarget,
     read: Bytes,
-    is_scan: bool,
+    may_be_slow: bool,
 ) -> Result<ReadResult, ClientError> {
     // A shared request would be missing from a trace that is sampled.
     let is_traced = TraceContext::current().is_some_and(|it| it.is_sampled());
     // A response that is cut short drops the waiters of the remaining reads.
-    if !is_scan
+    if !may_be_slow
         && !is_traced
         && let Some(response) = enqueue(connection, target, &read)
         && let Ok(result) = response.await

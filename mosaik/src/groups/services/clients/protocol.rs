@@ -164,7 +164,7 @@ pub(crate) enum ClientResponse {
     Reached,
     /// Nothing was logged. A client of 0.1.2 takes this for a malformed response.
     Refused(RequestRefusal),
-    /// The results of the first reads of a batch, at least one.
+    /// The results of the first reads of a batch. A read that is sent alone always has one.
     Reads(
         IncarnationId,
         #[serde(deserialize_with = "crate::schema::at_most::<MAX_READS, _, _>")] Vec<ReadResult>,

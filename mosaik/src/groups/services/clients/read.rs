@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::{
     connection::{ClientConnection, ClientError, MemberContact, ReadError, malformed},
-    gather::{self, ReadOptions, ReadTarget},
+    gather::{self, ReadOptions, ReadTarget, WeakReads},
     protocol::{ClientRequest, ClientResponse, ReadResult, ReadTypes},
 };
 use crate::{
@@ -59,7 +59,7 @@ async fn read_gathered(
     if member.status.read_types == Some(types) {
         let target =
             ReadTarget { member: member.peer, types, is_weak: options.weak.is_some(), limit };
-        result = gather::read(connection, target, read.clone(), options.is_scan).await?;
+        result = gather::read(connection, target, read.clone(), options.may_be_slow).await?;
     } else if member.greeted_at.elapsed() > REGREETING {
         let (owned, known) = (connection.clone(), member.clone());
         connection
@@ -77,21 +77,23 @@ pub(crate) async fn read_query<Req: Sent + Clone, Res: Sent>(
     connection: &Arc<ClientConnection>,
     (caller, types): &(PeerCaller<Req, Res, ()>, ReadTypes),
     query: &Req,
-    options: ReadOptions<'_>,
-    limit: Duration,
+    weak: Option<&WeakReads>,
+    first_limit: Duration,
 ) -> Result<Res, ReadError> {
     let zone = connection.core.config().zone;
     let encoded = sealed::within(zone, || schema::encode_sent(query));
     let encoded = &encoded.map_err(ReadError::Encoding)?;
     let attempt = |member: Arc<MemberContact>, limit| async move {
         member.check_version()?;
+        // After a timeout, any query of the shared request may be the slow one.
+        let options = ReadOptions { weak, may_be_slow: limit > first_limit };
         match read_gathered(connection, &member, *types, encoded, options, limit).await? {
             Some(result) => sealed::within(zone, || schema::decode(&result))
                 .map_err(|error| CallError::<()>::Decode(error).into()),
             None => Ok(Box::pin(caller.call(member.peer, query.clone(), limit)).await?),
         }
     };
-    connection.read(limit, attempt).await
+    connection.read(first_limit, attempt).await
 }
 
 async fn try_read_collection(
