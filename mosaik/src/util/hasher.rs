@@ -22,18 +22,42 @@ impl BackgroundHasher {
     }
 
     pub(crate) fn update(&mut self, bytes: &[u8]) {
+        self.update_with(bytes, Instant::now, std::thread::yield_now);
+    }
+
+    fn update_with(&mut self, bytes: &[u8], now: impl Fn() -> Instant, yield_now: impl Fn()) {
         for chunk in bytes.chunks(HASHED_AT_ONCE) {
             self.hasher.update(chunk);
-            let now = Instant::now();
-            let worked = (now - self.started).saturating_sub(self.yielded);
+            let hashed_at = now();
+            let worked = (hashed_at - self.started).saturating_sub(self.yielded);
             if chunk.len() == HASHED_AT_ONCE && self.yielded <= worked * MAX_YIELD_FACTOR {
-                std::thread::yield_now();
-                self.yielded += now.elapsed();
+                yield_now();
+                self.yielded += now() - hashed_at;
             }
         }
     }
 
     pub(crate) fn finish(self) -> [u8; 32] {
         self.hasher.finalize().into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn yields_take_twice_the_work_on_a_saturated_machine() {
+        let mut hasher = BackgroundHasher::new();
+        let (bytes, clock) = (vec![7; 100 * HASHED_AT_ONCE], Cell::new(hasher.started));
+        let advance = |ms: u64| clock.set(clock.get() + Duration::from_millis(ms));
+        for chunk in bytes.chunks(HASHED_AT_ONCE) {
+            advance(1);
+            hasher.update_with(chunk, || clock.get(), || advance(10));
+        }
+        assert_eq!(hasher.yielded, Duration::from_millis(210));
+        assert_eq!(blake3::hash(&bytes), hasher.finish());
     }
 }

@@ -32,7 +32,7 @@ pub(crate) const SYNCED_AT_ONCE: usize = 32 << 20;
 /// The most bytes of a snapshot that are copied for one write.
 const WRITTEN_AT_ONCE: usize = 1 << 20;
 /// A large file is synced in small steps, which let the log's syncs pass. The steps grow as far as needed
-/// to write this many bytes a second.
+/// to write this many bytes a second, up to [`SYNCED_AT_ONCE`].
 const TARGET_WRITE_RATE: f64 = (128 << 20) as f64;
 /// The extension of a file that is being written.
 pub(crate) const TEMPORARY: &str = "tmp";
