@@ -101,8 +101,8 @@ impl Peers {
         self.bonded.iter().map(|(peer, status)| (peer, &**status))
     }
 
-    /// Returns true if the member's node has a later session, so its log is gone. Sessions have no order, and
-    /// an unknown one of a peer that is not bonded may be its newest.
+    /// Returns true if the member's node was seen to end this session, or is bonded with another.
+    /// Sessions have no order, so an unknown one of a peer without a bond may be its newest.
     pub(super) fn is_dead(&self, member: &MemberId) -> bool {
         self.lives.iter().any(|(peer, lives)| {
             member.is_of(peer)

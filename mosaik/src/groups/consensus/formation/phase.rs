@@ -39,6 +39,8 @@ pub(super) struct QuorumLoss {
     pub(super) since: Instant,
     /// The time since which enough voters are bonded to elect a leader.
     pub(super) electable_since: Option<Instant>,
+    /// The time since which the leader of another incarnation is bonded.
+    pub(super) rival_since: Option<Instant>,
     /// True while a peer is expected to reform first.
     pub(super) is_deferring: bool,
     /// That peer is briefly unbonded when it takes its new session.

@@ -104,7 +104,15 @@ impl Formation {
         if let Some(successor) =
             self.successor(ours).filter(|_| is_minority && self.has_opened(view))
         {
-            let is_due = self.is_due(loss.since + self.config.gather_for);
+            // Bonds return one by one after a split. An unrelated rival may refuse this log, and the member
+            // would then reform just before it meets its own majority.
+            let descends = |it: &FormationStatus| {
+                it.incarnation == Some(successor) && it.lineage.contains(ours)
+            };
+            let met_at =
+                loss.rival_since.filter(|_| !self.peers.bonded().any(|(_, it)| descends(it)));
+            let is_due = self.is_due(loss.since + self.config.gather_for)
+                && met_at.is_none_or(|at| self.is_due(at + self.config.stagger));
             let next = NextStep::Join { target: successor, has_lost: false };
             return is_due.then(|| self.retain(view, DiscardReason::Reforming, next));
         }
@@ -125,6 +133,7 @@ impl Formation {
         let new = QuorumLoss {
             since: now,
             electable_since: None,
+            rival_since: None,
             is_deferring: false,
             defers_until: now,
         };
@@ -134,6 +143,7 @@ impl Formation {
         };
         loss.electable_since =
             (!view.membership.is_lost(is_absent)).then(|| loss.electable_since.unwrap_or(now));
+        loss.rival_since = self.successor(ours).map(|_| loss.rival_since.unwrap_or(now));
         let own = (self.candidacy(view), Reverse(self.peer));
         let is_ahead = |(peer, status): (&PeerId, &FormationStatus)| match status.quorum {
             QuorumStatus::Lost(log) => (log, Reverse(*peer)) > own,

@@ -255,7 +255,7 @@ fn dead_voters_of_a_membership_from_before_a_join_are_no_lost_quorum() {
 }
 
 #[test]
-fn voters_that_rejoined_behind_a_partition_are_no_lost_quorum() {
+fn unknown_sessions_are_a_lost_quorum_only_with_bonds_and_without_a_leader() {
     for (is_bonded, is_stranded) in [(false, false), (false, true), (true, false), (true, true)] {
         let view = FormationView { is_stranded, ..following(0, 1, OURS()) };
         let mut node = Node::inside(0, strict(3), view.clone());
@@ -271,5 +271,7 @@ fn voters_that_rejoined_behind_a_partition_are_no_lost_quorum() {
         let effects = node.view(FormationView { membership, ..view });
         let lost = FormationEvent::QuorumUnrecoverable { incarnation: OURS(), dead: 2, voters: 3 };
         assert_eq!(effects.contains(&Effect::Event(lost)), is_bonded && is_stranded);
+        let effects = node.bonded(leading(3, incarnation(99)));
+        assert_eq!(discarded(&effects).is_some(), is_bonded && is_stranded);
     }
 }

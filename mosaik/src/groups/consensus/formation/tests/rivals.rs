@@ -154,3 +154,18 @@ fn a_loser_releases_its_log_once_the_application_reads_the_next_one() {
     assert!(!releases(node.view(view.clone())));
     assert!(releases(node.view(FormationView { is_revealed: true, ..view })));
 }
+
+#[test]
+fn member_without_a_quorum_waits_for_its_majority_before_it_leaves_for_a_rival() {
+    for (does_return, expected) in [(true, None), (false, Some(DiscardReason::Reforming))] {
+        let view = FormationView { is_stranded: true, ..following(0, 1, incarnation(1)) };
+        let mut node = Node::inside(0, elastic(), view);
+        node.waits(ms(5_000));
+        assert_eq!(discarded(&node.bonded(leading(3, incarnation(2)))), None);
+        assert_eq!(discarded(&node.waits(ms(400))), None);
+        if does_return {
+            node.bonded(leading(1, incarnation(1)));
+        }
+        assert_eq!(discarded(&node.waits(ms(200))), expected);
+    }
+}
