@@ -102,6 +102,11 @@ async fn small_reads_do_not_wait_for_a_large_result(nodes: [Network; 4]) {
     }))
     .await;
     assert!(waits[..9].iter().all(|wait| *wait < waits[9] / 4), "{waits:?}");
+
+    // The first read goes alone, so the large one begins the shared request.
+    let found =
+        join_all([0, 9, 1].map(async |key| client.get(&key).await.unwrap().is_some())).await;
+    assert_eq!(found, [false, true, false]);
 }
 
 #[test]

@@ -22,7 +22,7 @@ use crate::{
     system::tasks::guarded,
 };
 
-/// The size of the results, and the time, from which a response is cut short. The client sends the other
+/// The size of the results, and the time, beyond which a shared response is cut short. The client sends the other
 /// reads again one by one, so that they run in parallel.
 const RESULT_BYTES: usize = 1024 * 1024;
 const EVALUATION_TIME: Duration = Duration::from_millis(10);
