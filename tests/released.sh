@@ -16,7 +16,7 @@ export CARGO_TARGET_DIR
 built=$CARGO_TARGET_DIR/debug
 
 # Each main that counts as released, the newest last.
-RELEASED=(97981d3 6512ee7 94dcfe2f)
+RELEASED=(97981d3 6512ee7 94dcfe2f ac8a9715)
 
 usage() {
     sed -n 's/^#   //p' "$0" >&2
