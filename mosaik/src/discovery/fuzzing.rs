@@ -166,6 +166,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .sample(format!("{}@[::1]:4433", key(1).public()))
         .sample(key(1).public().to_string())
         .sample(NodeTicket::from(address(1)).to_string());
+    let peers_file = Decoder::new("discovery/peers-file", parses::<sources::PeersFile>)
+        .sample(format!("peer {}\ngroup {}\n", NodeTicket::from(address(1)), network()));
     #[cfg(feature = "mdns")]
     let mdns = {
         let mut mdns = Decoder::new("discovery/mdns", sources::mdns_packets::is_read);
@@ -198,6 +200,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         gossip,
         tickets,
         bootstrap,
+        peers_file,
     ]
 }
 

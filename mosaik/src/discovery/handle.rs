@@ -18,12 +18,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Catalog, ClockSkew, Config, Description, Error, Event, HelloSections, Label, PeerDeltas,
-    PeerEntry, PeerInfo, Refusals, SignedPeerEntry, TicketRefusals,
+    PeerEntry, PeerInfo, Refusals, SignedPeerEntry, SourceOptions, TicketRefusals,
     credential::{Denial, Ticket, TicketClass},
     meter::DiscoveryMeter,
     reach::PeerConnector,
     request::{DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, send_request},
     rtt::Probes,
+    search::PeerSearch,
     shared::DiscoveryState,
     worker::Command,
 };
@@ -502,9 +503,14 @@ impl Discovery {
         }
     }
 
+    /// Returns the progress of the search for this node's network.
+    pub(crate) fn search(&self) -> &PeerSearch {
+        &self.reach.search
+    }
+
     /// Begins to look for peers; to be called once the transport admits them.
-    pub(crate) fn start_sources(&self, random: &Random) {
-        super::start::run_sources(&self.reach, &self.config, random, &self.tasks);
+    pub(crate) fn start_sources(&self, options: SourceOptions<'_>, random: &Random) {
+        super::start::run_sources(&self.reach, &self.config, options, random, &self.tasks);
     }
 }
 

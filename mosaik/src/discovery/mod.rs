@@ -5,7 +5,7 @@
 //! leaves the catalog when it announces its departure or is silent for `purge_after`.
 //!
 //! A first peer is found in the local directory of the machine, by multicast DNS, through the
-//! Mainline DHT or by a bootstrap node; see [`Config`].
+//! Mainline DHT, by a bootstrap node or among the peers of the previous run; see [`Config`].
 
 mod admission;
 mod beat;
@@ -34,6 +34,7 @@ mod refusal;
 mod request;
 mod rtt;
 mod samples;
+mod search;
 mod shared;
 mod skew;
 mod sources;
@@ -65,9 +66,10 @@ pub use peer_info::PeerInfo;
 pub use refusal::{Refusal, Refusals};
 #[doc(hidden)]
 pub use samples::made_up_entries;
+pub(crate) use search::{ExpectedPeer, SEARCH_LIMIT};
 pub use skew::ClockSkew;
 #[cfg(feature = "cli")]
 pub(crate) use sources::{probe_dht, probe_multicast};
-pub(crate) use start::{DiscoveryParts, start};
+pub(crate) use start::{DiscoveryParts, SourceOptions, start};
 pub(crate) use ticket_refusals::TicketRefusals;
 pub use version::PeerEntryVersion;

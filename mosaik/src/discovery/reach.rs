@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use super::{
     entry::SignedPeerEntry,
     error::Error,
+    search::PeerSearch,
     shared::DiscoveryState,
     skew::ClockSkew,
     sources::LocalDirectory,
@@ -58,11 +59,23 @@ pub(super) struct PeerConnector {
     pub(super) book: AddressBook,
     pub(super) transport: Transport,
     pub(super) commands: mpsc::Sender<Command>,
+    pub(super) search: Arc<PeerSearch>,
 }
 
 impl PeerConnector {
     pub(super) fn shared(&self) -> &Arc<DiscoveryState> {
         &self.book.shared
+    }
+
+    /// Returns the number of other nodes that this one knows.
+    pub(super) fn peer_count(&self) -> usize {
+        self.shared().catalog().signed_peers_count()
+    }
+
+    /// Returns true if a peer is connected, or its heartbeat is not overdue. Those are rare in a large network.
+    pub(super) fn is_alive(&self, id: &PeerId) -> bool {
+        let missed_at = self.shared().read(|state| state.missed_at(id));
+        self.transport.link(id).is_some() || missed_at.is_some_and(|at| at >= self.shared().now())
     }
 
     /// Connects to a peer, by these addresses and those that are known besides.
@@ -84,6 +97,9 @@ impl PeerConnector {
 
     /// Reports an address that a source found. The worker decides whether to dial it.
     pub(super) async fn found(&self, source: SourceName, address: EndpointAddr) {
+        if address.id != self.shared().me() {
+            self.search.on_found();
+        }
         let _ = self.commands.send(Command::Found(source, address)).await;
     }
 

@@ -1,6 +1,6 @@
 //! Starts discovery: its state, the handlers of its streams, its tasks and its sources.
 
-use std::{io, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
 use iroh::SecretKey;
 use tokio::sync::mpsc;
@@ -13,8 +13,9 @@ use super::{
     reach::{AddressBook, PeerConnector},
     request,
     rtt::{self, Probes},
+    search::PeerSearch,
     shared::DiscoveryState,
-    sources::{BootstrapSource, LocalDirectory, LocalSource, PeerSource},
+    sources::{BootstrapSource, LocalDirectory, LocalSource, PeerSource, RememberedSource},
     worker::{self, CatalogSyncLimiter, DiscoveryInputs, Worker},
 };
 use crate::{
@@ -41,6 +42,16 @@ pub(crate) struct DiscoveryParts {
     pub(crate) config: Config,
     /// The gate that admits peers. Without one, all are admitted.
     pub(crate) gate: Option<Box<dyn CatalogGate>>,
+}
+
+/// The settings of the peer sources that come from outside discovery's configuration.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SourceOptions<'a> {
+    pub(crate) data_dir: Option<&'a Path>,
+    /// True if groups wait for a bootstrap node to respond.
+    pub(crate) awaits_bootstrap: bool,
+    /// True if groups wait for the first lookup in the DHT.
+    pub(crate) awaits_dht: bool,
 }
 
 /// Starts discovery. At return, this node can be found on this machine.
@@ -71,7 +82,8 @@ pub(crate) fn start(parts: DiscoveryParts) -> Result<Discovery, Error> {
         neighbors: Arc::new(Neighbors::new(me, config.announce_interval)),
         commands: commands.clone(),
     };
-    let reach = PeerConnector { book, transport, commands };
+    let search = Arc::new(PeerSearch::new(transport.clone()));
+    let reach = PeerConnector { book, transport, commands, search };
     serve(&reach, gossip.clone());
     let inputs = DiscoveryInputs {
         commands: commands_received,
@@ -137,9 +149,23 @@ fn serve(reach: &PeerConnector, gossip: Gossip) {
     });
 }
 
-pub(super) fn run_sources(reach: &PeerConnector, config: &Config, random: &Random, tasks: &Tasks) {
+pub(super) fn run_sources(
+    reach: &PeerConnector,
+    config: &Config,
+    options: SourceOptions<'_>,
+    random: &Random,
+    tasks: &Tasks,
+) {
     let local = reach.book.local.clone().map(|directory| LocalSource::new(directory, random));
     let bootstrap = BootstrapSource::new(config, random.clone());
+    let remembered = options.data_dir.map(|path| RememberedSource::open(path, &reach.search));
+
+    if options.awaits_bootstrap {
+        let names = bootstrap.iter().flat_map(BootstrapSource::node_names);
+        names.for_each(|name| reach.search.expect_bootstrap(name));
+    }
+    reach.search.set_awaits_dht(options.awaits_dht);
+
     #[cfg(feature = "mdns")]
     let mdns =
         config.mdns.then(|| Box::new(sources::MdnsSource::new(random)) as Box<dyn PeerSource>);
@@ -155,6 +181,7 @@ pub(super) fn run_sources(reach: &PeerConnector, config: &Config, random: &Rando
     let sources = [
         local.map(|source| Box::new(source) as Box<dyn PeerSource>),
         bootstrap.map(|source| Box::new(source) as Box<dyn PeerSource>),
+        remembered.map(|source| Box::new(source) as Box<dyn PeerSource>),
         mdns,
         dht,
     ];

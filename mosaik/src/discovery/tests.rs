@@ -144,7 +144,7 @@ impl World {
         .unwrap();
         transport.set_admission(Arc::new(Hello(discovery.hello())));
         transport.listen();
-        discovery.start_sources(&Random::from_seed(0));
+        discovery.start_sources(Default::default(), &Random::from_seed(0));
         Node { discovery, transport, tasks, transport_tasks, key }
     }
 

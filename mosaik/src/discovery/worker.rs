@@ -256,6 +256,7 @@ impl Worker {
 
     /// Handles a completed sync that delivered new records of the `learned` peers.
     fn on_synced(&mut self, peer: PeerId, learned: &[PeerId], now: Instant) {
+        self.jobs.reach.search.on_synced();
         self.syncs.compared(peer, self.start_of(&peer), now);
         // The peer may have led to a part of the network that the neighbours know nothing of.
         learned.iter().for_each(|learned| self.forward_news(learned, Some(peer)));
@@ -279,6 +280,7 @@ impl Worker {
         match event {
             LinkEvent::Up(link) => {
                 let peer = link.peer();
+                self.jobs.reach.search.on_connected();
                 self.shared.change(|state, _| state.set_met(&peer, true));
                 // The hello may have carried a record that the neighbours lack.
                 self.forward_news(&peer, None);

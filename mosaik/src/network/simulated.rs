@@ -66,6 +66,11 @@ impl SimulatedNode {
         self
     }
 
+    /// During a start: returns true if the node has run before.
+    pub(super) fn is_restart(&self) -> bool {
+        self.builder.is_some()
+    }
+
     pub(super) fn clock(&self) -> Clock {
         self.date.skewed(self.skew.clone())
     }

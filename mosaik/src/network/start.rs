@@ -21,7 +21,7 @@ use super::{
 #[cfg(feature = "prometheus")]
 use crate::telemetry::Exporter;
 use crate::{
-    discovery::{self, DiscoveryParts},
+    discovery::{self, DiscoveryParts, SourceOptions},
     functions::{Functions, FunctionsParts},
     groups::{DirectoryLock, DiskStore, Groups, GroupsParts, NamedSettings, Storage, StorageError},
     id::NetworkId,
@@ -198,7 +198,15 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         tasks.spawn("network.rotations", rotations.keep(tasks.clone()));
     }
     transport.listen();
-    discovery.start_sources(&random);
+    let is_private = is_secret || config.rotated_secrets.is_some();
+    let sources = SourceOptions {
+        data_dir: data_dir.as_deref().map(DataDir::path),
+        // The bootstrap peers of a simulated restart stand for discovery on a LAN.
+        awaits_bootstrap: !sim.as_ref().is_some_and(SimulatedNode::is_restart),
+        // The public DHT is on by default, and must not slow a first try without any setting.
+        awaits_dht: ways.by_dht && (is_private || !ways.by_public_dht),
+    };
+    discovery.start_sources(sources, &random);
     let goodbye = Goodbye {
         tasks: tasks.clone(),
         upper_tasks,
@@ -232,7 +240,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         network_id.fmt_short(),
         AddressSummary(&local.addr()),
     );
-    if ways.by_public_dht && !is_secret && config.rotated_secrets.is_none() {
+    if ways.by_public_dht && !is_private {
         tracing::info!(
             "anyone who guesses the name \"{network_name}\" can join from anywhere: give the \
              network a secret, or turn the DHT off"

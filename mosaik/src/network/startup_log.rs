@@ -34,7 +34,7 @@ pub(super) struct DiscoveryMethods {
     on_this_machine: bool,
     on_the_lan: bool,
     bootstrap_nodes: usize,
-    by_dht: bool,
+    pub(super) by_dht: bool,
     /// True if the node uses the public DHT, which anyone can query.
     pub(super) by_public_dht: bool,
     relays: bool,

@@ -75,7 +75,7 @@ pub(super) async fn accept_connections(transport: Transport) {
 
 /// Responds to this network's request for the id. A forged address gets only a retry, a tenth of the request.
 fn send_id(transport: &Transport, request: IrohIncoming, permits: &Arc<Semaphore>) {
-    let is_of_network = request.id_protocol().as_ref() == Some(&transport.0.id_protocol);
+    let is_of_network = transport.0.id_requests.receive(&request);
     match permits.clone().try_acquire_owned().ok().filter(|_| is_of_network) {
         None => request.ignore(),
         Some(_) if !request.is_validated() => request.retry(),

@@ -130,6 +130,14 @@ impl Link {
         self.0.connection.rtt()
     }
 
+    /// The number of datagrams that the control lane has received. `None` in a simulation.
+    pub(crate) fn received_datagrams(&self) -> Option<u64> {
+        match &self.0.connection {
+            Connection::Iroh(connection) => Some(connection.received_datagrams()),
+            Connection::Sim(_) => None,
+        }
+    }
+
     /// The address of this node to which the peer sends. `None` if this node has dialled, or there
     /// is a path through a relay.
     pub(super) fn accepted_at(&self) -> Option<IpAddr> {

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::{
     sync::{Semaphore, broadcast, watch},
-    time::sleep,
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -174,7 +174,7 @@ struct TransportState {
     start: watch::Sender<u64>,
     key: NetworkKey,
     keyring: Keyring,
-    id_protocol: iroh::IdProtocol,
+    id_requests: iroh::IdRequests,
     config: Config,
     clock: Clock,
     tasks: Tasks,
@@ -215,7 +215,11 @@ impl Transport {
             start: watch::Sender::new(parts.start),
             key: NetworkKey::new(&parts.network),
             keyring: parts.keyring,
-            id_protocol: iroh::IdProtocol::of(&parts.network),
+            id_requests: iroh::IdRequests::new(
+                &parts.network,
+                &parts.secret_key.public(),
+                parts.start,
+            ),
             config: parts.config,
             clock: parts.clock,
             tasks: parts.tasks,
@@ -316,6 +320,11 @@ impl Transport {
         self.0.peers.lock().link(peer).filter(|link| !link.is_closed())
     }
 
+    /// Waits until a link to the peer is up, without dialling. Cancel safe.
+    pub(crate) async fn link_up(&self, peer: &PeerId) -> Link {
+        dial::link_up(self, peer, &mut self.events()).await
+    }
+
     /// All links that are up.
     pub(crate) fn links(&self) -> Vec<Link> {
         self.0.peers.lock().links()
@@ -402,10 +411,22 @@ impl Transport {
         }
     }
 
-    /// Returns the id that this network's node at an address claims. Bounded by the dial timeout.
-    pub(crate) async fn identify(&self, address: SocketAddr) -> io::Result<PeerId> {
-        tokio::time::timeout(self.0.config.dial_timeout, self.0.id_protocol.request(address))
-            .await?
+    /// Returns the id that this network's node at an address claims. With an `interval`, the request is
+    /// repeated that often. Bounded by the dial timeout.
+    pub(crate) async fn identify(
+        &self,
+        address: SocketAddr,
+        interval: Option<Duration>,
+    ) -> io::Result<PeerId> {
+        if self.iroh_endpoint().is_none() {
+            return Err(io::Error::other("a simulated node reaches no IP address"));
+        }
+        timeout(self.0.config.dial_timeout, self.0.id_requests.send(address, interval)).await?
+    }
+
+    /// Returns the time at which another node of this network first requested this node's id.
+    pub(crate) fn first_id_request(&self) -> Option<Instant> {
+        self.0.id_requests.first_received()
     }
 
     /// Like [`Transport::connect`], and also reaches this node.

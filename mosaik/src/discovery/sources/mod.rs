@@ -11,6 +11,7 @@ mod local;
 mod local;
 #[cfg(feature = "mdns")]
 mod mdns;
+mod remembered;
 
 use futures::future::BoxFuture;
 
@@ -28,6 +29,9 @@ pub(super) use local::{LocalDirectory, LocalSource};
 pub(super) use mdns::MdnsSource;
 #[cfg(all(feature = "mdns", any(test, feature = "fuzzing")))]
 pub(super) use mdns::fuzzing as mdns_packets;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(super) use remembered::PeersFile;
+pub(super) use remembered::RememberedSource;
 
 #[cfg(feature = "cli")]
 pub(crate) use self::{dht::probe_dht, mdns::probe_multicast};

@@ -92,7 +92,7 @@ impl Inspector {
     /// # Errors
     /// [`InspectError::Unreachable`], also if the node is in another network.
     pub async fn identify(&self, address: SocketAddr) -> Result<PeerId> {
-        self.0.parts.transport.identify(address).await.map_err(|error| {
+        self.0.parts.transport.identify(address, None).await.map_err(|error| {
             InspectError::Unreachable(format!(
                 "no node with this network's name and secret responds at {address}: {error}"
             ))

@@ -146,6 +146,10 @@ impl IrohConnection {
         }
     }
 
+    pub(in crate::transport) fn received_datagrams(&self) -> u64 {
+        self.inner.stats().udp_rx.datagrams
+    }
+
     pub(in crate::transport) fn is_closed(&self) -> bool {
         self.inner.close_reason().is_some()
     }

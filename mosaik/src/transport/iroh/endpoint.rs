@@ -156,6 +156,12 @@ impl IrohIncoming {
             .find_map(|alpn| IdProtocol::from_alpn(alpn.as_ref()))
     }
 
+    /// Returns true if the attempt offers this ALPN protocol.
+    pub(super) fn offers(&self, protocol: &[u8]) -> bool {
+        let offered = self.inner.decrypt().and_then(|initial| initial.alpns());
+        offered.is_some_and(|alpns| alpns.flatten().any(|alpn| alpn == protocol))
+    }
+
     /// Drops the attempt without a response.
     pub(in crate::transport) fn ignore(self) {
         self.inner.ignore();

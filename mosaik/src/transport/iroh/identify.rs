@@ -8,8 +8,10 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
+use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use noq::{
     crypto::rustls::QuicClientConfig,
     rustls::{
@@ -22,7 +24,9 @@ use noq::{
         sign::CertifiedKey,
     },
 };
+use tokio::time::{Instant, sleep};
 
+use super::IrohIncoming;
 use crate::{
     id::{NetworkId, PeerId},
     transport::connection::LaneKind,
@@ -35,7 +39,7 @@ pub(in crate::transport) struct IdProtocol(Vec<u8>);
 impl IdProtocol {
     const PREFIX: &[u8] = b"mosaik/id/";
 
-    pub(in crate::transport) fn of(network: &NetworkId) -> Self {
+    fn of(network: &NetworkId) -> Self {
         Self(
             [
                 Self::PREFIX,
@@ -48,9 +52,47 @@ impl IdProtocol {
     pub(super) fn from_alpn(alpn: &[u8]) -> Option<Self> {
         alpn.starts_with(Self::PREFIX).then(|| Self(alpn.to_vec()))
     }
+}
 
-    /// Sends the request from a socket of its own. The caller applies the timeout.
-    pub(in crate::transport) async fn request(&self, address: SocketAddr) -> io::Result<PeerId> {
+/// Sends a node's requests for ids, and recognises those that it receives.
+#[derive(Debug)]
+pub(in crate::transport) struct IdRequests {
+    protocol: IdProtocol,
+    /// A further ALPN protocol, by which the node knows its requests to its own address.
+    own_mark: Vec<u8>,
+    first_received: OnceLock<Instant>,
+}
+
+impl IdRequests {
+    pub(in crate::transport) fn new(network: &NetworkId, node: &PeerId, start: u64) -> Self {
+        let run = blake3::keyed_hash(node.as_bytes(), &start.to_le_bytes());
+        Self {
+            protocol: IdProtocol::of(network),
+            own_mark: [b"mosaik/run/", &run.as_bytes()[..8]].concat(),
+            first_received: OnceLock::new(),
+        }
+    }
+
+    /// Returns true if a request is from this network, and records the first from another node.
+    pub(in crate::transport) fn receive(&self, request: &IrohIncoming) -> bool {
+        let is_of_network = request.id_protocol().as_ref() == Some(&self.protocol);
+        if is_of_network && !request.offers(&self.own_mark) {
+            self.first_received.get_or_init(Instant::now);
+        }
+        is_of_network
+    }
+
+    pub(in crate::transport) fn first_received(&self) -> Option<Instant> {
+        self.first_received.get().copied()
+    }
+
+    /// Sends a request from a socket of its own, and another after each `interval`, because QUIC
+    /// repeats a packet only after seconds. The caller applies the timeout.
+    pub(in crate::transport) async fn send(
+        &self,
+        address: SocketAddr,
+        interval: Option<Duration>,
+    ) -> io::Result<PeerId> {
         let reader = Arc::new(CertificateReader::default());
         let mut tls = rustls::ClientConfig::builder_with_provider(iroh::tls::default_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
@@ -58,7 +100,8 @@ impl IdProtocol {
             .dangerous()
             .with_custom_certificate_verifier(reader.clone())
             .with_client_cert_resolver(reader.clone());
-        tls.alpn_protocols = vec![self.0.clone(), LaneKind::Control.alpn().to_vec()];
+        tls.alpn_protocols =
+            vec![self.protocol.0.clone(), self.own_mark.clone(), LaneKind::Control.alpn().to_vec()];
         tls.enable_sni = false;
         let config = noq::ClientConfig::new(Arc::new(
             QuicClientConfig::try_from(tls).map_err(io::Error::other)?,
@@ -69,10 +112,17 @@ impl IdProtocol {
             IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
         };
         let endpoint = noq::Endpoint::client((local, 0).into())?;
-        let ended = endpoint
-            .connect_with(config, address, "mosaik.invalid")
-            .map_err(io::Error::other)?
-            .await;
+
+        let mut handshakes = FuturesUnordered::new();
+        let ended = loop {
+            let handshake = endpoint.connect_with(config.clone(), address, "mosaik.invalid");
+            handshakes.push(handshake.map_err(io::Error::other)?);
+            tokio::select! {
+                biased;
+                Some(ended) = handshakes.next() => break ended,
+                Some(()) = OptionFuture::from(interval.map(sleep)) => {}
+            }
+        };
         reader.0.get().copied().ok_or_else(|| {
             ended.map_or_else(io::Error::other, |_| io::ErrorKind::InvalidData.into())
         })

@@ -11,7 +11,7 @@ mod sockets;
 pub use address_server::{AddressServer, AddressServerError};
 pub(super) use connection::{IrohConnection, IrohRecvStream, IrohSendStream};
 pub(super) use endpoint::{IrohEndpoint, IrohIncoming};
-pub(super) use identify::IdProtocol;
+pub(super) use identify::{IdProtocol, IdRequests};
 pub use options::AddressServices;
 pub(crate) use options::{EndpointOptions, Internet};
 pub use sockets::BindError;

@@ -71,6 +71,8 @@ const SETTLING: Duration = Duration::from_secs(1);
 const REFRESH: Duration = Duration::from_secs(15 * 60);
 /// A sequence number further in the future than this marks the slot as corrupted.
 const SPOILT: TimeDelta = TimeDelta::hours(1);
+/// The most nodes of the first lookup that are dialled at once: those of two full slots.
+const MAX_FIRST_CONTACTS: usize = 16;
 
 /// Looks up peers in the DHT and publishes this node's address there.
 pub(in crate::discovery) struct DhtSource {
@@ -140,7 +142,7 @@ impl DhtSource {
         let mut catalog = reach.shared().catalog_watch();
         sleep(self.random.jittered(FIRST, JITTER)).await;
         loop {
-            let peers = u32::try_from(peer_count(reach)).unwrap_or(u32::MAX);
+            let peers = u32::try_from(reach.peer_count()).unwrap_or(u32::MAX);
             if peers > 0 {
                 let stagger = STAGGER_EACH.saturating_mul(peers).min(STAGGER_MAX);
                 tokio::select! {
@@ -152,6 +154,7 @@ impl DhtSource {
             let is_own = self.is_own;
             let is_of_use = |address: &EndpointAddr| is_own || is_beyond_machine(address);
             if !is_of_use(&addresses.borrow()) {
+                reach.search.set_awaits_dht(false);
                 self.client.reset();
                 if addresses.wait_for(is_of_use).await.is_err() {
                     return;
@@ -159,9 +162,10 @@ impl DhtSource {
             }
             let address = addresses.borrow_and_update().clone();
             let lookup = AssertUnwindSafe(self.lookup(reach, &address)).catch_unwind().await;
+            reach.search.set_awaits_dht(false);
             let pause =
                 self.pause_after(lookup.unwrap_or_else(|panic| Err(broken(&*panic))), reach).await;
-            let has_peers = peer_count(reach) > 0;
+            let has_peers = reach.peer_count() > 0;
             tokio::select! {
                 () = sleep(self.random.jittered(pause, JITTER)) => {}
                 changed = addresses.changed() => match changed {
@@ -195,7 +199,7 @@ impl DhtSource {
             self.client.reset();
             return pause;
         }
-        let pause = self.pauses.after_success(peer_count(reach));
+        let pause = self.pauses.after_success(reach.peer_count());
         if pause > CLOSED_PAUSE
             && AssertUnwindSafe(self.client.close()).catch_unwind().await.is_err()
         {
@@ -217,7 +221,7 @@ impl DhtSource {
         if DhtRecord::can_be_from(an_hour_ago, now) {
             positions.push(SlotNumber { hour: an_hour_ago, number: 0 });
         }
-        if peer_count(reach) == 0 && self.pauses.are_long() {
+        if reach.peer_count() == 0 && self.pauses.are_long() {
             // Somebody may fill the first slot again and again.
             let number = 1 + self.random.below(usize::from(SLOTS) - 1) as u8;
             positions.push(SlotNumber { hour: now, number });
@@ -229,6 +233,15 @@ impl DhtSource {
             let slots: Vec<_> = positions.iter().map(slot).collect();
             let seeds: Vec<_> = slots.iter().map(|slot| slot.seed).collect();
             let stored = self.client.read(&seeds).await?;
+            if reach.search.awaits_dht() {
+                let found = slots.iter().zip(&stored);
+                contact_all(
+                    reach,
+                    found.flat_map(|(slot, values)| others(reach, slot, values, now)),
+                );
+                reach.search.set_awaits_dht(false);
+            }
+
             let mut next = Vec::new();
             for ((position, slot), values) in positions.into_iter().zip(slots).zip(stored) {
                 if report_peers(reach, &slot, &values, now).await {
@@ -259,7 +272,7 @@ impl DhtSource {
         let stored = newest.and_then(|value| slot.open(&value.value, now)).unwrap_or_default();
         let others = others(reach, slot, values, now);
         let is_there = stored.iter().any(|it| it.agrees_with(&own) && it.age(now) < REFRESH);
-        if is_there || !(peer_count(reach) == 0 || has_capacity(&others, &own)) {
+        if is_there || !(reach.peer_count() == 0 || has_capacity(&others, &own)) {
             return;
         }
         let records: Vec<_> = std::iter::once(own).chain(others).collect();
@@ -293,9 +306,17 @@ async fn report_peers(
     values.iter().all(|value| value.sequence <= limit && slot.open(&value.value, now).is_some())
 }
 
-/// The number of other nodes that this one knows.
-fn peer_count(reach: &PeerConnector) -> usize {
-    reach.shared().catalog().signed_peers_count()
+/// Dials all nodes of the first lookup at once, since groups wait for them. After a rollout most of
+/// them have stopped, and the worker would spend a timeout on each pair.
+fn contact_all(reach: &PeerConnector, records: impl Iterator<Item = DhtRecord>) {
+    for record in records.take(MAX_FIRST_CONTACTS) {
+        reach.search.on_found();
+        let connector = reach.clone();
+        reach.book.tasks.spawn("discovery.contact", async move {
+            // The worker retries and logs a failure.
+            drop(connector.contact(record.address()).await);
+        });
+    }
 }
 
 /// Returns the records of the other nodes in a slot.
