@@ -15,6 +15,7 @@ mod misfits;
 #[cfg(unix)]
 mod program;
 mod readiness;
+mod restarts;
 
 type Stock = Map<u64, u64>;
 

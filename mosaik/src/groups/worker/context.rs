@@ -10,7 +10,10 @@ use crate::{
     groups::{
         commands::{notices::WorkerNotice, requests::encode},
         consensus::{bonds::GroupBonds, raft::RaftNode},
-        member::state::{MemberState, MemberWriter},
+        member::{
+            state::{MemberState, MemberWriter},
+            upkeep::MemberUpkeep,
+        },
         replica::{
             config::GroupConfig,
             format::Format,
@@ -56,6 +59,10 @@ impl WorkerContext {
 
     pub(super) fn is_online(&self) -> bool {
         self.core.leader_status().borrow().online
+    }
+
+    pub(super) fn awaits_restore(&self) -> bool {
+        self.core.service::<MemberUpkeep>().awaits_restore()
     }
 
     pub(super) fn is_bonded(&self, member: &MemberId) -> bool {

@@ -11,6 +11,8 @@ use crate::groups::types::{error::Error, ids::MemberId, index::Term, majority::m
 
 /// The number of leases for which a departure waits without contact to a quorum: a few elections.
 const PATIENCE: u32 = 3;
+/// The time for which the holder of the only copy looks for another writer.
+const LAST_SEARCH: Duration = Duration::from_secs(2);
 
 /// The departure of this member.
 #[derive(Debug)]
@@ -28,6 +30,8 @@ pub(super) struct MemberDeparture {
     started_at: Instant,
     in_touch_at: Instant,
     announced: Option<((Term, Option<MemberId>), Instant)>,
+    /// The end of the search for another writer, once that has begun.
+    search_deadline: Option<Instant>,
 }
 
 /// The part of a member in its group.
@@ -77,6 +81,7 @@ impl MemberDeparture {
             started_at: now,
             in_touch_at: now,
             announced: None,
+            search_deadline: None,
         }
     }
 
@@ -103,6 +108,22 @@ impl MemberDeparture {
     /// Returns true if the group's state is lost when this member stops.
     pub(super) fn loses_state(&self, view: &DepartureView) -> bool {
         view.has_only_copy && !self.is_removed
+    }
+
+    /// Returns true while the holder of the only copy waits for a writer that it has not met.
+    /// `begin_search` is called once, and returns false if there is nowhere to look.
+    pub(super) fn is_searching(
+        &mut self,
+        view: &DepartureView,
+        now: Instant,
+        begin_search: impl FnOnce() -> bool,
+    ) -> bool {
+        if !self.loses_state(view) || view.spares > 0 {
+            return false;
+        }
+
+        let deadline = || if begin_search() { now + LAST_SEARCH } else { now };
+        now < *self.search_deadline.get_or_insert_with(deadline)
     }
 
     /// Returns true if all members that could need this one again know that it leaves.

@@ -14,7 +14,9 @@ use super::{
     incarnation::ActiveIncarnation,
     node::{LogStart, NodeStart},
     results::{ResultsKeeper, awaits_other_state, report_recomputed},
-    spec, upgrades,
+    spec,
+    ticks::TICK,
+    upgrades,
 };
 use crate::groups::{
     commands::{
@@ -44,7 +46,14 @@ impl Worker {
         let mut veto =
             self.peers.refusals().veto(self.peers.candidates(), self.formation.incarnation());
         veto.own_state = self.raft.active().is_some() && awaits_other_state(&self.cx);
+        self.startup.update(&self.cx, &self.peers);
+        veto.expects_members = self.startup.is_waiting();
+        if veto.expects_members {
+            // That wait can end without an event.
+            self.ticks.within(TICK);
+        }
         self.formation.set_veto(veto);
+
         self.formation.set_rival_types(upgrades::rival_types(&self.cx, &self.peers));
         if let Some(active) = self.raft.active().filter(|_| !matches!(input, Input::Raft(_))) {
             self.step(Input::Raft(active.formation_view())).await;
@@ -341,16 +350,34 @@ impl Worker {
         founders
     }
 
+    /// Returns the remedy for too many founders, which depends on whether they are all connected.
+    pub(super) fn founder_limit_advice(&self) -> String {
+        let absent = self.formation.other_founders().filter(|(_, is_bonded)| !is_bonded).count();
+        let seen = self.formation.other_founders().count() + 1;
+        if absent == 0 {
+            return format!("set `expected_founders` to at least {seen} on each, or stop some");
+        }
+        if self.cx.awaits_restore() {
+            return format!(
+                "{absent} of them are not connected, and count until a dial has failed"
+            );
+        }
+        format!(
+            "{absent} of them are not connected, and count until they are forgotten. If they have \
+             stopped for good, wait, or restore a backup with --await-restore. If all are meant to run, \
+             set `expected_founders` to at least {seen} on each"
+        )
+    }
+
     fn report_event(&mut self, event: FormationEvent) {
         let group = self.cx.config().group_id();
         match event {
             FormationEvent::TooManyFounders { seen, limit } => {
                 let founders = self.describe_founders();
+                let advice = self.founder_limit_advice();
                 let name = self.cx.name();
                 tracing::warn!(group = %group.fmt_short(), seen, limit, "{name}: too many nodes would found a strict group, and \
-                    two halves of them might: {founders}. If all are meant to, set `expected_founders` \
-                    to at least {seen} on each. Otherwise it is founded when enough of them have said \
-                    goodbye or are forgotten. A node that keeps its key (--data-dir) counts once, \
+                    two halves of them might: {founders}; {advice}. A node that keeps its key (--data-dir) counts once, \
                     however often it starts");
                 self.cx.core.emit(GroupEvent::TooManyFounders { founders: seen, limit });
             }

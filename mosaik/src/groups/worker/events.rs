@@ -83,6 +83,9 @@ impl Worker {
         self.dead_peers.send_to(&bond);
         self.persistence.send_mark(&bond);
         if let Some(status) = self.record_status(peer, bond.status()) {
+            if !status.observer {
+                self.cx.discovery.search().on_shared_group(*self.cx.config().group_id(), peer);
+            }
             self.drive(Input::Bonded { peer, status }).await;
         }
     }
@@ -304,13 +307,22 @@ impl Worker {
     }
 
     /// Passes the dead peers that have not restarted to the formation.
-    async fn update_dead_peers(&mut self) {
-        if self.dead_peers.is_empty() {
+    pub(super) async fn update_dead_peers(&mut self) {
+        let replaces_members = self.cx.awaits_restore() && self.raft.active().is_none();
+        if self.dead_peers.is_empty() && !replaces_members {
             return;
         }
+
         let catalog = self.cx.discovery.catalog();
-        let dead =
+        let mut dead =
             self.dead_peers.still_dead(|peer| Some(catalog.get(peer)?.update_version().start()));
+        // An operator who asks for a restore has stopped the old members.
+        if replaces_members {
+            let is_silent =
+                |peer: &&PeerId| self.cx.bonds.last_end(peer) == Some(CloseReason::TimedOut);
+            dead.extend(self.peers.candidates().iter().filter(is_silent));
+            self.ticks.within(PROBE_INTERVAL);
+        }
         self.drive(Input::Dead(dead)).await;
     }
 }

@@ -41,6 +41,7 @@ mod rollback;
 mod samples;
 mod sessions;
 mod spec;
+mod startup;
 mod supervisor;
 mod tickets;
 mod ticks;
@@ -70,6 +71,7 @@ use self::{
     persistence::Persistence,
     results::{HashedCheckpoint, ResultsInputs, ResultsKeeper},
     sessions::ClientSessions,
+    startup::StartupWait,
     tickets::TicketTracker,
     ticks::{FOLLOWING, OPENING, REST, REVOCATION, TICK, TickSchedule},
     upgrades::{UpgradeStep, Upgrades},
@@ -115,6 +117,7 @@ struct Worker {
     sessions: ClientSessions,
     peers: KnownPeers,
     dead_peers: DeadPeerTracker,
+    startup: StartupWait,
     changes: MembershipChanges,
     evictions: Evictions,
     tickets: TicketTracker,
@@ -184,6 +187,7 @@ impl Worker {
             sessions,
             peers: KnownPeers::default(),
             dead_peers: DeadPeerTracker::default(),
+            startup: StartupWait::default(),
             evictions: Evictions::default(),
             tickets: TicketTracker::default(),
             results: ResultsKeeper::default(),
@@ -308,6 +312,12 @@ impl Worker {
             self.readmit_without_leader();
             self.persistence.exchange_marks(&self.cx);
             self.probe_missing_peers();
+            if self.formation.has_too_many_founders() {
+                self.update_dead_peers().await;
+            }
+            if self.startup.is_waiting() {
+                self.drive(Input::Tick).await;
+            }
             if let Some(active) = self.raft.active() {
                 for end in self.sessions.expire(active, self.cx.config().replays(), Instant::now())
                 {
@@ -468,9 +478,12 @@ impl Worker {
         let is_strict = spec::strict(cx.config()).is_some() || results::awaits_other_state(cx);
         let warning =
             self.outages.report(cx.config(), outage, founds, is_strict, |it| cx.core.emit(it));
-        let too_many = self.formation.has_too_many_founders().then(|| {
-            format!("{}: too many nodes would found it; set `expected_founders`", self.cx.name())
-        });
-        too_many.or(warning)
+        if self.formation.has_too_many_founders() {
+            let advice = self.founder_limit_advice();
+            return Some(format!("{}: too many nodes would found it; {advice}", self.cx.name()));
+        }
+
+        let has_leader = self.peers.statuses().values().any(|status| status.leading);
+        if has_leader { warning } else { self.startup.reason(&self.cx).or(warning) }
     }
 }

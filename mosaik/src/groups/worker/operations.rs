@@ -266,6 +266,10 @@ impl Worker {
         let now = Instant::now();
         let Some(departure) = &mut self.departure else { return };
         let is_needed = departure.is_needed(&view, now);
+        let retry = || self.cx.core.shutdown().has_started() && self.cx.discovery.search().retry();
+        if !is_needed && !departure.is_overdue(now) && departure.is_searching(&view, now, retry) {
+            return self.ticks.within(OPENING);
+        }
         if !is_needed || departure.is_overdue(now) {
             return self.end_departure(&view, is_needed).await;
         }

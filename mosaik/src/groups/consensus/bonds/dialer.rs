@@ -1,12 +1,6 @@
 //! Dials a peer to establish a bond, and dials again whenever the bond ends.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use iroh::EndpointAddr;
 use tokio::{
@@ -19,7 +13,7 @@ use super::{establish, group::BondGroup, stream::BondStream};
 use crate::{
     id::PeerId,
     transport::{CloseReason, DialError},
-    util::backoff::Backoff,
+    util::{backoff::Backoff, sync::Mutex},
 };
 
 /// The time that the node with the larger id waits for its peer to dial; then it dials itself.
@@ -35,7 +29,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// The handle of a peer's dialer; dropping it stops the dialing.
 pub(super) struct BondDialerHandle {
     nudge: Arc<Notify>,
-    was_refused: Arc<AtomicBool>,
+    last_end: Arc<Mutex<Option<CloseReason>>>,
     _stop: DropGuard,
 }
 
@@ -44,8 +38,9 @@ impl BondDialerHandle {
         self.nudge.notify_one();
     }
 
-    pub(super) fn was_refused(&self) -> bool {
-        self.was_refused.load(Ordering::Relaxed)
+    /// Returns the reason why the last attempt or its bond has ended.
+    pub(super) fn last_end(&self) -> Option<CloseReason> {
+        *self.last_end.lock()
     }
 }
 
@@ -55,21 +50,21 @@ pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
     let dialer = BondDialer {
         peer,
         nudge: nudge.clone(),
-        was_refused: Arc::default(),
+        last_end: Arc::default(),
         stop: stop.clone(),
         backoff: Backoff::new(PAUSE, LONGEST_PAUSE),
     };
-    let was_refused = dialer.was_refused.clone();
+    let last_end = dialer.last_end.clone();
     let tasks = group.tasks.for_peer(&peer);
     // The task handles cancellation itself, to close the bond gracefully.
     tasks.spawn_uncancelled("groups.seek", async move { dialer.run(group).await });
-    BondDialerHandle { nudge, was_refused, _stop: stop.drop_guard() }
+    BondDialerHandle { nudge, last_end, _stop: stop.drop_guard() }
 }
 
 struct BondDialer {
     peer: PeerId,
     nudge: Arc<Notify>,
-    was_refused: Arc<AtomicBool>,
+    last_end: Arc<Mutex<Option<CloseReason>>>,
     stop: CancellationToken,
     backoff: Backoff,
 }
@@ -89,7 +84,7 @@ impl BondDialer {
                 }
                 Err(reason) => reason,
             };
-            self.was_refused.store(reason == CloseReason::GroupRefused, Ordering::Relaxed);
+            *self.last_end.lock() = Some(reason);
             tracing::debug!(group = %group.id.fmt_short(), peer = %self.peer.fmt_short(), %reason, "not bonded");
             if stop.run_until_cancelled(self.wait(&group, reason)).await.is_none() {
                 return;

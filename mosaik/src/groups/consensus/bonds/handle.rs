@@ -15,7 +15,7 @@ use super::{
     traffic::Traffic,
     wire::GroupWire,
 };
-use crate::{groups::types::ids::MemberId, id::PeerId, util::sync::Mutex};
+use crate::{groups::types::ids::MemberId, id::PeerId, transport::CloseReason, util::sync::Mutex};
 
 /// All bonds of one group. Dropping it closes them gracefully and unregisters the group.
 #[derive(derive_more::Debug)]
@@ -57,7 +57,12 @@ impl GroupBonds {
     /// Returns true if the last attempt to bond with a peer was refused. Unless both are observers,
     /// the cause is a missing ticket on either side, or that the peer is just opening the group.
     pub(crate) fn was_refused_by(&self, peer: &PeerId) -> bool {
-        self.dialers.lock().get(peer).is_some_and(BondDialerHandle::was_refused)
+        self.last_end(peer) == Some(CloseReason::GroupRefused)
+    }
+
+    /// Returns the reason why the last attempt to bond with a peer, or its bond, has ended.
+    pub(crate) fn last_end(&self, peer: &PeerId) -> Option<CloseReason> {
+        self.dialers.lock().get(peer)?.last_end()
     }
 
     /// Returns the traffic counters of the group.

@@ -90,9 +90,8 @@ impl Formation {
         seed: [u8; 32],
         now: Instant,
     ) -> Self {
-        let mut formation = Self {
+        Self {
             timing: config.timing,
-            config,
             peer,
             me,
             peers: Peers::default(),
@@ -118,22 +117,20 @@ impl Formation {
             rival_types: BTreeMap::new(),
             history: None,
             now,
-            wake: None,
+            // Nothing is founded before the first input, which comes after the first veto.
+            wake: Some(now + config.bootstrap_delay),
+            config,
             last_status: None,
             spread: Duration::ZERO,
             status_due: None,
             out: Vec::new(),
-        };
-        formation.step_phases();
-        formation
+        }
     }
 
     /// Continues as a member whose log was stored. Call it before the first input.
     pub(crate) fn resume(&mut self, me: MemberId, incarnation: IncarnationId, timing: Timing) {
         (self.me, self.timing) = (me, timing);
         self.phase = Some(Phase::Member(MemberPhase::new(incarnation)));
-        // Without a `bootstrap_delay`, a new formation has begun to found.
-        self.out.clear();
     }
 
     /// Before the first input: returns the incarnation that was passed to [`Self::resume`].

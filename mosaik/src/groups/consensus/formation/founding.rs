@@ -83,6 +83,7 @@ impl Formation {
         let is_blocked = self.peers.any_inside(quorum, self.config.strict.unwrap_or(1))
             || self.peers.founders().count() < self.veto.founders
             || self.check_founder_limit()
+            || self.veto.expects_members
             || self.is_beside_full_group()
             || self.peers.founders_with(quorum).count() + 1 < self.config.founders_needed();
         if is_blocked {

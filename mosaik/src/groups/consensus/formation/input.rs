@@ -56,8 +56,8 @@ pub(crate) enum Input {
     Tick,
 }
 
-/// What keeps this node from founding or reforming: peers that hold the group's key and refuse it, and
-/// its own state.
+/// What keeps this node from founding or reforming: peers that hold the group's key and refuse it, members
+/// that it has not met yet, and its own state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Veto {
     /// A founding needs more nodes than this: the number of those peers while all are idle, and
@@ -68,6 +68,8 @@ pub(crate) struct Veto {
     pub(crate) reforming: bool,
     /// True if the group goes on from this member's state only by hand.
     pub(crate) own_state: bool,
+    /// True while a starting node expects members that it has not met.
+    pub(crate) expects_members: bool,
 }
 
 /// The end of a handover.

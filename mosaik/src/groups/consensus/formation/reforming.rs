@@ -40,6 +40,11 @@ impl Formation {
         !self.config.observer && self.has_ticket && (!self.veto.own_state || self.is_recovering())
     }
 
+    /// Returns true if this node reforms without an operator's request once its time has come.
+    pub(super) fn reforms_by_itself(&self) -> bool {
+        self.config.strict.is_none() && !self.veto.expects_members
+    }
+
     /// Returns the end of the log that this member would reform from.
     pub(super) fn candidacy(&self, view: &FormationView) -> Option<LogPosition> {
         let is_own = self.retention.is_none() && self.has_opened(view);
@@ -120,7 +125,7 @@ impl Formation {
         let delay = self.config.reform_after.saturating_sub(self.timing.election_max);
         let due = loss.electable_since.unwrap_or(loss.since) + delay;
         let is_due =
-            is_minority && self.is_recovering() || self.config.strict.is_none() && self.is_due(due);
+            is_minority && self.is_recovering() || self.reforms_by_itself() && self.is_due(due);
         if !is_due || !self.may_reform() || loss.is_deferring || !self.is_due(loss.defers_until) {
             return None;
         }

@@ -186,7 +186,7 @@ impl Formation {
         if retention.refused.is_empty() {
             due += self.config.reform_after;
         }
-        self.is_recovering() || self.config.strict.is_none() && self.is_due(due)
+        self.is_recovering() || self.reforms_by_itself() && self.is_due(due)
     }
 
     fn found_from(&mut self, retention: &mut Retention) -> Phase {

@@ -55,7 +55,8 @@ pub struct ConsensusConfig {
     pub election_timeout_jitter: Duration,
     /// The time that a node looks for other members before it founds the group. It founds earlier
     /// once every node that announces the group has responded. A node with hundreds of groups waits up
-    /// to 30 s longer for those. Default 1 s.
+    /// to 30 s longer for those, and so does a node that [expects members](crate::guide::deploying#starting-without-peers),
+    /// for up to 45 s. Default 1 s.
     pub bootstrap_delay: Duration,
     /// The time that a command may wait for a leader and for its response, counted from the last
     /// response to an earlier command of this node, so that a burst waits. It then fails with
