@@ -51,7 +51,7 @@ pub struct Missing(pub String);
 
 /// Runs the cases that the arguments choose, each in a machine of its own, and the programs, which make
 /// theirs themselves.
-pub fn harness(cases: &[&[Case]], programs: &[&[Program]]) -> ExitCode {
+pub fn harness(cases: &[Case], programs: &[&[Program]]) -> ExitCode {
     let arguments = Arguments::from_args();
     let refusal = if arguments.list { None } else { netns::refusal(PROBE) };
     let trial = |case: &Case| {
@@ -69,7 +69,7 @@ pub fn harness(cases: &[&[Case]], programs: &[&[Program]]) -> ExitCode {
         })
     };
     let programs = programs.iter().copied().flatten().map(program);
-    let trials = cases.iter().copied().flatten().map(trial).chain(programs).collect();
+    let trials = cases.iter().map(trial).chain(programs).collect();
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 
@@ -99,8 +99,8 @@ fn missing(reason: &str) -> Result<Completion, Failed> {
 }
 
 /// Runs one case in this process, which is the first one of its machine.
-pub fn run(cases: &[&[Case]], name: &str) -> ExitCode {
-    let case = cases.iter().copied().flatten().find(|case| case.name == name).unwrap();
+pub fn run(cases: &[Case], name: &str) -> ExitCode {
+    let case = cases.iter().find(|case| case.name == name).unwrap();
     let limit = scaled(case.limit);
     thread::spawn(move || {
         thread::sleep(limit);

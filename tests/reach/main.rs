@@ -15,6 +15,7 @@ mod machine;
 mod node;
 mod programs;
 mod servers;
+mod service;
 
 use std::{env, process::ExitCode};
 
@@ -24,11 +25,13 @@ const ROLE: &str = "MOSAIK_REACH";
 fn main() -> ExitCode {
     let role = env::var(ROLE).unwrap_or_default();
     match role.split_once(' ').unwrap_or((&role, "")) {
-        ("", _) => machine::harness(cases::ALL, programs::ALL),
-        ("case", name) => machine::run(cases::ALL, name),
+        ("", _) => machine::harness(&cases::all(), programs::ALL),
+        ("case", name) => machine::run(&cases::all(), name),
         ("names", _) => servers::names(),
         ("zone", _) => servers::zone(),
         ("node", _) => node::main(),
+        ("service", _) => service::main(),
+        ("dht", _) => servers::dht(),
         ("relay", _) => servers::relay(),
         ("addresses", _) => servers::addresses(),
         _ => panic!("{ROLE} is `{role}`, which this program does not know"),

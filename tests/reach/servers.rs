@@ -39,13 +39,17 @@ pub struct Server {
 }
 
 impl Server {
-    /// Connects a host to the LAN and starts the server on it: `relay`, `addresses`, `names` or `zone`.
+    /// Connects a host to the LAN and starts the server on it: `relay`, `addresses`, `names`, `zone` or `dht`.
     pub fn start(role: &'static str, lan: &Lan) -> Self {
         let host = Host::new(role);
         let address = SocketAddr::new(lan.plug(&host)[0], PORT);
         let process = host.start(role, &[""; 0]);
         assert_eq!(process.line_within(secs(10)).as_deref(), Some("serving"));
         Self { address, process }
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     pub fn url(&self, path: &str) -> String {
@@ -187,6 +191,15 @@ pub fn zone() -> ExitCode {
             }
         }
         socket.send_to(&response.to_vec().unwrap(), client).unwrap();
+    }
+}
+
+/// A DHT of one node.
+pub fn dht() -> ExitCode {
+    let _node = mainline::Dht::builder().server_mode().no_bootstrap().port(PORT).build().unwrap();
+    println!("serving");
+    loop {
+        std::thread::park();
     }
 }
 

@@ -6,6 +6,7 @@ mod lans;
 mod moving;
 mod nat;
 mod relay;
+mod rollouts;
 
 use crate::{
     machine::{Case, Missing},
@@ -14,9 +15,19 @@ use crate::{
 
 type Outcome = Result<(), Missing>;
 
-/// All cases, the longest first.
-pub const ALL: &[&[Case]] =
-    &[relay::CASES, moving::CASES, containers::CASES, nat::CASES, addresses::CASES, lans::CASES];
+/// Returns all cases, the longest first.
+pub fn all() -> Vec<Case> {
+    [
+        &rollouts::cases(),
+        relay::CASES,
+        moving::CASES,
+        containers::CASES,
+        nat::CASES,
+        addresses::CASES,
+        lans::CASES,
+    ]
+    .concat()
+}
 
 /// The flags of a node that finds nobody by itself, and uses no server.
 const ALONE: [&str; 2] = ["--offline", "--mdns=false"];
