@@ -55,6 +55,29 @@ pub(crate) struct ProducerEnd {
     pub(crate) online_when: Option<Expr>,
 }
 
+impl ProducerEnd {
+    /// The calls on the builder, except for the zone.
+    fn calls(&self, private: &TokenStream) -> TokenStream {
+        let Self { require, require_ticket, .. } = self;
+        let buffer = self.buffer.iter();
+        let on_lag = self.on_lag.iter().map(|on_lag| on_lag.tokens(private));
+        let disconnect_lagging = self.disconnect_lagging.iter();
+        let retain = self.retain.iter();
+        let max_consumers = self.max_consumers.iter();
+        let online_when = self.online_when.iter();
+        quote! {
+            #(.with_buffer_size(#buffer))*
+            #(.on_lag(#on_lag))*
+            #(.disconnect_lagging(#disconnect_lagging))*
+            #(.retain(#retain))*
+            #(.with_max_consumers(#max_consumers))*
+            #(.require(#require))*
+            #(.require_ticket(#require_ticket))*
+            #(.online_when(#online_when))*
+        }
+    }
+}
+
 /// The policy for a lagging consumer.
 #[derive(Clone, Copy)]
 pub(crate) enum OnLag {
@@ -83,6 +106,25 @@ pub(crate) struct ConsumerEnd {
     pub(crate) require_ticket: Vec<Expr>,
     pub(crate) zone: Option<Expr>,
     pub(crate) online_when: Option<Expr>,
+}
+
+impl ConsumerEnd {
+    /// The calls on the builder, except for the zone.
+    fn calls(&self) -> TokenStream {
+        let Self { require, require_ticket, .. } = self;
+        let include_local = self.includes_local.then(|| quote!(.include_local()));
+        let criteria = self.criteria.iter();
+        let backoff = self.backoff.iter();
+        let online_when = self.online_when.iter();
+        quote! {
+            #include_local
+            #(.with_criteria(#criteria))*
+            #(.with_backoff(#backoff))*
+            #(.require(#require))*
+            #(.require_ticket(#require_ticket))*
+            #(.online_when(#online_when))*
+        }
+    }
 }
 
 impl Channel {
@@ -144,6 +186,49 @@ impl Channel {
             }
             ChannelId::Expr(expr) => Some(quote!(.with_stream_id(#expr))),
         }
+    }
+
+    /// The item of `impl Datum` from which every builder of the type takes the options.
+    pub(crate) fn datum_options(&self) -> Option<TokenStream> {
+        let private = self.krate.private();
+        let producer = self.producer.as_ref()?.calls(&private);
+        let consumer = self.consumer.as_ref()?.calls();
+        if producer.is_empty() && consumer.is_empty() {
+            return None;
+        }
+
+        let builder = Ident::new("__builder", Span::mixed_site());
+        Some(quote! {
+            fn __options() -> #private::core::option::Option<
+                #private::std::boxed::Box<dyn #private::core::any::Any>,
+            > {
+                #private::core::option::Option::Some(#private::stream_options(
+                    <Self as #private::Identity>::TYPE_ID,
+                    |#builder| #builder #producer,
+                    |#builder| #builder #consumer,
+                ))
+            }
+        })
+    }
+
+    /// The state of a builder that has the declaration, and the calls that lead to it.
+    fn declared(
+        &self,
+        calls: &TokenStream,
+        zone: Option<&Expr>,
+    ) -> (TokenStream, Option<TokenStream>) {
+        let private = self.krate.private();
+        let datum = self.datum();
+        let named = self.named();
+        let state = match named {
+            Some(_) => quote!(#private::streams::producer::Named<#datum>),
+            None => quote!(#private::streams::producer::Unnamed),
+        };
+
+        // A type that is its own item has the options in its `Datum`.
+        let is_own_item = matches!(self.id, ChannelId::OfSelf(_));
+        let zone = zone.into_iter();
+        (state, (!is_own_item).then(|| quote!(#named #calls #(.zone(#zone))*)))
     }
 
     fn inherent(&self) -> TokenStream {
@@ -247,37 +332,26 @@ impl Channel {
         let generics = self.bounded();
         let (impl_generics, type_generics, bounds) = generics.split_for_impl();
         let network = network();
-        let named = self.named();
-        let buffer = end.buffer.iter();
-        let on_lag = end.on_lag.iter().map(|on_lag| on_lag.tokens(&private));
-        let disconnect_lagging = end.disconnect_lagging.iter();
-        let retain = end.retain.iter();
-        let max_consumers = end.max_consumers.iter();
-        let require = &end.require;
-        let require_ticket = &end.require_ticket;
-        let zone = end.zone.iter();
-        let online_when = end.online_when.iter();
+        let streams = Ident::new("__streams", Span::mixed_site());
+        let (state, calls) = self.declared(&end.calls(&private), end.zone.as_ref());
         quote! {
+            #[automatically_derived]
+            #[allow(deprecated)]
+            impl #impl_generics #private::streams::DeclaredProducer for #name #type_generics #bounds {
+                type ProducerBuilder<'__s> = #private::streams::producer::Builder<'__s, #datum, #state>;
+
+                fn __producer_builder(#streams: &#private::streams::Streams) -> Self::ProducerBuilder<'_> {
+                    #streams.producer::<#datum>() #calls
+                }
+            }
+
             #[automatically_derived]
             #[allow(deprecated)]
             impl #impl_generics #private::StreamProducer for #name #type_generics #bounds {
                 type Producer = #private::Producer<#datum>;
 
                 fn producer(#network: &#private::Network) -> Self::Producer {
-                    #private::opened(
-                        #network.streams().producer::<#datum>()
-                            #named
-                            #(.with_buffer_size(#buffer))*
-                            #(.on_lag(#on_lag))*
-                            #(.disconnect_lagging(#disconnect_lagging))*
-                            #(.retain(#retain))*
-                            #(.with_max_consumers(#max_consumers))*
-                            #(.require(#require))*
-                            #(.require_ticket(#require_ticket))*
-                            #(.zone(#zone))*
-                            #(.online_when(#online_when))*
-                            .build(),
-                    )
+                    #private::opened(#network.streams().producer_for::<Self>().build())
                 }
 
                 fn online_producer(
@@ -299,31 +373,26 @@ impl Channel {
         let generics = self.bounded();
         let (impl_generics, type_generics, bounds) = generics.split_for_impl();
         let network = network();
-        let named = self.named();
-        let include_local = end.includes_local.then(|| quote!(.include_local()));
-        let criteria = end.criteria.iter();
-        let backoff = end.backoff.iter();
-        let require = &end.require;
-        let require_ticket = &end.require_ticket;
-        let zone = end.zone.iter();
-        let online_when = end.online_when.iter();
+        let streams = Ident::new("__streams", Span::mixed_site());
+        let (state, calls) = self.declared(&end.calls(), end.zone.as_ref());
         quote! {
+            #[automatically_derived]
+            #[allow(deprecated)]
+            impl #impl_generics #private::streams::DeclaredConsumer for #name #type_generics #bounds {
+                type ConsumerBuilder<'__s> = #private::streams::consumer::Builder<'__s, #datum, #state>;
+
+                fn __consumer_builder(#streams: &#private::streams::Streams) -> Self::ConsumerBuilder<'_> {
+                    #streams.consumer::<#datum>() #calls
+                }
+            }
+
             #[automatically_derived]
             #[allow(deprecated)]
             impl #impl_generics #private::StreamConsumer for #name #type_generics #bounds {
                 type Consumer = #private::Consumer<#datum>;
 
                 fn consumer(#network: &#private::Network) -> Self::Consumer {
-                    #network.streams().consumer::<#datum>()
-                        #named
-                        #include_local
-                        #(.with_criteria(#criteria))*
-                        #(.with_backoff(#backoff))*
-                        #(.require(#require))*
-                        #(.require_ticket(#require_ticket))*
-                        #(.zone(#zone))*
-                        #(.online_when(#online_when))*
-                        .build()
+                    #network.streams().consumer_for::<Self>().build()
                 }
 
                 fn online_consumer(

@@ -65,11 +65,14 @@ use proc_macro::TokenStream;
 /// | `require = \|peer\| …` | what a peer must satisfy; repeatable, all must hold |
 /// | `require_ticket = validator` | what the tickets of a peer must pass; repeatable, all must be passed |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
-/// | `producer(…)`, `consumer(…)` | the three above for one side: `online_when` of that side, `require` and `require_ticket` of the peers on that side |
+/// | `producer(…)`, `consumer(…)` | `online_when` of that side, and the `require` and `require_ticket` that it must satisfy: `consumer(require_ticket = …)` restricts who receives |
 /// | `datum = Type` | on a unit struct: a second, separately named stream of an existing serde type |
 /// | `constructors = false` | no functions `producer`, `consumer`, …: for types with their own |
 /// | `serde = false` | adds no derives: for hand-written impls |
 /// | `crate = ::path` | where a renamed mosaik is found; `extern crate renamed as mosaik;` at the crate's root says it for all attributes |
+///
+/// The options also hold for `produce`, `consume` and the builders of the type's own stream. With
+/// `datum`, get a builder from `Streams::producer_for` or `consumer_for`.
 ///
 /// Generates `impl Datum`, the constructors `producer`, `consumer`, `online_producer` and
 /// `online_consumer`, `impl StreamProducer` and `impl StreamConsumer` (so that `ProducerOf<Reading>`
@@ -133,6 +136,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
 /// | `clients = validator` | also admits clients without the key or the members' tickets, if their tickets pass this; repeatable |
+/// | `require_cursor_ticket = validator` | what a client's tickets must pass to take, move or remove a subscriber's cursor; repeatable |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `version = 2` | raise it when a command's effect changes, or the state gains a variant or a wider integer; 0 if not given. Members of different versions refuse each other, unless the later one has `compatible_with` or `migrate` |
@@ -199,6 +203,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `snapshot_every = 20_000` | writes after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
 /// | `clients = validator` | also admits clients without the members' tickets, if their tickets pass this; repeatable |
+/// | `require_cursor_ticket = validator` | what a client's tickets must pass to take, move or remove a subscriber's cursor; repeatable |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `member_timeout = Duration::from_secs(30)` | the silence after which a node's entries of `insert_while_member` are removed; 10 s if not given |
@@ -265,7 +270,7 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `concurrency = 32` | a handler refuses more calls at once, and their callers try another |
 /// | `idempotent = true` | a call whose response was lost may be retried at another handler |
 /// | `require = \|caller\| …` | whom the function serves; repeatable |
-/// | `require_ticket = validator` | what the tickets of a caller must pass; repeatable |
+/// | `require_ticket = validator` | what the tickets of a caller must pass; repeatable. Any peer can still serve the function, which `zone` prevents |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `prefer = Preference::Spread` | which handler is called if there are several; else the nearest; repeatable |
 /// | `errors = "text"` | the function's error travels as text: for `anyhow::Error` and the like |

@@ -13,6 +13,7 @@ mod elastic;
 mod examples;
 mod functions;
 mod groups;
+mod guards;
 mod guide;
 mod hostile;
 mod inspect;

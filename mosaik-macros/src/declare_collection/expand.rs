@@ -2,7 +2,7 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote};
-use syn::{Ident, parse_quote};
+use syn::{Generics, Ident, parse_quote};
 
 use super::parse::{CollectionId, Declaration, Side};
 use crate::{
@@ -16,7 +16,45 @@ pub(super) fn expand(declaration: &Declaration) -> TokenStream {
     let writer = side(declaration, Side::Writer);
     let marker = marker(krate, attrs, vis, name, generics);
     let lockable = lockable_impl(declaration);
-    quote!(#marker #reader #writer #lockable)
+    let client = client(declaration);
+    quote!(#marker #reader #writer #client #lockable)
+}
+
+/// The type may be a parameter with another bound. `for<'_>` defers the check to the impl's use.
+fn bounded(declaration: &Declaration) -> Generics {
+    let Declaration { krate, collection, .. } = declaration;
+    let private = krate.private();
+    let mut generics = declaration.generics.clone();
+    let bound = parse_quote!(for<'__lazy> #collection: #private::collections::Collection);
+    generics.make_where_clause().predicates.push(bound);
+    generics
+}
+
+/// A client can write, so a declaration that lets other crates only read has none.
+fn client(declaration: &Declaration) -> Option<TokenStream> {
+    if declaration.side == Some(Side::Reader) {
+        return None;
+    }
+
+    let Declaration { krate, name, collection, .. } = declaration;
+    let private = krate.private();
+    let network = Ident::new("network", Span::mixed_site());
+    let id = id(declaration);
+    let config = config(declaration);
+    let generics = bounded(declaration);
+    let (impl_generics, type_generics, bounds) = generics.split_for_impl();
+    Some(quote! {
+        #[automatically_derived]
+        impl #impl_generics #private::collections::ConnectStruct for #name #type_generics #bounds {
+            type Client = #private::collections::CollectionClient<
+                <#collection as #private::collections::Collection>::Writer,
+            >;
+
+            fn client(#network: &#private::Network) -> Self::Client {
+                #private::collections::declared_client::<#collection>(#network, #id, #config)
+            }
+        }
+    })
 }
 
 fn lockable_impl(declaration: &Declaration) -> TokenStream {
@@ -27,10 +65,7 @@ fn lockable_impl(declaration: &Declaration) -> TokenStream {
         CollectionId::Named(_, text) => quote!(#text),
         CollectionId::Expr(_) | CollectionId::Unknown => type_name(name),
     };
-    // The type may be a parameter with another bound. `for<'_>` defers the check to the lock's test.
-    let mut generics = declaration.generics.clone();
-    let bound = parse_quote!(for<'__lazy> #collection: #private::collections::Collection);
-    generics.make_where_clause().predicates.push(bound);
+    let generics = bounded(declaration);
     let config = versioned_config(declaration);
     let declaration =
         quote!(#private::lock::LockDeclaration::collection::<#collection>(#text, #id, &#config));

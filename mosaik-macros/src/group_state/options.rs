@@ -19,6 +19,7 @@ pub(crate) const EXPECTED_FOUNDERS: &str = "expected_founders = 20";
 pub(crate) const SNAPSHOT_EVERY: &str = "snapshot_every = 20_000";
 pub(crate) const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 pub(crate) const CLIENTS: &str = "clients = Customers";
+pub(crate) const REQUIRE_CURSOR_TICKET: &str = "require_cursor_ticket = StaffOnly";
 pub(crate) const ZONE: &str = "zone = \"billing\"";
 pub(crate) const CONSENSUS: &str = "consensus = ConsensusConfig::fast()";
 pub(crate) const VERSION: &str = "version = 1";
@@ -49,6 +50,7 @@ const SPEC: Spec = Spec {
         Key::expr("snapshot_every", SNAPSHOT_EVERY),
         Key::exprs("require_ticket", REQUIRE_TICKET),
         Key::exprs("clients", CLIENTS),
+        Key::exprs("require_cursor_ticket", REQUIRE_CURSOR_TICKET),
         Key::expr("zone", ZONE),
         Key::expr("consensus", CONSENSUS),
         Key::expr("version", VERSION),
@@ -72,6 +74,7 @@ pub(super) struct Settings {
     pub(super) snapshot_every: Option<Expr>,
     pub(super) require_ticket: Vec<Expr>,
     pub(super) clients: Vec<Expr>,
+    pub(super) require_cursor_ticket: Vec<Expr>,
     pub(super) zone: Option<Expr>,
     pub(super) consensus: Option<Expr>,
     pub(super) version: Option<Expr>,
@@ -129,6 +132,12 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
         require_ticket: validators(&options, "require_ticket", REQUIRE_TICKET, errors),
         clients: validators(&options, "clients", CLIENTS, errors),
+        require_cursor_ticket: validators(
+            &options,
+            "require_cursor_ticket",
+            REQUIRE_CURSOR_TICKET,
+            errors,
+        ),
         zone: options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned(),
         consensus: options.expr("consensus").and_then(|expr| consensus(expr, errors)),
         version: options.expr("version").and_then(|expr| version(expr, errors)),

@@ -35,6 +35,7 @@ fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
     let text = intent.text_tokens(&channel.krate);
     let id = intent.id_tokens(&channel.krate);
     let id = folded(&channel.generics, &private, id);
+    let options = channel.datum_options();
     let of_producer = channel.producer.iter().filter_map(|end| end.zone.as_ref());
     let zone =
         of_producer.chain(channel.consumer.iter().filter_map(|end| end.zone.as_ref())).take(1);
@@ -82,6 +83,8 @@ fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
             > {
                 #private::core::option::Option::Some(#private::checked_schema_of::<Self>())
             }
+
+            #options
 
             #(fn __zone() -> #private::core::option::Option<
                 #private::std::boxed::Box<dyn #private::core::any::Any>,

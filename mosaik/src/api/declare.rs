@@ -11,6 +11,8 @@
 /// `NAME` becomes a type without values, with the constructors of
 /// [`#[stream]`](macro@crate::stream): `producer`, `consumer`, `online_producer`,
 /// `online_consumer`. With a side in front of the name only that side is declared.
+/// [`Streams::producer_for`](crate::streams::Streams::producer_for) and `consumer_for` return builders
+/// with the declared options.
 ///
 /// `ID` is a string literal (hashed at compile time; 64 hexadecimal digits are the id itself) or
 /// an expression that converts into a [`StreamId`](crate::StreamId); without one the item's own

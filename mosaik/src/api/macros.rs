@@ -80,6 +80,7 @@ macro_rules! __declare_collection {
 /// [`CollectionWriter`](crate::collections::CollectionWriter): `reader`, `online_reader`, `writer` and
 /// `online_writer` open the collection. With a side in front of the name it is that one for
 /// everybody, and the other side's functions are for this crate alone.
+/// Unless that side is `reader`, [`ConnectStruct`](crate::collections::ConnectStruct) adds `client`.
 ///
 /// `ID` is a string literal (hashed at compile time; 64 hexadecimal digits are the id itself) or an
 /// expression that is a [`StoreId`](crate::collections::StoreId).

@@ -21,7 +21,7 @@ pub mod collections {
         CollectionFromDef, CollectionReader, CollectionWriter, ConnectStruct, Error, Map,
         MigratedFields, Once, Part, PriorityQueue, Replicated, ReplicatedStruct, Set, Snapshot,
         StateOf, StoreRole, StructDeclaration, Transaction, TxCore, TxError, Vec, Version, When,
-        Writing, field, is_strict, online,
+        Writing, declared_client, field, is_strict, online,
     };
 }
 
@@ -86,7 +86,8 @@ pub use crate::{
         encode_sent as encode, encode_sent_into as encode_into, mirror,
     },
     streams::{
-        Consumer, Producer, StreamConsumer, StreamProducer,
+        self, Consumer, Producer, StreamConsumer, StreamProducer,
+        declared::stream_options,
         producer::{BuilderError, OnLag},
     },
     tickets::ZoneRef,

@@ -38,6 +38,7 @@ mod types;
 #[doc(hidden)]
 pub use self::{
     handles::{
+        client::declared_client,
         collection::{
             Field, Replicated, ReplicatedStruct, Snapshot, StructDeclaration, field, is_strict,
         },

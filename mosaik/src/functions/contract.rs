@@ -30,6 +30,14 @@ pub(super) struct Contract {
     pub(super) zone: Option<ZoneRef>,
 }
 
+/// The ids by which handlers and callers meet, and their trust zone.
+pub(super) struct FunctionAddress {
+    pub(super) id: FunctionId,
+    /// The id at nodes that lack the validators which are dry runs here; `None` if there are none.
+    pub(super) former_id: Option<FunctionId>,
+    pub(super) zone: Option<&'static ZoneLabel>,
+}
+
 impl Contract {
     pub(super) fn of(function_id: Option<FunctionId>) -> Self {
         Self { function_id, ..Self::default() }
@@ -39,28 +47,31 @@ impl Contract {
         self.require.push(Arc::new(holds));
     }
 
-    /// Enters the trust zone, if there is one, and adds its validators. Returns the function's
-    /// effective id and the zone's label.
-    pub(super) fn enter<Req, Res>(
-        &mut self,
-        zones: &Zones,
-    ) -> (FunctionId, Option<&'static ZoneLabel>) {
-        let id = self.effective_id::<Req, Res>();
-        let Some(zone) = self.zone.as_ref().map(|zone| zones.enter(zone)) else {
-            return (id, None);
-        };
-        self.of_callers.extend(zone.validators());
-        self.of_handlers.extend(zone.validators());
-        (id.derive(zone.digest().as_bytes()), Some(zone.label()))
+    /// Enters the trust zone, if there is one, and adds its validators.
+    pub(super) fn enter<Req, Res>(&mut self, zones: &Zones) -> FunctionAddress {
+        let by_types = || UniqueId::hash(released_type_name::<(Req, Res)>().as_bytes());
+        self.enter_as(self.function_id.unwrap_or_else(by_types), zones)
     }
 
-    /// The id by which callers find handlers. It includes the validators, so both sides must
-    /// require the same tickets.
-    fn effective_id<Req, Res>(&self) -> FunctionId {
-        let by_types = || UniqueId::hash(released_type_name::<(Req, Res)>().as_bytes());
-        let id = self.function_id.unwrap_or_else(by_types);
-        let validators = self.of_callers.iter().chain(&self.of_handlers);
-        validators.fold(id, |id, validator| id.derive(validator.signature()))
+    /// The ids include the validators, so both sides must require the same tickets.
+    fn enter_as(&mut self, mut id: FunctionId, zones: &Zones) -> FunctionAddress {
+        let mut former_id = id;
+        for validator in self.of_callers.iter().chain(&self.of_handlers) {
+            id = id.derive(validator.signature());
+            if !validator.__is_dry_run() {
+                former_id = former_id.derive(validator.signature());
+            }
+        }
+
+        let zone = self.zone.as_ref().map(|zone| zones.enter(zone));
+        if let Some(zone) = &zone {
+            self.of_callers.extend(zone.validators());
+            self.of_handlers.extend(zone.validators());
+            [id, former_id] = [id, former_id].map(|id| id.derive(zone.digest().as_bytes()));
+        }
+
+        let former_id = (former_id != id).then_some(former_id);
+        FunctionAddress { id, former_id, zone: zone.map(|zone| zone.label()) }
     }
 
     /// The function's name in logs.

@@ -8,14 +8,14 @@ use tokio::sync::Semaphore;
 pub use super::served::Stats;
 use super::{
     CallContext, Function, Functions, Streamed,
-    contract::Contract,
+    contract::{Contract, FunctionAddress},
     protocol::Response,
     registry::FunctionRegistry,
     report::FunctionProfile,
     served::{FunctionOutput, ServedFunction, encode_response},
 };
 use crate::{
-    discovery::{self, Discovery, PeerInfo},
+    discovery::{self, PeerInfo},
     id::FunctionId,
     schema::{
         EncodeError, Sent, encode_sent,
@@ -157,12 +157,14 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<T, E>> + Send + 'static,
     {
-        let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
+        let FunctionAddress { id, former_id, zone } =
+            self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
         for part in Res::schemas().iter().filter_map(|(_, schema)| schema.unreadable()) {
             tracing::warn!("function {name} has a type with unreadable values: {}", part.text);
         }
         let service = Arc::new(ServedFunction {
+            former_id,
             intent: self.contract.intent(),
             profile: FunctionProfile::of::<Req, Res, E>(zone, self.max_concurrent),
             require: self.contract.require,
@@ -179,11 +181,10 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let handler = Handler {
             service: service.clone(),
             registry: inner.registry.clone(),
-            discovery: inner.discovery.clone(),
             types: PhantomData,
         };
         // On failure the handler is dropped, which unregisters it.
-        inner.discovery.add_function(id)?;
+        service.ids().try_for_each(|id| inner.discovery.add_function(id))?;
         inner.telemetry.add(service);
         Ok(handler)
     }
@@ -225,7 +226,6 @@ impl<Req, T, E> Builder<'_, Req, Streamed<T>, E> {
 pub struct Handler<Req, Res, E = ()> {
     service: Arc<ServedFunction>,
     registry: Arc<FunctionRegistry>,
-    discovery: Discovery,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -245,12 +245,7 @@ impl<Req, Res, E> Handler<Req, Res, E> {
 
 impl<Req, Res, E> Drop for Handler<Req, Res, E> {
     fn drop(&mut self) {
-        // The id is free for another handler only when this one's end is announced.
-        let id = self.service.id;
-        if let Err(error) = self.discovery.remove_function(id) {
-            tracing::debug!(%error, "the end of a function was not announced");
-        }
-        self.registry.remove(&id);
+        self.registry.remove(&self.service);
         if !self.registry.shutdown.has_started() {
             self.service.closing.cancel();
         }

@@ -96,7 +96,7 @@ impl FunctionRegistry {
     }
 
     pub(super) fn served(&self) -> BTreeSet<FunctionId> {
-        self.services.lock().values().map(|service| service.id).collect()
+        self.services.lock().values().flat_map(|service| service.ids()).collect()
     }
 
     pub(super) fn has_served(&self) -> bool {
@@ -129,8 +129,17 @@ impl FunctionRegistry {
         self.unlisted.lock().get(&prefix).and_then(Weak::upgrade)
     }
 
-    pub(super) fn remove(&self, id: &FunctionId) {
-        self.services.lock().remove(&prefix(id));
+    /// Stops serving a function, and withdraws those of its ids that no other handler has.
+    pub(super) fn remove(&self, service: &ServedFunction) {
+        // The lock keeps a new handler from announcing an id before its end is announced.
+        let mut all = self.services.lock();
+        all.remove(&prefix(&service.id));
+
+        for id in service.ids().filter(|id| find(&all, prefix(id)).is_none()) {
+            if let Err(error) = self.discovery.remove_function(id) {
+                tracing::debug!(%error, "the end of a function was not announced");
+            }
+        }
     }
 
     /// Answers one call.
@@ -269,7 +278,7 @@ impl FunctionRegistry {
         let caller = known.ok_or(CloseReason::UnknownPeer)?;
         let service = match unlisted {
             Some(function) => Some(LazyFunction::force(&function).clone()),
-            None => self.services.lock().get(&function).cloned(),
+            None => find(&self.services.lock(), function).cloned(),
         };
         let service = service.ok_or(CloseReason::FunctionNotFound)?;
         if length > service.max_request_bytes {
@@ -301,6 +310,13 @@ impl FunctionRegistry {
             },
         )
     }
+}
+
+/// Returns the function with this id, or else one that had the id before its dry run.
+fn find(all: &BTreeMap<u64, Arc<ServedFunction>>, function: u64) -> Option<&Arc<ServedFunction>> {
+    all.get(&function).or_else(|| {
+        all.values().find(|service| service.former_id.as_ref().map(prefix) == Some(function))
+    })
 }
 
 impl fmt::Debug for FunctionRegistry {

@@ -75,6 +75,8 @@ impl RefusalLog {
 /// A function that is served.
 pub(super) struct ServedFunction {
     pub(super) id: FunctionId,
+    /// The second id under which it is served during a dry run.
+    pub(super) former_id: Option<FunctionId>,
     /// The function's name in logs.
     pub(super) name: Arc<str>,
     /// The name, unless it is only the first digits of the id.
@@ -194,6 +196,7 @@ impl ServedFunction {
     ) -> Self {
         Self {
             id,
+            former_id: None,
             name: refusals.function.clone(),
             refusals,
             intent: None,
@@ -209,6 +212,10 @@ impl ServedFunction {
             encoded_types: OnceLock::new(),
             closing: CancellationToken::new(),
         }
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = FunctionId> + use<> {
+        [self.id].into_iter().chain(self.former_id)
     }
 
     /// Returns true if any peer may call.

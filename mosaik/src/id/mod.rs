@@ -154,6 +154,11 @@ impl UniqueId {
         Short(self)
     }
 
+    /// Returns digits that stand for an id that may be secret, and reveal nothing of it.
+    pub(crate) fn masked(&self) -> String {
+        self.derive("masked").fmt_short().to_string()
+    }
+
     /// The digest of this id's bytes.
     #[must_use]
     pub fn hashed(&self) -> Self {

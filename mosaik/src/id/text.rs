@@ -7,6 +7,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use super::UniqueId;
 use crate::util::hex::array_from_hex;
 
+impl UniqueId {
+    /// Like `From<&str>`, but the text never becomes the name of what has this id.
+    pub(crate) fn from_secret(text: &str) -> Self {
+        array_from_hex(text.as_bytes())
+            .map_or_else(|| Self::hash(text.as_bytes()), Self::from_bytes)
+    }
+}
+
 impl From<&str> for UniqueId {
     /// 64 hexadecimal digits are the id itself, other text is hashed.
     fn from(text: &str) -> Self {

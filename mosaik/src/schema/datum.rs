@@ -83,6 +83,12 @@ pub trait Datum: Sized + Send + 'static {
         None
     }
 
+    /// Returns the options of the type's attribute, except the zone. They are opaque to this layer.
+    #[doc(hidden)]
+    fn __options() -> Option<Box<dyn std::any::Any>> {
+        None
+    }
+
     /// Returns the trust zone that the type's attribute names. It is opaque to this layer.
     #[doc(hidden)]
     fn __zone() -> Option<Box<dyn std::any::Any>> {

@@ -47,6 +47,7 @@ mod codec;
 mod config;
 pub mod consumer;
 mod criteria;
+pub(crate) mod declared;
 mod def;
 mod error;
 mod frames;
@@ -57,6 +58,7 @@ mod meter;
 pub mod producer;
 mod protocol;
 mod registry;
+mod requirement_id;
 mod serve;
 pub mod status;
 #[cfg(test)]
@@ -75,12 +77,14 @@ use self::{
     },
     producer::{ProducerConfig, ProducerTap, UndeliveredSink, report::ProducerReport},
     registry::ProducerRegistry,
+    requirement_id::RequirementId,
 };
 pub use self::{
     codec::CodecError,
     config::{BackoffFactory, Config, ConfigBuilder, ConfigBuilderError},
     consumer::Consumer,
     criteria::Criteria,
+    declared::{DeclaredConsumer, DeclaredProducer},
     def::{
         ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamDef, StreamProducer,
     },
@@ -168,16 +172,24 @@ impl Streams {
     /// Produces the stream of a type. If this node does so already, the producer is the same one;
     /// see [`Streams::producer`] for options and errors.
     ///
-    /// If the stream is produced here with another type, the error is logged and all sends fail
-    /// with [`SendError::Closed`](producer::SendError::Closed).
+    /// If the stream is produced here with another type, or without a requirement that the type
+    /// declares, the error is logged and all sends fail with
+    /// [`SendError::Closed`](producer::SendError::Closed).
     #[must_use]
     pub fn produce<D: Datum>(&self) -> Producer<D> {
         Producer::opened(self.producer::<D>().build())
     }
 
-    /// Begins to build a producer, with options.
+    /// Begins to build a producer, with options. Those that `#[mosaik::stream]` declares for the type's
+    /// own stream hold too: the builder adds to their requirements, and can replace the other values.
     pub fn producer<D>(&self) -> producer::Builder<'_, D> {
         producer::Builder::new(self)
+    }
+
+    /// Begins to build a producer with the id and the options of a declaration, which need not be the
+    /// item type.
+    pub fn producer_for<S: DeclaredProducer>(&self) -> S::ProducerBuilder<'_> {
+        S::__producer_builder(self)
     }
 
     /// Begins to build the producer of a stream that was defined elsewhere.
@@ -195,9 +207,14 @@ impl Streams {
         self.consumer::<D>().build()
     }
 
-    /// Begins to build a consumer, with options.
+    /// Begins to build a consumer, with options. Declared ones hold as for a [producer](Self::producer).
     pub fn consumer<D>(&self) -> consumer::Builder<'_, D> {
         consumer::Builder::new(self)
+    }
+
+    /// Like [`Streams::producer_for`], for a consumer.
+    pub fn consumer_for<S: DeclaredConsumer>(&self) -> S::ConsumerBuilder<'_> {
+        S::__consumer_builder(self)
     }
 
     /// Begins to build the consumer of a stream that was defined elsewhere.
@@ -268,10 +285,11 @@ impl Streams {
     fn open_producer<D: 'static>(
         &self,
         config: ProducerConfig,
+        required: &[RequirementId],
         codec: Codec<D>,
         undelivered: Option<UndeliveredSink>,
     ) -> Result<Producer<D>, producer::BuilderError<D>> {
-        self.0.registry.open(config, codec, undelivered)
+        self.0.registry.open(config, required, codec, undelivered)
     }
 
     fn open_consumer<D>(&self, config: ConsumerConfig, codec: Codec<D>) -> Consumer<D> {

@@ -19,6 +19,7 @@ use super::{
         BuilderError, Producer, ProducerConfig, ProducerOwner, ProducerState, UndeliveredSink,
         Worker,
     },
+    requirement_id::RequirementId,
 };
 use crate::{
     discovery::{Discovery, PeerInfo},
@@ -50,13 +51,18 @@ struct RegisteredProducer {
     handle: Weak<ProducerOwner>,
     item: TypeId,
     item_name: &'static str,
+    required: Box<[RequirementId]>,
 }
 
 impl RegisteredProducer {
-    fn new<D: 'static>(number: u64, handle: &Arc<ProducerOwner>) -> Self {
+    fn new<D: 'static>(
+        number: u64,
+        handle: &Arc<ProducerOwner>,
+        required: &[RequirementId],
+    ) -> Self {
         let item = TypeId::of::<D>();
         let item_name = std::any::type_name::<D>();
-        Self { number, handle: Arc::downgrade(handle), item, item_name }
+        Self { number, handle: Arc::downgrade(handle), item, item_name, required: required.into() }
     }
 }
 
@@ -66,23 +72,37 @@ struct ExistingProducer {
     handle: Arc<ProducerOwner>,
     /// The name of its type, if that is not the one that was asked for.
     other: Option<&'static str>,
+    /// A requirement that was asked for, and that it lacks.
+    lacking: Option<RequirementId>,
 }
 
 impl Producers {
-    fn found<D: 'static>(&self, stream: &StreamId) -> Option<ExistingProducer> {
+    fn found<D: 'static>(
+        &self,
+        stream: &StreamId,
+        required: &[RequirementId],
+    ) -> Option<ExistingProducer> {
         let registered = self.0.get(stream)?;
         let is_other = registered.item != TypeId::of::<D>();
         let other = is_other.then_some(registered.item_name);
-        Some(ExistingProducer { handle: registered.handle.upgrade()?, other })
+        let lacking = required.iter().copied().find(|id| !registered.required.contains(id));
+        Some(ExistingProducer { handle: registered.handle.upgrade()?, other, lacking })
     }
 }
 
 impl ExistingProducer {
     fn into_error<D>(self, stream_id: StreamId, codec: Codec<D>) -> BuilderError<D> {
-        let Some(existing) = self.other else {
-            return BuilderError::AlreadyExists(Producer::new(self.handle, codec));
-        };
-        BuilderError::TypeMismatch { stream_id, existing, requested: std::any::type_name::<D>() }
+        match (self.other, self.lacking) {
+            (Some(existing), _) => BuilderError::TypeMismatch {
+                stream_id,
+                existing,
+                requested: std::any::type_name::<D>(),
+            },
+            (None, Some(lacking)) => {
+                BuilderError::RequirementMismatch { stream_id, option: lacking.option() }
+            }
+            (None, None) => BuilderError::AlreadyExists(Producer::new(self.handle, codec)),
+        }
     }
 }
 
@@ -189,6 +209,7 @@ impl ProducerRegistry {
     pub(super) fn open<D: 'static>(
         self: &Arc<Self>,
         config: ProducerConfig,
+        required: &[RequirementId],
         codec: Codec<D>,
         undelivered: Option<UndeliveredSink>,
     ) -> Result<Producer<D>, BuilderError<D>> {
@@ -197,7 +218,7 @@ impl ProducerRegistry {
         if let Some(reason) = codec.schema().as_ref().and_then(|schema| schema.fault()) {
             return Err(BuilderError::Unreadable { stream_id: stream, reason: reason.to_owned() });
         }
-        let found = self.producers.lock().found::<D>(&stream);
+        let found = self.producers.lock().found::<D>(&stream, required);
         if let Some(found) = found {
             return Err(found.into_error(stream, codec));
         }
@@ -223,14 +244,14 @@ impl ProducerRegistry {
         let handle = Arc::new(handle);
         let found = {
             let mut producers = self.producers.lock();
-            let found = producers.found::<D>(&stream);
+            let found = producers.found::<D>(&stream, required);
             if found.is_none() {
                 self.discovery.add_stream(stream).map_err(|error| BuilderError::NotAnnounced {
                     stream_id: stream,
                     reason: error.to_string(),
                 })?;
                 self.discovery.set_description(stream, description);
-                producers.0.insert(stream, RegisteredProducer::new::<D>(number, &handle));
+                producers.0.insert(stream, RegisteredProducer::new::<D>(number, &handle, required));
             }
             found
         };

@@ -7,9 +7,13 @@ use crate::{discovery::PeerEntry, id::UniqueId};
 
 /// Admits every peer, and reports those that the validator would refuse.
 ///
-/// A member with it works with members that lack the validator, and with those that require it. So a group
-/// or collection [begins to require tickets](crate::guide::operating#beginning-to-require-tickets) in two
-/// rollouts. As the first validator of `admit_clients`, it admits nobody without the key.
+/// A node with it works with nodes that lack the validator, and with those that require it. So a stream,
+/// function, group or collection
+/// [begins to require tickets](crate::guide::operating#beginning-to-require-tickets) in two rollouts.
+///
+/// As the first validator of `admit_clients`, it admits nobody without the key. A trust zone has the same
+/// ids with it as with the validator itself, and enforces a requirement unless all its alternatives are dry
+/// runs.
 #[derive(Clone, derive_more::Debug)]
 pub struct DryRun<V>(#[debug(skip)] pub V);
 

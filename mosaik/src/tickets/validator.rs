@@ -30,12 +30,13 @@ pub struct InvalidTicket;
 ///     unique_id,
 /// };
 ///
-/// /// Admits a peer that presents its own id followed by the password.
-/// struct Password(&'static str);
+/// /// Admits a peer that presents a hash of a random key and its own id. Every peer can read a
+/// /// ticket, so it must hold no secret, and must be useless to any other peer.
+/// struct DoorKey(UniqueId);
 ///
-/// impl TicketValidator for Password {
+/// impl TicketValidator for DoorKey {
 ///     fn class(&self) -> TicketClass {
-///         unique_id!("example.password")
+///         unique_id!("example.door")
 ///     }
 ///
 ///     fn signature(&self) -> UniqueId {
@@ -43,12 +44,13 @@ pub struct InvalidTicket;
 ///     }
 ///
 ///     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-///         let expected = [peer.id().as_bytes(), self.0.as_bytes()].concat();
-///         if ticket == expected { Ok(Expiration::Never) } else { Err(InvalidTicket) }
+///         // An id dereferences to a `blake3::Hash`, which compares in constant time.
+///         let expected = *self.0.derive(peer.id().as_bytes());
+///         if expected == *ticket { Ok(Expiration::Never) } else { Err(InvalidTicket) }
 ///     }
 /// }
 ///
-/// assert_eq!(Password("friend").named("doorkeeper").name(), "doorkeeper");
+/// assert_eq!(DoorKey(UniqueId::random()).named("doorkeeper").name(), "doorkeeper");
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a `TicketValidator`",
@@ -60,7 +62,7 @@ pub trait TicketValidator: Send + Sync + 'static {
     fn class(&self) -> TicketClass;
 
     /// Identifies the validator's type and configuration. Equivalent validators have the same
-    /// signature on every node.
+    /// signature on every node. Peers can see it.
     fn signature(&self) -> UniqueId;
 
     /// Validates one ticket of this class, presented by `peer`, and returns its expiration.

@@ -163,6 +163,12 @@ impl TicketValidator for ZoneRequirement {
     fn alternatives(&self) -> Option<&[Arc<dyn TicketValidator>]> {
         Some(&self.alternatives)
     }
+
+    /// A dry run as one more alternative must not open a requirement that is enforced.
+    fn __is_dry_run(&self) -> bool {
+        !self.alternatives.is_empty()
+            && self.alternatives.iter().all(|validator| validator.__is_dry_run())
+    }
 }
 
 /// A zone, or the name of one that [`Zones`] has.

@@ -109,6 +109,7 @@ fn of_outbox(error: &OutboxError) -> Class {
         Offline | GroupTerminated => UNAVAILABLE,
         Trimmed { .. } => GONE,
         Displaced => CONFLICT,
+        NotAllowed => of_refusal(RequestRefusal::NotAllowed),
         Undecodable { .. } | NameRefused | NotDone(_) | Unreadable(_) => DEFECT,
     }
 }

@@ -54,6 +54,14 @@ fn revoked_keys_are_refused_also_by_an_expired_list() {
 }
 
 #[test]
+fn default_validator_admits_a_key_that_a_list_revokes() {
+    let shown = Guest::default().peer(DAY);
+    let list = snp::root_revocations(true, Validity::long());
+    assert_eq!(check_ticket(&Guest::validator(), &shown), until_day(1));
+    assert_eq!(check_ticket(&knowing(&[list]), &shown), Err("revoked"));
+}
+
+#[test]
 fn root_revocation_list_can_be_required() {
     let shown = Guest::default().peer(90 * DAY);
     assert_eq!(

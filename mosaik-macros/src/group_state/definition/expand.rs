@@ -213,7 +213,7 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
         impl #impl_generics #name #type_generics #bounds {
             fn __mosaik_declare(#builder: #private::groups::GroupBuilder<'_>) -> #private::groups::GroupBuilder<'_> {
-                #builder #settings
+                #builder.__declared() #settings
             }
 
             /// Joins the group of this state, and begins with its default if there is none yet.
@@ -277,6 +277,7 @@ fn settings(model: &Model) -> TokenStream {
     let ready = settings.ready.iter();
     let upgrade = settings.upgrade.iter();
     let clients = &settings.clients;
+    let require_cursor_ticket = &settings.require_cursor_ticket;
     let expected_founders = settings.expected_founders.iter();
     let max_voters = settings.max_voters.iter();
     let snapshot_every = settings.snapshot_every.iter();
@@ -291,6 +292,7 @@ fn settings(model: &Model) -> TokenStream {
         #(.snapshot_every(#snapshot_every))*
         #(.require_ticket(#require_ticket))*
         #(.admit_clients(#clients))*
+        #(.require_cursor_ticket(#require_cursor_ticket))*
         #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
         #(.with_readiness(#ready))*
     }

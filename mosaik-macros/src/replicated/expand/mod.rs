@@ -179,6 +179,7 @@ fn config(model: &Model) -> TokenStream {
     let zone = settings.zone.iter();
     let storage = settings.storage.iter();
     let clients = &settings.clients;
+    let require_cursor_ticket = &settings.require_cursor_ticket;
     let ready = settings.ready.iter();
     let upgrade = settings.upgrade.iter();
     let member_timeout = settings.member_timeout.iter();
@@ -198,6 +199,7 @@ fn config(model: &Model) -> TokenStream {
             #(.snapshot_every(#snapshot_every))*
             #(.require_ticket(#require_ticket))*
             #(.admit_clients(#clients))*
+            #(.require_cursor_ticket(#require_cursor_ticket))*
             #(.zone(#zone))*
             #(.with_member_timeout(#member_timeout))*
             #(#keep)*

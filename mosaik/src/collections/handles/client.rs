@@ -2,7 +2,12 @@
 
 use std::ops::Deref;
 
-use crate::network::Network;
+use super::handle::open;
+use crate::{
+    collections::store::{StoreRole, collection::Collection, config::CollectionConfig},
+    id::UniqueId,
+    network::Network,
+};
 
 /// The writes of a collection that are one command each, and need no local replica. `once` returns it
 /// with a [key](crate::groups::OnceKey), and a [`CollectionClient`] dereferences to it.
@@ -25,15 +30,26 @@ impl<C> Deref for CollectionClient<C> {
     }
 }
 
-/// Creates the clients of a `#[replicated]` struct. It is a trait so that a type's own `client` wins.
+/// Creates the clients of a `#[replicated]` struct or of a `collection!`, with the declared options. It
+/// is a trait so that a type's own `client` wins.
 pub trait ConnectStruct {
-    /// The generated client. It has a [`CollectionClient`] for each field, `execute`, `execute_many`,
-    /// `execute_once` and `online`.
+    /// The [`CollectionClient`] of a `collection!`. That of a struct has one for each field, `execute`,
+    /// `execute_many`, `execute_once` and `online`.
     type Client;
 
-    /// Returns a client of the struct.
+    /// Returns a client.
     #[must_use]
     fn client(network: &Network) -> Self::Client;
+}
+
+/// Opens the client of a `collection!`.
+#[doc(hidden)]
+pub fn declared_client<C: Collection>(
+    network: &Network,
+    id: UniqueId,
+    config: CollectionConfig,
+) -> CollectionClient<C::Writer> {
+    CollectionClient(Writes(C::writer_on(open(network, id, config, StoreRole::Client))))
 }
 
 impl<C> Writes<C> {

@@ -2,8 +2,15 @@
 
 use std::marker::PhantomData;
 
-use super::handle::Handle;
-use crate::{collections::store::config::CollectionConfig, id::UniqueId, network::Network};
+use super::{
+    client::{CollectionClient, declared_client},
+    handle::Handle,
+};
+use crate::{
+    collections::store::{collection::Collection, config::CollectionConfig},
+    id::UniqueId,
+    network::Network,
+};
 
 /// A collection type that can be opened from a definition. All collections implement it.
 #[doc(hidden)]
@@ -178,6 +185,14 @@ impl<C: CollectionFromDef> CollectionDef<C> {
     #[must_use]
     pub fn writer(&self, network: &Network) -> C::Writer {
         self.as_writer().open(network)
+    }
+}
+
+impl<C: Collection> CollectionDef<C> {
+    /// Opens a client of the collection.
+    #[must_use]
+    pub fn client(&self, network: &Network) -> CollectionClient<C::Writer> {
+        declared_client::<C>(network, self.store_id, (self.config)())
     }
 }
 

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     groups::{
         ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, Keep, OnRivals, Quorum,
-        Storage, Upgrade,
+        Storage, Upgrade, types::client_tickets::ClientTickets,
     },
     tickets::{self, TicketValidator, ZoneRef},
 };
@@ -34,7 +34,7 @@ const MEMBER_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(2)..=Durati
 #[debug("CollectionConfig {{ validators: {validators:?}, quorum: {quorum:?}, .. }}")]
 pub struct CollectionConfig {
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
-    pub(crate) client_validators: Vec<Arc<dyn TicketValidator>>,
+    pub(crate) client_tickets: ClientTickets,
     pub(crate) quorum: Option<Quorum>,
     pub(super) on_rivals: OnRivals,
     pub(crate) storage: Option<Storage>,
@@ -58,7 +58,7 @@ impl Default for CollectionConfig {
     fn default() -> Self {
         Self {
             validators: Vec::new(),
-            client_validators: Vec::new(),
+            client_tickets: ClientTickets::default(),
             quorum: None,
             on_rivals: OnRivals::Replay,
             storage: None,
@@ -89,7 +89,14 @@ impl CollectionConfig {
     /// Also admits [clients](crate::collections::CollectionClient) that lack the members' tickets, if they hold one that
     /// this validator accepts. They must pass every such validator, and those of the trust zone.
     pub fn admit_clients(mut self, validator: impl TicketValidator) -> Self {
-        self.client_validators.push(tickets::required(validator));
+        self.client_tickets.admission.push(tickets::required(validator));
+        self
+    }
+
+    /// Like [`require_cursor_ticket`](crate::groups::GroupBuilder::require_cursor_ticket) of groups, for
+    /// the subscribers of a [`Topic`](crate::collections::Topic).
+    pub fn require_cursor_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.client_tickets.cursors.push(tickets::required(validator));
         self
     }
 
@@ -222,8 +229,9 @@ impl CollectionConfig {
         self
     }
 
-    /// Sets the collection's name in logs. Default: the string it was opened with, or a prefix of
-    /// its id if that string is unknown, as with [`unique_id!`](crate::unique_id).
+    /// Sets the collection's name in logs and reports, which every peer can read. Default: the string
+    /// it was opened with, or digits of a hash of its id if that string is unknown, as with
+    /// [`unique_id!`](crate::unique_id). A name that contains the id's 64 digits is not used.
     pub fn with_name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.name = Some(name.into());
         self

@@ -11,6 +11,8 @@ use super::{
     root::{PublishedStore, Root},
     rows::RowInput,
     spec::FieldSpec,
+    transaction::take_step,
+    wire::{OF_SUBSCRIBER, TRANSACTION},
 };
 use crate::{
     collections::types::wire::{CommandReader, put_bytes, put_number},
@@ -41,6 +43,18 @@ impl CollectionContent for StoreRows {
         let (root, mut input) = (self.published.load(), CommandReader(command));
         let field = input.index().ok().and_then(|field| root.fields.get(field));
         field.zip(input.byte().ok()).is_some_and(|(field, op)| field.lookups().contains(&op))
+    }
+
+    fn changes_cursor(&self, command: &[u8]) -> bool {
+        let mut input = CommandReader(command);
+        let (Ok(number), Ok(opcode)) = (input.number(), input.byte()) else { return false };
+
+        match number.checked_sub(self.fields.len() as u64) {
+            None => opcode == OF_SUBSCRIBER,
+            Some(TRANSACTION) => std::iter::from_fn(|| take_step(&mut input).ok())
+                .any(|(_, _, step)| step.first() == Some(&OF_SUBSCRIBER)),
+            Some(_) => false,
+        }
     }
 
     fn evaluate(&self, member: &MemberState, command: &[u8]) -> Option<(Index, Bytes)> {

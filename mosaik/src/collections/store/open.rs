@@ -2,7 +2,6 @@
 
 use std::{
     any::TypeId,
-    borrow::Cow,
     collections::HashMap,
     sync::{Arc, atomic::AtomicU64},
 };
@@ -104,7 +103,7 @@ impl StoreSpec<'_> {
         let mut schemas = self.fields.iter().flat_map(|field| (field.kind.schemas)());
         match schemas.find_map(|schema| schema.fault().map(ToOwned::to_owned)) {
             Some(fault) if observer => {
-                tracing::warn!(id = %self.id.fmt_short(), %fault, "this node must not write the collection: an element type does not decode as it is encoded");
+                tracing::warn!(id = %self.id.masked(), %fault, "this node must not write the collection: an element type does not decode as it is encoded");
                 Ok(())
             }
             Some(fault) => Err(fault),
@@ -122,8 +121,12 @@ impl StoreSpec<'_> {
 
     /// Returns the names used in logs and metrics, such as `map game.scores`.
     fn title(&self, config: &CollectionConfig) -> Title {
-        let name = config.name.as_deref().map_or_else(|| self.id.name(), Cow::Borrowed);
-        let intent = self.id.intent_in(&name);
+        // The id opens the collection, and every peer can read these names.
+        let digits = self.id.to_string();
+        let intent = config.name.clone().or_else(|| self.id.recent_text().map(Arc::from));
+        let intent = intent.filter(|name| !name.to_ascii_lowercase().contains(&digits));
+
+        let name = intent.clone().unwrap_or_else(|| self.id.masked().into());
         Title { name: format!("{} {name}", self.kind).into(), intent, voters: "writers" }
     }
 
@@ -131,14 +134,12 @@ impl StoreSpec<'_> {
         let signature = UniqueId::hash_str("mosaik collection").derive(self.kind);
         let mut key = self.key();
         let mut validators = config.validators.clone();
-        let mut client_validators = config.client_validators.clone();
+        let mut client_tickets = config.client_tickets.clone();
         let zone = config.zone.as_ref().map(|zone| groups.zones().enter(zone));
         if let Some(zone) = &zone {
             key = key.in_zone(&zone.digest());
             validators.extend(zone.validators());
-            if !client_validators.is_empty() {
-                client_validators.extend(zone.validators());
-            }
+            client_tickets.enter(zone);
         }
         let zone = zone.map(|zone| zone.label());
         let preference = match observer {
@@ -158,7 +159,7 @@ impl StoreSpec<'_> {
             snapshot_every: config.snapshot_every,
             has_outbox: self.topics().next().is_some(),
             validators,
-            client_validators,
+            client_tickets,
             zone,
             preference,
             schema: fingerprint(self.fields),

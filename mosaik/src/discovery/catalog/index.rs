@@ -51,7 +51,15 @@ impl PeerIndex {
         });
         let receiver = sender.subscribe();
         let seen = IndexedPeers::default();
-        PeerDeltas { receiver, seen, begun: false, thing, things: self.things, local: None }
+        PeerDeltas {
+            receiver,
+            seen,
+            begun: false,
+            thing,
+            things: self.things,
+            local: None,
+            second: None,
+        }
     }
 
     pub(crate) fn apply(&mut self, change: &CatalogChange) {
@@ -117,6 +125,8 @@ pub(crate) struct PeerDeltas {
     things: fn(&PeerEntry) -> &BTreeSet<UniqueId>,
     /// This node's record, and the version that was last reported as in the set.
     local: Option<(watch::Receiver<PeerEntry>, Option<PeerEntry>)>,
+    /// Another id whose peers are in the set too.
+    second: Option<(UniqueId, watch::Receiver<IndexedPeers>)>,
 }
 
 impl PeerDeltas {
@@ -125,16 +135,24 @@ impl PeerDeltas {
         Self { local: Some((local, None)), ..self }
     }
 
+    /// Adds the peers of another id of the same index.
+    pub(crate) fn or(self, other: Option<Self>) -> Self {
+        Self { second: other.map(|other| (other.thing, other.receiver)), ..self }
+    }
+
     /// Waits for changes: the first call answers at once with all peers known so far, even
     /// if there are none. `None` once the node has shut down. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Vec<PeerDelta>> {
         loop {
             if self.begun {
                 let local = OptionFuture::from(self.local.as_mut().map(|it| it.0.changed()));
+                let second =
+                    OptionFuture::from(self.second.as_mut().map(|(_, peers)| peers.changed()));
                 tokio::select! {
                     biased;
                     changed = self.receiver.changed() => changed.ok()?,
                     Some(changed) = local => changed.ok()?,
+                    Some(changed) = second => changed.ok()?,
                 }
             }
             let first = !std::mem::replace(&mut self.begun, true);
@@ -149,7 +167,9 @@ impl PeerDeltas {
     fn local_delta(&mut self) -> Option<PeerDelta> {
         let (record, listed) = self.local.as_mut()?;
         let record = record.borrow_and_update().clone();
-        let now = Some(record).filter(|it| (self.things)(it).contains(&self.thing));
+        let things = (self.things)(&record);
+        let has_second = self.second.as_ref().is_some_and(|(thing, _)| things.contains(thing));
+        let now = (has_second || things.contains(&self.thing)).then_some(record);
         match (std::mem::replace(listed, now.clone()), now) {
             (None, Some(now)) => Some(PeerDelta::Added(now)),
             (Some(before), Some(now)) if before != now => Some(PeerDelta::Updated(now)),
@@ -159,7 +179,13 @@ impl PeerDeltas {
     }
 
     fn catch_up(&mut self) -> Vec<PeerDelta> {
-        let now = self.receiver.borrow_and_update().clone();
+        let mut now = self.receiver.borrow_and_update().clone();
+        if let Some((_, second)) = &mut self.second {
+            for (peer, listed) in second.borrow_and_update().to_map() {
+                now.insert(peer, listed);
+            }
+        }
+
         let before = self.seen.to_map();
         let after = now.to_map();
         let deltas = before

@@ -14,7 +14,7 @@ use crate::{
     eligibility::{self, Preference, Preferences, Roster},
     functions::{
         Functions,
-        contract::Contract,
+        contract::{Contract, FunctionAddress},
         meter::CallerMeter,
         protocol::{Response, prefix},
         status::{HandlerConditions, When},
@@ -151,11 +151,13 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     where
         Res: Response<Req, E>,
     {
-        let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
+        let FunctionAddress { id, former_id, zone } =
+            self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
         let intent = self.contract.intent();
         let Contract { require, of_handlers, .. } = self.contract;
         let inner = &self.functions.0;
+        let former_handlers = former_id.map(|id| inner.discovery.function_peers(id));
         let roster = Roster::new(name.clone());
         let when = When::new(eligibility::When::new(roster.clone(), self.online_when));
         let (candidates, known) = watch::channel(Vec::new());
@@ -169,7 +171,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             },
             discovery: inner.discovery.clone(),
             tasks: inner.tasks.clone(),
-            deltas: inner.discovery.function_peers(id),
+            deltas: inner.discovery.function_peers(id).or(former_handlers),
             roster,
             candidates,
         };
@@ -177,6 +179,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let meter = Arc::new(CallerMeter::new(id, intent));
         inner.telemetry.add(meter.clone());
         let core = CallerState {
+            former_id,
             types,
             layout_id: prefix(&schema.as_ref().map_or(types, |schema| schema.layout_id())),
             schema,

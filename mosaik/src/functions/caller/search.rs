@@ -15,6 +15,7 @@ use super::{
     resolution::{HandlerVersion, PreparedRequest, ResponseDecoder},
 };
 use crate::{
+    discovery::PeerEntry,
     functions::{
         Functions,
         access::HandlerAccess,
@@ -51,6 +52,8 @@ const MAX_TYPE_EXCHANGES: usize = 4;
 /// The state shared by all clones of a caller.
 pub(in crate::functions) struct CallerState {
     pub(in crate::functions) id: FunctionId,
+    /// During a dry run: the id at handlers that lack its validators.
+    pub(super) former_id: Option<FunctionId>,
     /// The function's name in spans.
     pub(super) name: Arc<str>,
     pub(in crate::functions) profile: FunctionProfile,
@@ -144,6 +147,7 @@ impl CallerState {
         let schema = Res::schema();
         Self {
             id,
+            former_id: None,
             name,
             profile: FunctionProfile::of::<Req, Res, E>(zone, None),
             types: schema.fingerprint(),
@@ -338,7 +342,7 @@ impl CallerState {
             search.is_in_flight = true;
             let sent = Instant::now();
             let left = deadline.saturating_duration_since(sent);
-            let head = self.head(&request, search.trace.as_ref(), left).to_bytes();
+            let head = self.head(peer, &request, search.trace.as_ref(), left).to_bytes();
             let exchange = async {
                 let mut exchange = opened?;
                 exchange.send_request(Some(&head), request.body.clone()).await?;
@@ -409,12 +413,14 @@ impl CallerState {
 
     fn head(
         &self,
+        peer: &PeerEntry,
         request: &PreparedRequest,
         trace: Option<&TraceContext>,
         left: Duration,
     ) -> CallHeader {
+        let former_id = self.former_id.filter(|_| !peer.functions().contains(&self.id));
         CallHeader {
-            function: prefix(&self.id),
+            function: prefix(&former_id.unwrap_or(self.id)),
             types: request.types,
             wait_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX).saturating_add(1),
             length: request.body.len() as u64,

@@ -6,7 +6,10 @@
 use tokio::time::Instant;
 
 use super::{
-    method_tickets::MethodTickets, request_error::GroupRequestError, time_reset::earlier_release,
+    cursor_tickets::{changes_cursor, forbids_cursors},
+    method_tickets::MethodTickets,
+    request_error::GroupRequestError,
+    time_reset::earlier_release,
 };
 use crate::{
     groups::{
@@ -42,6 +45,24 @@ pub(crate) fn accept_run(
     caller: PeerId,
     run: &EncodedRun,
 ) -> Result<CheckedRun, GroupRequestError> {
+    check_run(core, caller, run, false)
+}
+
+/// Like [`accept_run`], for a client, which may need a ticket to change cursors.
+pub(crate) fn accept_client_run(
+    core: &MemberState,
+    client: PeerId,
+    run: &EncodedRun,
+) -> Result<CheckedRun, GroupRequestError> {
+    check_run(core, client, run, forbids_cursors(core, client, run)?)
+}
+
+fn check_run(
+    core: &MemberState,
+    caller: PeerId,
+    run: &EncodedRun,
+    are_cursors_forbidden: bool,
+) -> Result<CheckedRun, GroupRequestError> {
     if core.service::<MemberUpkeep>().awaits_restore() {
         return Err(GroupRequestError::Unavailable("the group waits for its restore"));
     }
@@ -60,6 +81,7 @@ pub(crate) fn accept_run(
         move |command: &[u8]| {
             if !forbidden.is_empty()
                 && schema::take(command).is_ok_and(|(variant, _)| forbidden.contains(&variant))
+                || are_cursors_forbidden && changes_cursor(core, &log.binding, command)
             {
                 return match earlier_release(core) {
                     None => CommandVerdict::Refused(CommandRefusal::NotAllowed),

@@ -17,7 +17,7 @@ use crate::{
     tickets::{self, TicketValidator},
 };
 
-const PENDING: GroupRequestError =
+pub(super) const PENDING: GroupRequestError =
     GroupRequestError::Unavailable("the caller's tickets cannot be checked yet");
 
 /// The validators of each variant of this program's commands; unset if none has any.
@@ -57,8 +57,6 @@ impl MethodTickets {
                 .position(|names| names.iter().any(|it| logged.contains(it)))
                 .is_none_or(|it| it == own)
         };
-        let discovery = core.discovery();
-        let catalog = discovery.catalog();
         let variants: BTreeSet<u32> =
             run.calls.flatten().filter_map(|it| Some(schema::take(it).ok()?.0)).collect();
         let mut forbidden = Vec::new();
@@ -68,23 +66,32 @@ impl MethodTickets {
                 .enumerate()
                 .filter(|(own, it)| !it.is_empty() && is_same(*own, variant as usize))
             {
-                let peer = catalog.get(&caller).ok_or(PENDING)?;
-                if tickets::are_lacking(validators, peer) {
-                    discovery.want_tickets(caller);
-                }
-                match tickets::check_peer(
-                    validators,
-                    peer,
-                    discovery.date(),
-                    discovery.ticket_refusals(),
-                ) {
-                    Verdict::Valid(_) => {}
-                    Verdict::Invalid => forbidden.push(variant),
-                    Verdict::Pending => return Err(PENDING),
+                if !has_tickets(core, caller, validators)? {
+                    forbidden.push(variant);
                 }
             }
         }
         Ok(forbidden)
+    }
+}
+
+/// Returns true if a caller passes all validators. Fails while its tickets are on their way.
+pub(super) fn has_tickets(
+    core: &MemberState,
+    caller: PeerId,
+    validators: &[Arc<dyn TicketValidator>],
+) -> Result<bool, GroupRequestError> {
+    let discovery = core.discovery();
+    let catalog = discovery.catalog();
+    let peer = catalog.get(&caller).ok_or(PENDING)?;
+    if tickets::are_lacking(validators, peer) {
+        discovery.want_tickets(caller);
+    }
+
+    match tickets::check_peer(validators, peer, discovery.date(), discovery.ticket_refusals()) {
+        Verdict::Valid(_) => Ok(true),
+        Verdict::Invalid => Ok(false),
+        Verdict::Pending => Err(PENDING),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{any::TypeId, borrow::Cow, sync::Arc};
 
-use super::group::Group;
+use super::{group::Group, options::GroupOptions};
 use crate::{
     groups::{
         Client, Groups,
@@ -53,21 +53,8 @@ pub struct GroupBuilder<'g, M = ()> {
     machine: M,
 }
 
-#[derive(Clone)]
-struct GroupOptions {
-    consensus: ConsensusConfig,
-    quorum: Option<Quorum>,
-    on_rivals: OnRivals,
-    storage: Option<Storage>,
-    max_voters: usize,
-    expected_founders: Option<usize>,
-    snapshot_every: u64,
-    validators: Vec<Arc<dyn TicketValidator>>,
-    client_validators: Vec<Arc<dyn TicketValidator>>,
-    zone: Option<ZoneRef>,
-    holds_readiness: bool,
-    upgrade: Option<Upgrade>,
-}
+/// Sets the options of a `#[group_state]`.
+pub(super) type SetGroupOptions = fn(GroupBuilder<'_>) -> GroupBuilder<'_>;
 
 /// An error from joining a group. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -94,7 +81,7 @@ pub enum JoinError {
     #[error("the times of consensus: {0}")]
     Consensus(#[from] ConsensusConfigBuilderError),
     /// This node has already joined the group with a different value of a setting that all members
-    /// must agree on.
+    /// must agree on, or without a validator of clients that this call names.
     #[error("this node is in the group already, with another {field}: {running}, not {asked}")]
     ConfigMismatch {
         /// The setting's name, as in
@@ -145,26 +132,23 @@ impl From<JoinError> for FailureCause {
 
 impl<'g> GroupBuilder<'g> {
     pub(crate) fn new(groups: &'g Groups, key: GroupKey) -> Self {
-        let options = GroupOptions {
-            consensus: ConsensusConfig::default(),
-            quorum: None,
-            on_rivals: OnRivals::default(),
-            storage: None,
-            max_voters: DEFAULT_MAX_VOTERS,
-            expected_founders: None,
-            snapshot_every: DEFAULT_SNAPSHOT_EVERY,
-            validators: Vec::new(),
-            client_validators: Vec::new(),
-            zone: None,
-            holds_readiness: true,
-            upgrade: None,
-        };
-        Self { groups, key, options, machine: () }
+        Self { groups, key, options: GroupOptions::default(), machine: () }
+    }
+
+    /// Marks the options as those of the state's attribute.
+    #[doc(hidden)]
+    pub const fn __declared(mut self) -> Self {
+        self.options.is_declared = true;
+        self
     }
 
     /// Sets the replicated state machine and its initial state. The founder's initial state wins: a
     /// member that joined with a different one adopts it and emits
     /// [`GroupEvent::StartReplaced`](crate::groups::GroupEvent::StartReplaced).
+    ///
+    /// The tickets that a `#[group_state]` requires hold beside those of this builder, and its other
+    /// options are the builder's defaults. The exceptions are `quorum`, `on_rivals`, `max_voters`,
+    /// `expected_founders` and `storage`: set those here.
     pub fn with_state_machine<SM: StateMachine>(self, machine: SM) -> GroupBuilder<'g, SM> {
         let Self { groups, key, options, .. } = self;
         GroupBuilder { groups, key, options, machine }
@@ -208,16 +192,29 @@ impl<'g> GroupBuilder<'g> {
         preference: LeadershipPreference,
     ) -> GroupConfig {
         let Self { groups, mut key, mut options, .. } = self;
+        let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
+        let declared =
+            M::__options().and_then(|options| options.downcast::<SetGroupOptions>().ok());
+        if let Some(declare) = declared.filter(|_| !options.is_declared) {
+            let declared = declare(Self::new(groups, key)).options;
+            if options.storage.is_none()
+                && declared.storage.is_some_and(|storage| storage != groups.0.storage)
+            {
+                tracing::warn!(
+                    "group {name} has the node's storage, not the declared one, since it is joined through the builder; choose one with `with_storage`"
+                );
+            }
+            options.add_declared(declared);
+        }
+
         let operator_key = key;
         let zone = options.zone.or_else(M::__zone).map(|zone| groups.zones().enter(&zone));
         if let Some(zone) = &zone {
             key = key.in_zone(&zone.digest());
             options.validators.extend(zone.validators());
-            if !options.client_validators.is_empty() {
-                options.client_validators.extend(zone.validators());
-            }
+            options.client_tickets.enter(zone);
         }
-        let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
+
         let id = key.group_id(&signature);
         groups.named().with_keyring(GroupConfig {
             keyring: Default::default(),
@@ -239,21 +236,21 @@ impl<'g> GroupBuilder<'g> {
             },
             id,
             key,
-            consensus: options.consensus,
+            consensus: options.consensus.unwrap_or_default(),
             quorum: options.quorum.unwrap_or_default(),
             on_rivals: options.on_rivals,
             storage: groups.storage_of(options.storage, zone.is_some()),
-            max_voters: options.max_voters,
+            max_voters: options.max_voters.unwrap_or(DEFAULT_MAX_VOTERS),
             expected_founders: options.expected_founders,
-            snapshot_every: options.snapshot_every,
+            snapshot_every: options.snapshot_every.unwrap_or(DEFAULT_SNAPSHOT_EVERY),
             has_outbox: !M::__outboxes().is_empty(),
             validators: options.validators,
-            client_validators: options.client_validators,
+            client_tickets: options.client_tickets,
             preference,
             schema,
             formats: Arc::new(machine_formats::<M>(version, schema)),
             upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
-            holds_readiness: options.holds_readiness,
+            holds_readiness: options.holds_readiness.unwrap_or(true),
             zone: zone.map(|zone| zone.label()),
         })
     }
@@ -278,7 +275,7 @@ impl<'g> GroupBuilder<'g> {
 impl<M> GroupBuilder<'_, M> {
     /// Sets the consensus timing. Default: [`ConsensusConfig::default`].
     pub const fn with_consensus_config(mut self, consensus: ConsensusConfig) -> Self {
-        self.options.consensus = consensus;
+        self.options.consensus = Some(consensus);
         self
     }
 
@@ -308,7 +305,7 @@ impl<M> GroupBuilder<'_, M> {
     /// of voters is kept odd. The other members are learners: they stay up to date and replace
     /// voters that leave.
     pub fn with_max_voters(mut self, voters: usize) -> Self {
-        self.options.max_voters = voters;
+        self.options.max_voters = Some(voters);
         self
     }
 
@@ -328,14 +325,14 @@ impl<M> GroupBuilder<'_, M> {
     /// any kind. With an outbox, it waits until the log has half the size of the previous one. At least
     /// 1; default 20,000.
     pub fn snapshot_every(mut self, commands: u64) -> Self {
-        self.options.snapshot_every = commands.max(1);
+        self.options.snapshot_every = Some(commands.max(1));
         self
     }
 
     /// Sets whether the node's [readiness](crate::network::Readiness) depends on this group. Default:
     /// true.
     pub const fn with_readiness(mut self, counts: bool) -> Self {
-        self.options.holds_readiness = counts;
+        self.options.holds_readiness = Some(counts);
         self
     }
 
@@ -357,7 +354,16 @@ impl<M> GroupBuilder<'_, M> {
     /// Admits [clients](Client) without the key, if they have a ticket that this validator accepts. With
     /// several validators, they must pass each, and those of the group's trust zone.
     pub fn admit_clients(mut self, validator: impl TicketValidator) -> Self {
-        self.options.client_validators.push(tickets::required(validator));
+        self.options.client_tickets.admission.push(tickets::required(validator));
+        self
+    }
+
+    /// Lets a [client](Client) take, move or remove the cursor of an outbox's subscriber only with a
+    /// ticket that this validator accepts. Others get
+    /// [`OutboxError::NotAllowed`](crate::groups::OutboxError::NotAllowed), and can still read without a
+    /// name. The leader's validators apply. Default: every client may.
+    pub fn require_cursor_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.options.client_tickets.cursors.push(tickets::required(validator));
         self
     }
 

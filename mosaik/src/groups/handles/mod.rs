@@ -9,6 +9,7 @@ pub(crate) mod groups;
 pub(crate) mod link;
 pub(crate) mod named;
 mod namesakes;
+mod options;
 pub(crate) mod pending;
 pub(crate) mod registry;
 pub(crate) mod report;

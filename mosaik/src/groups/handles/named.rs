@@ -16,6 +16,7 @@ use crate::{
     id::UniqueId,
     lifecycle::{Readiness, ReadinessGuard},
     transport::{Keyring, RotationReport},
+    util::hex::array_from_hex,
 };
 
 /// The fewest digits that name a group by its id: as many as the command shows.
@@ -35,7 +36,8 @@ impl NamedSettings {
         readiness: &Readiness,
     ) -> Self {
         let hold = |name: &String| {
-            (name.clone(), readiness.hold(format!("{name} is to be restored, and is not opened")))
+            let reason = format!("{} is to be restored, and is not opened", published(name));
+            (name.clone(), readiness.hold(reason))
         };
         Self { restores: restores.iter().map(hold).collect(), keyrings }
     }
@@ -76,7 +78,15 @@ impl NamedSettings {
     }
 
     pub(crate) fn rotations(&self) -> impl Iterator<Item = RotationReport> {
-        self.keyrings.iter().filter_map(|(name, keyring)| keyring.report(Some(name)))
+        self.keyrings.iter().filter_map(|(name, keyring)| keyring.report(Some(&published(name))))
+    }
+}
+
+/// Returns an operator's name for a group as peers may see it: 64 digits may be a collection's secret id.
+fn published(name: &str) -> String {
+    match array_from_hex(name.as_bytes()) {
+        Some(id) => UniqueId::from_bytes(id).masked(),
+        None => name.to_owned(),
     }
 }
 

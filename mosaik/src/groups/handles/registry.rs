@@ -52,7 +52,7 @@ use crate::{
     schema,
     system::{clock::Clock, random::Random, spans, tasks::Tasks},
     telemetry::Meters,
-    tickets::Zones,
+    tickets::{TicketValidator, Zones},
     transport::Transport,
     util::sync::Mutex,
 };
@@ -345,7 +345,7 @@ impl Registry {
             return Err(JoinError::TypeMismatch(id));
         }
         match worker::agreement(core.config()).differs_from(&worker::agreement(&config)) {
-            None => Ok(existing),
+            None => check_client_tickets(core.config(), &config).map(|()| existing),
             Some(Mismatch { field, ours: running, theirs: asked, .. }) => {
                 Err(JoinError::ConfigMismatch { field, running, asked })
             }
@@ -531,6 +531,24 @@ impl Registry {
             client
         })
     }
+}
+
+/// Refuses a second handle that names a validator of clients which the running member does not enforce.
+fn check_client_tickets(running: &GroupConfig, asked: &GroupConfig) -> Result<(), JoinError> {
+    fn enforced(validators: &[Arc<dyn TicketValidator>]) -> BTreeSet<UniqueId> {
+        let enforced = validators.iter().filter(|validator| !validator.__is_dry_run());
+        enforced.map(|validator| validator.signature()).collect()
+    }
+
+    let lists = running.client_tickets.lists().into_iter().zip(asked.client_tickets.lists());
+    for ((field, running), (_, asked)) in lists {
+        let [running, asked] = [running, asked].map(enforced);
+        if !asked.is_subset(&running) {
+            let [running, asked] = [running, asked].map(|signatures| format!("{signatures:?}"));
+            return Err(JoinError::ConfigMismatch { field, running, asked });
+        }
+    }
+    Ok(())
 }
 
 /// Serves a state machine's queries and outboxes, and runs its timers.

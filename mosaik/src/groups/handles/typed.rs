@@ -14,7 +14,7 @@ pub use super::{
     group::Group,
     link::GroupLink,
 };
-use super::{group::CommandSender, link::GroupRoute};
+use super::{builder::SetGroupOptions, group::CommandSender, link::GroupRoute};
 pub use crate::{
     groups::{
         health::status::GroupFailure,
@@ -142,6 +142,11 @@ impl<T: Clone> crate::groups::Outbox<T> {
         note = "put `#[outbox]` on this field: without it nobody can subscribe, and it is never trimmed"
     )]
     pub const __WITHOUT_ATTRIBUTE: () = ();
+}
+
+/// Returns the value of [`StateMachine::__options`].
+pub fn options(declare: SetGroupOptions) -> Option<Box<dyn std::any::Any>> {
+    Some(Box::new(declare))
 }
 
 /// Returns the migration of `migrate = convert`.

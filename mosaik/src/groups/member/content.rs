@@ -122,6 +122,9 @@ pub(crate) trait CollectionContent: Send + Sync {
     /// Returns true if [`Self::evaluate`] takes about constant time for this command.
     fn is_lookup(&self, command: &[u8]) -> bool;
 
+    /// Returns true for a command of a topic's subscriber, also within a transaction.
+    fn changes_cursor(&self, command: &[u8]) -> bool;
+
     /// Runs a command of one field on a copy of the state. Returns the version and the response, or `None`
     /// if it is refused. It may visit every entry.
     fn evaluate(

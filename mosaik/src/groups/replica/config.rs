@@ -6,6 +6,7 @@ use super::format::{DeclaredFormats, Format, FormatRefusal, description::Machine
 use crate::{
     discovery::{PeerEntry, SignedPeerEntry},
     groups::types::{
+        client_tickets::ClientTickets,
         config::{ConsensusConfig, OnRivals, Quorum, Storage, Upgrade},
         error::storage::{AS_STORED, StorageError},
         key::GroupKey,
@@ -46,8 +47,7 @@ pub struct GroupConfig {
     /// True if the state has an outbox or a topic.
     pub(crate) has_outbox: bool,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
-    /// The validators of clients without the key; empty if there are no such clients.
-    pub(crate) client_validators: Vec<Arc<dyn TicketValidator>>,
+    pub(crate) client_tickets: ClientTickets,
     pub(crate) preference: LeadershipPreference,
     /// The fingerprint of the commands and responses, which a release without formats compares.
     pub(crate) schema: UniqueId,

@@ -51,7 +51,7 @@ impl GroupKey {
     /// # Errors
     /// If the file cannot be read, is empty, or is not text. The error names it.
     pub fn from_file(path: impl AsRef<Path>) -> io::Result<Self> {
-        text::secret_file(path.as_ref()).map(Self::from_secret)
+        text::secret_file(path.as_ref()).map(|secret| Self(Digest::from_secret(&secret)))
     }
 
     /// Creates an unguessable key from the system's random source.

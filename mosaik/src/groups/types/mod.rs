@@ -1,5 +1,6 @@
 //! The plain values of groups: ids, positions, settings and errors.
 
+pub(crate) mod client_tickets;
 pub(crate) mod config;
 pub(crate) mod error;
 pub(crate) mod ids;

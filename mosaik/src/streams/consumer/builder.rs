@@ -13,6 +13,8 @@ use crate::{
         ChannelConditions, Criteria, Preference, Streams,
         codec::{Codec, name_of},
         config,
+        declared::TypeOptions,
+        producer::OnlineWhen,
     },
     tickets::{self, TicketValidator, ZoneRef},
 };
@@ -38,14 +40,42 @@ pub struct BySerde<'s, D> {
     streams: &'s Streams,
     config: ConsumerConfig,
     #[debug(skip)]
+    choices: ConsumerChoices,
+    #[debug(skip)]
     _item: PhantomData<fn() -> D>,
+}
+
+/// The builder's values for the options that the item type may declare too.
+#[derive(Clone, Default)]
+struct ConsumerChoices {
+    of_type: Option<TypeOptions>,
+    online_when: Option<OnlineWhen>,
+}
+
+impl ConsumerChoices {
+    /// Sets the declared options and then these.
+    fn apply(self, streams: &Streams, config: &mut ConsumerConfig) {
+        if let Some(of_type) = self.of_type.filter(|of_type| of_type.stream_id == config.stream_id)
+        {
+            let declared = (of_type.consumer)(Builder::new(streams)).options;
+            config.require.extend(declared.config.require);
+            config.ticket_validators.extend(declared.config.ticket_validators);
+            config.includes_local |= declared.config.includes_local;
+            declared.choices.apply(streams, config);
+        }
+
+        if let Some(online_when) = self.online_when {
+            config.online_when = online_when;
+        }
+    }
 }
 
 impl<'s, D> Builder<'s, D, Unnamed> {
     pub(in crate::streams) fn new(streams: &'s Streams) -> Self {
         // The id is set when the stream gets its name.
         let config = ConsumerConfig::new(StreamId::zero(), streams.config().backoff.clone());
-        Self { options: BySerde { streams, config, _item: PhantomData }, state: Unnamed }
+        let choices = ConsumerChoices::default();
+        Self { options: BySerde { streams, config, choices, _item: PhantomData }, state: Unnamed }
     }
 
     /// Builds the consumer of the type's own stream: it subscribes to every producer that is
@@ -65,6 +95,7 @@ impl<'s, D> Builder<'s, D, Unnamed> {
         let (id, name) = name_of::<D>(id);
         options.config = options.config.with_stream(id, name);
         options.config.zone = options.config.zone.or_else(ZoneRef::of::<D>);
+        options.choices.of_type = TypeOptions::of::<D>();
         Builder { options, state: Named::new(Codec::of_datum()) }
     }
 }
@@ -93,7 +124,8 @@ impl<'s, D> BySerde<'s, D> {
     {
         let id = id.into();
         let config = self.config.clone().with_stream(id, id.name().into());
-        let options = BySerde { streams: self.streams, config, _item: PhantomData };
+        let choices = self.choices.clone();
+        let options = BySerde { streams: self.streams, config, choices, _item: PhantomData };
         Builder { options, state: Named::new(Codec::of_payload()) }
     }
 }
@@ -108,7 +140,9 @@ impl<D> Builder<'_, D, Named<D>> {
 
     /// Builds the consumer: it subscribes to every producer that is eligible, now and later.
     pub fn build(self) -> Consumer<D> {
-        let BySerde { streams, mut config, .. } = self.options;
+        let BySerde { streams, mut config, choices, .. } = self.options;
+        choices.apply(streams, &mut config);
+
         let zone = config.zone.take();
         let zone = streams.enter(zone, &mut config.stream_id, &mut config.ticket_validators);
         config.entered_zone = zone;
@@ -205,7 +239,7 @@ impl<D, S> Builder<'_, D, S> {
     where
         F: Fn(ChannelConditions) -> ChannelConditions + Send + Sync + 'static,
     {
-        self.options.config.online_when = Arc::new(condition);
+        self.options.choices.online_when = Some(Arc::new(condition));
         self
     }
 }

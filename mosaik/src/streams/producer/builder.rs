@@ -4,7 +4,7 @@ use std::{ops::Deref, sync::Arc, time::Duration};
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{BuilderError, OnLag, Producer, ProducerConfig, UndeliveredSink};
+use super::{BuilderError, OnLag, OnlineWhen, Producer, ProducerConfig, UndeliveredSink};
 use crate::{
     discovery::PeerInfo,
     id::{StreamId, UniqueId},
@@ -12,6 +12,8 @@ use crate::{
     streams::{
         ChannelConditions, Streams,
         codec::{Codec, name_of},
+        declared::TypeOptions,
+        requirement_id::RequirementId,
     },
     tickets::{self, TicketValidator, ZoneRef},
 };
@@ -56,14 +58,52 @@ pub struct BySerde<'s, D> {
     streams: &'s Streams,
     config: ProducerConfig,
     #[debug(skip)]
+    choices: ProducerChoices,
+    #[debug(skip)]
     undelivered: Option<UnboundedSender<D>>,
+}
+
+/// The builder's values for the options that the item type may declare too. The type is known to have
+/// a declaration only when the stream is named, so they are merged last.
+#[derive(Clone, Default)]
+struct ProducerChoices {
+    of_type: Option<TypeOptions>,
+    buffer_size: Option<usize>,
+    on_lag: Option<OnLag>,
+    retain: Option<usize>,
+    max_consumers: Option<usize>,
+    online_when: Option<OnlineWhen>,
+    required: Vec<RequirementId>,
+}
+
+impl ProducerChoices {
+    /// Sets the declared options and then these. Returns the requirements of both.
+    fn apply(mut self, streams: &Streams, config: &mut ProducerConfig) -> Vec<RequirementId> {
+        if let Some(of_type) = self.of_type.filter(|of_type| of_type.stream_id == config.stream_id)
+        {
+            let declared = (of_type.producer)(Builder::new(streams)).options;
+            config.require.extend(declared.config.require);
+            config.ticket_validators.extend(declared.config.ticket_validators);
+            self.required.extend(declared.choices.apply(streams, config));
+        }
+
+        config.buffer_size = self.buffer_size.unwrap_or(config.buffer_size);
+        config.on_lag = self.on_lag.unwrap_or(config.on_lag);
+        config.retain = self.retain.unwrap_or(config.retain);
+        config.max_consumers = self.max_consumers.unwrap_or(config.max_consumers);
+        if let Some(online_when) = self.online_when {
+            config.online_when = online_when;
+        }
+        self.required
+    }
 }
 
 impl<'s, D> Builder<'s, D, Unnamed> {
     pub(in crate::streams) fn new(streams: &'s Streams) -> Self {
         // The id is set when the stream gets its name.
         let config = ProducerConfig::new(StreamId::zero(), streams.network_id());
-        Self { options: BySerde { streams, config, undelivered: None }, state: Unnamed }
+        let choices = ProducerChoices::default();
+        Self { options: BySerde { streams, config, choices, undelivered: None }, state: Unnamed }
     }
 
     /// Builds the producer of the type's own stream, and announces it: consumers find it from now
@@ -72,6 +112,7 @@ impl<'s, D> Builder<'s, D, Unnamed> {
     /// # Errors
     /// [`BuilderError::AlreadyExists`] with the producer of this stream, if there is one on this
     /// node; [`BuilderError::TypeMismatch`] if it is of another type;
+    /// [`BuilderError::RequirementMismatch`] if it lacks a requirement of this one;
     /// [`BuilderError::NotAnnounced`] if the node's record would become too large.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>>
     where
@@ -88,6 +129,7 @@ impl<'s, D> Builder<'s, D, Unnamed> {
         let (id, name) = name_of::<D>(id);
         options.config = options.config.with_stream(id, name);
         options.config.zone = options.config.zone.or_else(ZoneRef::of::<D>);
+        options.choices.of_type = TypeOptions::of::<D>();
         Builder { options, state: Named::new(Codec::of_datum()) }
     }
 }
@@ -116,8 +158,12 @@ impl<'s, D> BySerde<'s, D> {
     {
         let id = id.into();
         let config = self.config.clone().with_stream(id, id.name().into());
-        let options =
-            BySerde { streams: self.streams, config, undelivered: self.undelivered.clone() };
+        let options = BySerde {
+            streams: self.streams,
+            config,
+            choices: self.choices.clone(),
+            undelivered: self.undelivered.clone(),
+        };
         Builder { options, state: Named::new(Codec::of_payload()) }
     }
 }
@@ -135,18 +181,21 @@ impl<D> Builder<'_, D, Named<D>> {
     /// # Errors
     /// [`BuilderError::AlreadyExists`] with the producer of this stream, if there is one on this
     /// node; [`BuilderError::TypeMismatch`] if it is of another type;
+    /// [`BuilderError::RequirementMismatch`] if it lacks a requirement of this one;
     /// [`BuilderError::NotAnnounced`] if the node's record would become too large.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>>
     where
         D: Send + 'static,
     {
-        let BySerde { streams, mut config, undelivered } = self.options;
+        let BySerde { streams, mut config, choices, undelivered } = self.options;
+        let required = choices.apply(streams, &mut config);
+
         let zone = config.zone.take();
         let zone = streams.enter(zone, &mut config.stream_id, &mut config.ticket_validators);
         config.entered_zone = zone;
         let codec = self.state.codec().in_zone(zone);
         let undelivered = undelivered.map(|sink| UndeliveredSink::new(sink, codec));
-        streams.open_producer(config, codec, undelivered)
+        streams.open_producer(config, &required, codec, undelivered)
     }
 }
 
@@ -157,10 +206,12 @@ impl<D, S> Builder<'_, D, S> {
     ///
     /// A predicate sees the connection's current round-trip time. A change in it does not trigger a
     /// new check, so a consumer near a limit is not repeatedly cut and admitted.
+    #[track_caller]
     pub fn require<F>(mut self, predicate: F) -> Self
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     {
+        self.options.choices.required.push(RequirementId::of_predicate::<F>());
         self.options.config.require.push(Arc::new(predicate));
         self
     }
@@ -170,6 +221,7 @@ impl<D, S> Builder<'_, D, S> {
     /// that does not pass any more is cut. Tickets that are replaced before they expire interrupt
     /// nothing.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
+        self.options.choices.required.extend(RequirementId::of_validator(&validator));
         self.options.config.ticket_validators.push(tickets::required(validator));
         self
     }
@@ -190,21 +242,21 @@ impl<D, S> Builder<'_, D, S> {
     where
         F: Fn(ChannelConditions) -> ChannelConditions + Send + Sync + 'static,
     {
-        self.options.config.online_when = Arc::new(condition);
+        self.options.choices.online_when = Some(Arc::new(condition));
         self
     }
 
     /// Sets the number of items that a consumer may lag before [`on_lag`](Builder::on_lag)
     /// applies. Default 1,024; at least 1. The lag is also limited to 4 MiB of encoded items.
     pub fn with_buffer_size(mut self, items: usize) -> Self {
-        self.options.config.buffer_size = items;
+        self.options.choices.buffer_size = Some(items);
         self
     }
 
     /// Sets the policy for a consumer that lags by more than
     /// [`with_buffer_size`](Builder::with_buffer_size). Default: the producer waits for it.
     pub fn on_lag(mut self, on_lag: OnLag) -> Self {
-        self.options.config.on_lag = on_lag;
+        self.options.choices.on_lag = Some(on_lag);
         self
     }
 
@@ -219,7 +271,7 @@ impl<D, S> Builder<'_, D, S> {
     /// gets only new items. Only items sent while the producer was online count; see
     /// [`online_when`](Builder::online_when).
     pub fn retain(mut self, items: usize) -> Self {
-        self.options.config.retain = items;
+        self.options.choices.retain = Some(items);
         self
     }
 
@@ -275,7 +327,7 @@ impl<D, S> Builder<'_, D, S> {
     /// Limits the number of consumers served at once; others wait until one leaves. Default:
     /// unlimited, except for a limit of 64 per peer.
     pub fn with_max_consumers(mut self, consumers: usize) -> Self {
-        self.options.config.max_consumers = consumers;
+        self.options.choices.max_consumers = Some(consumers);
         self
     }
 }

@@ -112,6 +112,20 @@ pub enum BuilderError<D> {
         /// The part of the type that is written and read differently.
         reason: String,
     },
+    /// The stream is produced on this node already, and serves consumers that this producer would
+    /// refuse. Open all its handles through one declaration, or clone the first.
+    #[error(
+        "the stream {} is already produced on this node without this `{option}`; open all its \
+         handles with the same requirements",
+        .stream_id.fmt_short()
+    )]
+    #[non_exhaustive]
+    RequirementMismatch {
+        /// The stream.
+        stream_id: StreamId,
+        /// `require` or `require_ticket`.
+        option: &'static str,
+    },
 }
 
 impl<D> BuilderError<D> {
@@ -122,6 +136,7 @@ impl<D> BuilderError<D> {
             Self::AlreadyExists(producer) => *producer.stream_id(),
             Self::TypeMismatch { stream_id, .. }
             | Self::NotAnnounced { stream_id, .. }
+            | Self::RequirementMismatch { stream_id, .. }
             | Self::Unreadable { stream_id, .. } => *stream_id,
         }
     }

@@ -98,6 +98,12 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
                 <Self as #private::groups::GroupStateStruct>::__declared_zone()
             }
 
+            fn __options() -> #private::core::option::Option<
+                #private::std::boxed::Box<dyn #private::core::any::Any>,
+            > {
+                #private::groups::options(#other_half::__declare)
+            }
+
             fn migration() -> #private::core::option::Option<#private::groups::Migration<Self>> {
                 <Self as #private::groups::GroupStateStruct>::__migration()
             }

@@ -222,6 +222,12 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
         None
     }
 
+    /// Returns the builder's options that `#[group_state]` names. They are opaque to this layer.
+    #[doc(hidden)]
+    fn __options() -> Option<Box<dyn std::any::Any>> {
+        None
+    }
+
     /// Returns the `compatible_with` of `#[group_state]`.
     #[doc(hidden)]
     fn __compatible_with() -> Option<u32> {

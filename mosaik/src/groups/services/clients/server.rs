@@ -26,7 +26,8 @@ use crate::{
     groups::{
         GroupConfig, MAX_COMMAND_BYTES, MemberState, Quorum, StateMachine,
         commands::{
-            acceptance::accept_run,
+            acceptance::{accept_client_run, accept_run},
+            cursor_tickets::may_change_cursors,
             key_limits::prepare_for_keys,
             request_error::GroupRequestError,
             service::{UncommittedLimit, parse_run},
@@ -79,10 +80,10 @@ impl ClientAccess {
     /// A client has the key and the tickets of a member, or else the tickets that the group asks of clients.
     fn passes(&self, peer: &PeerInfo, has_proved: bool) -> bool {
         let Some(core) = self.core.upgrade() else { return false };
-        let GroupConfig { validators, client_validators, .. } = core.config();
+        let GroupConfig { validators, client_tickets, .. } = core.config();
         has_proved && has_tickets(&core, peer, validators)
-            || client_validators.first().is_some_and(|it| !it.__is_dry_run())
-                && has_tickets(&core, peer, client_validators)
+            || client_tickets.admission.first().is_some_and(|it| !it.__is_dry_run())
+                && has_tickets(&core, peer, &client_tickets.admission)
     }
 
     /// Returns true if a client has the key and the tickets of a member.
@@ -91,6 +92,13 @@ impl ClientAccess {
         let Some(core) = self.core.upgrade().filter(|_| has_proved) else { return false };
         let peer = core.discovery().peer_info(peer);
         peer.is_some_and(|peer| has_tickets(&core, &peer, &core.config().validators))
+    }
+
+    /// Returns true if a peer may keep a subscriber's name from others; `None` while that is not known.
+    pub(crate) fn may_lease(&self, peer: PeerId) -> Option<bool> {
+        let core = self.core.upgrade()?;
+        let is_bonded = core.bonds().borrow().iter().any(|member| member.bond.peer() == peer);
+        Some(is_bonded || self.admits_as_member(&peer) || may_change_cursors(&core, peer).ok()?)
     }
 
     fn admits(&self, peer: &PeerInfo) -> bool {
@@ -335,7 +343,7 @@ async fn respond(
                 Box::pin(prepare_for_keys(core, &node)).await?;
             }
             let calls = run.view().map_or(0..0, |it| it.first..it.first + it.calls.count() as u64);
-            let payload = accept_run(core, client, &run)?.payload;
+            let payload = accept_client_run(core, client, &run)?.payload;
             log(core, &node, uncommitted, (session, calls), payload).await
         }
     };

@@ -14,7 +14,7 @@ use super::{OutboxError, lease::SubscriberLease};
 use crate::{
     groups::{
         CallOutcome, GroupCaller,
-        member::calls::SLOW_COMMIT,
+        member::calls::{RequestRefusal, SLOW_COMMIT},
         replica::outbox::{
             Offset,
             command::{OutboxAddress, OutboxOperation, OutboxResponse},
@@ -50,6 +50,9 @@ pub(super) async fn execute(
         Some(CallOutcome::Applied { reply, .. }) => reply.decode().map_err(|_| lacking()),
         Some(CallOutcome::Rejected { .. }) => Err(lacking()),
         Some(CallOutcome::Outdated(why)) => Err(OutboxError::Unreadable(why.into())),
+        Some(CallOutcome::Refused { refusal: RequestRefusal::NotAllowed, .. }) => {
+            Err(OutboxError::NotAllowed)
+        }
         Some(CallOutcome::Refused { .. }) => {
             // The callers retry, and a frozen group logs each attempt.
             core.tasks().pause(Duration::from_secs(1)).await;

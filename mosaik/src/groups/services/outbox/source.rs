@@ -251,8 +251,12 @@ impl<S: OutboxItem> OutboxSource<S> {
             let source = self.clone();
             access.serve(&function_name(name), move |request, _| source.clone().serve(request));
             let source = self.clone();
-            access.serve(&lease::function_name(name), move |request, _| {
-                source.clone().lease(request)
+            let clients = access.clone();
+            access.serve(&lease::function_name(name), move |request, client| {
+                let may_lease = clients.may_lease(client);
+                let lease = source.clone().lease(request);
+                // Without the ticket a client takes no lease, and goes on to the refusal of its claim.
+                async move { if may_lease? { lease.await } else { Some(true) } }
             });
             let source = self.clone();
             let zone = core.config().zone;

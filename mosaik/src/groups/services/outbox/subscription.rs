@@ -92,6 +92,11 @@ pub enum OutboxError {
     /// The group or its client has ended on this node.
     #[error("the group has ended on this node")]
     GroupTerminated,
+    /// This client lacks the ticket that the group requires for cursors. Nothing was changed.
+    #[error(
+        "this client lacks the ticket that `require_cursor_ticket` demands; add it, or read without a name"
+    )]
+    NotAllowed,
 }
 
 impl From<OutboxError> for ErrorText {

@@ -76,6 +76,9 @@ impl SnpTcb {
 /// to where it can, and what it has loaded must have one of the measurements that are required. A validator
 /// that requires none admits no peer.
 ///
+/// By default it checks no revocations, since tickets bring no lists: pass those to
+/// [`with_endorsements`](Self::with_endorsements), and [require](Self::require_revocation_lists) them.
+///
 /// ```
 /// use mosaik::tee::snp::{Measurement, Snp, SnpTcb};
 ///

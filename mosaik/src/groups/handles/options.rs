@@ -1,0 +1,61 @@
+//! The options of a group's builder, and their union with those of `#[group_state]`.
+
+use std::sync::Arc;
+
+use crate::{
+    groups::types::{
+        client_tickets::ClientTickets,
+        config::{ConsensusConfig, OnRivals, Quorum, Storage, Upgrade},
+    },
+    tickets::{TicketValidator, ZoneRef},
+};
+
+/// `None` stands for the default.
+#[derive(Clone, Default)]
+pub(super) struct GroupOptions {
+    pub(super) consensus: Option<ConsensusConfig>,
+    pub(super) quorum: Option<Quorum>,
+    pub(super) on_rivals: OnRivals,
+    pub(super) storage: Option<Storage>,
+    pub(super) max_voters: Option<usize>,
+    pub(super) expected_founders: Option<usize>,
+    pub(super) snapshot_every: Option<u64>,
+    pub(super) validators: Vec<Arc<dyn TicketValidator>>,
+    pub(super) client_tickets: ClientTickets,
+    pub(super) zone: Option<ZoneRef>,
+    pub(super) holds_readiness: Option<bool>,
+    pub(super) upgrade: Option<Upgrade>,
+    /// True if these are the attribute's options, whose expressions need not run again.
+    pub(super) is_declared: bool,
+}
+
+impl GroupOptions {
+    /// Adds the attribute's requirements, and its values where these have none.
+    ///
+    /// The quorum, the voters and the storage stay: groups that released programs have founded through
+    /// the builder would refuse a member with others.
+    pub(super) fn add_declared(&mut self, declared: Self) {
+        add_validators(&mut self.validators, declared.validators);
+        add_validators(&mut self.client_tickets.admission, declared.client_tickets.admission);
+        add_validators(&mut self.client_tickets.cursors, declared.client_tickets.cursors);
+
+        self.consensus = self.consensus.take().or(declared.consensus);
+        self.snapshot_every = self.snapshot_every.or(declared.snapshot_every);
+        self.holds_readiness = self.holds_readiness.or(declared.holds_readiness);
+        self.upgrade = self.upgrade.or(declared.upgrade);
+    }
+}
+
+/// Members compare their validators in order, so one that the builder repeats keeps its position.
+fn add_validators(
+    own: &mut Vec<Arc<dyn TicketValidator>>,
+    declared: Vec<Arc<dyn TicketValidator>>,
+) {
+    for (position, validator) in declared.into_iter().enumerate() {
+        match own.iter_mut().find(|other| other.signature() == validator.signature()) {
+            Some(repeated) if repeated.__is_dry_run() => *repeated = validator,
+            Some(_) => {}
+            None => own.insert(position.min(own.len()), validator),
+        }
+    }
+}

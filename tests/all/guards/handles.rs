@@ -1,0 +1,133 @@
+//! Second handles, and builders that add to a declaration.
+
+use mosaik::{
+    Network,
+    collections::{CollectionConfig, CollectionWriter, Map},
+    declare,
+    discovery::PeerInfo,
+    groups::{ConsensusConfig, JoinError, Storage},
+    streams::producer::{BuilderError, OnLag, SendError},
+    testing,
+    tickets::DryRun,
+};
+use mosaik_tests::node_log::NodeLog;
+
+use super::{Open, StaffOnly, StaffOnlyCommand, builder, customers, issue, key, staff, within};
+
+fn has_label(label: &'static str) -> impl Fn(&PeerInfo) -> bool {
+    move |peer| peer.label(label).is_some()
+}
+
+declare::stream!(Private = u8, "guards.bytes", require_ticket: staff());
+declare::stream!(East = u8, "guards.bytes", require: has_label("east"));
+declare::stream!(West = u8, "guards.bytes", require: has_label("west"));
+
+#[mosaik::network_test(sim)]
+async fn second_producer_fails_if_the_first_lacks_its_requirements(node: Network) {
+    let log = NodeLog::listen();
+    let streams = node.streams();
+    let _first = streams.producer_for::<East>().require_ticket(DryRun(staff())).build().unwrap();
+
+    let second = streams.producer_for::<Private>().build();
+    assert!(matches!(
+        second,
+        Err(BuilderError::RequirementMismatch { option: "require_ticket", .. })
+    ));
+    assert!(matches!(West::producer(&node).try_send(1), Err(SendError::Closed(_))));
+    assert_eq!(log.count("without this `require`"), 1);
+
+    assert!(matches!(East::producer(&node).try_send(1), Err(SendError::Offline(_))));
+    let laxer = streams.producer::<u8>().with_stream_id("guards.bytes").build();
+    assert!(matches!(laxer, Err(BuilderError::AlreadyExists(_))));
+}
+
+#[mosaik::stream("guards.tuned", retain = 3, buffer = 9, on_lag = "disconnect", require_ticket = staff())]
+struct Tuned;
+
+#[mosaik::network_test(sim)]
+async fn builder_replaces_declared_values_and_adds_to_requirements(node: Network) {
+    let builder = || node.streams().producer::<Tuned>();
+    let producer = builder().on_lag(OnLag::Block).require_ticket(customers()).build().unwrap();
+    let config = producer.config();
+    assert_eq!((config.retain, config.buffer_size, config.on_lag), (3, 9, OnLag::Block));
+    assert_eq!(config.ticket_validators.len(), 2);
+
+    let other = builder().with_stream_id("guards.other").build().unwrap();
+    assert_eq!((other.config().retain, other.config().ticket_validators.len()), (0, 0));
+}
+
+#[mosaik::network_test(sim)]
+async fn second_member_fails_if_the_first_lacks_its_validators(node: Network) {
+    let open = || builder::<Open>(&node);
+    let _first = open().admit_clients(customers()).join();
+
+    for (second, option) in [
+        (open().require_ticket(staff()), "validators"),
+        (open().admit_clients(staff()), "clients"),
+        (open().require_cursor_ticket(staff()), "require_cursor_ticket"),
+    ] {
+        let error = second.try_join().unwrap_err();
+        assert!(
+            matches!(error, JoinError::ConfigMismatch { field, .. } if field == option),
+            "{error}"
+        );
+    }
+    open().try_join().unwrap();
+    open().admit_clients(customers()).try_join().unwrap();
+}
+
+mosaik::collection!(Salaries = Map<u8, u8>, "guards.map", require_ticket: staff());
+
+#[mosaik::network_test(sim)]
+async fn second_collection_fails_if_the_first_lacks_its_validators(node: Network) {
+    let _first = Map::<u8, u8>::writer(&node, "guards.map");
+    let config = CollectionConfig::default().admit_clients(staff());
+    let with_clients = Map::writer_with_config(&node, "guards.map", config);
+
+    for (second, option) in [(Salaries::writer(&node), "validators"), (with_clients, "clients")] {
+        let error = second.insert(1, 1).await.unwrap_err().to_string();
+        assert!(error.contains(option), "{error}");
+    }
+}
+
+#[mosaik::network_test(sim)]
+async fn repeated_validator_is_neither_doubled_nor_relaxed(node: Network) {
+    let _declared = StaffOnly::join(&node, key());
+    builder::<StaffOnly>(&node).require_ticket(staff()).try_join().unwrap();
+    builder::<StaffOnly>(&node).require_ticket(DryRun(staff())).try_join().unwrap();
+}
+
+#[mosaik::network_test(sim, disk)]
+async fn state_stored_without_the_declared_tickets_opens_with_them(mut nodes: [Network; 1]) {
+    let before = Open::join(&nodes[0], key());
+    within(before.when().online()).await;
+    assert_eq!(before.add().await.unwrap(), 1);
+    testing::reconfigure(&mut nodes, 0, |node| node).await;
+
+    issue(&staff(), &nodes[0]);
+    let after = builder::<StaffOnly>(&nodes[0]).try_join().unwrap();
+    within(after.when().online()).await;
+    after.execute(StaffOnlyCommand::Add {}).await.unwrap();
+    assert_eq!((after.id(), after.read(|state| state.0)), (before.id(), 2));
+}
+
+#[mosaik::group_state("guards.durable", quorum = 1, storage = "disk", consensus = ConsensusConfig::fast())]
+#[derive(Clone, Default)]
+struct Durable(bool);
+
+#[mosaik::group_state]
+impl Durable {
+    pub fn set(&mut self) {
+        self.0 = true;
+    }
+}
+
+#[mosaik::network_test(sim)]
+async fn builder_takes_the_declared_timing_and_warns_of_the_storage(node: Network) {
+    let log = NodeLog::listen();
+    let group = builder::<Durable>(&node).try_join().unwrap();
+    assert_eq!(*group.config().consensus(), ConsensusConfig::fast());
+
+    builder::<Durable>(&node).with_storage(Storage::Memory).try_join().unwrap();
+    assert_eq!(log.count("has the node's storage"), 1);
+}

@@ -1,0 +1,289 @@
+//! The table of each kind of declaration on each route.
+
+use futures::{FutureExt, future::LocalBoxFuture};
+use mosaik::{
+    Network,
+    collections::{
+        CollectionConfig, CollectionDef, CollectionReader, CollectionWriter, ConnectStruct, Map,
+    },
+    declare,
+    discovery::PeerInfo,
+    functions::{Caller, FunctionCaller, FunctionHandler},
+    groups::{Client, Connect, Group, StateMachine},
+    streams::{Consumer, Preference, Producer, StreamDef},
+    tag,
+    testing::simulate,
+    tickets::TrustZone,
+    unique_id,
+};
+use mosaik_tests::secs;
+use tokio::time::{sleep, timeout};
+
+use super::{InZone, StaffClients, StaffOnly, builder, issue, key, staff};
+
+fn is_staff(peer: &PeerInfo) -> bool {
+    peer.tags().contains(&tag!("staff"))
+}
+
+macro_rules! item_types {
+    ($($name:ident($($options:tt)*);)*) => {$(
+        #[mosaik::stream("guards.items", $($options)*)]
+        #[derive(Default)]
+        struct $name(u8);
+    )*};
+}
+
+item_types! {
+    Ticketed(require_ticket = staff());
+    Tagged(require = is_staff);
+    Zoned(zone = "staff");
+    FromStaff(producer(require_ticket = staff()));
+    ToStaff(consumer(require_ticket = staff()));
+    FromTagged(producer(require = is_staff));
+    ToTagged(consumer(require = is_staff));
+}
+
+#[mosaik::stream("guards.second", datum = u8, require_ticket = staff())]
+struct SecondName;
+
+declare::stream!(Alias = Ticketed);
+declare::stream!(BytesFromStaff = u8, "guards.bytes", producer require_ticket: staff());
+declare::stream!(BytesToStaff = u8, "guards.bytes", consumer require_ticket: staff());
+declare::stream!(TaggedBytes = u8, "guards.bytes", require: is_staff);
+declare::stream!(ZonedBytes = u8, "guards.bytes", zone: "staff");
+
+#[mosaik::function("guards.call", require_ticket = staff())]
+async fn ticketed() {}
+
+#[mosaik::function("guards.call", require = is_staff)]
+async fn tagged() {}
+
+#[mosaik::function("guards.call", zone = "staff")]
+async fn zoned() {}
+
+declare::function!(AmongStaff = () -> (), "guards.call", require_ticket: staff());
+declare::function!(ByStaff = () -> (), "guards.call", handler require_ticket: staff());
+declare::function!(ForStaff = () -> (), "guards.call", caller require_ticket: staff());
+
+mosaik::collection!(TicketedMap = Map<u8, u8>, "guards.map", require_ticket: staff());
+mosaik::collection!(ZonedMap = Map<u8, u8>, "guards.map", zone: "staff");
+
+const DEFINED: CollectionDef<Map<u8, u8>> = CollectionDef::new(unique_id!("guards.map"))
+    .with_config(|| CollectionConfig::default().require_ticket(staff()));
+
+#[mosaik::replicated("guards.struct", require_ticket = staff())]
+struct TicketedStruct {
+    map: Map<u8, u8>,
+}
+
+#[mosaik::replicated("guards.struct", zone = "staff")]
+struct ZonedStruct {
+    map: Map<u8, u8>,
+}
+
+/// The nodes that must be staff: the server, which produces, serves or founds, and the other one.
+type Needed = [bool; 2];
+
+const BOTH: Needed = [true, true];
+const SERVER: Needed = [true, false];
+const USER: Needed = [false, true];
+
+/// Opens both ends, and resolves once they work together.
+type Route = for<'a> fn(&'a Network, &'a Network) -> LocalBoxFuture<'a, ()>;
+
+async fn deliver<T: Default + Send + 'static>(producer: Producer<T>, mut consumer: Consumer<T>) {
+    producer.send(T::default()).await.unwrap();
+    consumer.recv().await.unwrap();
+}
+
+async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    while !holds().await {
+        sleep(secs(1)).await;
+    }
+}
+
+async fn call<F>(server: &Network, user: &Network)
+where
+    F: FunctionHandler<Req = (), Res = (), Err = ()> + FunctionCaller<Caller = Caller<(), ()>>,
+{
+    let _handler = F::handler(server, async |(), _| Ok(())).unwrap();
+    let caller = F::caller(user);
+    until(async || caller.call(()).await.is_ok()).await;
+}
+
+async fn bond<M: StateMachine>(one: &Group<M>, other: &Group<M>) {
+    until(async || one.bonds().len() == 1 && other.bonds().len() == 1).await;
+}
+
+async fn connect<M: StateMachine>(_member: &Group<M>, client: &Client<M>) {
+    client.online().await;
+}
+
+async fn share(writer: &Map<u8, u8>, mut read: impl AsyncFnMut() -> Option<u8>) {
+    until(async || writer.insert(1, 1).await.is_ok() && read().await.is_some()).await;
+}
+
+fn hire(node: &Network) {
+    issue(&staff(), node);
+    node.discovery().add_tags(tag!("staff"));
+}
+
+/// Runs a route with each end as a stranger. A refusal counts only if the credentials end it.
+fn check(name: &str, needed: Needed, route: Route) {
+    for (stranger, is_needed) in needed.into_iter().enumerate() {
+        simulate(1, async |simulation| {
+            let nodes = simulation.nodes(2).await;
+            for node in &nodes {
+                node.zones().define(TrustZone::new("staff").require(staff()));
+            }
+            hire(&nodes[1 - stranger]);
+
+            let mut works = route(&nodes[0], &nodes[1]);
+            let is_refused = timeout(secs(15), &mut works).await.is_err();
+            assert_eq!(is_refused, is_needed, "the refusal of node {stranger} in {name}");
+
+            if is_refused {
+                hire(&nodes[stranger]);
+                assert!(
+                    timeout(secs(120), works).await.is_ok(),
+                    "node {stranger} stays out of {name}"
+                );
+            }
+        });
+    }
+}
+
+/// Checks each declaration, as `D`, on each route.
+macro_rules! table {
+    ($($declared:ty: $needed:ident),+ => |$server:ident, $user:ident| $routes:tt) => {$({
+        type D = $declared;
+        table!(@ $declared, $needed, $server, $user, $routes);
+    })+};
+    (@ $declared:ty, $needed:ident, $server:ident, $user:ident, [$($route:expr,)+]) => {$(
+        check(stringify!($declared: $route), $needed, |$server, $user| {
+            async move { $route }.boxed_local()
+        });
+    )+};
+}
+
+#[test]
+#[ignore = "long"]
+fn each_declaration_holds_on_each_route() {
+    table! {
+        Ticketed: BOTH, Tagged: BOTH, Zoned: BOTH,
+        FromStaff: SERVER, FromTagged: SERVER, ToStaff: USER, ToTagged: USER => |server, user| [
+            deliver(D::producer(server), D::consumer(user)).await,
+            deliver::<D>(server.streams().produce(), user.streams().consume()).await,
+            deliver(
+                server.streams().producer::<D>().with_stall_timeout(secs(5)).build().unwrap(),
+                user.streams().consumer::<D>().in_group("pool").build(),
+            ).await,
+            deliver(
+                server.streams().producer::<D>().with_stream_id(D::INTENT).build().unwrap(),
+                user.streams().consumer::<D>().with_stream_id("other").with_stream_id(D::STREAM_ID).build(),
+            ).await,
+            deliver::<D>(
+                server.streams().producer_of(StreamDef::new()).build().unwrap(),
+                user.streams().consumer_of(StreamDef::new()).prefer(Preference::Local).build(),
+            ).await,
+            {
+                let _first = server.streams().produce::<D>();
+                deliver(D::producer(server), D::consumer(user)).await;
+            },
+        ]
+    }
+    table! {
+        SecondName: BOTH, Alias: BOTH, TaggedBytes: BOTH, ZonedBytes: BOTH,
+        BytesFromStaff: SERVER, BytesToStaff: USER => |server, user| [
+            deliver(D::producer(server), D::consumer(user)).await,
+            deliver(
+                server.streams().producer_for::<D>().retain(1).build().unwrap(),
+                user.streams().consumer_for::<D>().in_group("pool").build(),
+            ).await,
+        ]
+    }
+    table! {
+        ticketed: USER, tagged: USER, zoned: BOTH,
+        AmongStaff: BOTH, ByStaff: SERVER, ForStaff: USER => |server, user| [
+            call::<D>(server, user).await,
+        ]
+    }
+    table! {
+        StaffOnly: BOTH, InZone: BOTH => |server, user| [
+            bond::<D>(&D::join(server, key()), &D::join(user, key())).await,
+            bond::<D>(&builder::<D>(server).join(), &builder::<D>(user).try_join().unwrap()).await,
+            bond::<D>(&D::join(server, key()), &builder::<D>(user).join()).await,
+            connect::<D>(&builder::<D>(server).join(), &builder::<D>(user).client()).await,
+            connect::<D>(&D::join(server, key()), &D::client(user, key())).await,
+        ]
+    }
+    table! {
+        StaffClients: USER => |server, user| [
+            {
+                let member = builder::<D>(server).join();
+                connect(&member, &builder::<D>(user).client_by_ticket(*member.id())).await;
+            },
+            {
+                let member = D::join(server, key());
+                connect::<D>(&member, &D::client_by_ticket(user, *member.id())).await;
+            },
+        ]
+    }
+    table! {
+        TicketedMap: BOTH, ZonedMap: BOTH => |server, user| [
+            {
+                let writer = D::writer(user);
+                share(&D::writer(server), async || writer.get(&1)).await;
+            },
+            {
+                let reader = D::reader(user);
+                share(&D::writer(server), async || reader.get(&1)).await;
+            },
+            {
+                let client = D::client(user);
+                share(&D::writer(server), async || client.get(&1).await.ok()?).await;
+            },
+        ]
+    }
+    table! {
+        TicketedMap: BOTH => |server, user| [
+            {
+                let client = DEFINED.client(user);
+                share(&D::writer(server), async || client.get(&1).await.ok()?).await;
+            },
+        ]
+    }
+    table! {
+        TicketedStruct: BOTH, ZonedStruct: BOTH => |server, user| [
+            {
+                let writer = D::writer(user);
+                share(D::writer(server).map(), async || writer.map().get(&1)).await;
+            },
+            {
+                let reader = D::reader(user);
+                share(D::writer(server).map(), async || reader.map().get(&1)).await;
+            },
+            {
+                let client = D::client(user).map();
+                share(D::writer(server).map(), async || client.get(&1).await.ok()?).await;
+            },
+        ]
+    }
+}
+
+#[test]
+fn declared_peer_refuses_a_stranger_that_opens_the_bare_id() {
+    table! {
+        SecondName: USER => |server, user| [
+            deliver(D::producer(server), user.streams().consumer::<u8>().with_stream_id(D::INTENT).build()).await,
+        ]
+    }
+    table! {
+        TicketedMap: USER => |server, user| [
+            {
+                let client = Map::<u8, u8>::client(user, "guards.map");
+                share(&D::writer(server), async || client.get(&1).await.ok()?).await;
+            },
+        ]
+    }
+}
