@@ -57,7 +57,7 @@ pub use self::{
     protocol::{Response, Streamed},
 };
 use self::{
-    caller::{CallerState, MismatchLog, ResolutionCache},
+    caller::{CallerState, HandlerLiveness, MismatchLog, ResolutionCache},
     meter::RejectedCallsMeter,
     registry::FunctionRegistry,
     report::HandlerReport,
@@ -103,6 +103,7 @@ struct FunctionsState {
     telemetry: Meters,
     registry: Arc<FunctionRegistry>,
     callers: WeakList<CallerState>,
+    liveness: Arc<HandlerLiveness>,
     mismatches: MismatchLog,
     streams: credit::OpenStreams,
     resolutions: ResolutionCache,
@@ -139,6 +140,7 @@ impl Functions {
             }
         });
         Self(Arc::new(FunctionsState {
+            liveness: HandlerLiveness::start(&transport, &discovery, &tasks),
             transport,
             discovery,
             tasks,

@@ -120,11 +120,14 @@ pub(crate) struct HandlerPool {
 }
 
 impl HandlerPool {
-    /// Returns the best peer that is not in `skipped`.
+    /// Returns the best peer that is not in `skipped`. An unreachable one is the last resort.
     pub(crate) fn choose(&self, skipped: &[PeerId]) -> Option<PeerId> {
         let candidates = self.candidates.borrow();
         let left = candidates.iter().filter(|it| !skipped.contains(it.entry.id()));
-        choose(left, &self.functions.0.random).map(|it| *it.entry.id())
+
+        let (liveness, random) = (&self.functions.0.liveness, &self.functions.0.random);
+        let reachable = left.clone().filter(|peer| !liveness.is_unreachable(&peer.entry));
+        choose(reachable, random).or_else(|| choose(left, random)).map(|peer| *peer.entry.id())
     }
 
     /// Resolves when the peers have changed since this call.

@@ -1,5 +1,6 @@
 //! Functions: each call is answered by one of its handlers, even when nodes fail.
 
+mod killed;
 mod lasting;
 mod local;
 mod long;

@@ -1,16 +1,17 @@
 //! Tracks a caller's eligible handlers, and chooses the next one to call.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicU32, Ordering},
     },
     time::Duration,
 };
 
 use futures::stream::{self, StreamExt};
-use tokio::{sync::watch, time::Instant};
+use tokio::sync::watch;
 
 use crate::{
     discovery::{Discovery, PeerDelta, PeerDeltas, PeerEntry, PeerInfo, credential::Expiration},
@@ -26,8 +27,6 @@ const AS_QUICK: f64 = 1.5;
 const NOISE: Duration = Duration::from_millis(1);
 /// The number of peers probed at once; the rest wait.
 const MEASURED_TOGETHER: usize = 16;
-/// The time for which a lost or unreachable handler is called only as a last resort.
-const AVOIDED: Duration = Duration::from_secs(30);
 /// The round trip to a peer that was never measured.
 const UNKNOWN: Duration = Duration::from_secs(1);
 
@@ -36,30 +35,13 @@ const UNKNOWN: Duration = Duration::from_secs(1);
 pub(in crate::functions) struct HandlerCandidate {
     pub(in crate::functions) entry: PeerEntry,
     /// The peer's rank by preferences; lower is better.
-    rank: usize,
+    pub(super) rank: usize,
     /// False for this node while it is only the last of several choices.
     pub(super) is_listed: bool,
     /// The least latency of a response; with `Spread`, the same for all.
     distance: Duration,
-    state: Arc<HandlerLoad>,
-}
-
-/// A candidate's load and health, as this caller sees them.
-#[derive(Debug)]
-struct HandlerLoad {
-    /// The number of calls in flight.
-    calls: AtomicU32,
-    begun: Instant,
-    /// Milliseconds after `begun`; 0 if the candidate is not avoided.
-    avoided_until_ms: AtomicU64,
-}
-
-impl Default for HandlerLoad {
-    fn default() -> Self {
-        let calls = AtomicU32::new(0);
-        let avoided_until_ms = AtomicU64::new(0);
-        Self { calls, begun: Instant::now(), avoided_until_ms }
-    }
+    /// The number of this caller's calls in flight.
+    calls: Arc<AtomicU32>,
 }
 
 /// Counts a call as in flight until dropped.
@@ -73,27 +55,8 @@ impl Drop for HandlerLoadGuard<'_> {
 
 impl HandlerCandidate {
     pub(super) fn begin(&self) -> HandlerLoadGuard<'_> {
-        self.state.calls.fetch_add(1, Ordering::Relaxed);
-        HandlerLoadGuard(&self.state.calls)
-    }
-
-    /// Avoids the candidate after a lost connection or a failed dial.
-    pub(super) fn avoid(&self) {
-        let until = self.state.begun.elapsed() + AVOIDED;
-        let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
-        self.state.avoided_until_ms.store(until_ms, Ordering::Relaxed);
-    }
-
-    /// Stops avoiding the candidate after a response.
-    pub(super) fn trust(&self) {
-        if self.state.avoided_until_ms.load(Ordering::Relaxed) > 0 {
-            self.state.avoided_until_ms.store(0, Ordering::Relaxed);
-        }
-    }
-
-    fn is_avoided(&self) -> bool {
-        let until_ms = self.state.avoided_until_ms.load(Ordering::Relaxed);
-        until_ms > 0 && self.state.begun.elapsed() < Duration::from_millis(until_ms)
+        self.calls.fetch_add(1, Ordering::Relaxed);
+        HandlerLoadGuard(&self.calls)
     }
 
     /// The expected latency of a response.
@@ -101,25 +64,24 @@ impl HandlerCandidate {
     /// Each call in flight adds a round trip. So a dead peer soon stops getting calls, long before
     /// its connection times out.
     fn expected(&self) -> Duration {
-        let calls = self.state.calls.load(Ordering::Relaxed);
+        let calls = self.calls.load(Ordering::Relaxed);
         self.distance.saturating_mul(calls.saturating_add(1))
     }
 }
 
-/// Chooses the next handler: one that is not avoided, has the best tags, and has about the lowest
+/// Chooses the next handler: one that has the best tags, and about the lowest
 /// expected latency. Among several it takes the better of two random draws, which spreads the load
 /// without knowing what other callers have sent.
 pub(in crate::functions) fn choose<'a>(
     candidates: impl Iterator<Item = &'a HandlerCandidate> + Clone,
     random: &Random,
 ) -> Option<&'a HandlerCandidate> {
-    let scored = candidates.clone().map(|it| (it.is_avoided(), it.rank, it.expected(), it));
-    let (is_avoided, rank, expected, best) = scored.min_by_key(|it| (it.0, it.1, it.2))?;
+    let scored = candidates.clone().map(|handler| ((handler.rank, handler.expected()), handler));
+    let ((rank, expected), best) = scored.min_by_key(|(score, _)| *score)?;
     let limit = expected.mul_f64(AS_QUICK);
     // Other calls start and end meanwhile, so each pass may yield a different set, even an empty
     // one.
-    let quick = candidates
-        .filter(|it| it.rank == rank && it.expected() <= limit && it.is_avoided() == is_avoided);
+    let quick = candidates.filter(|handler| handler.rank == rank && handler.expected() <= limit);
     let count = quick.clone().count();
     if count <= 1 {
         return Some(best);
@@ -202,8 +164,12 @@ impl HandlerTracker {
                 && (known.len() > self.max_probed
                     || known.iter().all(|known| known.entry.id() != entry.id()))
         };
-        let new = entries.iter().filter(is_new).map(|entry| entry.address().clone());
-        let new = new.collect::<Vec<_>>();
+
+        // The oldest records are those of killed nodes, whose probes would hold up the others.
+        let mut new = Vec::from_iter(entries.iter().filter(is_new));
+        new.sort_by_key(|entry| Reverse(entry.updated_at()));
+        let new = Vec::from_iter(new.into_iter().map(|entry| entry.address().clone()));
+
         let discovery = self.discovery.clone();
         if !new.is_empty() && !self.conditions.preferences.is_spread() {
             self.tasks.spawn("functions.measure", async move {
@@ -219,9 +185,9 @@ impl HandlerTracker {
     }
 
     fn publish(&self, entries: &[PeerEntry]) {
-        let states: BTreeMap<PeerId, _> = {
+        let calls: BTreeMap<PeerId, _> = {
             let known = self.candidates.borrow();
-            known.iter().map(|it| (*it.entry.id(), it.state.clone())).collect()
+            known.iter().map(|it| (*it.entry.id(), it.calls.clone())).collect()
         };
         let preferences = &self.conditions.preferences;
         let candidate = |entry: &PeerEntry| HandlerCandidate {
@@ -232,7 +198,7 @@ impl HandlerTracker {
                 true => NOISE,
                 false => self.discovery.reported_rtt(entry.id()).unwrap_or(UNKNOWN) + NOISE,
             },
-            state: states.get(entry.id()).cloned().unwrap_or_default(),
+            calls: calls.get(entry.id()).cloned().unwrap_or_default(),
         };
         self.candidates.send_replace(entries.iter().map(candidate).collect());
     }
@@ -270,7 +236,7 @@ mod tests {
                 rank: 0,
                 is_listed: true,
                 distance: Duration::from_millis(distance_ms),
-                state: Arc::default(),
+                calls: Arc::default(),
             }
         })
     }
@@ -316,7 +282,7 @@ mod tests {
         }
         assert!((6..16).contains(&unanswered.len()), "{}", unanswered.len());
         drop(unanswered);
-        assert_eq!(peers[0].state.calls.load(Ordering::Relaxed), 0);
+        assert_eq!(peers[0].calls.load(Ordering::Relaxed), 0);
     }
 
     #[test]
@@ -327,16 +293,5 @@ mod tests {
         let busy =
             peers.iter().inspect(|peer| (0..10).for_each(|_| std::mem::forget(peer.begin())));
         assert!(choose(busy, &random).is_some());
-    }
-
-    #[test]
-    fn avoided_handler_is_the_last_resort() {
-        let all = candidates([5, 50]);
-        all[0].avoid();
-        assert_eq!(counts(&all), [0, 100]);
-        all[1].avoid();
-        assert_eq!(counts(&all), [100, 0]);
-        all[1].trust();
-        assert_eq!(counts(&all), [0, 100]);
     }
 }

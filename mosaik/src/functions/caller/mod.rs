@@ -3,9 +3,11 @@
 mod builder;
 mod candidates;
 mod encoded;
+mod liveness;
 mod mismatch;
 pub(super) mod resolution;
 mod responses;
+mod route;
 mod search;
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
@@ -17,6 +19,7 @@ use self::resolution::ResponseDecoder;
 pub use self::{builder::Builder, responses::Responses};
 pub(super) use self::{
     candidates::{HandlerCandidate, HandlerRequirements, HandlerTracker, choose},
+    liveness::HandlerLiveness,
     mismatch::MismatchLog,
     resolution::ResolutionCache,
     search::CallerState,

@@ -5,14 +5,15 @@ use std::{error::Error as StdError, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::{
     sync::{OwnedSemaphorePermit, watch},
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 use tracing::Instrument;
 
 use super::{
-    candidates::{HandlerCandidate, choose},
+    candidates::HandlerCandidate,
     mismatch::{EARLIER_RELEASE, SAME_VERSION, log_mismatch},
     resolution::{HandlerVersion, PreparedRequest, ResponseDecoder},
+    route::CallRoute,
 };
 use crate::{
     discovery::PeerEntry,
@@ -31,8 +32,7 @@ use crate::{
     system::spans,
     trace::{self, TraceContext},
     transport::{
-        Capability, CloseReason, DialError, Exchange, LEAST_UNUSED, OpenError, RequestError,
-        StreamKind,
+        Capability, CloseReason, Exchange, LEAST_UNUSED, OpenError, RequestError, StreamKind,
     },
     util::backoff::Backoff,
 };
@@ -41,9 +41,6 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(50);
 /// The longest such pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// The time to wait for a connection if other handlers remain. After it the next one is tried,
-/// while the dial continues.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The cap on timeouts: a century, in effect unlimited.
 const LONGEST_CALL: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// The most exchanges about types in one attempt. Two suffice, unless the handler changes meanwhile.
@@ -85,15 +82,15 @@ pub(super) struct OpenCall {
 
 /// The attempts of one call so far.
 #[derive(Default)]
-struct Search {
+pub(super) struct Search {
     /// The peer at which the call makes its one attempt, if the caller has chosen it.
-    only: Option<PeerId>,
-    /// The peers tried in this round.
-    attempted: Vec<PeerId>,
+    pub(super) only: Option<PeerId>,
+    /// The peers tried or skipped in this round.
+    pub(super) attempted: Vec<PeerId>,
     /// The number of those at which the call is not to be tried again.
     hopeless: usize,
     /// The latest reason why a handler was not called.
-    missed: Option<HandlerSkipReason>,
+    pub(super) missed: Option<HandlerSkipReason>,
     /// The error of an attempt that may have run the function, and whose response was lost.
     lost: Option<RequestError>,
     /// True while an attempt is in flight, unless it waits behind other calls.
@@ -102,6 +99,12 @@ struct Search {
     peer: Option<PeerId>,
     /// The context that each attempt sends.
     trace: Option<TraceContext>,
+}
+
+impl Search {
+    pub(super) fn may_try(&self, peer: &PeerId) -> bool {
+        !self.attempted.contains(peer) && self.only.is_none_or(|only| only == *peer)
+    }
 }
 
 /// The failure of an attempt at one peer.
@@ -216,15 +219,13 @@ impl CallerState {
         let mut candidates = self.candidates.clone();
         let mut backoff = Backoff::new(PAUSE, LONGEST_PAUSE);
         loop {
-            let (next, is_last) = {
-                let known = candidates.borrow_and_update();
-                let fresh = known.iter().filter(|it| !search.attempted.contains(it.entry.id()));
-                let fresh =
-                    fresh.filter(|it| search.only.is_none_or(|only| only == *it.entry.id()));
-                let is_last = fresh.clone().count() <= 1;
-                (choose(fresh, &self.functions.0.random).cloned(), is_last)
-            };
-            let Some(candidate) = next else {
+            let route = self.route(&candidates.borrow_and_update(), search);
+            if let CallRoute::Dial(dials) = route {
+                Box::pin(self.dial(dials, search)).await;
+                continue;
+            }
+
+            let CallRoute::Handler(candidate) = route else {
                 if search.only.is_some() {
                     return Err(search.missed.take().map_or(Failure::Unavailable, Failure::from));
                 }
@@ -253,22 +254,14 @@ impl CallerState {
             let outcome = tokio::select! {
                 biased;
                 error = access.ended() => Err(CallAttemptError::Lost(error)),
-                outcome = self.attempt(&candidate, request, search, deadline, is_last) => outcome,
+                outcome = self.attempt(&candidate, request, search, deadline) => outcome,
             };
             let failure = match outcome {
                 Ok((exchange, _permit, decoder, response)) => {
-                    candidate.trust();
                     return Ok((OpenCall { exchange, access, decoder, _permit }, response));
                 }
                 Err(failure) => failure,
             };
-            if matches!(
-                failure,
-                CallAttemptError::Passed(HandlerSkipReason::Unreachable(_))
-                    | CallAttemptError::Lost(RequestError::Lost(_))
-            ) {
-                candidate.avoid();
-            }
             search.is_in_flight = false;
             search.attempted.push(*candidate.entry.id());
             match failure {
@@ -299,31 +292,19 @@ impl CallerState {
         request: &Bytes,
         search: &mut Search,
         deadline: Instant,
-        is_last: bool,
     ) -> Result<(Exchange, OwnedSemaphorePermit, ResponseDecoder, Bytes), CallAttemptError> {
         let _under_way = candidate.begin();
         self.meter.attempt();
         let inner = &self.functions.0;
         let peer = &candidate.entry;
-        let mut link = match inner.transport.link(peer.id()) {
-            Some(link) => link,
-            // Boxed, like the retries below: these futures are rare and large.
-            None => {
-                let patience = if is_last { LONGEST_CALL } else { DIAL_TIMEOUT };
-                let connecting = inner.transport.reach(peer.address().clone());
-                match Box::pin(timeout(patience, connecting))
-                    .await
-                    .unwrap_or(Err(DialError::TimedOut))
-                {
-                    Ok(link) => link,
-                    Err(error) => {
-                        return Err(CallAttemptError::Passed(HandlerSkipReason::Unreachable(
-                            error.into(),
-                        )));
-                    }
-                }
-            }
-        };
+        let mut link =
+            match inner.transport.link(peer.id()) {
+                Some(link) => link,
+                // Boxed, like the retries below: these futures are rare and large.
+                None => Box::pin(inner.transport.reach(peer.address().clone())).await.map_err(
+                    |error| CallAttemptError::Passed(HandlerSkipReason::Unreachable(error.into())),
+                )?,
+            };
         let mut is_first = true;
         let mut version = self.cached_version(*peer.id());
         let mut type_exchanges = 0;
