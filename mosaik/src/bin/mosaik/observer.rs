@@ -1,6 +1,6 @@
 //! The command's own node.
 
-use std::{future::ready, time::Duration};
+use std::{collections::BTreeMap, future::ready, time::Duration};
 
 use anyhow::{Context, anyhow};
 use futures::future::select_ok;
@@ -111,6 +111,19 @@ impl Observer {
             0 => named,
             more => format!("{named} and {more} more"),
         }
+    }
+
+    /// Returns each reason once, with the [titles](Self::titles) of the peers that have it.
+    pub fn titles_by_reason<R: Ord>(
+        &self,
+        reasons: impl IntoIterator<Item = (PeerId, R)>,
+    ) -> Vec<(R, String)> {
+        let mut peers = BTreeMap::<R, Vec<PeerId>>::new();
+        for (peer, reason) in reasons {
+            peers.entry(reason).or_default().push(peer);
+        }
+
+        peers.into_iter().map(|(reason, peers)| (reason, self.titles(&peers))).collect()
     }
 
     /// Names each member that holds a switch back, with its reason.
@@ -254,13 +267,19 @@ impl Observer {
         overview
     }
 
-    /// Like [`Observer::overview`], with a note on each peer that gave no report.
+    /// Like [`Observer::overview`], with one note on all silent peers, and one for each other
+    /// reason why peers gave no report.
     pub fn overview_with_notes(&self, survey: &Survey, out: &Output) -> Overview {
         let overview = self.overview(survey);
-        for peer in &overview.peers {
-            if let Some(problem) = &peer.problem {
-                out.note(format_args!("no report from {}: {problem}", self.title(&peer.id)));
-            }
+
+        let (silent, others): (Vec<_>, Vec<_>) =
+            overview.peers.iter().partition(|peer| peer.is_silent);
+        let silence = silent.first().and_then(|peer| peer.problem.as_ref());
+        let silent = silent.iter().filter_map(|peer| Some((peer.id, silence?)));
+        let others = others.iter().filter_map(|peer| Some((peer.id, peer.problem.as_ref()?)));
+
+        for (problem, peers) in self.titles_by_reason(silent.chain(others)) {
+            out.note(format_args!("no report from {peers}: {problem}"));
         }
         overview
     }

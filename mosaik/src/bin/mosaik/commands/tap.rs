@@ -50,6 +50,8 @@ struct StreamTap<'a> {
     out: &'a Output,
     stream: StreamId,
     from: Option<PeerId>,
+    /// The peers that were silent at the start. One note has named them all.
+    silent: BTreeSet<PeerId>,
     /// The number of items still to print.
     left: u64,
 }
@@ -85,7 +87,9 @@ pub async fn run(
     );
     let producers = stream.producers.iter().map(|it| it.peer);
     let from = options.from.map(|it| select::peer_among(observer, "producer", &it, producers));
-    let mut tap = StreamTap { observer, out, stream: stream.id, from: from.transpose()?, left };
+    let silent = overview.peers.iter().filter(|peer| peer.is_silent).map(|peer| peer.id).collect();
+    let mut tap =
+        StreamTap { observer, out, stream: stream.id, from: from.transpose()?, silent, left };
     if stream.producers.is_empty() {
         out.note("the stream has no producer; waiting for one");
     } else if stream.flows.is_empty() && !options.subscribe {
@@ -117,7 +121,7 @@ impl StreamTap<'_> {
         let mut search = interval(SEARCH);
         let mut tapped = BTreeSet::new();
         let mut refused = BTreeSet::new();
-        let mut noted = BTreeSet::new();
+        let mut noted = self.silent.clone();
         while self.left > 0 {
             let (producer, batch) = tokio::select! {
                 Some(next) = taps.next() => next,
@@ -167,7 +171,7 @@ impl StreamTap<'_> {
         let mut consumer = consumer.with_stream_id(self.stream).build();
         let mut schemas = BTreeMap::new();
         let mut search = interval(SEARCH);
-        let mut noted = BTreeSet::new();
+        let mut noted = self.silent.clone();
         let mut missed = 0;
         let mut events = consumer.events();
         while self.left > 0 {
