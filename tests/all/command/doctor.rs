@@ -91,3 +91,30 @@ async fn mismatched_settings_are_reported_with_their_nodes() {
         ],
     );
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long"]
+async fn dead_peers_share_one_line() {
+    let name = unique_name();
+    let node = lone(&name).build().await.unwrap();
+
+    // Nodes whose runtime ends before them announce no departure.
+    let (network, address) = (name.clone(), node.local().addr());
+    let crash = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let jobs = runtime.block_on(strangers(&network, 5));
+        for job in &jobs {
+            runtime.block_on(job.discovery().sync_with(address.clone())).unwrap();
+        }
+        drop(runtime);
+    };
+    tokio::task::spawn_blocking(crash).await.unwrap();
+
+    let (_, _, notes) = outcome(&mut observing(&name, &node, "status")).await;
+    assert_eq!(notes.matches("no report from").count(), 1, "{notes}");
+    assert_has(&notes, &["and 2 more"]);
+
+    let (_, findings, _) = outcome(&mut observing(&name, &node, "doctor")).await;
+    assert_eq!(findings.matches("a dead node leaves").count(), 1, "{findings}");
+    assert_has(&findings, &["and 2 more"]);
+}

@@ -85,8 +85,11 @@ const fn admission_advice(reason: CloseReason) -> &'static str {
 }
 
 fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    let mut first_silence = None;
     let failures = observer.peers().into_iter().filter_map(|peer| {
         let error = survey.response(&peer)?.err()?;
+        // Dead peers fail in several ways, and share one finding.
+        let error = if error.is_silence() { *first_silence.get_or_insert(error) } else { error };
         let advice = match error {
             InspectError::Unsupported | InspectError::Refused(InspectRefusal::Disabled) => {
                 "its streams, functions and groups are not checked"
@@ -94,8 +97,12 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             InspectError::NotAdmitted(reason) => admission_advice(*reason),
             _ => "if it runs, check that UDP gets through; a dead node leaves the catalog after 5 min",
         };
-        Some(Finding::warning("peers", format_args!("{}: {error}", observer.title(&peer)), advice))
+        Some((peer, (error.to_string(), advice)))
     });
+    let failures =
+        observer.titles_by_reason(failures).into_iter().map(|((error, advice), peers)| {
+            Finding::warning("peers", format_args!("{peers}: {error}"), advice)
+        });
     let mut findings: Vec<_> = failures.collect();
     let found = observer.peers().len();
     let responded = responsive(observer, survey).len();
