@@ -189,3 +189,36 @@ async fn timer_and_subscriber_that_are_stuck_are_reported(nodes: [Network; 2]) {
         assert_eq!(Vec::from_iter(delays.map(|it| (it.is_timer, &*it.name))), expected);
     }
 }
+
+#[mosaik::network_test(sim, seed = 1, seeds = 5)]
+async fn subscriber_that_stops_with_the_leader_is_replaced_at_once(nodes: [Network; 4]) {
+    let members = journals(&nodes).await;
+    for line in 0..2 {
+        members[0].write(line).await.unwrap();
+    }
+    let leader = position(&nodes, members[0].leader());
+    let mut holder = members[leader].written().subscribe_or_wait("mailer");
+    assert_eq!(within(holder.next()).await.unwrap().unwrap().done().await, Ok(0));
+    let mut standby = Journal::client(&nodes[3], key()).written().subscribe_or_wait("mailer");
+    assert!(timeout(secs(5) / 2, standby.next()).await.is_err());
+
+    let mut nodes = Vec::from(nodes);
+    let (_, next) = tokio::join!(nodes.remove(leader).shutdown(), timeout(secs(1), standby.next()));
+    assert_eq!(*next.unwrap().unwrap().unwrap(), 1);
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 5)]
+async fn name_that_is_released_around_a_change_of_leader_is_free(nodes: [Network; 4]) {
+    let members = journals(&nodes).await;
+    members[0].write(0).await.unwrap();
+    let written = Journal::client(&nodes[3], key()).written();
+
+    for ends_first in [true, false, true] {
+        let mut holder = Some(written.subscribe_or_wait("mailer"));
+        timeout(secs(2), holder.as_mut().unwrap().next()).await.unwrap().unwrap().unwrap();
+
+        holder.take_if(|_| ends_first);
+        sleep(secs(1) / 10).await;
+        members[position(&nodes, members[0].leader())].step_down().await.unwrap();
+    }
+}

@@ -226,6 +226,11 @@ impl<T: Clone> Outbox<T> {
         self.subscribers.get(name).map(|cursor| cursor.done)
     }
 
+    /// Returns the number of the latest claim to a name.
+    pub(crate) fn holder(&self, name: &str) -> Option<u64> {
+        self.subscribers.get(name).map(|cursor| cursor.holder)
+    }
+
     pub(crate) fn claim_status(&self, name: &str, holder: u64) -> ClaimStatus {
         match self.subscribers.get(name).map(|cursor| cursor.holder.cmp(&holder)) {
             Some(Ordering::Equal) => ClaimStatus::Held,

@@ -250,12 +250,10 @@ impl CursorWriter {
             let _guards = guards;
             let Some(lease) = lease else { return self.run().await };
             let marks = self.marks.clone();
+            let holder =
+                || Some(*marks.marked.lock()).filter(|mark| *mark != NO_HOLDER).map(|mark| mark.0);
             let lost = async {
-                lease
-                    .hold(|| {
-                        Some(*marks.marked.lock()).filter(|it| *it != NO_HOLDER).map(|it| it.0)
-                    })
-                    .await;
+                lease.hold(holder).await;
                 marks.fail(OutboxError::Displaced);
             };
             tokio::select! {
@@ -263,7 +261,7 @@ impl CursorWriter {
                 () = self.run() => {}
                 () = lost => {}
             }
-            lease.release().await;
+            lease.release(holder()).await;
         });
     }
 

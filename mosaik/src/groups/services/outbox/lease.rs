@@ -1,20 +1,25 @@
 //! The leases by which replicas of a subscriber wait for each other.
 //!
 //! Only the leader keeps them, in memory. They decide who claims a name; the claim in the log still decides
-//! who may move its cursor. A new leader gives each holder a lease's time to renew.
+//! who may move its cursor. A new leader gives each holder a lease's time to renew, unless an earlier
+//! leader has announced that the holder has ended.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
 
-use crate::groups::{
-    Term,
-    replica::outbox::{ClaimStatus, MAX_NAME_BYTES, MAX_SUBSCRIBERS, Outbox},
-    services::clients::Poller,
+use crate::{
+    functions::CallError,
+    groups::{
+        MemberState, Term,
+        replica::outbox::{ClaimStatus, MAX_NAME_BYTES, MAX_SUBSCRIBERS, Outbox},
+        services::clients::{Poller, protocol::function_id},
+    },
 };
 
 const LEASE: Duration = Duration::from_secs(10);
@@ -22,9 +27,49 @@ const LEASE: Duration = Duration::from_secs(10);
 const VALID_FOR: Duration = Duration::from_secs(8);
 /// The time between two requests, of a holder and of a waiter.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which a release waits for its announcement. A member that misses it waits for the lease.
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(super) fn function_name(outbox: &str) -> String {
     format!("subscriber lease {outbox}")
+}
+
+/// Names the function that takes an [`EndedClaim`]. Members of 0.1.3 lack it.
+pub(super) fn release_function_name(outbox: &str) -> String {
+    format!("subscriber release {outbox}")
+}
+
+/// A claim whose subscription has released its lease.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct EndedClaim {
+    name: String,
+    holder: u64,
+}
+
+impl EndedClaim {
+    /// Returns the claim that a request ends if it is granted.
+    pub(super) fn of<T: Clone>(request: &LeaseRequest, outbox: &Outbox<T>) -> Option<Self> {
+        let holder =
+            outbox.holder(&request.name).filter(|_| request.action == LeaseAction::Release)?;
+        Some(Self { name: request.name.clone(), holder })
+    }
+
+    /// At the leader: sends it to each member that may lead next.
+    pub(super) async fn announce(&self, core: &MemberState, outbox: &str) {
+        let id = function_id(&core.config().id, &release_function_name(outbox));
+        let caller = &core.results().relay.caller::<Self, ()>(core.config(), core.discovery(), id);
+        let send = |peer| async move {
+            // A new caller does not know the members yet.
+            while let Err(CallError::Unavailable) = caller.call(peer, self.clone(), LEASE).await {
+                sleep(ANNOUNCEMENT_TIMEOUT / 50).await;
+            }
+        };
+
+        let bonds = core.bonds().borrow().clone();
+        let members = bonds.iter().filter(|member| !member.bond.is_observer());
+        let sent = join_all(members.map(|member| send(member.bond.peer())));
+        let _ = timeout(ANNOUNCEMENT_TIMEOUT, sent).await;
+    }
 }
 
 /// The response is true if the sender holds the lease. It evolves as the request of any function does.
@@ -52,11 +97,26 @@ pub(super) struct LeaseTable {
     earlier_end: Instant,
     /// The holder of each name, and the end of its lease.
     leases: BTreeMap<String, (u64, Instant)>,
+    /// The last claim to each name that is known to have ended, in any term.
+    ended: BTreeMap<String, u64>,
 }
 
 impl LeaseTable {
     pub(super) fn new(term: Term, now: Instant) -> Self {
-        Self { term, earlier_end: now + LEASE, leases: BTreeMap::new() }
+        Self { term, earlier_end: now + LEASE, leases: BTreeMap::new(), ended: BTreeMap::new() }
+    }
+
+    pub(super) fn begin_term(&mut self, term: Term, now: Instant) {
+        *self = Self { ended: std::mem::take(&mut self.ended), ..Self::new(term, now) };
+    }
+
+    pub(super) fn add_ended<T: Clone>(&mut self, claim: EndedClaim, outbox: &Outbox<T>) {
+        if self.ended.len() > MAX_SUBSCRIBERS {
+            self.ended.retain(|name, _| outbox.cursor(name).is_some());
+        }
+        if claim.name.len() <= MAX_NAME_BYTES {
+            self.ended.insert(claim.name, claim.holder);
+        }
     }
 
     pub(super) fn apply<T: Clone>(
@@ -69,7 +129,10 @@ impl LeaseTable {
         let is_granted = match (self.leases.get(&name), action) {
             (Some((holder, _)), _) if *holder == id => true,
             (Some((_, end)), LeaseAction::Acquire) => *end <= now,
-            (None, LeaseAction::Acquire) => !has_cursor || self.earlier_end <= now,
+            (None, LeaseAction::Acquire) => {
+                let has_ended = self.ended.get(&name).copied() == outbox.holder(&name);
+                !has_cursor || has_ended || self.earlier_end <= now
+            }
             (None, LeaseAction::Renew(holder)) => {
                 holder.is_none_or(|it| outbox.claim_status(&name, it) != ClaimStatus::Displaced)
             }
@@ -112,10 +175,20 @@ impl SubscriberLease {
         while self.send_later(|| LeaseAction::Renew(holder())).await {}
     }
 
-    pub(super) async fn release(self) {
+    pub(super) async fn release(self, holder: Option<u64>) {
         let Self { requests, request, valid_until } = self;
         drop(valid_until);
-        let released = requests.poll(LeaseRequest { action: LeaseAction::Release, ..request });
+
+        let send = |action| requests.poll(LeaseRequest { action, ..request.clone() });
+        let released = async {
+            // A new leader knows the holder only from its first renewal.
+            if matches!(send(LeaseAction::Release).await, Some(Ok(false)))
+                && holder.is_some()
+                && matches!(send(LeaseAction::Renew(holder)).await, Some(Ok(true)))
+            {
+                send(LeaseAction::Release).await;
+            }
+        };
         // Otherwise it ends by itself.
         let _ = timeout(requests.core.limit(), released).await;
     }

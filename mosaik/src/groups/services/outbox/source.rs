@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{
-    lease::{self, LeaseRequest, LeaseTable},
+    lease::{self, EndedClaim, LeaseRequest, LeaseTable},
     operate::{CursorChange, CursorError, CursorReport, cursors},
     trimming::{OutboxRetention, Trimmer},
 };
@@ -31,6 +31,7 @@ use crate::{
             timers::run_on_leader,
         },
     },
+    id::PeerId,
     schema::{self, Schema, checked_schema_of, evolution::Fidelity, sealed},
     telemetry::{self, Sample},
     util::sync::Mutex,
@@ -259,6 +260,10 @@ impl<S: OutboxItem> OutboxSource<S> {
                 async move { if may_lease? { lease.await } else { Some(true) } }
             });
             let source = self.clone();
+            access.serve_uncounted(&lease::release_function_name(name), move |claim, sender| {
+                std::future::ready(source.on_ended_claim(claim, sender))
+            });
+            let source = self.clone();
             let zone = core.config().zone;
             access.serve(&encoded_function_name(name), move |request, _| {
                 source
@@ -270,9 +275,18 @@ impl<S: OutboxItem> OutboxSource<S> {
         Outboxes::add(&core, Arc::new(self.clone()));
         run_on_leader(&core.clone(), "groups.outbox", move || {
             let term = core.leader_status().borrow().term;
-            *self.leases.lock() = LeaseTable::new(term, Instant::now());
+            self.leases.lock().begin_term(term, Instant::now());
             Trimmer::new(core.clone(), self.clone(), OutboxRetention::new(&keep))
         });
+    }
+
+    /// Returns `None` unless a member has sent it.
+    fn on_ended_claim(&self, claim: EndedClaim, sender: PeerId) -> Option<()> {
+        let core = self.core.upgrade()?;
+        let is_member = core.bonds().borrow().iter().any(|member| member.bond.peer() == sender);
+
+        let outbox = (self.current)();
+        is_member.then(|| self.leases.lock().add_ended(claim, &outbox))
     }
 
     /// Passes a request to the leader's table. Returns `None` while there is no leader.
@@ -282,7 +296,12 @@ impl<S: OutboxItem> OutboxSource<S> {
         if status.online && status.leader == Some(core.local()) {
             let started =
                 core.service::<Outboxes>().all().into_iter().find(|it| it.name() == self.name())?;
-            return Some(started.apply_lease(request, status.term));
+            let ended = EndedClaim::of(&request, &(self.current)());
+            let is_granted = started.apply_lease(request, status.term);
+            if let Some(claim) = ended.filter(|_| is_granted) {
+                Box::pin(claim.announce(&core, self.name())).await;
+            }
+            return Some(is_granted);
         }
         // Members admit the calls of a tailing reader only while they remember its greeting.
         core.reader().require_raft();
@@ -420,9 +439,15 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
         let outbox = (self.current)();
         let mut leases = self.leases.lock();
         if leases.term != term {
-            *leases = LeaseTable::new(term, Instant::now());
+            leases.begin_term(term, Instant::now());
         }
-        leases.apply(request, &outbox, Instant::now())
+
+        let ended = EndedClaim::of(&request, &outbox);
+        let is_granted = leases.apply(request, &outbox, Instant::now());
+        if let Some(claim) = ended.filter(|_| is_granted) {
+            leases.add_ended(claim, &outbox);
+        }
+        is_granted
     }
 
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {
