@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 use crate::groups::{
-    member::state::MemberState,
+    member::{state::MemberState, upkeep::MemberUpkeep},
     types::{
         ids::{IncarnationId, MemberId},
         index::Index,
@@ -32,7 +32,7 @@ impl ReadBarrier {
         let node = core.node().filter(|node| node.incarnation() == incarnation)?;
         let is_reached =
             node.applied().cursor.index() >= applied && core.leader_status().borrow().online;
-        is_reached.then(|| Self { member: node.me(), applied })
+        (is_reached && !awaits_restore(core)).then(|| Self { member: node.me(), applied })
     }
 
     /// Returns true if the state at `index` may serve the read: it is recent enough, and the member
@@ -43,9 +43,23 @@ impl ReadBarrier {
     }
 }
 
+/// Returns true while the member's state is the empty one that a backup is to replace.
+pub(crate) fn awaits_restore(core: &MemberState) -> bool {
+    core.service::<MemberUpkeep>().awaits_restore() && core.origin().is_new()
+}
+
+/// Like [`catch_up_with_log`], and also waits for an awaited restore. Every read of the state uses it.
+pub(crate) async fn catch_up(core: &Arc<MemberState>) -> Option<ReadBarrier> {
+    while awaits_restore(core) {
+        core.tasks().token().run_until_cancelled(sleep(RETRY_PAUSE)).await?;
+    }
+
+    catch_up_with_log(core).await
+}
+
 /// Waits until this member has applied every command that was answered on any node before this
 /// call. Retries until a leader responds; returns `None` if the group has ended on this node.
-pub(crate) async fn catch_up(core: &Arc<MemberState>) -> Option<ReadBarrier> {
+pub(super) async fn catch_up_with_log(core: &Arc<MemberState>) -> Option<ReadBarrier> {
     let ended = core.tasks().token().clone();
     let caught_up = async {
         loop {

@@ -18,13 +18,14 @@ use self::{
     verify::verify_state,
 };
 use super::{
-    key_limits::find_earlier_release, proposer::log_backup_part, reads::catch_up,
+    key_limits::find_earlier_release,
+    proposer::log_backup_part,
+    reads::{awaits_restore, catch_up_with_log},
     time_reset::continue_from,
 };
 use crate::groups::{
     Consistency, Index, MemberState, OperateError,
     consensus::raft::{RaftNode, transmission_limit},
-    member::upkeep::MemberUpkeep,
     replica::{
         format::{Format, LogFormats},
         state::{self, LogTime, Replica, ServiceState, StartState, retained::apply_log},
@@ -127,7 +128,7 @@ pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> 
 
 /// Fails while the group awaits its restore. Its backup would replace the file that it waits for.
 pub(crate) fn ensure_restored(core: &MemberState) -> Result<(), String> {
-    match core.service::<MemberUpkeep>().awaits_restore() && core.origin().is_new() {
+    match awaits_restore(core) {
         true => Err("the group is empty here, and waits for `mosaik restore`".into()),
         false => Ok(()),
     }
@@ -269,7 +270,7 @@ async fn node_with(
 ) -> Result<Arc<RaftNode>, BackupError> {
     let found = async {
         if consistency == Consistency::Strong {
-            let barrier = catch_up(core).await?;
+            let barrier = catch_up_with_log(core).await?;
             return core.node().filter(|node| barrier.covers(core, node.applied().cursor.index()));
         }
         let applied = || core.node().filter(|node| node.applied().entry.is_some());

@@ -5,9 +5,9 @@ use futures::stream;
 use super::{Group, sync::SyncFuture};
 use crate::{
     groups::{
-        handles::error::QueryError, member::committed::QueryResultAt,
-        replica::machine::StateMachine, services::clients::query::strong,
-        types::config::Consistency,
+        commands::reads::awaits_restore, handles::error::QueryError,
+        member::committed::QueryResultAt, replica::machine::StateMachine,
+        services::clients::query::strong, types::config::Consistency,
     },
     util::watching::{Watching, changes},
 };
@@ -38,7 +38,8 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// - [`QueryError::Offline`] if the query is strong and, within `query_timeout`, no leader
-    ///   confirmed it or this member did not catch up.
+    ///   confirmed it or this member did not catch up. Also for any query before an
+    ///   [awaited restore](crate::network::NetworkBuilder::await_restore).
     /// - [`QueryError::GroupTerminated`] if the group has ended on this node, or was never joined.
     pub fn query(
         &self,
@@ -49,6 +50,9 @@ impl<M: StateMachine> Group<M> {
         let shared = self.shared().clone();
         let started = match consistency {
             _ if shared.has_ended() => QueryProgress::Done(Err(QueryError::GroupTerminated)),
+            Consistency::Weak if awaits_restore(shared.core()) => {
+                QueryProgress::Done(Err(QueryError::Offline(query)))
+            }
             Consistency::Weak => QueryProgress::Done(Ok(shared.query(query))),
             Consistency::Strong => {
                 let pending = strong(shared.clone(), query.clone());
