@@ -164,8 +164,8 @@ impl NetworkBuilder {
         self
     }
 
-    /// Keeps the node unready while this group or collection is empty, and lets its commands wait for
-    /// its [restore](crate::groups::Group::restore). It has no effect on one that has a state.
+    /// Keeps the node unready while this group or collection is empty, and lets its commands, queries
+    /// and readers wait for its [restore](crate::groups::Group::restore). It has no effect on one that has a state.
     pub fn await_restore(mut self, group: impl Into<String>) -> Self {
         self.config.awaited_restores.push(group.into());
         self

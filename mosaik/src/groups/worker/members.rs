@@ -21,6 +21,7 @@ use super::{
 use crate::{
     discovery::{FAILURE_DOMAIN, credential::Verdict},
     groups::{
+        commands::reads::awaits_restore,
         consensus::{
             autopilot::{Action, AutopilotView, Member, VotingPreference},
             formation::Input,
@@ -158,6 +159,11 @@ impl Worker {
             (*id, Member { preference, ..Member::default() })
         };
         let joiners = self.changes.joining().iter().map(joiner);
+        let mut joining = self.changes.joining().clone();
+        if awaits_restore(&self.cx.core) {
+            // An observer would show the empty state, and serve it to clients.
+            joining.retain(|id| self.peers.preference(id) != Some(VotingPreference::Observer));
+        }
         let bonds = self.cx.bonds.bonds();
         let alive = bonds.iter().map(|bond| (bond.peer(), bond.member()));
         Some(AutopilotView {
@@ -170,7 +176,7 @@ impl Worker {
             joint,
             changing: raft.changing,
             log_end: node.log_end().unwrap_or(0),
-            joining: self.changes.joining().clone(),
+            joining,
             alive: alive.chain([(self.cx.core.local(), node.me())]).collect(),
         })
     }

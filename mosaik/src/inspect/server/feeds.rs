@@ -9,7 +9,7 @@ use super::{Feed, InspectServer, access::OperatorAccess};
 use crate::{
     groups::{
         ChangeCursor, CollectionContent, EncodedChange, Index, MemberState, Offset, RowFilter,
-        services::outbox::Outboxes,
+        commands::backup::ensure_restored, services::outbox::Outboxes,
     },
     id::{PeerId, StreamId},
     inspect::{
@@ -39,6 +39,7 @@ pub(super) fn tap_outbox(
     if member.config().zone.is_some() {
         return Err(InspectRefusal::InTrustZone);
     }
+    ensure_restored(member).map_err(InspectRefusal::Failed)?;
     let outbox =
         member.service::<Outboxes>().all().into_iter().find(|outbox| outbox.name() == name);
     let outbox = outbox.ok_or(InspectRefusal::NotFound)?;
@@ -98,6 +99,7 @@ impl InspectServer {
             let reason = "its copy waits for a migration; ask a member of the previous version";
             return Err(InspectRefusal::Failed(reason.into()));
         }
+        ensure_restored(&member).map_err(InspectRefusal::Failed)?;
         let content = member.collection().ok_or(InspectRefusal::NotFound)?.clone();
         let (version, entries) = self.scan(&content, &filter).await?;
         if !follows {
