@@ -85,7 +85,11 @@ pub use self::{
         },
     },
     store::{
-        Abort, Transaction, TxCore, TxError, config::CollectionConfig, when::When, writing::Writing,
+        Abort, Transaction, TxCore, TxError,
+        bookmark::{Bookmark, BookmarkError},
+        config::CollectionConfig,
+        when::When,
+        writing::Writing,
     },
     types::{
         command::Command,

@@ -1,5 +1,6 @@
 //! Clients, keys, timers, outboxes, topics, locks and readers.
 
+mod bookmarks;
 mod clients;
 mod clocks;
 mod collections;
@@ -9,8 +10,10 @@ mod large;
 mod locks;
 mod once;
 mod outbox;
+mod presence;
 mod readers;
 mod reads;
+mod restores;
 mod stored;
 mod subscribers;
 mod timers;

@@ -1,6 +1,7 @@
 //! Data directories that were rolled back or copied.
 
 use mosaik::{
+    collections::{CollectionEvent, Map},
     groups::{GroupEvent, LeaveReason, MembershipReason, StorageError},
     network::NetworkError,
     testing::Faults,
@@ -135,4 +136,49 @@ fn running_client_writes_after_all_directories_are_restored() {
             assert_eq!(count(&members[0], 1).await, amount + 2);
         }
     });
+}
+
+/// The writer keeps its incarnation, and its new log is shorter or longer than the one that is lost.
+#[test]
+#[ignore = "long"]
+fn tailing_reader_follows_a_writer_whose_directory_was_put_back() {
+    const TAILING: usize = 16;
+
+    for writes in [1, 200] {
+        on_disks(TAILING + 1, async |disks| {
+            let writer = Map::<u8, u8>::new(&disks.nodes[0], "rolled");
+            let open = |node| Map::<u8, u8>::reader(node, "rolled");
+            let _observers = Vec::from_iter(disks.nodes[1..TAILING].iter().map(open));
+            sleep(secs(10)).await;
+            let reader = open(&disks.nodes[TAILING]);
+
+            let old = disks.root.path().join("old");
+            copy(&disks.store(0), &old);
+            for value in 0..100 {
+                writer.insert(1, value).await.unwrap();
+            }
+            sleep(secs(3)).await;
+            assert_eq!(reader.get(&1), Some(99));
+            assert!(disks.nodes[TAILING].discovery().me().groups().is_empty());
+            let mut events = reader.events();
+
+            // Observers are members, and so are stopped too.
+            (1..TAILING).for_each(|at| disks.nodes.crash(at));
+            disks.crash(0).await;
+            copy(&old, &disks.store(0));
+            disks.nodes.restart(0).await;
+            disks.nodes.partition(&[&Vec::from_iter(0..TAILING), &[TAILING]]);
+            let writer = Map::<u8, u8>::new(&disks.nodes[0], "rolled");
+            sleep(secs(10)).await;
+            for value in 0..writes {
+                writer.insert(2, value).await.unwrap();
+            }
+
+            disks.nodes.heal();
+            sleep(secs(30)).await;
+            assert_eq!(Vec::from_iter(reader.iter()), [(2, writes - 1)]);
+            let mut events = std::iter::from_fn(|| events.try_recv().ok());
+            assert!(events.any(|event| event == CollectionEvent::Replaced));
+        });
+    }
 }

@@ -135,6 +135,12 @@ macro_rules! handle {
                 self.writer().once(key)
             }
 
+            /// Returns a bookmark of the latest state that this client has written; `None` if it knows none.
+            #[must_use]
+            pub fn bookmark(&self) -> Option<crate::collections::Bookmark> {
+                self.writer().bookmark()
+            }
+
             /// Like [`Client::online`](crate::groups::Client::online).
             pub fn online(&self) -> crate::Wait<(), crate::groups::GroupFailure> {
                 self.writer().when().online()
@@ -162,6 +168,24 @@ macro_rules! handle {
             #[must_use]
             pub fn version(&self) -> crate::collections::Version {
                 self.port.version()
+            }
+
+            /// Returns `version` together with its incarnation; `None` while this node has no copy, or
+            /// replaces it.
+            #[must_use]
+            pub fn bookmark(&self) -> Option<crate::collections::Bookmark> {
+                self.port.store().bookmark()
+            }
+
+            /// Waits until all writes up to a bookmark are visible on this node. Cancel safe.
+            ///
+            /// # Errors
+            /// If this node is online in another incarnation, or the collection has ended on it.
+            pub async fn reach_bookmark(
+                &self,
+                bookmark: crate::collections::Bookmark,
+            ) -> Result<(), crate::collections::BookmarkError> {
+                self.port.store().reach_bookmark(bookmark).await
             }
 
             /// Returns the id of the consensus group that replicates the collection.
@@ -230,7 +254,8 @@ macro_rules! handle {
             }
 
             /// Returns a stream of the changes after `version`. It begins with
-            /// [`Lagged`](crate::collections::Lagged) if some are no longer buffered. Call it once
+            /// [`Lagged`](crate::collections::Lagged) if some are no longer buffered, or if this
+            /// node's copy has gone back behind `version`. Call it once
             /// the collection is online: until then, earlier changes may follow a `Lagged`.
             pub fn changes_since(
                 &self,

@@ -113,6 +113,10 @@ impl ExpiryIndex {
         self.owned.range(runs).flat_map(|(_, keys)| keys).map(|key| &key[..])
     }
 
+    pub(super) fn owns(&self, owner: &Owner, key: &[u8]) -> bool {
+        self.owned.get(owner).is_some_and(|keys| keys.contains(key))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.deadlines.is_empty() && self.owned.is_empty()
     }

@@ -11,10 +11,10 @@ use bytes::BytesMut;
 
 use super::{
     change_buffer::ChangeBuffer,
-    expiry::{ExpiryIndex, ExpiryTrigger},
+    expiry::{ExpiryIndex, ExpiryTrigger, Owner},
     field_formats::FieldFormats,
     jobs::WorkCounts,
-    kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch},
+    kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch, KeyWrite, OwnedEntry},
     refusal::WriteRefusal,
     rows::RowSink,
     state_writer::StateWriter,
@@ -39,6 +39,12 @@ pub(super) trait FieldState: Send + Sync {
     fn encode(&self, out: &mut dyn StateWriter);
     /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
     fn restate(&self, owner: Option<PeerId>, out: &mut dyn StateWriter);
+    fn owned_entries(&self, owner: &Owner) -> Vec<OwnedEntry>;
+    fn written_keys(
+        &self,
+        command: &[u8],
+        on_write: &mut dyn FnMut(KeyWrite<'_>),
+    ) -> Result<(), Malformed>;
 
     fn rows(&self, row: RowSink<'_>);
     fn expiries(&self) -> Option<&ExpiryIndex>;
@@ -86,6 +92,18 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
             Some(owner) => K::restate_owned(&self.0, owner, out),
             None => K::restate(&self.0, out),
         }
+    }
+
+    fn owned_entries(&self, owner: &Owner) -> Vec<OwnedEntry> {
+        K::owned_entries(&self.0, owner)
+    }
+
+    fn written_keys(
+        &self,
+        command: &[u8],
+        on_write: &mut dyn FnMut(KeyWrite<'_>),
+    ) -> Result<(), Malformed> {
+        K::written_keys(command, on_write)
     }
 
     fn rows(&self, row: RowSink<'_>) {
@@ -166,6 +184,9 @@ pub(super) trait WorkingField: Send + Sync {
 
     /// Keeps the changes since `begin`, or rolls them back.
     fn finish(&mut self, keep: bool);
+
+    /// Returns a copy of the working state.
+    fn copy(&mut self) -> Arc<dyn FieldState>;
 
     /// The state to be published.
     fn state(&mut self) -> Arc<dyn FieldState>;
@@ -370,6 +391,10 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
             self.state = Some(state);
             self.changes.truncate(changes);
         }
+    }
+
+    fn copy(&mut self) -> Arc<dyn FieldState> {
+        Arc::new(TypedFieldState::<K>(self.work().0.clone()))
     }
 
     fn state(&mut self) -> Arc<dyn FieldState> {

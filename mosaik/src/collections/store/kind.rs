@@ -6,11 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use super::{
     KindEncoding,
-    expiry::{ExpiryIndex, ExpiryTrigger},
+    expiry::{ExpiryIndex, ExpiryTrigger, Owner},
     jobs::WorkCounts,
     rows::{Columns, RowChange, RowInput, RowSink},
     state_writer::StateWriter,
@@ -108,6 +108,16 @@ pub trait CollectionKind: Sized + 'static {
 
     /// Like [`Self::restate`], for the entries that last while `owner` is a member.
     fn restate_owned(_: &Self::State, _owner: PeerId, _: &mut dyn StateWriter) {}
+
+    /// Returns the entries that last while this run of a node is a member.
+    fn owned_entries(_: &Self::State, _: &Owner) -> Vec<OwnedEntry> {
+        Vec::new()
+    }
+
+    /// Reports the keys that a command may write, if the kind has such entries.
+    fn written_keys(_command: &[u8], _: &mut dyn FnMut(KeyWrite<'_>)) -> Result<(), Malformed> {
+        Ok(())
+    }
 
     /// Adds those of another state's entries that are missing. A strict kind has no other state.
     fn adopt(_: &mut Self::State, _: CommandContext<'_, Self::Event>) -> Result<(), Malformed> {
@@ -218,4 +228,20 @@ pub struct ElementSearch {
     pub(crate) present: Option<HashSet<u64>>,
     /// The identity and id of each job, and of some that are gone. Built by the first search.
     pub(crate) jobs: Option<BTreeSet<(u64, u64)>>,
+}
+
+/// An entry of `insert_while_member`.
+#[derive(Debug)]
+pub struct OwnedEntry {
+    pub(crate) key: Box<[u8]>,
+    /// The whole entry, for [`CollectionKind::adopt`].
+    pub(crate) encoded: Bytes,
+}
+
+/// A command's write of an encoded key, or of all keys.
+#[derive(Clone, Copy, Debug)]
+pub enum KeyWrite<'a> {
+    WhileMember(&'a [u8]),
+    Other(&'a [u8]),
+    Clear,
 }

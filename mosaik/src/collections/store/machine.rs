@@ -21,12 +21,14 @@ use super::{
     stored_format::StoredFormat,
     transaction,
     translator::StoreTranslator,
-    wire::{ADOPT, EXPIRE, GONE, OF_SUBSCRIBER, RELEASE, RENEW, TRANSACTION, take_field_state},
+    wire::{
+        ADOPT, EXPIRE, GONE, OF_SUBSCRIBER, RELEASE, RENEW, TRANSACTION, adoption, take_field_state,
+    },
 };
 use crate::{
     collections::types::{
         command::RETURN_PREVIOUS,
-        wire::{CommandReader, Malformed, put_bytes, put_number},
+        wire::{CommandReader, Malformed, put_bytes},
     },
     groups::{
         ApplyContext, CallsReader, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
@@ -110,7 +112,8 @@ impl StoreMachine {
         at: &CommandOrigin,
         replay: Option<(&[u8], u64)>,
     ) -> Result<(), WriteRefusal> {
-        let Self { fields, format, response, note, .. } = self;
+        let is_shown = self.hidden.is_none() && !self.is_torn;
+        let Self { fields, format, response, note, published, .. } = self;
         let fields = format.stored(fields);
         let execution = replay
             .map_or(Execution::First(note), |(note, entry)| Execution::Replay { note, entry });
@@ -133,9 +136,12 @@ impl StoreMachine {
             ADOPT => fields.get_mut(input.index()?).ok_or(Malformed)?.adopt(input, at),
             // It leaves no note, and so is not replayed: the owner may be in the other half.
             GONE => {
-                let gone = ExpiryTrigger::Of(take_owner(&mut input)?);
+                let gone = take_owner(&mut input)?;
                 input.finish()?;
-                fields.iter_mut().for_each(|field| field.end(&gone, at));
+                if is_shown {
+                    published.presence.on_gone(&gone, fields.iter_mut().map(|field| field.copy()));
+                }
+                fields.iter_mut().for_each(|field| field.end(&ExpiryTrigger::Of(gone), at));
                 Ok(())
             }
             _ => Err(WriteRefusal::Malformed),
@@ -178,7 +184,11 @@ impl StoreMachine {
             self.hidden = Some(self.root(version));
             return self.fields.iter_mut().for_each(|field| field.forget_changes());
         }
-        self.swap_root(version);
+
+        let root = self.root(version);
+        let before = self.published.replace(root);
+        self.published.presence.on_replaced(&before, &self.published.load());
+        self.drop_elsewhere(before);
         self.fields.iter_mut().for_each(|field| field.reset(version));
         self.published.notify(version);
     }
@@ -400,13 +410,8 @@ impl FrozenMachine for Arc<Root> {
 fn restate(root: &Root, owner: Option<PeerId>) -> Vec<Bytes> {
     let mut commands = Vec::new();
     for (number, field) in root.fields.iter().enumerate().filter(|(_, it)| it.entry_count() > 0) {
-        let add_command = |entries: &[u8]| {
-            let mut command = BytesMut::new();
-            put_number(&mut command, root.fields.len() as u64 + ADOPT);
-            put_number(&mut command, number as u64);
-            command.put(entries);
-            commands.push(command.freeze());
-        };
+        let add_command =
+            |entries: &[u8]| commands.push(adoption(root.fields.len(), number, entries));
         in_batches(|out| field.restate(owner, out), add_command);
     }
     commands

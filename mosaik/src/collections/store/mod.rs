@@ -9,11 +9,12 @@
 //! - the state machine: `wire`, `replay`, `transaction`, `stored_format`, `machine`, `migration`;
 //! - the users of the published state: `content`, `meter`, `expiry_task`;
 //! - the handles' side: `member`, `open`, `conflict`, `pending`, `port`, `execute`, `tx`,
-//!   `transacting`.
+//!   `transacting`, `presence`, `bookmark`.
 //!
 //! `format`, `encoding`, `translator`, `values` and `field_formats` let members with different versions of the
 //! element types share a store; `groups/replica/format/protocol.md` describes how.
 
+pub(crate) mod bookmark;
 mod change_buffer;
 pub(crate) mod collection;
 pub(crate) mod config;
@@ -39,6 +40,7 @@ mod migration;
 mod open;
 mod pending;
 mod port;
+mod presence;
 mod refusal;
 mod replay;
 mod root;
@@ -62,7 +64,7 @@ pub(crate) use self::{
     encoding::{EncodingPart, EncodingParts, KindEncoding, VALUE},
     expiry::{EntryExpiry, ExpiryIndex, put_owner, take_owner},
     field_formats::{any_encoding, decode_stored},
-    kind::{CommandOrigin, CurrentState, ElementSearch, Redo},
+    kind::{CommandOrigin, CurrentState, ElementSearch, KeyWrite, OwnedEntry, Redo},
     member::Store,
     migration::StoreMigration,
     open::StoreSpec,

@@ -224,7 +224,10 @@ impl Store {
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> Writing<R, T> {
         let submitted = match command {
-            Ok(command) => self.core.submit_once(EncodedCall::One(command), key, kind),
+            Ok(command) => {
+                self.track_presence(&command);
+                self.core.submit_once(EncodedCall::One(command), key, kind)
+            }
             // The failure that has closed the store says more than one value does.
             Err(_) if self.core.queue().is_closed() || self.core.failure().is_some() => {
                 let error = Error::ended(&self.core);
@@ -293,7 +296,8 @@ impl<K: CollectionKind> Listener<K> {
     /// Creates a listener for the changes after `version`.
     pub(crate) fn after(port: Port<K>, version: Version) -> Self {
         let buffer = port.buffer();
-        let position = buffer.position_after(version.0);
+        let is_reverted = port.store.published.is_reverted(version.0);
+        let position = buffer.position_after(version.0).filter(|_| !is_reverted);
         Self { port, buffer, position, skip_until: version.0 }
     }
 

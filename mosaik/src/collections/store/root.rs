@@ -2,7 +2,10 @@
 
 use std::{
     any::{Any, TypeId},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use arc_swap::{ArcSwap, Guard};
@@ -13,6 +16,7 @@ use super::{
     expiry::ExpiryIndex,
     field::FieldState,
     kind::{CollectionKind, CurrentState},
+    presence::Presence,
     translator::StoreTranslator,
 };
 use crate::groups::Index;
@@ -70,6 +74,9 @@ pub(crate) struct PublishedStore {
     kinds: Box<[TypeId]>,
     /// Notified when expiring entries exist and may have changed.
     expiries: Notify,
+    /// The highest version of the states that were replaced as a whole.
+    replaced: AtomicU64,
+    pub(super) presence: Presence,
 }
 
 impl PublishedStore {
@@ -81,7 +88,16 @@ impl PublishedStore {
         let root = Root::new(Index::zero(), fields);
         let version = watch::Sender::new(Index::zero());
         let expiries = Notify::new();
-        Self { root: ArcSwap::from_pointee(root), version, buffers, kinds, expiries }
+        let (replaced, presence) = Default::default();
+        Self {
+            root: ArcSwap::from_pointee(root),
+            version,
+            buffers,
+            kinds,
+            expiries,
+            replaced,
+            presence,
+        }
     }
 
     /// Borrows the current state. Do not hold the guard for long.
@@ -124,6 +140,17 @@ impl PublishedStore {
     /// Replaces the state and returns the previous one.
     pub(super) fn put(&self, root: Arc<Root>) -> Arc<Root> {
         self.root.swap(root)
+    }
+
+    /// Like [`Self::put`], for a state that does not follow from the previous one.
+    pub(super) fn replace(&self, root: Arc<Root>) -> Arc<Root> {
+        self.replaced.fetch_max(self.load().version.0, Ordering::SeqCst);
+        self.put(root)
+    }
+
+    /// Returns true for a version that this node has shown, and that its current state lacks.
+    pub(super) fn is_reverted(&self, version: Index) -> bool {
+        self.load().version < version && version.0 <= self.replaced.load(Ordering::SeqCst)
     }
 
     /// Resolves when the expiring entries may have changed since this call or the previous one.

@@ -93,6 +93,7 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
             return Some(result.map_err(TxError::from));
         }
         let command = transaction::encode(self.store.fields, result.is_ok(), is_translated, &steps);
+        self.store.track_presence(&command);
         let response = submit(&self.store.core, Ok(command));
         self.phase = TxPhase::Sent(result, Box::pin(response));
         None

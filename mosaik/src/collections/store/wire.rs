@@ -4,7 +4,9 @@
 //! after the last field denote a [transaction](super::transaction), the two expiry commands, and the
 //! adoption of restated entries.
 
-use crate::schema::DecodeError;
+use bytes::{Bytes, BytesMut};
+
+use crate::{collections::types::wire::put_number, schema::DecodeError};
 
 /// Store-wide commands, numbered from the end of the fields.
 pub(super) const TRANSACTION: u64 = 0;
@@ -26,4 +28,13 @@ pub(super) fn take_field_state<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], Dec
     let (state, rest) = split.ok_or(DecodeError::UnexpectedEnd)?;
     *input = rest;
     Ok(state)
+}
+
+/// Encodes an [`ADOPT`] of entries into one field of a store with this many fields.
+pub(super) fn adoption(fields: usize, field: usize, entries: &[u8]) -> Bytes {
+    let mut command = BytesMut::new();
+    put_number(&mut command, fields as u64 + ADOPT);
+    put_number(&mut command, field as u64);
+    command.extend_from_slice(entries);
+    command.freeze()
 }

@@ -60,7 +60,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         Ok(())
     }
 
-    fn encode_entries<'a>(
+    pub(super) fn encode_entries<'a>(
         entries: impl Iterator<Item = &'a TableEntry<K, V>>,
         writer: &mut dyn StateWriter,
     ) {

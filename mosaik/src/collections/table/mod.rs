@@ -5,13 +5,14 @@
 mod encoding;
 mod entry;
 mod hidden;
+mod presence;
 pub(crate) mod trie;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::{BufMut, BytesMut};
 
-pub(super) use self::{encoding::take_expiry, entry::TableEvent};
+pub(super) use self::{encoding::take_expiry, entry::TableEvent, presence::written_keys};
 use self::{
     entry::{SharedTableEntry, TableEntry, entry, keep},
     hidden::HiddenEntries,

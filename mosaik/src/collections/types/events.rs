@@ -99,6 +99,16 @@ pub enum CollectionEvent {
         /// The number of writes.
         writes: u64,
     },
+    /// This node's entries of `insert_while_member` were removed while it was cut off. It has inserted
+    /// them again, except where the key was written since, or a transaction or `execute_many` had
+    /// inserted the entry.
+    #[non_exhaustive]
+    MemberEntriesExpired {
+        /// The number of entries.
+        expired: usize,
+        /// The number of those that are back.
+        restored: usize,
+    },
     /// The collection has [switched](crate::guide::upgrading) to this node's types.
     Upgraded,
     /// This node cannot use its disk. See [`GroupEvent::StorageFailed`].
@@ -121,6 +131,9 @@ impl CollectionEvent {
             }
             GroupEvent::Merged { dropped: writes @ 1.., .. } => Self::WritesLost { writes },
             GroupEvent::Upgraded { .. } => Self::Upgraded,
+            GroupEvent::MemberEntriesExpired { expired, restored } => {
+                Self::MemberEntriesExpired { expired, restored }
+            }
             GroupEvent::NoVoters => Self::NoWriters,
             GroupEvent::NotAdmitted { by } => Self::NotAdmitted { by },
             GroupEvent::TooFewFounders { founders, needed } => {

@@ -11,6 +11,9 @@ use crate::groups::Index;
 ///
 /// A version is not a count of writes: a collection also logs its own commands, such as the removal
 /// of expired entries.
+///
+/// Versions compare only within one incarnation of the collection. Keep a
+/// [`Bookmark`](crate::collections::Bookmark) where a version may outlive that.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

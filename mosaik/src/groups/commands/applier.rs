@@ -15,6 +15,7 @@ use crate::{
         member::{
             calls::{ClientOutcomes, PanicBreaker},
             results::ResultsState,
+            shown::ShownIncarnation,
             state::{AppliedWriter, MemberState},
             upkeep::MemberUpkeep,
         },
@@ -65,6 +66,7 @@ impl IncarnationFlags {
 pub(crate) struct ReplicaApplier {
     replica: Replica,
     me: MemberId,
+    incarnation: IncarnationId,
     /// False until the log has added this member: it is then at least as far as its earlier replica.
     is_revealed: bool,
     core: Arc<MemberState>,
@@ -97,6 +99,7 @@ impl ReplicaApplier {
     pub(crate) fn new(
         mut replica: Replica,
         me: MemberId,
+        incarnation: IncarnationId,
         writer: AppliedWriter,
         random: Random,
         channels: ReplicaApplierChannels,
@@ -109,6 +112,7 @@ impl ReplicaApplier {
         Self {
             replica,
             me,
+            incarnation,
             is_revealed: false,
             core,
             writer,
@@ -124,14 +128,18 @@ impl ReplicaApplier {
     }
 
     /// Creates an applier that reports to no worker, and whose owner reveals it.
-    pub(crate) fn outside_raft(replica: Replica, writer: AppliedWriter) -> Self {
+    pub(crate) fn outside_raft(
+        replica: Replica,
+        incarnation: IncarnationId,
+        writer: AppliedWriter,
+    ) -> Self {
         let core = writer.member();
         let (flags, sessions) = Default::default();
         let channels = ReplicaApplierChannels { flags, sessions };
         core.results().begin(Default::default());
         let me = MemberId::new(&core.local(), 0);
         let random = core.random().clone();
-        Self::new(replica, me, writer, random, channels, None)
+        Self::new(replica, me, incarnation, writer, random, channels, None)
     }
 
     pub(crate) fn flags(&self) -> IncarnationFlags {
@@ -145,7 +153,11 @@ impl ReplicaApplier {
     /// Shows the replica to the group's handles.
     pub(crate) fn reveal(&mut self) {
         self.is_revealed = true;
+        let shown = &self.core.service::<ShownIncarnation>().0;
+        shown.send_replace(None);
         self.replica.reveal();
+        shown.send_replace(Some(self.incarnation));
+
         self.core.results().update(|state| state.shows_unconfirmed = false);
         let applied = self.replica.applied();
         // Reports the earlier state as reverted, without showing a lower index.

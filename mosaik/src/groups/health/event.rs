@@ -92,6 +92,14 @@ pub enum GroupEvent {
     /// The founder's initial state has replaced the different one that this member joined with.
     /// Emitted before the group is online.
     StartReplaced,
+    /// Only in a collection: this node's entries of `insert_while_member` were removed during an outage.
+    #[non_exhaustive]
+    MemberEntriesExpired {
+        /// The number of entries.
+        expired: usize,
+        /// The number of those that are back.
+        restored: usize,
+    },
     /// The group accepts commands.
     Online,
     /// The group accepts no commands from this member, which knows no leader.

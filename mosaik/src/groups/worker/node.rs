@@ -110,6 +110,7 @@ impl LocalRaft {
         let mut applier = ReplicaApplier::new(
             replica,
             me,
+            incarnation,
             cx.writer.applied_writer(),
             cx.random.clone(),
             channels,

@@ -90,6 +90,9 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// [`with_member_timeout`](crate::collections::CollectionConfig::with_member_timeout)). Writing
     /// the key again cancels the expiry.
     ///
+    /// A node that returns from such a silence inserts it again if it is absent, and emits
+    /// [`MemberEntriesExpired`](crate::collections::CollectionEvent::MemberEntriesExpired).
+    ///
     /// # Errors
     /// See [`Error`].
     pub fn insert_while_member(&self, key: K, value: V) -> Writing<Version, (K, V)> {

@@ -7,10 +7,11 @@ use crate::{
     collections::{
         handles::changes::ChangeSource,
         store::{
-            CollectionKind, Columns, CommandContext, ExpiryIndex, ExpiryTrigger, KindEncoding,
-            MAX_EVENTS, Redo, RowChange, RowInput, RowSink, StateWriter, row_command, row_removal,
+            CollectionKind, Columns, CommandContext, ExpiryIndex, ExpiryTrigger, KeyWrite,
+            KindEncoding, MAX_EVENTS, OwnedEntry, Owner, Redo, RowChange, RowInput, RowSink,
+            StateWriter, row_command, row_removal,
         },
-        table::{EntryTable, TableEvent, op},
+        table::{EntryTable, TableEvent, op, written_keys},
         types::{slot::Keyed, value::Key, wire::Malformed},
     },
     groups::member::content::RowCommand,
@@ -90,6 +91,17 @@ impl<T: Key> CollectionKind for SetKind<T> {
 
     fn restate_owned(state: &Self::State, owner: PeerId, out: &mut dyn StateWriter) {
         state.0.encode_owned(owner, out);
+    }
+
+    fn owned_entries(state: &Self::State, owner: &Owner) -> Vec<OwnedEntry> {
+        state.0.owned_entries(owner)
+    }
+
+    fn written_keys(
+        command: &[u8],
+        on_write: &mut dyn FnMut(KeyWrite<'_>),
+    ) -> Result<(), Malformed> {
+        written_keys(command, on_write)
     }
 
     fn len(state: &SetState<T>) -> usize {

@@ -71,6 +71,9 @@ impl<T: Key> Set<T, true> {
     /// [`with_member_timeout`](crate::collections::CollectionConfig::with_member_timeout)).
     /// Inserting the value again cancels the expiry.
     ///
+    /// A node that returns from such a silence inserts it again if it is absent, and emits
+    /// [`MemberEntriesExpired`](crate::collections::CollectionEvent::MemberEntriesExpired).
+    ///
     /// # Errors
     /// See [`Error`].
     pub fn insert_while_member(&self, value: T) -> Writing<Version, T> {

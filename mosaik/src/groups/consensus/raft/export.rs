@@ -8,9 +8,25 @@ use super::{
     type_config::{Entry, term_of},
 };
 use crate::{
-    groups::{replica::state::LogPayload, types::index::Term},
+    groups::{
+        replica::state::LogPayload,
+        types::index::{Index, Term},
+    },
     util::rope::Rope,
 };
+
+/// The most entries that are searched for one with a time.
+const SEARCHED_ENTRIES: usize = 16;
+
+/// Describes a replica after some entry. Members whose directories were all put back keep their
+/// incarnation and may repeat a term, but not a time.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct LogMark {
+    /// The index of its last command.
+    pub(crate) index: Index,
+    /// The latest time in its log.
+    pub(crate) time_us: u64,
+}
 
 /// Consecutive entries that a member has applied. Those of Raft itself are left out.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,6 +63,20 @@ impl RaftNode {
         };
         let payloads = entries.into_iter().filter_map(payload).collect();
         Some(LogPage { payloads, next, is_last: next >= end })
+    }
+
+    /// Returns true if the applied entries before `next` cannot have led to a replica with this mark.
+    pub(crate) fn contradicts(&self, next: u64, mark: LogMark) -> bool {
+        let position = next.checked_sub(1).and_then(|last| self.log().position(last));
+        if position.is_some_and(|position| position.index() != mark.index) {
+            return true;
+        }
+
+        let time_at = |index: u64| match self.log().read(index, index + 1, 0).pop()?.payload {
+            EntryPayload::Normal(data) => Some(data.item.time_us()).filter(|time| *time > 0),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        };
+        (0..next).rev().take(SEARCHED_ENTRIES).find_map(time_at) > Some(mark.time_us)
     }
 
     /// Returns the latest snapshot. It is empty if none has been made, and the log is whole.

@@ -189,7 +189,6 @@ impl RaftLog {
     }
 
     /// Returns the position of an entry that is in the log, or was the last to be purged.
-    #[cfg(test)]
     pub(super) fn position(&self, index: u64) -> Option<Cursor> {
         self.inner.lock().position(index)
     }

@@ -53,7 +53,7 @@ pub(crate) use contact::Heartbeat;
 pub(crate) use disk::{stored_items, stored_voters};
 pub(crate) use errors::ProposeError;
 pub(crate) use errors::{ChangeError, RaftServeError};
-pub(crate) use export::{ExportedSnapshot, LogPage};
+pub(crate) use export::{ExportedSnapshot, LogMark, LogPage};
 pub(crate) use fresh::{CommitHold, FreshSnapshot};
 pub(crate) use limits::{RaftLimits, SNAPSHOT_LIMIT, SYNC_LIMIT, Timing, transmission_limit};
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::protocol::{
 use crate::{
     groups::{
         GroupKey, KeyProof, Reply,
-        consensus::raft::LogPage,
+        consensus::raft::{LogMark, LogPage},
         replica::{
             encoding::{response::MachineResponse, session_id::SessionId},
             format::DeclaredFormats,
@@ -88,7 +88,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     vec![
         messages(
             "groups/tail-request",
-            &tail_requests.map(|request| TailEnvelope { request, reads_hashed_keys: true }),
+            &tail_requests.map(|request| TailEnvelope {
+                request,
+                reads_hashed_keys: true,
+                mark: Some(LogMark { index: Index(7), time_us: 7 }),
+            }),
         ),
         messages("groups/tail-response", &tail_responses),
         messages(

@@ -73,6 +73,13 @@ impl ReadGatherer {
     }
 }
 
+impl ClientConnection {
+    /// Returns the latest state that this client has written or read.
+    pub(crate) fn floor(&self) -> Option<ReadFloor> {
+        *self.reads.floor.lock()
+    }
+}
+
 /// Makes one attempt at a read.
 pub(super) async fn read(
     connection: &Arc<ClientConnection>,

@@ -5,7 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     groups::{
-        consensus::{bonds::Agreement, raft::LogPage},
+        consensus::{
+            bonds::Agreement,
+            raft::{LogMark, LogPage},
+        },
         types::{ids::IncarnationId, index::Term},
     },
     id::PeerId,
@@ -39,6 +42,9 @@ pub(crate) struct TailEnvelope {
     /// False from 0.1.2, whose message ends before it.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) reads_hashed_keys: bool,
+    /// The reader's replica, with a request for entries. 0.1.3 neither sends nor checks it.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(crate) mark: Option<LogMark>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -56,6 +62,8 @@ pub(crate) enum TailResponse {
         leader: PeerId,
         term: Term,
     },
+    /// The reader has applied entries that the group has lost. Only for a request with a mark.
+    Diverged,
 }
 
 /// Describes a snapshot, and the log after it.

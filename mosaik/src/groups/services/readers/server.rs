@@ -9,13 +9,13 @@ use super::protocol::{EntryPosition, TAIL, TailEnvelope, TailRequest, TailRespon
 use crate::{
     groups::{
         MemberState, RequestRefusal,
-        commands::request_error::GroupRequestError,
+        commands::{reads::awaits_restore, request_error::GroupRequestError},
         consensus::{
             bonds::Agreement,
-            raft::{ExportedSnapshot, RaftNode},
+            raft::{ExportedSnapshot, LogMark, RaftNode},
         },
         member::served_readers::{KEEP_FOR, MAX_READERS, ServedReaders, WAIT},
-        services::clients::ClientAccess,
+        services::clients::{ClientAccess, wait_until_current},
         worker::agreement,
     },
     schema,
@@ -108,12 +108,12 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
             if has_capacity {
                 let core = core?;
                 response = match decode_message(&request) {
-                    Ok(TailEnvelope { request, reads_hashed_keys: true }) => {
-                        respond(&core, &kept, request).await
+                    Ok(TailEnvelope { request, reads_hashed_keys: true, mark }) => {
+                        respond(&core, &kept, request, mark).await
                     }
                     Ok(TailEnvelope { request, .. }) => {
                         *core.service::<ServedReaders>().earlier_release_at.lock() = Some(Instant::now());
-                        let response = respond(&core, &kept, request).await;
+                        let response = respond(&core, &kept, request, None).await;
                         let is_refused = core.formats().excludes_third_release();
                         if is_refused && core.health().should_log_rejection("reader") {
                             let config = core.config();
@@ -139,9 +139,10 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
 
 /// Returns `None` while the member cannot serve.
 async fn respond(
-    core: &MemberState,
+    core: &Arc<MemberState>,
     kept: &Arc<KeptSnapshots>,
     request: TailRequest,
+    mark: Option<LogMark>,
 ) -> Option<TailResponse> {
     match request {
         TailRequest::Start { agreement, covering } => start(core, kept, &agreement, covering).await,
@@ -150,7 +151,7 @@ async fn respond(
             let first = usize::try_from(offset).unwrap_or(usize::MAX);
             Some(TailResponse::Snapshot(bytes.slice(first..first.saturating_add(PAGE_BYTES))))
         }
-        TailRequest::Entries { from, is_current } => entries(core, from, is_current).await,
+        TailRequest::Entries { from, is_current } => entries(core, from, mark, is_current).await,
     }
 }
 
@@ -158,7 +159,10 @@ async fn respond(
 fn serving_node(core: &MemberState) -> Option<Arc<RaftNode>> {
     let is_whole = !core.formats().log()?.binding.is_partial;
     core.node().filter(|_| {
-        is_whole && core.results().is_confirmed() && core.leader_status().borrow().online
+        is_whole
+            && !awaits_restore(core)
+            && core.results().is_confirmed()
+            && core.leader_status().borrow().online
     })
 }
 
@@ -193,8 +197,9 @@ async fn start(
 }
 
 async fn entries(
-    core: &MemberState,
+    core: &Arc<MemberState>,
     from: EntryPosition,
+    mark: Option<LogMark>,
     is_current: bool,
 ) -> Option<TailResponse> {
     let mut seen = core.leader_status().subscribe();
@@ -211,12 +216,33 @@ async fn entries(
         }
     }
     let node = serving_node(core)?;
-    let seen = *seen.borrow();
     let is_same = node.incarnation() == from.incarnation;
+    if is_same && has_diverged(core, &node, from.index, mark).await? {
+        return Some(if mark.is_some() { TailResponse::Diverged } else { TailResponse::Missing });
+    }
+
+    let seen = *seen.borrow();
     Some(match is_same.then(|| node.applied_page(from.index, PAGE_BYTES)).flatten() {
         Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term },
         None => TailResponse::Missing,
     })
+}
+
+/// Returns true if a reader's entries before `next` are not those of the group.
+async fn has_diverged(
+    core: &Arc<MemberState>,
+    node: &RaftNode,
+    next: u64,
+    mark: Option<LogMark>,
+) -> Option<bool> {
+    let is_ahead = || next.checked_sub(1) > node.applied().entry;
+    if is_ahead() {
+        // This member may only be behind the reader's previous source.
+        wait_until_current(core).await?;
+        core.node().filter(|current| current.me() == node.me())?;
+    }
+
+    Some(is_ahead() || mark.is_some_and(|mark| node.contradicts(next, mark)))
 }
 
 #[cfg(test)]

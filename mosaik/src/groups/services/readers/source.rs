@@ -10,6 +10,7 @@ use crate::{
     functions::{Functions, PeerCaller},
     groups::{
         MemberState,
+        consensus::raft::LogMark,
         member::served_readers::WAIT,
         services::clients::{ClientConnection, ClientError, ClientHealth, exchange},
     },
@@ -66,12 +67,13 @@ impl TailSource {
     pub(super) async fn request(
         &mut self,
         request: &TailRequest,
+        mark: Option<LogMark>,
     ) -> Result<TailResponse, ClientError> {
         if self.next_at > Instant::now() {
             sleep_until(self.next_at).await;
         }
         let member = self.member().await?;
-        let request = &TailEnvelope { request: request.clone(), reads_hashed_keys: true };
+        let request = &TailEnvelope { request: request.clone(), reads_hashed_keys: true, mark };
         let started = Instant::now();
         let limit = WAIT + self.patience.peek();
         let response = tokio::select! {

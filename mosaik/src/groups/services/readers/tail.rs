@@ -12,7 +12,7 @@ use crate::{
     groups::{
         FailureCause, GroupEvent, LeaveReason, MemberState,
         commands::applier::ReplicaApplier,
-        consensus::raft::{LogPage, ReplicatedState, StateError},
+        consensus::raft::{LogMark, LogPage, ReplicatedState, StateError},
         member::{caller::LeaderStatus, state::MemberWriter},
         replica::{
             format::Format,
@@ -74,6 +74,8 @@ pub(super) struct LogTail {
     phase: TailPhase,
     /// The incarnation of the state that the handles read.
     shown: Option<IncarnationId>,
+    /// True if that state has entries that the group has lost.
+    has_diverged: bool,
     /// The numbers of refusals and of snapshots since the reader was last current.
     refusals: u32,
     starts: u32,
@@ -95,6 +97,7 @@ impl LogTail {
             replica_factory,
             phase: TailPhase::Starting(None),
             shown,
+            has_diverged: false,
             refusals: 0,
             starts: 0,
         }
@@ -109,7 +112,7 @@ impl LogTail {
         let mut end = pin!(end);
         let mut freezes = self.core.reader().serve_freezes();
         while self.refusals < MAX_REFUSALS {
-            let request = self.next_request();
+            let (request, mark) = (self.next_request(), self.mark());
             let response = tokio::select! {
                 biased;
                 _ = &mut end => return Ok((TailEnd::Requested, self.shown)),
@@ -123,7 +126,7 @@ impl LogTail {
                     continue;
                 }
                 never = self.status.watch() => match never {},
-                response = self.source.request(&request) => response,
+                response = self.source.request(&request, mark) => response,
             };
             let handled = match response {
                 Ok(response) => self.on_response(response).await,
@@ -152,6 +155,12 @@ impl LogTail {
         }
     }
 
+    fn mark(&self) -> Option<LogMark> {
+        let TailPhase::Following(_, applier) = &self.phase else { return None };
+        let replica = applier.replica();
+        Some(LogMark { index: replica.index(), time_us: replica.log_time().time_us })
+    }
+
     fn on_error(&mut self, error: &ClientError) {
         tracing::debug!(group = %self.core.config().id.fmt_short(), %error, "a source has failed");
         // A source that has just gone offline holds the next request until it is back.
@@ -176,6 +185,11 @@ impl LogTail {
             (phase @ TailPhase::Starting(_), TailResponse::Missing) => {
                 self.source.pause();
                 phase
+            }
+            (TailPhase::Following(..), TailResponse::Diverged) => {
+                self.has_diverged = self.shown.is_some();
+                self.source.pause();
+                TailPhase::Starting(None)
             }
             (_, TailResponse::Missing) => TailPhase::Starting(None),
             (TailPhase::Starting(_), TailResponse::Start(start)) => {
@@ -240,8 +254,11 @@ impl LogTail {
             return Ok(TailPhase::Loading(start, base, bytes));
         }
         let replica = (self.replica_factory)().with_base(base);
-        let mut applier =
-            Box::new(ReplicaApplier::outside_raft(replica, self.writer.applied_writer()));
+        let mut applier = Box::new(ReplicaApplier::outside_raft(
+            replica,
+            start.next.incarnation,
+            self.writer.applied_writer(),
+        ));
         let restore = move || match bytes.is_empty() {
             true => Ok(applier),
             false if blake3::hash(&bytes) != start.hash => {
@@ -303,12 +320,16 @@ impl LogTail {
         let flags = applier.flags();
         let is_same = self.shown == Some(incarnation);
         let is_behind = applier.index() < self.core.applied().index();
-        if flags.is_revealed || is_same && is_behind {
+        if flags.is_revealed || is_same && is_behind && !self.has_diverged {
             return;
         }
         applier.reveal();
         let before = self.shown.replace(incarnation);
-        if !is_same && before.is_some_and(|before| is_behind || !flags.lineage.contains(before)) {
+        if std::mem::take(&mut self.has_diverged) {
+            self.core.emit(GroupEvent::Left { reason: LeaveReason::RolledBack });
+        } else if !is_same
+            && before.is_some_and(|before| is_behind || !flags.lineage.contains(before))
+        {
             self.core.emit(GroupEvent::Left { reason: LeaveReason::Yielded });
         }
     }
