@@ -20,6 +20,10 @@ impl Waiters {
         self.0.remove(&key);
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Takes all, to be woken once no lock is held.
     pub(crate) fn take(&mut self) -> WakerBatch {
         WakerBatch(std::mem::take(&mut self.0))

@@ -148,6 +148,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         tasks: upper_tasks.clone(),
         random: random.clone(),
         config: streams_config,
+        shutdown: shutdown.clone(),
         local: secret_key.public(),
         network_id,
         telemetry: telemetry.clone(),

@@ -29,6 +29,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         from,
         group,
         layout: fingerprint,
+        reads_requests: true,
     };
     let subscriptions = Decoder::new("streams/subscribe", |bytes| {
         schema::decode_prefix::<Subscribe>(bytes).is_ok()
@@ -48,7 +49,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })
     .sample(encoded(&ConsumerMessage::Taken(u64::MAX)))
     .sample(encoded(&ConsumerMessage::Held { complete: true }))
-    .sample(encoded(&ConsumerMessage::CanRead(true)));
+    .sample(encoded(&ConsumerMessage::CanRead(true)))
+    .sample(encoded(&ConsumerMessage::Alive))
+    .sample(encoded(&ConsumerMessage::Idle(7)))
+    .sample(encoded(&ConsumerMessage::Returned(Some(u64::MAX))));
     let layout = encoded(&**checked_schema_of::<Vec<u16>>().layout().expect("it is checked"));
     let layouts = Decoder::new("streams/layout", |bytes| {
         ItemConverter::plan(Some(&checked_schema_of::<Vec<u64>>()), Some(bytes)).is_ok()
@@ -68,7 +72,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encoded(&ProducerMessage::Ended { code: 10_413 }))
     .sample(encoded(&ProducerMessage::Layout(Some(layout.into()))))
     .sample(encoded(&ProducerMessage::Layout(None)))
-    .sample(encoded(&ProducerMessage::Closing));
+    .sample(encoded(&ProducerMessage::Closing))
+    .sample(encoded(&ProducerMessage::Probe))
+    .sample(encoded(&ProducerMessage::ReportIdle))
+    .sample(encoded(&ProducerMessage::Recall(u64::MAX)));
     let mut requests =
         Decoder::new("streams/request", |bytes| protocol::read_request(bytes).is_ok());
     requests.samples = subscriptions.samples.clone();

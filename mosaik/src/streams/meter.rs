@@ -38,6 +38,8 @@ pub(super) struct ProducerMeter {
     /// Items taken from the ring for subscribers. Counted under the lock of the ring.
     pub(super) sent: Stats,
     dropped: AtomicU64,
+    /// Items given up under `OnLag::Block`.
+    pub(super) lost: Reasons,
     /// Messages about subscriptions that were not understood.
     pub(super) unknown: AtomicU64,
     accepted: AtomicU64,
@@ -52,6 +54,7 @@ impl ProducerMeter {
             intent,
             sent: Stats::new(),
             dropped: AtomicU64::new(0),
+            lost: Reasons::default(),
             unknown: AtomicU64::new(0),
             accepted: AtomicU64::new(0),
             rejected: Reasons::default(),
@@ -98,6 +101,7 @@ impl Metered for ProducerMeter {
         sample.of(stream, &telemetry::PRODUCER_ITEMS_SENT, items);
         let dropped = self.dropped.load(Ordering::Relaxed);
         sample.of(stream, &telemetry::PRODUCER_ITEMS_DROPPED, dropped);
+        self.lost.sample(sample, &telemetry::PRODUCER_ITEMS_LOST, Some(stream));
         sample.of(stream, &telemetry::PRODUCER_BYTES_SENT, bytes);
         let unknown = self.unknown.load(Ordering::Relaxed);
         sample.of(stream, &telemetry::MESSAGES_UNKNOWN, unknown);
@@ -114,6 +118,8 @@ pub(super) struct ConsumerMeter {
     /// Subscriptions that ended because of what the producer sent.
     faults: Reasons,
     undecodable: AtomicU64,
+    /// Items that a member left unread, and that no producer can reassign.
+    pub(super) lost: AtomicU64,
     /// Messages about subscriptions that were not understood.
     pub(super) unknown: AtomicU64,
     /// Items handed to the application. Counted under the lock of the reader.
@@ -128,6 +134,7 @@ impl ConsumerMeter {
             intent,
             faults: Reasons::default(),
             undecodable: AtomicU64::new(0),
+            lost: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             received: Stats::new(),
             producers: AtomicUsize::new(0),
@@ -170,6 +177,7 @@ impl Metered for ConsumerMeter {
         sample.of(stream, &telemetry::CONSUMER_BYTES_RECEIVED, bytes);
         let undecodable = self.undecodable.load(Ordering::Relaxed);
         sample.of(stream, &telemetry::CONSUMER_ITEMS_UNDECODABLE, undecodable);
+        sample.of(stream, &telemetry::CONSUMER_ITEMS_LOST, self.lost.load(Ordering::Relaxed));
         sample.of(stream, &telemetry::DATUMS_TOTAL, items);
         sample.of(stream, &telemetry::BYTES_TOTAL, bytes);
     }

@@ -95,6 +95,7 @@ pub use self::{
 use crate::{
     discovery::Discovery,
     id::{NetworkId, PeerId},
+    lifecycle::Shutdown,
     schema::{Datum, declaration::Declarations, sealed::ZoneLabel},
     system::{random::Random, tasks::Tasks},
     telemetry::Meters,
@@ -111,6 +112,7 @@ pub(crate) struct StreamsParts {
     pub(crate) discovery: Discovery,
     /// Cancelled before the connections are closed.
     pub(crate) tasks: Tasks,
+    pub(crate) shutdown: Shutdown,
     pub(crate) random: Random,
     pub(crate) config: Config,
     pub(crate) local: PeerId,
@@ -130,6 +132,7 @@ struct StreamsState {
     transport: Transport,
     discovery: Discovery,
     tasks: Tasks,
+    shutdown: Shutdown,
     random: Random,
     config: Config,
     network_id: NetworkId,
@@ -159,6 +162,7 @@ impl Streams {
             transport,
             discovery,
             tasks,
+            shutdown: parts.shutdown,
             random,
             config,
             network_id,
@@ -294,15 +298,7 @@ impl Streams {
 
     fn open_consumer<D>(&self, config: ConsumerConfig, codec: Codec<D>) -> Consumer<D> {
         let inner = &self.0;
-        let consumer = Consumer::open(
-            config,
-            codec,
-            inner.transport.clone(),
-            inner.discovery.clone(),
-            inner.random.clone(),
-            &inner.tasks,
-            &inner.telemetry,
-        );
+        let consumer = Consumer::open(config, codec, inner);
         inner.consumed.add(&consumer);
         consumer
     }

@@ -70,6 +70,10 @@ pub(super) struct Subscribe {
     /// 0.1.1 ends its request before this field.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) layout: Option<UniqueId>,
+    /// True if the consumer reads [`ProducerMessage::Probe`] and the kinds after it. 0.1.3 ends its
+    /// request before this field.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) reads_requests: bool,
 }
 
 impl Subscribe {
@@ -93,6 +97,15 @@ pub(super) enum ConsumerMessage {
     Held { complete: bool },
     /// The response to [`ProducerMessage::Layout`]: true if the consumer reads that version.
     CanRead(bool),
+    /// The response to [`ProducerMessage::Probe`].
+    Alive,
+    /// After [`ProducerMessage::ReportIdle`]: like `Taken`, and the application has found no
+    /// further item.
+    Idle(u64),
+    /// The response to [`ProducerMessage::Recall`]: the count of items that the application has
+    /// taken. The member skips the others, and includes them in later counts. `None` if it keeps
+    /// them, because its application is waiting for them to arrive.
+    Returned(Option<u64>),
 }
 
 /// The producer's messages.
@@ -111,6 +124,12 @@ pub(super) enum ProducerMessage {
     /// The producer has another version of the type: its encoded layout, unless that is too large.
     /// The response to the request follows [`ConsumerMessage::CanRead`].
     Layout(Option<Bytes>),
+    /// Requests a sign of life from the consumer's node, even if its application does not read.
+    Probe,
+    /// To a member of a share group: the producer reads [`ConsumerMessage::Idle`].
+    ReportIdle,
+    /// To a member of a share group that was sent this many items: return the unread ones.
+    Recall(u64),
 }
 
 impl ProducerMessage {
@@ -198,6 +217,7 @@ mod tests {
             from: From::At(StreamOffset { epoch: u64::MAX, next: u64::MAX }),
             group: Some(UniqueId::from("a group")),
             layout: Some(UniqueId::from("a layout")),
+            reads_requests: true,
         }
     }
 
@@ -219,6 +239,13 @@ mod tests {
         let mut bytes = schema::encode(&subscribe()).unwrap().to_vec();
         bytes.extend([1, 2, 3]);
         assert_eq!(read_request(&bytes), Ok(subscribe()));
+    }
+
+    #[test]
+    fn consumer_of_the_previous_release_reads_no_requests() {
+        let bytes = schema::encode(&subscribe()).unwrap();
+        let request = read_request(&bytes[..bytes.len() - 1]);
+        assert_eq!(request, Ok(Subscribe { reads_requests: false, ..subscribe() }));
     }
 
     #[test]

@@ -163,6 +163,8 @@ metrics! {
         "Items sent, counted once for each consumer";
     PRODUCER_ITEMS_DROPPED: Counter "mosaik.streams.producer.items.dropped" Count Stream
         "Items not sent because a consumer was too slow";
+    PRODUCER_ITEMS_LOST: Counter "mosaik.streams.producer.items.lost" Count StreamAndReason
+        "Items that a reliable producer gave up, counted once for each consumer or share group";
     PRODUCER_BYTES_SENT: Counter "mosaik.streams.producer.bytes.sent" Bytes Stream
         "Bytes of items sent, without framing and encryption";
     CONSUMERS_ACTIVE: Gauge "mosaik.streams.consumers.active" Count Stream
@@ -175,6 +177,8 @@ metrics! {
         "Items handed to the application";
     CONSUMER_ITEMS_UNDECODABLE: Counter "mosaik.streams.consumer.items.undecodable" Count Stream
         "Items skipped because they failed to decode";
+    CONSUMER_ITEMS_LOST: Counter "mosaik.streams.consumer.items.lost" Count Stream
+        "Items that a share group's member left unread after their producer had ended";
     CONSUMER_BYTES_RECEIVED: Counter "mosaik.streams.consumer.bytes.received" Bytes Stream
         "Bytes of items received, without framing and encryption";
     MESSAGES_UNKNOWN: Counter "mosaik.streams.messages.unknown" Count Stream

@@ -74,7 +74,16 @@ pub(crate) struct Reasons(Mutex<BTreeMap<&'static str, u64>>);
 
 impl Reasons {
     pub(crate) fn count(&self, reason: &'static str) {
-        *self.0.lock().entry(reason).or_default() += 1;
+        self.add(reason, 1);
+    }
+
+    pub(crate) fn add(&self, reason: &'static str, count: u64) {
+        *self.0.lock().entry(reason).or_default() += count;
+    }
+
+    #[cfg(test)]
+    pub(crate) fn counts(&self) -> Vec<(&'static str, u64)> {
+        self.0.lock().clone().into_iter().collect()
     }
 
     pub(crate) fn sample(

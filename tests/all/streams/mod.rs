@@ -5,6 +5,7 @@ mod conditions;
 mod contracts;
 mod delivery;
 mod local;
+mod losses;
 mod panics;
 mod preferences;
 mod snippets;

@@ -2,10 +2,12 @@
 
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
+use futures::FutureExt;
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep, timeout},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     ConsumerState,
@@ -75,6 +77,9 @@ impl SubscriptionControl {
         loop {
             match next_known(reader, &meter.unknown).await? {
                 Some(ProducerMessage::Closing) => taken.close(),
+                Some(ProducerMessage::Probe) => taken.probed.notify_one(),
+                Some(ProducerMessage::ReportIdle) => taken.report_idle(),
+                Some(ProducerMessage::Recall(sent)) => taken.recall(sent),
                 message => return Ok(message),
             }
         }
@@ -112,7 +117,7 @@ pub(super) async fn arrival(
     timeout(RESPONSE_TIMEOUT, watched).await.ok().flatten()
 }
 
-/// Acknowledges the application's progress to the producer until a write fails.
+/// Acknowledges the application's progress and responds to the producer, until a write fails.
 ///
 /// Once the producer is closing, this also buffers its data. It reports them complete only if the
 /// subscription `has_ended`, so that no control message is lost when the producer's node stops.
@@ -122,13 +127,20 @@ pub(super) async fn acknowledge(
     writer: &mut MessageWriter,
     taken: &Arc<TakenSignal>,
     has_ended: bool,
+    consumer_ended: &CancellationToken,
 ) {
+    let last = LastAcknowledgement { core, number, writer, taken, consumer_ended };
     let mut may_hold = true;
     loop {
         let message = tokio::select! {
             () = taken.some() => {
                 let _ = timeout(ACKNOWLEDGE_AFTER, taken.much()).await;
-                core.reader.lock().acknowledge(number, taken).map(ConsumerMessage::Taken)
+                core.reader.lock().acknowledge(number, taken)
+            }
+            () = taken.probed.notified() => Some(ConsumerMessage::Alive),
+            sent = taken.recalled() => {
+                let count = core.reader.lock().return_unread(number, taken, sent);
+                Some(ConsumerMessage::Returned(count))
             }
             held = hold(core, number, taken), if may_hold => {
                 may_hold = held == BufferingStatus::More;
@@ -137,10 +149,38 @@ pub(super) async fn acknowledge(
             }
         };
         if let Some(message) = message
-            && writer.send(&message).await.is_err()
+            && last.writer.send(&message).await.is_err()
         {
             return;
         }
+    }
+}
+
+/// Sends the application's final position when the task is cancelled. Without it, the producer
+/// would count the items that were read last as lost, or give them to another member.
+struct LastAcknowledgement<'a> {
+    core: &'a ConsumerState,
+    number: u64,
+    writer: &'a mut MessageWriter,
+    taken: &'a Arc<TakenSignal>,
+    consumer_ended: &'a CancellationToken,
+}
+
+impl Drop for LastAcknowledgement<'_> {
+    fn drop(&mut self) {
+        if self.consumer_ended.is_cancelled() {
+            let message = self.core.reader.lock().acknowledge(self.number, self.taken);
+            finish_with(self.writer, message);
+        }
+    }
+}
+
+/// Ends the control stream with `message`, if the transport takes that at once.
+pub(super) fn finish_with(writer: &mut MessageWriter, message: Option<ConsumerMessage>) {
+    if let Some(message) = message
+        && let Some(Ok(())) = writer.send(&message).now_or_never()
+    {
+        writer.finish();
     }
 }
 
@@ -194,13 +234,14 @@ pub(super) async fn linger(
     control: Option<SubscriptionControl>,
     mut ended: DataEnd,
     taken: Arc<TakenSignal>,
+    consumer_ended: CancellationToken,
 ) {
     let Some(SubscriptionControl { mut writer, .. }) = control else {
         ended.taken().await;
         return;
     };
     let next = {
-        let acknowledging = acknowledge(&core, number, &mut writer, &taken, true);
+        let acknowledging = acknowledge(&core, number, &mut writer, &taken, true, &consumer_ended);
         tokio::pin!(acknowledging);
         let mut has_failed = false;
         loop {

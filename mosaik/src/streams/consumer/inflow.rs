@@ -106,6 +106,11 @@ impl Inflow {
         }
     }
 
+    /// Returns true if all remaining data are in memory.
+    pub(super) fn is_complete(&self) -> bool {
+        matches!(self.end, Some(Ok(())))
+    }
+
     fn release(&mut self) {
         let counted = std::mem::take(&mut self.counted);
         if counted > 0 {

@@ -6,6 +6,7 @@ mod config;
 mod context;
 mod control;
 pub(super) mod conversion;
+mod drain;
 mod events;
 mod inflow;
 pub(super) mod position;
@@ -21,7 +22,7 @@ use std::{
     fmt,
     future::poll_fn,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll, Waker},
 };
 
@@ -36,23 +37,21 @@ pub use self::{
     events::{Delivery, Event, Gap},
 };
 use self::{
-    context::SubscriptionContext, events::ConsumerEvents, reader::Reader, source::ItemSource,
-    worker::Worker,
+    context::SubscriptionContext, drain::MemberDrain, events::ConsumerEvents, reader::Reader,
+    source::ItemSource, worker::Worker,
 };
 use super::{
+    StreamsState,
     codec::Codec,
     error::SubscribeError,
     meter::ConsumerMeter,
     status::{ChannelInfo, Channels, Stats, When},
 };
 use crate::{
-    discovery::Discovery,
     eligibility::Roster,
     id::{PeerId, StreamId},
+    lifecycle::Shutdown,
     schema::Schema,
-    system::{random::Random, tasks::Tasks},
-    telemetry::Meters,
-    transport::Transport,
     util::sync::Mutex,
 };
 
@@ -92,15 +91,23 @@ struct ConsumerState {
     when: When,
     channels: Channels,
     refusals: Mutex<ProducerRefusals>,
+    /// Set for a member of a share group.
+    drain: Option<MemberDrain>,
 }
 
 impl ConsumerState {
-    fn new(config: ConsumerConfig, schema: Option<Arc<Schema>>, id: u64) -> Self {
+    fn new(
+        config: ConsumerConfig,
+        schema: Option<Arc<Schema>>,
+        id: u64,
+        shutdown: &Shutdown,
+    ) -> Self {
         let roster = Roster::new(config.name.clone());
         let when = When::new(roster.clone(), &*config.online_when);
         let events = Arc::new(ConsumerEvents::default());
         let meter = ConsumerMeter::new(config.stream_id, config.intent.clone());
         Self {
+            drain: config.group.map(|_| MemberDrain::new(shutdown.clone())),
             config,
             schema,
             id,
@@ -138,16 +145,26 @@ impl ConsumerState {
     }
 }
 
+impl Drop for ConsumerState {
+    fn drop(&mut self) {
+        if self.config.group.is_none() {
+            return;
+        }
+        let count = self.reader.lock().discard_handed_over();
+        if count > 0 {
+            self.meter.lost.fetch_add(count, Ordering::Relaxed);
+            tracing::warn!(
+                "\"{}\" has given up {count} of its items: this member of a share group ended \
+                 after their producer, without reading them",
+                self.config.name
+            );
+        }
+    }
+}
+
 impl<D> Consumer<D> {
-    pub(super) fn open(
-        config: ConsumerConfig,
-        codec: Codec<D>,
-        transport: Transport,
-        discovery: Discovery,
-        random: Random,
-        tasks: &Tasks,
-        telemetry: &Meters,
-    ) -> Self {
+    pub(super) fn open(config: ConsumerConfig, codec: Codec<D>, streams: &StreamsState) -> Self {
+        let StreamsState { transport, discovery, random, tasks, telemetry, shutdown, .. } = streams;
         let tasks = tasks.for_stream(&config.stream_id).child();
         let schema = codec.schema();
         if let Some(fault) = schema.as_ref().and_then(|schema| schema.fault()) {
@@ -157,13 +174,19 @@ impl<D> Consumer<D> {
                 "this type cannot read what it writes; its producers must use another type"
             );
         }
-        let core = Arc::new(ConsumerState::new(config, schema, u64::from_le_bytes(random.bytes())));
+        let id = u64::from_le_bytes(random.bytes());
+        let core = Arc::new(ConsumerState::new(config, schema, id, shutdown));
         telemetry.add(core.meter.clone());
         // Each subscription queues at most a few reports. A tokio channel would allocate 1.5 KB up
         // front.
         let (reports, received) = channel();
-        let context =
-            SubscriptionContext { transport, discovery, random, reports, tasks: tasks.clone() };
+        let context = SubscriptionContext {
+            transport: transport.clone(),
+            discovery: discovery.clone(),
+            random: random.clone(),
+            reports,
+            tasks: tasks.clone(),
+        };
         tracing::debug!(stream = %core.config.name, "consuming");
         let worker = Worker::new(core.clone(), context, received);
         tasks.spawn("streams.consumer", worker.run());
@@ -263,7 +286,20 @@ impl<D> Consumer<D> {
         wrap: impl FnOnce(D, &ItemSource, bool) -> T,
     ) -> Poll<Option<T>> {
         let decode = |bytes: &[u8]| self.codec.decode(bytes);
-        self.core.reader.lock().poll_next(waiter, decode, &self.core.meter.received, wrap)
+        let drain = self.core.drain.as_ref();
+        // Counted first, so that a drain which starts now waits for the item.
+        if let Some(drain) = drain {
+            drain.acquire(self.key);
+        }
+
+        let polled =
+            self.core.reader.lock().poll_next(waiter, decode, &self.core.meter.received, wrap);
+        if let Some(drain) = drain
+            && !matches!(polled, Poll::Ready(Some(_)))
+        {
+            drain.release(self.key);
+        }
+        polled
     }
 }
 
@@ -288,6 +324,9 @@ impl<D> Clone for Consumer<D> {
 impl<D> Drop for Consumer<D> {
     fn drop(&mut self) {
         self.core.reader.lock().forget(self.key);
+        if let Some(drain) = &self.core.drain {
+            drain.release(self.key);
+        }
     }
 }
 

@@ -9,7 +9,8 @@ pub(in crate::streams) struct ConsumerPosition {
     epoch: Option<u64>,
     /// The number of the next item for the application; in a share group, how many it was given.
     next: u64,
-    /// The number of items to skip, because an earlier subscription delivered them.
+    /// The number of items to skip, because an earlier subscription delivered them, or they were
+    /// returned to the producer.
     skip: u64,
     /// The number of upcoming items that were first given to another member of the share group.
     redelivered: u64,
@@ -63,6 +64,16 @@ impl ConsumerPosition {
     /// Skips a duplicate item.
     pub(in crate::streams) fn skip_duplicate(&mut self) {
         self.skip = self.skip.saturating_sub(1);
+        self.redelivered = self.redelivered.saturating_sub(1);
+    }
+
+    /// Skips the unread ones of a member's first `sent` items. Returns the position before them;
+    /// `None` outside a share group.
+    pub(in crate::streams) fn return_unread(&mut self, sent: u64) -> Option<u64> {
+        let taken = self.epoch.is_none().then_some(self.next)?;
+        self.skip = self.skip.saturating_add(sent.saturating_sub(taken));
+        self.next = taken.max(sent);
+        Some(taken)
     }
 
     /// Advances past an item that the application takes. Returns true if it was redelivered.
@@ -80,7 +91,7 @@ impl ConsumerPosition {
     pub(in crate::streams) fn apply_mark(&mut self, mark: FrameMark) -> Option<MissingItems> {
         match mark {
             FrameMark::Skipped(count) => {
-                let known = count.min(self.skip);
+                let known = if self.epoch.is_some() { count.min(self.skip) } else { 0 };
                 self.skip -= known;
                 let missed = count - known;
                 if self.epoch.is_some() {
@@ -127,6 +138,19 @@ mod tests {
             Some(MissingItems(Some(5)))
         );
         assert_eq!(position.follow(StreamOffset { epoch: 2, next: 4 }), Some(MissingItems(None)));
+    }
+
+    #[test]
+    fn returned_items_hide_no_gap_and_leave_no_mark() {
+        let mut position = ConsumerPosition::new(None);
+        position.take();
+        assert_eq!(position.return_unread(2), Some(1));
+        assert_eq!(position.apply_mark(FrameMark::Skipped(3)), Some(MissingItems(Some(3))));
+        position.apply_mark(FrameMark::Redelivered(1));
+        assert!(position.has_next());
+        position.skip_duplicate();
+        assert!(!position.has_next() && !position.take());
+        assert_eq!(position.next(), 3);
     }
 
     #[test]

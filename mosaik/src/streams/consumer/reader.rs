@@ -27,7 +27,7 @@ use crate::{
         codec::CodecError,
         frames::{DataFrame, FrameError},
         meter::ConsumerMeter,
-        protocol::StreamOffset,
+        protocol::{ConsumerMessage, StreamOffset},
         status::Stats,
     },
     util::sync::Mutex,
@@ -116,11 +116,33 @@ impl Reader {
         self.current.take_if(|lane| lane.number == number);
     }
 
-    /// Drops a lane's unread data, which other members of the share group will get.
-    pub(super) fn abandon(&mut self, number: u64) {
+    /// Drops the source that uses the signal `taken`: other members of the share group will get its
+    /// unread data. Those of a producer that ended before are kept.
+    pub(super) fn abandon(&mut self, number: u64, taken: &Arc<TakenSignal>) {
         if let Some(lane) = self.lane(number) {
-            lane.sources.clear();
+            lane.sources.retain(|source| !source.uses_signal(taken));
         }
+    }
+
+    /// Responds to a recall for the source that uses the signal `taken`.
+    pub(super) fn return_unread(
+        &mut self,
+        number: u64,
+        taken: &Arc<TakenSignal>,
+        sent: u64,
+    ) -> Option<u64> {
+        let lane = self.lane(number)?;
+        let source = lane.sources.iter_mut().find(|source| source.uses_signal(taken))?;
+        let count = source.return_unread(sent, lane.wakes.queued.load(Ordering::Acquire))?;
+        // The application's next attempt to read must reach this source, which then reports it.
+        lane.waker.wake_by_ref();
+        Some(count)
+    }
+
+    /// Discards the unread items that ended producers have handed over. Returns their number.
+    pub(super) fn discard_handed_over(&mut self) -> u64 {
+        let lanes = self.lanes.values_mut().chain(&mut self.current);
+        lanes.flat_map(|lane| &mut lane.sources).map(ItemSource::discard_handed_over).sum()
     }
 
     /// Drops a lane's unread data, but keeps the application's position.
@@ -145,8 +167,12 @@ impl Reader {
         self.lane(number)?.current_offset()
     }
 
-    /// Returns the position to acknowledge, if the lane's current source uses the signal `taken`.
-    pub(super) fn acknowledge(&mut self, number: u64, taken: &Arc<TakenSignal>) -> Option<u64> {
+    /// Returns the acknowledgement to send, if the lane's current source uses the signal `taken`.
+    pub(super) fn acknowledge(
+        &mut self,
+        number: u64,
+        taken: &Arc<TakenSignal>,
+    ) -> Option<ConsumerMessage> {
         let source = self.lane(number)?.sources.front_mut()?;
         source.uses_signal(taken).then(|| source.acknowledge())
     }
@@ -330,6 +356,7 @@ impl Reader {
         let may_read = source.reserve_frame(&self.budget, &lane.waker);
         let Poll::Ready(end) = (if may_read { source.poll_fill(&mut cx) } else { Poll::Pending })
         else {
+            source.set_idle();
             self.lanes.insert(lane.number, lane);
             return None;
         };

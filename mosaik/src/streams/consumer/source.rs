@@ -1,7 +1,10 @@
 //! The data of one subscription, and the application's position in them.
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     task::{Context, Poll, Waker},
 };
 
@@ -18,8 +21,8 @@ use super::{
 use crate::{
     streams::{
         codec::CodecError,
-        frames::{FrameError, FrameMark, Splitter},
-        protocol::StreamOffset,
+        frames::{DataFrame, FrameError, FrameMark, Splitter},
+        protocol::{ConsumerMessage, StreamOffset},
         status::Channel,
     },
     transport::{BulkSlot, CloseReason, RecvStream, StreamError},
@@ -39,16 +42,39 @@ const ACKNOWLEDGED_CHUNKS: usize = 64;
 /// new variant.
 const MAX_UNDECODABLE_AT_FIRST: u64 = 16;
 
-/// Signals that the application has taken items that are not acknowledged yet.
+/// Signals that a message to the producer is due: for items that the application has taken, or in
+/// response to a request.
 #[derive(Debug, Default)]
 pub(super) struct TakenSignal {
     some: Notify,
     much: Notify,
     /// Cancelled when the producer announces that it is closing.
     closing: CancellationToken,
+    /// True if the producer reads [`ConsumerMessage::Idle`].
+    reports_idle: AtomicBool,
+    pub(super) probed: Notify,
+    recalled: Notify,
+    /// The count of items in the latest recall.
+    recalled_count: AtomicU64,
 }
 
 impl TakenSignal {
+    pub(super) fn report_idle(&self) {
+        self.reports_idle.store(true, Ordering::Release);
+        self.some.notify_one();
+    }
+
+    pub(super) fn recall(&self, sent: u64) {
+        self.recalled_count.store(sent, Ordering::Release);
+        self.recalled.notify_one();
+    }
+
+    /// Waits for a recall, and returns the count of items that the producer has sent.
+    pub(super) async fn recalled(&self) -> u64 {
+        self.recalled.notified().await;
+        self.recalled_count.load(Ordering::Acquire)
+    }
+
     /// Waits until there is something to acknowledge.
     pub(super) async fn some(&self) {
         self.some.notified().await;
@@ -119,6 +145,8 @@ pub(super) struct ItemSource {
     acknowledge_at: usize,
     /// Short chunks that were read since then.
     short_chunks: usize,
+    /// True if the application has found no item here since it last took one.
+    is_idle: bool,
     taken: Arc<TakenSignal>,
     /// Items that could not be decoded.
     undecodable: u64,
@@ -155,6 +183,7 @@ impl ItemSource {
             unacknowledged: 0,
             acknowledge_at: 1,
             short_chunks: 0,
+            is_idle: false,
             taken,
             undecodable: 0,
             reservation: None,
@@ -185,6 +214,7 @@ impl ItemSource {
     #[inline]
     fn take(&mut self, bytes: usize) -> bool {
         self.reservation = None;
+        self.is_idle = false;
         self.unacknowledged += bytes + 1;
         if self.unacknowledged >= self.acknowledge_at {
             self.request_acknowledgement();
@@ -239,12 +269,54 @@ impl ItemSource {
         }
     }
 
-    /// Returns the position to acknowledge, and resets the unacknowledged counts.
-    pub(super) fn acknowledge(&mut self) -> u64 {
+    /// Returns the acknowledgement to send, and resets the unacknowledged counts.
+    pub(super) fn acknowledge(&mut self) -> ConsumerMessage {
         self.unacknowledged = 0;
         self.acknowledge_at = 1;
         self.short_chunks = 0;
-        self.position.next()
+        if self.is_idle && self.taken.reports_idle.load(Ordering::Acquire) {
+            ConsumerMessage::Idle(self.position.next())
+        } else {
+            ConsumerMessage::Taken(self.position.next())
+        }
+    }
+
+    /// Records that the application has found no item.
+    pub(super) fn set_idle(&mut self) {
+        let was_idle = std::mem::replace(&mut self.is_idle, true);
+        // Otherwise an acknowledgement is due already.
+        let needs_report = !was_idle && self.unacknowledged == 0;
+        if needs_report && self.position.offset().is_none() {
+            self.taken.some.notify_one();
+        }
+    }
+
+    /// Responds to a recall; see [`ConsumerMessage::Returned`]. `has_data` is true if some arrived
+    /// after the application's last attempt to read.
+    pub(super) fn return_unread(&mut self, sent: u64, has_data: bool) -> Option<u64> {
+        if self.is_idle && !has_data {
+            return None;
+        }
+        self.is_idle = false;
+        self.position.return_unread(sent)
+    }
+
+    /// Discards the unread items that an ended producer has handed over. Returns their number.
+    pub(super) fn discard_handed_over(&mut self) -> u64 {
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut count = 0;
+        while self.inflow.is_complete() {
+            match self.splitter.next() {
+                Ok(Some(DataFrame::Item(_))) if self.position.has_next() => self.skip_duplicate(),
+                Ok(Some(DataFrame::Item(_))) => count += 1,
+                Ok(Some(DataFrame::Mark(_))) => {}
+                Ok(None) => {
+                    let Poll::Ready(None) = self.poll_fill(&mut cx) else { break };
+                }
+                Err(_) => break,
+            }
+        }
+        count
     }
 
     /// Returns true if this source uses the signal `taken`.
@@ -263,6 +335,10 @@ impl ItemSource {
     pub(super) fn skip_duplicate(&mut self) {
         self.position.skip_duplicate();
         self.reservation = None;
+        // The producer may not know yet that the application is past these.
+        if !self.position.has_next() {
+            self.taken.some.notify_one();
+        }
     }
 
     /// Reserves budget for a long partial frame, and returns true if reading may continue.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures::future::OptionFuture;
 use tokio::{
     sync::{oneshot, watch},
     time::timeout,
@@ -16,6 +17,7 @@ use super::{
         linger,
     },
     conversion::{ItemConverter, TypeRefusal},
+    drain::hand_back,
     events::Event,
     retry::{ResubscribeTrigger, SubscriptionRetry},
     source::{ItemSource, ItemSourceParts, SourceEnd, TakenSignal},
@@ -23,6 +25,7 @@ use super::{
 use crate::{
     discovery::PeerEntry,
     id::{PeerId, UniqueId},
+    lifecycle::DrainGuard,
     streams::{
         config::Pauses,
         error::SubscribeError,
@@ -106,6 +109,10 @@ impl Subscription {
                 }
                 continue;
             };
+            if self.is_draining_member() {
+                // A task that ended would be started again.
+                return std::future::pending().await;
+            }
             let version = entry.update_version();
             let peer = *entry.id();
             let (until, error) = self.attempt(entry).await;
@@ -113,13 +120,16 @@ impl Subscription {
                 stream = %self.core.config.name, peer = %peer.fmt_short(), %error, "not subscribed"
             );
             self.retry.on_error(&error);
-            self.report_refusal(
-                peer,
-                Some(error).filter(|it| *it != SubscribeError::OtherPreferred),
-            );
+            let is_own_choice =
+                error == SubscribeError::OtherPreferred || self.is_draining_member();
+            self.report_refusal(peer, Some(error).filter(|_| !is_own_choice));
             self.retry.wait(until, &mut self.peer, version, &self.context.transport).await;
         }
         self.context.report(Report::Ended { number: self.number });
+    }
+
+    fn is_draining_member(&self) -> bool {
+        self.core.drain.as_ref().is_some_and(|drain| drain.shutdown.has_started())
     }
 
     /// Waits until the remaining data of a producer that withdrew the stream are read; it is still
@@ -243,6 +253,7 @@ impl Subscription {
             from,
             group: config.group,
             layout: self.core.schema.as_ref().map(|schema| schema.layout_id()),
+            reads_requests: true,
         };
         let sent = control.writer.send(&request).await;
         sent.map_err(|error| SubscribeError::Lost(reason_of(&error)))?;
@@ -324,7 +335,7 @@ impl Subscription {
         }
         if self.core.config.group.is_some() {
             // Others in the group get what has not been acknowledged.
-            self.core.reader.lock().abandon(self.number);
+            self.core.reader.lock().abandon(self.number, &control.taken);
         }
         if ending == SubscriptionEndKind::Broken {
             control.writer.reset(CloseReason::UnexpectedClose);
@@ -343,7 +354,9 @@ impl Subscription {
     ) {
         self.core.reader.lock().poll_ended(self.number);
         let (done, drained) = oneshot::channel();
-        let lingering = linger(self.core.clone(), self.number, control, ended, taken);
+        let consumer_ended = self.context.tasks.token().clone();
+        let lingering =
+            linger(self.core.clone(), self.number, control, ended, taken, consumer_ended);
         self.context.tasks.spawn("streams.unread", async move {
             lingering.await;
             // The subscription may have ended for good.
@@ -365,20 +378,29 @@ impl Subscription {
         let core = self.core.clone();
         let number = self.number;
         let other_preferred = self.other_preferred(*entry.id());
+        let consumer_ended = self.context.tasks.token().clone();
+        let drain = core.drain.as_ref().map(|drain| drain.shutdown.guard());
         let SubscriptionControl { writer, reader, pending, .. } = control;
         let end = tokio::select! {
             message = SubscriptionControl::next_of(reader, pending, taken, &core.meter) => {
                 return self.handle_end(entry, message).await;
             }
             // This ends only when a write fails; the control stream then gives the reason.
-            () = acknowledge(&core, number, writer, taken, false) => None,
+            () = acknowledge(&core, number, writer, taken, false, &consumer_ended) => None,
             end = ended.end() => end,
+            Some(()) = OptionFuture::from(drain.as_ref().map(DrainGuard::started)) => {
+                hand_back(&core, number, control).await;
+                let (until, error) = lost(CloseReason::GracefulShutdown);
+                return SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error };
+            }
             () = other_preferred => {
                 let until = ResubscribeTrigger::Now;
                 let error = SubscribeError::OtherPreferred;
                 return SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error };
             }
         };
+        drop(drain);
+
         let error = match end {
             Some(SourceEnd::Undecodable(error)) => SubscribeError::Undecodable(error.to_string()),
             Some(SourceEnd::Malformed(error)) => SubscribeError::Undecodable(error.to_string()),

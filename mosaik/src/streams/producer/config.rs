@@ -21,8 +21,8 @@ const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum OnLag {
-    /// The producer waits for it, at most [`stall_timeout`](super::Builder::with_stall_timeout)
-    /// without any progress: nothing is lost.
+    /// The producer waits for it: nothing is lost. Only one that holds up other consumers for the
+    /// [`stall_timeout`](super::Builder::with_stall_timeout), without any progress, is cut.
     #[default]
     Block,
     /// The consumer skips the oldest items not yet sent to it, and gets their count as a gap.
@@ -56,8 +56,8 @@ pub struct ProducerConfig {
     /// The time for which a disconnected consumer's position is kept. After it, the consumer
     /// reports what it missed as a gap.
     pub resume_window: Duration,
-    /// The longest wait for a consumer that makes no progress. After it the consumer is cut with
-    /// `TooSlow`.
+    /// The longest time that a consumer without progress may hold up others. After it the consumer
+    /// is cut with `TooSlow`.
     pub stall_timeout: Duration,
     /// The largest number of consumers served at once.
     pub max_consumers: usize,

@@ -1,6 +1,7 @@
 //! The state shared by a producer's handles, worker and subscriber tasks.
 
 mod state;
+mod subscribers;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures::channel::mpsc::UnboundedSender;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::state::CapacityCheck;
@@ -22,15 +24,16 @@ use self::state::{ProducerPhase, SendState};
 use super::{
     config::ProducerConfig,
     dispatcher::FrameDispatcher,
-    outlet::{SubscriberOutlet, SubscriberOutlets},
+    losses::{LossCause, LossLedger},
+    outlet::SubscriberOutlets,
     permit::SubscriberRequest,
-    ring::{CursorId, CursorStart, FrameBatchSize, RingPosition, SubscriberProgress},
+    ring::{CursorId, FrameBatchSize},
     tap::TapBuffers,
     undelivered::UndeliveredSink,
 };
 use crate::{
     eligibility::{Roster, WakerBatch, When},
-    id::{PeerId, UniqueId},
+    id::PeerId,
     schema::{Fingerprint, Schema},
     streams::{
         frames::MAX_PREFIX,
@@ -77,6 +80,7 @@ pub(in crate::streams) struct ProducerState {
     pub(super) when: When,
     pub(super) channels: Channels,
     pub(in crate::streams) meter: Arc<ProducerMeter>,
+    pub(super) losses: LossLedger,
     /// Requests to the worker. Each subscriber's task queues at most a few.
     pub(super) requests: UnboundedSender<SubscriberRequest>,
     /// The last handle is gone: no more items come.
@@ -85,6 +89,8 @@ pub(in crate::streams) struct ProducerState {
     pub(super) leaving: StreamsDeparture,
     /// True while the producer is online and no window is full; the fast path of `poll_ready`.
     ready: AtomicBool,
+    /// Notified when a send or a flush begins to wait for a subscriber.
+    blocked: Notify,
     /// The sink for items that no consumer received.
     undelivered: Option<UndeliveredSink>,
     /// The mismatching consumer types that were already logged.
@@ -105,6 +111,7 @@ impl ProducerState {
         let meter = Arc::new(ProducerMeter::new(config.stream_id, config.intent.clone()));
         let sending = FrameDispatcher::new(config.ring(undelivered.is_some()));
         Self {
+            losses: LossLedger::new(&config, meter.clone()),
             config,
             epoch,
             schema,
@@ -116,6 +123,7 @@ impl ProducerState {
             closing: CancellationToken::new(),
             leaving: StreamsDeparture::default(),
             ready: AtomicBool::new(false),
+            blocked: Notify::new(),
             undelivered,
             mismatched: Mutex::default(),
             state: Mutex::new(SendState::new(sending)),
@@ -166,8 +174,11 @@ impl ProducerState {
             ProducerPhase::Online => {}
         }
         if state.sending.ring.is_overrun() {
-            state.overrun();
+            self.losses.count(LossCause::TooSlow, state.overrun(), None);
             self.meter.dropped(state.sending.ring.dropped());
+        }
+        if !state.sending.ring.keeps() {
+            self.losses.count(LossCause::NoConsumer, 1, None);
         }
         state.unflushed_bytes += frame.len();
         state.taps.offer(&frame[MAX_PREFIX..]);
@@ -176,7 +187,8 @@ impl ProducerState {
         } else {
             state.sending.ring.push_own(std::mem::take(frame), MAX_PREFIX);
         }
-        if !state.sending.ring.has_capacity() || state.sending.ring.is_overrun() {
+        self.shut_if_full(&mut state);
+        if state.sending.ring.is_overrun() {
             state.gate_open = false;
             self.ready.store(false, Ordering::Release);
         }
@@ -196,9 +208,13 @@ impl ProducerState {
 
     /// Appends the parked frame of a dropped handle. On failure it goes to the undelivered sink.
     pub(super) fn push_last(&self, mut frame: BytesMut) {
-        if self.push(&mut frame, CapacityCheck::Nobody, PushMode::Flush).is_err()
-            && let Some(undelivered) = &self.undelivered
-        {
+        let cause = match self.push(&mut frame, CapacityCheck::Nobody, PushMode::Flush) {
+            Ok(()) => return,
+            Err(FramePushError::Offline) => LossCause::NoConsumer,
+            Err(_) => LossCause::ProducerEnded,
+        };
+        self.losses.count(cause, 1, None);
+        if let Some(undelivered) = &self.undelivered {
             undelivered.give(vec![frame.freeze().slice(MAX_PREFIX..)]);
         }
     }
@@ -210,6 +226,7 @@ impl ProducerState {
         if state.gate_open && !state.sending.ring.has_capacity() {
             state.gate_open = false;
             self.ready.store(false, Ordering::Release);
+            self.blocked.notify_waiters();
         }
     }
 
@@ -243,6 +260,9 @@ impl ProducerState {
         batch: &mut Vec<Bytes>,
     ) -> FrameBatchSize {
         let mut state = self.state.lock();
+        if last && self.leaving.has_begun() {
+            state.sending.widen_group(cursor);
+        }
         let (taken, others) = state.sending.next_batch(cursor, last, batch);
         self.meter.sent.count(taken.frames, taken.payload_bytes);
         let others = others.then(|| state.outlets.clone());
@@ -267,75 +287,6 @@ impl ProducerState {
     /// share.
     pub(super) fn owes(&self, cursor: CursorId) -> bool {
         self.state.lock().sending.owes(cursor)
-    }
-
-    /// Adds a subscriber. From the returned position on it gets every frame, or its share in a
-    /// group. A `suspect` is not waited for until it has taken something.
-    pub(super) fn join(
-        &self,
-        start: CursorStart,
-        group: Option<UniqueId>,
-        suspect: bool,
-        outlet: impl FnOnce(CursorId) -> Arc<SubscriberOutlet>,
-    ) -> RingPosition {
-        let mut state = self.state.lock();
-        let (cursor, from) = state.sending.join(start, group);
-        if suspect {
-            state.sending.put_on_probation(cursor);
-        }
-        state.outlets.add(outlet(cursor));
-        // A suspect that is the only member of a kept group unblocks the producer.
-        self.after_progress(state);
-        from
-    }
-
-    /// Returns true if the producer waits for the subscriber when it lags.
-    pub(super) fn is_awaited(&self, cursor: CursorId) -> bool {
-        self.state.lock().sending.is_awaited(cursor)
-    }
-
-    /// Removes the subscriber permanently.
-    pub(super) fn leave(&self, cursor: CursorId) {
-        let mut state = self.state.lock();
-        state.sending.leave(cursor);
-        self.after_leaving(state, cursor);
-    }
-
-    /// Keeps a disconnected subscriber's unacknowledged frames, or passes them to the rest of its
-    /// group. Returns false if nothing is kept.
-    pub(super) fn hold(&self, cursor: CursorId) -> bool {
-        let mut state = self.state.lock();
-        let held = state.sending.hold(cursor);
-        self.after_leaving(state, cursor);
-        held
-    }
-
-    fn after_leaving(&self, mut state: MutexGuard<'_, SendState>, cursor: CursorId) {
-        state.outlets.remove(cursor);
-        let outlets = state.outlets.clone();
-        self.after_progress(state);
-        // Other members of a group take over the frames left behind.
-        outlets.wake();
-    }
-
-    /// Ends a share group unless it has members again.
-    pub(super) fn end_empty_group(&self, group: &UniqueId) {
-        let mut state = self.state.lock();
-        state.sending.end_empty_group(group);
-        self.after_progress(state);
-    }
-
-    /// Records that the subscriber's application has taken `frames` frames of the stream; in a
-    /// group, of its share.
-    pub(super) fn acknowledge(&self, cursor: CursorId, frames: u64) {
-        let mut state = self.state.lock();
-        let others = state.sending.acknowledge(cursor, frames).then(|| state.outlets.clone());
-        self.after_progress(state);
-        others.iter().for_each(SubscriberOutlets::wake);
-    }
-
-    pub(super) fn progress(&self, cursor: CursorId) -> Option<SubscriberProgress> {
-        self.state.lock().sending.progress(cursor)
     }
 
     /// Returns each subscriber's channel, and the number of frames that it has yet to acknowledge.
@@ -386,8 +337,9 @@ impl ProducerState {
     /// Releases all frames, once the last subscriber has left for good.
     pub(super) fn clear(&self) {
         let mut state = self.state.lock();
-        state.sending.close();
+        self.losses.count(LossCause::ProducerEnded, state.sending.close(), None);
         self.release(state);
+        self.losses.log(true);
     }
 
     fn enter(&self, phase: ProducerPhase) {
@@ -477,6 +429,7 @@ impl ProducerState {
         }
         let key = state.key(key);
         state.draining.register(key, cx.waker());
+        self.blocked.notify_waiters();
         Poll::Pending
     }
 }

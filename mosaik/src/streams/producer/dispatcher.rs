@@ -18,6 +18,17 @@ use crate::id::UniqueId;
 /// waits. Each may be a packet, and the transport tolerates about 1,000 unread packets.
 const MEMBER_ITEMS: usize = 512;
 
+/// The effect of one subscriber's lag.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LagImpact {
+    /// A send or a flush waits for it, or for its group.
+    pub(super) blocks_senders: bool,
+    /// Because of that, another consumer or group has nothing to read.
+    pub(super) starves_others: bool,
+    /// It has frames that another member of its group would read sooner.
+    pub(super) is_overtaken: bool,
+}
+
 /// Distributes frames to individual subscribers and to share groups.
 #[derive(Debug)]
 pub(super) struct FrameDispatcher {
@@ -61,8 +72,8 @@ impl FrameDispatcher {
         let id = ring.new_id();
         ring.set_held(*cursor, false);
         group.join(id);
-        update_probation(ring, *cursor, group);
-        (id, ring.head())
+        update_cursor(ring, *cursor, group);
+        (id, ring.position(*cursor))
     }
 
     /// Stops waiting for a subscriber until it takes a new frame. A group is not waited for while
@@ -72,7 +83,7 @@ impl FrameDispatcher {
             return self.ring.put_on_probation(id);
         };
         group.put_on_probation(id);
-        update_probation(ring, cursor, group);
+        update_cursor(ring, cursor, group);
     }
 
     /// Returns true if the producer waits for the subscriber, or for its group on its behalf, when
@@ -85,15 +96,16 @@ impl FrameDispatcher {
         }
     }
 
-    /// Removes the subscriber permanently. A group ends with its last member.
-    pub(super) fn leave(&mut self, id: CursorId) {
+    /// Removes the subscriber permanently. A group ends with its last member. Returns the number
+    /// of frames that are given up; `None` if its group goes on, or it had left before.
+    pub(super) fn leave(&mut self, id: CursorId) -> Option<u64> {
         let mut groups = self.groups.iter_mut();
         let found = groups.find(|(_, (_, group))| group.contains(id));
         let Some((name, (cursor, group))) = found else { return self.ring.leave(id) };
         group.leave(id);
-        update_probation(&mut self.ring, *cursor, group);
+        update_cursor(&mut self.ring, *cursor, group);
         let name = *name;
-        self.end_empty_group(&name);
+        self.end_empty_group(&name)
     }
 
     /// Keeps a disconnected subscriber's unacknowledged frames, or passes them to the rest of its
@@ -101,33 +113,83 @@ impl FrameDispatcher {
     pub(super) fn hold(&mut self, id: CursorId) -> bool {
         let Some((ring, cursor, group)) = self.group(id) else { return self.ring.hold(id) };
         group.leave(id);
-        update_probation(ring, cursor, group);
+        update_cursor(ring, cursor, group);
         ring.set_held(cursor, group.is_empty());
         group.is_empty()
     }
 
-    /// Ends a group unless it has members.
-    pub(super) fn end_empty_group(&mut self, name: &UniqueId) {
-        if self.groups.get(name).is_none_or(|(_, group)| !group.is_empty()) {
-            return;
-        }
-        let Some((cursor, group)) = self.groups.remove(name) else { return };
-        self.ring.leave(cursor);
+    /// Ends a group unless it has members. Returns the number of frames that are given up.
+    pub(super) fn end_empty_group(&mut self, name: &UniqueId) -> Option<u64> {
+        self.groups.get(name).filter(|(_, group)| group.is_empty())?;
+        let (cursor, group) = self.groups.remove(name)?;
+        let unread = self.ring.leave(cursor).unwrap_or(0) + group.unread();
         if self.config.recover {
             self.undelivered.extend(group.into_undelivered());
         }
+        Some(unread)
+    }
+
+    /// The group of a member, for what does not assign frames.
+    pub(super) fn group_of(&mut self, member: CursorId) -> Option<&mut ShareGroup> {
+        self.group(member).map(|(_, _, group)| group)
+    }
+
+    /// Changes a member's group, and fills the capacity that this frees. The caller must wake the
+    /// members. Returns `None` for a subscriber without a group.
+    pub(super) fn change_group<R>(
+        &mut self,
+        member: CursorId,
+        change: impl FnOnce(&mut ShareGroup) -> R,
+    ) -> Option<R> {
+        let (ring, cursor, group) = self.group(member)?;
+        let result = change(group);
+        pull(ring, cursor, group);
+        update_cursor(ring, cursor, group);
+        Some(result)
     }
 
     /// Records an acknowledgement. Returns true if other subscribers should be woken.
     pub(super) fn acknowledge(&mut self, id: CursorId, frames: u64) -> bool {
-        let Some((ring, cursor, group)) = self.group(id) else {
+        let is_member = self.change_group(id, |group| group.acknowledge(id, frames)).is_some();
+        if !is_member {
             self.ring.acknowledge(id, frames);
-            return false;
+        }
+        is_member
+    }
+
+    /// Sets whether the subscriber's node has stopped responding.
+    pub(super) fn set_silent(&mut self, id: CursorId, silent: bool) {
+        let Some((ring, cursor, group)) = self.group(id) else {
+            return self.ring.set_silent(id, silent);
         };
-        group.acknowledge(id, frames);
-        pull(ring, cursor, group);
-        update_probation(ring, cursor, group);
-        true
+        group.set_silent(id, silent);
+        update_cursor(ring, cursor, group);
+    }
+
+    /// Lets a member's group take all its frames, which would end with the node otherwise.
+    pub(super) fn widen_group(&mut self, member: CursorId) {
+        if let Some((ring, _, group)) = self.group(member) {
+            group.widen(ring.largest_window());
+        }
+    }
+
+    pub(super) fn impact(&mut self, id: CursorId, is_flushing: bool) -> LagImpact {
+        let flush_waits = is_flushing && self.config.on_lag == OnLag::Block;
+        let (own, blocks_flush, is_overtaken) = match self.group(id) {
+            Some((_, cursor, group)) => {
+                let blocks_flush = flush_waits && group.has_unwritten(u64::MAX);
+                (cursor, blocks_flush, group.is_overtaken(id))
+            }
+            None => (id, false, false),
+        };
+
+        let blocks_senders = blocks_flush || self.ring.blocks_senders(own, is_flushing);
+        let wants_more = |other| {
+            self.groups.values().all(|(cursor, group)| *cursor != other || group.wants_more())
+        };
+        let starves_others =
+            blocks_senders && self.ring.caught_up().any(|other| other != own && wants_more(other));
+        LagImpact { blocks_senders, starves_others, is_overtaken }
     }
 
     /// Takes the subscriber's next batch; `last`: nothing follows. The flag is true if it pulled
@@ -154,11 +216,16 @@ impl FrameDispatcher {
 
     /// Returns true if no frame sent so far can still go to the subscriber. A group's pending
     /// frames can go to any member; with `takes_over`, so can those that another member has not
-    /// acknowledged.
+    /// acknowledged. A member that is found drained gets no more frames.
     pub(super) fn is_drained(&mut self, id: CursorId, takes_over: bool) -> bool {
         let Some((ring, cursor, group)) = self.group(id) else { return !self.ring.has_more(id) };
         let of_group = group.has_pending() || (takes_over && group.others_owe(id));
-        !group.has_more(id) && !of_group && !ring.has_more(cursor)
+        let of_member = group.has_more(id) || group.may_return(id, takes_over);
+        let is_drained = !of_member && !of_group && !ring.has_more(cursor);
+        if is_drained {
+            group.finish(id);
+        }
+        is_drained
     }
 
     /// Returns true if the subscriber has yet to acknowledge some frames; in a group, some of its
@@ -174,7 +241,7 @@ impl FrameDispatcher {
 
     pub(super) fn progress(&mut self, id: CursorId) -> Option<SubscriberProgress> {
         match self.group(id) {
-            Some((_, _, group)) => group.progress(id),
+            Some((ring, cursor, group)) => group.progress(id, ring.has_more(cursor)),
             None => self.ring.progress(id),
         }
     }
@@ -195,14 +262,16 @@ impl FrameDispatcher {
             && !(waits && self.groups.values().any(|(_, group)| group.has_unwritten(frames)))
     }
 
-    /// Releases all frames at the end of the stream.
-    pub(super) fn close(&mut self) {
-        self.ring.close();
-        let groups = std::mem::take(&mut self.groups);
-        if self.config.recover {
-            let frames = groups.into_values().flat_map(|(_, group)| group.into_undelivered());
-            self.undelivered.extend(frames);
+    /// Releases all frames at the end of the stream. Returns the number that are given up.
+    pub(super) fn close(&mut self) -> u64 {
+        let mut unread = self.ring.close();
+        for (_, group) in std::mem::take(&mut self.groups).into_values() {
+            unread += group.unread();
+            if self.config.recover {
+                self.undelivered.extend(group.into_undelivered());
+            }
         }
+        unread
     }
 
     /// Takes the bodies of the frames that were released unacknowledged.
@@ -227,9 +296,10 @@ fn pull(ring: &mut FrameRing, cursor: CursorId, group: &mut ShareGroup) -> bool 
     pulled
 }
 
-/// Updates a group's probation: the producer waits for it if it waits for any member. An empty
-/// group keeps its state.
-fn update_probation(ring: &mut FrameRing, cursor: CursorId, group: &ShareGroup) {
+/// Makes a group's cursor silent, or puts it on probation, if that is true of all members. An
+/// empty group keeps its probation.
+fn update_cursor(ring: &mut FrameRing, cursor: CursorId, group: &ShareGroup) {
+    ring.set_silent(cursor, group.is_silent());
     if group.has_awaited() {
         ring.end_probation(cursor);
     } else if !group.is_empty() {
@@ -306,36 +376,55 @@ mod tests {
         assert!(sending.is_drained(ids[0], true), "there is nobody else");
     }
 
+    /// Pushes up to 100 frames, which `reader` takes. Returns the number that fitted.
+    fn fill(sending: &mut FrameDispatcher, reader: CursorId) -> usize {
+        for pushed in 0..100 {
+            if !sending.ring.has_capacity() {
+                return pushed;
+            }
+            sending.ring.push(&[0]);
+            while sending.next_batch(reader, false, &mut Vec::new()).0.frames > 0 {}
+            sending.acknowledge(reader, u64::MAX);
+        }
+        100
+    }
+
     #[test]
-    fn group_on_probation_is_not_awaited_until_a_member_acknowledges() {
+    fn group_on_probation_holds_up_no_other_until_a_member_acknowledges() {
         let mut sending = sending(OnLag::Block);
         let group = Some(UniqueId::from("a group"));
+        let other = sending.join(CursorStart::Retained, None).0;
         let suspect = sending.join(CursorStart::Retained, group).0;
         sending.put_on_probation(suspect);
-        (0..20).for_each(|body| {
-            assert!(sending.ring.has_capacity() && sending.is_written(20));
-            if sending.ring.is_overrun() {
-                assert_eq!(sending.ring.overrun(), [], "it skips");
-            }
-            sending.ring.push(&[body]);
-        });
-        assert!(!sending.is_awaited(suspect));
+        assert_eq!(fill(&mut sending, other), 100);
+        assert!(sending.is_written(100) && !sending.ring.is_overrun(), "its frames are kept");
+
         // One that is no suspect is waited for, and that does not make the other one better.
         let member = sending.join(CursorStart::Retained, group).0;
         assert!(sending.is_awaited(member) && !sending.is_awaited(suspect));
-        assert!(!sending.is_written(20));
-        sending.next_batch(suspect, false, &mut Vec::new());
-        (20..40).for_each(|body| sending.ring.push(&[body]));
-        assert!(!sending.ring.has_capacity());
+        assert!(!sending.is_written(100));
+        assert_eq!(fill(&mut sending, other), 8, "one window beyond the backlog");
         assert!(!sending.hold(member) && sending.ring.has_capacity());
+
+        sending.next_batch(suspect, false, &mut Vec::new());
         sending.acknowledge(suspect, 0);
         assert!(!sending.is_awaited(suspect), "that says nothing");
         sending.acknowledge(suspect, 1);
         assert!(sending.is_awaited(suspect));
-        assert!(sending.hold(suspect) && !sending.ring.has_capacity(), "what is kept stays so");
-        let suspect = sending.join(CursorStart::Retained, group).0;
-        sending.put_on_probation(suspect);
-        assert!(sending.hold(suspect) && sending.ring.has_capacity(), "that, too");
+    }
+
+    #[test]
+    fn window_of_a_resumed_subscriber_shrinks_as_it_catches_up() {
+        let mut sending = sending(OnLag::Block);
+        let [away, other] = [0; 2].map(|_| sending.join(CursorStart::Retained, None).0);
+        assert!(sending.hold(away));
+        assert_eq!(fill(&mut sending, other), 100);
+
+        let back = sending.join(CursorStart::At(0), None).0;
+        assert_eq!(sending.leave(away), Some(100));
+        assert_eq!(fill(&mut sending, other), 8);
+        while sending.next_batch(back, false, &mut Vec::new()).0.frames > 0 {}
+        assert_eq!(fill(&mut sending, other), 8);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use tokio::sync::{oneshot, watch};
 use super::{
     ProducerConfig,
     core::ProducerState,
+    losses::Recipient,
     outlet::SubscriberOutlet,
     permit::{ConsumerKey, reason_of},
     ring::CursorStart,
@@ -36,6 +37,10 @@ pub(super) struct AdmittedConsumer {
 }
 
 impl AdmittedConsumer {
+    pub(super) fn recipient(&self) -> Recipient {
+        self.group.map_or(Recipient::Consumer(self.key), Recipient::Group)
+    }
+
     /// Returns true if the consumer joined on probation and is now waited for.
     pub(super) fn has_caught_up(&self, core: &ProducerState) -> bool {
         let cursor = self.outlet.as_ref().map(|outlet| outlet.cursor());

@@ -47,6 +47,8 @@ pub(super) struct SubscriberOutlet {
     too_slow: AtomicBool,
     /// The consumer holds in memory what it was sent, to the end of the stream.
     held: AtomicBool,
+    /// True while the response to a probe is outstanding.
+    probed: AtomicBool,
 }
 
 /// The reason why writing to a subscriber stopped.
@@ -90,6 +92,7 @@ impl SubscriberOutlet {
             task: AtomicWaker::new(),
             too_slow: AtomicBool::new(false),
             held: AtomicBool::new(false),
+            probed: AtomicBool::new(false),
         }
     }
 
@@ -188,6 +191,14 @@ impl SubscriberOutlet {
         }
     }
 
+    pub(super) fn set_probed(&self, is_probed: bool) {
+        self.probed.store(is_probed, Ordering::Release);
+    }
+
+    pub(super) fn is_probed(&self) -> bool {
+        self.probed.load(Ordering::Acquire)
+    }
+
     /// Records that the consumer has buffered all data.
     pub(super) fn set_held(&self) {
         self.held.store(true, Ordering::Release);
@@ -197,7 +208,7 @@ impl SubscriberOutlet {
     /// sent.
     pub(super) fn may_stop(&self, core: &ProducerState) -> bool {
         if self.held.load(Ordering::Acquire) {
-            core.acknowledge(self.cursor, u64::MAX);
+            core.acknowledge(self.cursor, u64::MAX, false);
         }
         !core.owes(self.cursor)
     }

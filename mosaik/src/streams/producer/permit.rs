@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::channel::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 
-use super::{outlet::SubscriberOutlet, ring::RingPosition};
+use super::{losses::LossCause, outlet::SubscriberOutlet, ring::RingPosition};
 use crate::{
     discovery::{PeerInfo, credential::Denial},
     id::PeerId,
@@ -21,9 +21,8 @@ pub(super) enum SubscriberRequest {
     Join(Box<Join>),
     /// The data stream is open: start sending to the subscriber.
     Attach(Box<Attach>),
-    /// Releases a permit. If `broken`, the consumer may resume; if `too_slow`, it is not waited for
-    /// when it returns.
-    Leave { number: u64, broken: bool, too_slow: bool },
+    /// Releases a permit.
+    Leave { number: u64, cause: LossCause },
 }
 
 #[derive(Debug)]
@@ -53,18 +52,16 @@ pub(super) struct ConsumerPermit {
     pub(super) number: u64,
     /// Receives the reason if the producer ends the subscription.
     pub(super) ended: oneshot::Receiver<CloseReason>,
-    /// The connection broke: the consumer may come back.
-    pub(super) broken: bool,
-    /// True if the consumer was cut as too slow.
-    pub(super) too_slow: bool,
+    /// The reason why the subscription ended, which decides whether its unread items are kept.
+    pub(super) cause: LossCause,
     pub(super) requests: UnboundedSender<SubscriberRequest>,
 }
 
 impl Drop for ConsumerPermit {
     fn drop(&mut self) {
         // If the worker is gone, there is nothing to release.
-        let Self { number, broken, too_slow, .. } = *self;
-        let leave = SubscriberRequest::Leave { number, broken, too_slow };
+        let Self { number, cause, .. } = *self;
+        let leave = SubscriberRequest::Leave { number, cause };
         let _ = self.requests.unbounded_send(leave);
     }
 }

@@ -1,15 +1,19 @@
 //! The cursors and share groups that a producer keeps for consumers that may resume.
 
+use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
 use super::{permit::ConsumerKey, ring::CursorId};
-use crate::id::{PeerId, UniqueId};
+use crate::{
+    discovery::Catalog,
+    id::{PeerId, UniqueId},
+};
 
 /// The part of the ring that a reservation keeps.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ResumeTarget {
-    /// The cursor of one consumer.
-    Cursor(ConsumerKey, CursorId),
+    /// The cursor of one consumer, and the time at which its node started.
+    Cursor(ConsumerKey, CursorId, DateTime<Utc>),
     /// An empty group, and the peer of its last member.
     Group { group: UniqueId, by: PeerId },
 }
@@ -18,7 +22,7 @@ impl ResumeTarget {
     /// Returns true if this takes one of the peer's permits, and the consumer does not resume it.
     fn competes_with(&self, (peer, consumer): ConsumerKey, group: Option<UniqueId>) -> bool {
         match *self {
-            Self::Cursor(key, _) => key.0 == peer && key.1 != consumer,
+            Self::Cursor(key, ..) => key.0 == peer && key.1 != consumer,
             Self::Group { group: of, by } => by == peer && group != Some(of),
         }
     }
@@ -64,7 +68,17 @@ impl ResumeReservations {
 
     /// Takes the cursors of a consumer that has returned.
     pub(super) fn take_cursors(&mut self, key: ConsumerKey) -> Vec<ResumeTarget> {
-        self.take(|it, _| matches!(it, ResumeTarget::Cursor(of, _) if *of == key))
+        self.take(|it, _| matches!(it, ResumeTarget::Cursor(of, ..) if *of == key))
+    }
+
+    /// Takes the cursors of consumers that cannot resume, because their node has started again.
+    pub(super) fn take_restarted(&mut self, catalog: &Catalog) -> Vec<ResumeTarget> {
+        self.take(|target, _| match target {
+            ResumeTarget::Cursor((peer, _), _, started_at) => {
+                catalog.get(peer).is_some_and(|record| record.started_at() > *started_at)
+            }
+            ResumeTarget::Group { .. } => false,
+        })
     }
 
     pub(super) fn take_expired(&mut self, now: Instant) -> Vec<ResumeTarget> {
@@ -91,7 +105,7 @@ mod tests {
     #[test]
     fn a_consumer_competes_with_its_peers_other_reservations_oldest_first() {
         let [peer, other] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
-        let cursor = |key| ResumeTarget::Cursor(key, CursorId::new(0));
+        let cursor = |key| ResumeTarget::Cursor(key, CursorId::new(0), DateTime::UNIX_EPOCH);
         let (group, now) = (UniqueId::from("group"), Instant::now());
         let later = now + Duration::from_secs(1);
         let mut all = ResumeReservations::default();

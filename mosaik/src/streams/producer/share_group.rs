@@ -4,10 +4,15 @@
 //! and is kept until acknowledged. If that member leaves first, another gets the frame, marked as
 //! redelivered.
 
+mod recall;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use self::recall::RecallTimer;
 use super::ring::{CursorId, FrameBatchSize, SubscriberProgress, Window};
 use crate::streams::frames::FrameMark;
 
@@ -30,6 +35,18 @@ impl ShareGroupFrame {
     }
 }
 
+/// Only an active member is assigned frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ShareMemberPhase {
+    Active,
+    /// The response to a recall is outstanding.
+    Recalled,
+    /// It has returned its frames, and its application has not wanted another since.
+    Busy,
+    /// Its data stream has ended.
+    Finished,
+}
+
 #[derive(Debug)]
 struct ShareGroupMember {
     id: CursorId,
@@ -44,11 +61,38 @@ struct ShareGroupMember {
     acknowledged: u64,
     /// True if the peer was too slow before, and this member has acknowledged nothing since.
     on_probation: bool,
+    phase: ShareMemberPhase,
+    /// `None` for a member that can neither return frames nor report that it is idle.
+    recall: Option<RecallTimer>,
+    /// True if its application waited for an item at its last report.
+    reported_idle: bool,
+    /// True if another member has made progress while this one made none on its frames.
+    overtaken: bool,
+    /// True while its node does not respond.
+    silent: bool,
 }
 
 impl ShareGroupMember {
+    fn is_idle(&self) -> bool {
+        let waits = if self.recall.is_some() { self.reported_idle } else { self.given.is_empty() };
+        waits && self.phase == ShareMemberPhase::Active
+    }
+
+    /// Moves the frames of `given` from index `first` on to `pending`.
+    fn unassign(&mut self, first: usize, pending: &mut BTreeMap<u64, ShareGroupFrame>) {
+        for mut frame in self.given.drain(first..) {
+            self.given_bytes -= frame.bytes.len();
+            // Mark unsent frames too: they now arrive late, and unmarked frames must be in order.
+            frame.redelivered = true;
+            pending.insert(frame.number, frame);
+        }
+    }
+
     /// The free part of the member's window.
     fn free(&self, window: Window) -> Window {
+        if self.phase != ShareMemberPhase::Active {
+            return Window { frames: 0, bytes: 0 };
+        }
         Window {
             frames: window.frames.saturating_sub(self.given.len()),
             bytes: window.bytes.saturating_sub(self.given_bytes),
@@ -66,11 +110,21 @@ pub(super) struct ShareGroup {
     skipped: u64,
     /// The round-robin index that breaks ties between members.
     rotation: usize,
+    /// The most frames of one member while returned frames are pending, so that they are spread
+    /// instead of piling up at the first idle member.
+    fair_share: Option<usize>,
 }
 
 impl ShareGroup {
     pub(super) fn new(window: Window) -> Self {
-        Self { window, members: Vec::new(), pending: BTreeMap::new(), skipped: 0, rotation: 0 }
+        Self {
+            window,
+            members: Vec::new(),
+            pending: BTreeMap::new(),
+            skipped: 0,
+            rotation: 0,
+            fair_share: None,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -78,20 +132,19 @@ impl ShareGroup {
     }
 
     pub(super) fn join(&mut self, id: CursorId) {
-        let given = VecDeque::new();
-        let given_bytes = 0;
-        let unsent = 0;
-        let writing = 0;
-        let acknowledged = 0;
-        let on_probation = false;
         self.members.push(ShareGroupMember {
             id,
-            given,
-            given_bytes,
-            unsent,
-            writing,
-            acknowledged,
-            on_probation,
+            given: VecDeque::new(),
+            given_bytes: 0,
+            unsent: 0,
+            writing: 0,
+            acknowledged: 0,
+            on_probation: false,
+            phase: ShareMemberPhase::Active,
+            recall: None,
+            reported_idle: false,
+            overtaken: false,
+            silent: false,
         });
         self.dispatch();
     }
@@ -116,13 +169,51 @@ impl ShareGroup {
     /// Removes a member, and reassigns its unacknowledged frames.
     pub(super) fn leave(&mut self, id: CursorId) {
         let Some(at) = self.members.iter().position(|member| member.id == id) else { return };
-        let member = self.members.swap_remove(at);
-        for mut frame in member.given {
-            // Mark unsent frames too: they now arrive late, and unmarked frames must be in order.
-            frame.redelivered = true;
-            self.pending.insert(frame.number, frame);
+        self.members.swap_remove(at).unassign(0, &mut self.pending);
+        self.members.iter_mut().for_each(|member| member.overtaken = false);
+        self.dispatch();
+    }
+
+    pub(super) fn set_silent(&mut self, id: CursorId, silent: bool) {
+        if let Some(member) = self.member(id) {
+            member.silent = silent;
+        }
+    }
+
+    /// Returns true if no member's node responds.
+    pub(super) fn is_silent(&self) -> bool {
+        self.members.iter().all(|member| member.silent)
+    }
+
+    /// Returns true if some member has read all its frames, and could take more.
+    pub(super) fn wants_more(&self) -> bool {
+        let mut members = self.members.iter();
+        members.any(|member| member.phase == ShareMemberPhase::Active && member.given.is_empty())
+    }
+
+    /// Assigns no more frames to a member whose data stream ends.
+    pub(super) fn finish(&mut self, id: CursorId) {
+        if let Some(member) = self.member(id) {
+            member.phase = ShareMemberPhase::Finished;
+        }
+    }
+
+    /// Lets every member have `window`, even a busy one.
+    pub(super) fn widen(&mut self, window: Window) {
+        (self.window, self.fair_share) = (window, None);
+        for member in &mut self.members {
+            if member.phase == ShareMemberPhase::Busy {
+                member.phase = ShareMemberPhase::Active;
+            }
         }
         self.dispatch();
+    }
+
+    fn member_window(&self) -> Window {
+        Window {
+            frames: self.window.frames.min(self.fair_share.unwrap_or(usize::MAX)),
+            ..self.window
+        }
     }
 
     pub(super) fn contains(&self, id: CursorId) -> bool {
@@ -137,10 +228,10 @@ impl ShareGroup {
     pub(super) fn capacity(&self) -> Window {
         let mut sum = Window { frames: 0, bytes: 0 };
         for member in &self.members {
-            let free = member.free(self.window);
+            let free = member.free(self.member_window());
             if free.frames > 0 && free.bytes > 0 {
-                sum.frames += free.frames;
-                sum.bytes += free.bytes;
+                sum.frames = sum.frames.saturating_add(free.frames);
+                sum.bytes = sum.bytes.saturating_add(free.bytes);
             }
         }
         sum.frames = sum.frames.saturating_sub(self.pending.len());
@@ -157,15 +248,15 @@ impl ShareGroup {
     /// Assigns each pending frame to the member with the most free window.
     fn dispatch(&mut self) {
         while !self.pending.is_empty() {
-            let window = self.window;
+            let window = self.member_window();
             let rotation = self.rotation;
             let count = self.members.len();
             let available = self.members.iter_mut().enumerate().filter_map(|(i, member)| {
                 let free = member.free(window);
-                // Break ties round-robin.
+                // Break ties in favour of an idle member, then round-robin.
                 let order = (i + count - rotation % count.max(1)) % count.max(1);
                 (free.frames > 0 && free.bytes > 0).then_some((
-                    (free.frames, free.bytes, usize::MAX - order),
+                    (free.frames, member.is_idle(), free.bytes, usize::MAX - order),
                     i,
                     member,
                 ))
@@ -177,17 +268,26 @@ impl ShareGroup {
             member.given.push_back(frame);
             self.rotation = at + 1;
         }
+        self.fair_share = None;
     }
 
     /// Records that a member's application has taken `count` of its frames in total.
     pub(super) fn acknowledge(&mut self, id: CursorId, count: u64) {
         let Some(member) = self.member(id) else { return };
+        let before = member.acknowledged;
         // Unsent frames cannot be acknowledged.
         while member.acknowledged < count && member.given.len() > member.unsent {
             let Some(frame) = member.given.pop_front() else { break };
             member.given_bytes -= frame.bytes.len();
             member.acknowledged += 1;
+        }
+
+        if member.acknowledged > before {
             member.on_probation = false;
+            member.recall.iter_mut().for_each(RecallTimer::on_progress);
+            for member in &mut self.members {
+                member.overtaken = member.id != id && !member.given.is_empty();
+            }
         }
         self.dispatch();
     }
@@ -226,18 +326,28 @@ impl ShareGroup {
             member.given.range(written..).any(before)
         };
         self.has_awaited()
+            && !self.is_silent()
             && (self.pending.keys().next().is_some_and(|first| *first < frames)
-                || self.members.iter().filter(|member| !member.on_probation).any(of_member))
+                || self
+                    .members
+                    .iter()
+                    .filter(|member| !member.on_probation && !member.silent)
+                    .any(of_member))
     }
 
-    pub(super) fn progress(&self, id: CursorId) -> Option<SubscriberProgress> {
+    /// `in_ring` is true if the ring has frames that the group has not pulled.
+    pub(super) fn progress(&self, id: CursorId, in_ring: bool) -> Option<SubscriberProgress> {
         let member = self.members.iter().find(|member| member.id == id)?;
         let sent = (member.given.len() - member.unsent) as u64;
+        let is_occupied = !member.given.is_empty() || member.phase != ShareMemberPhase::Active;
+        let has_backlog = is_occupied && (in_ring || self.has_pending());
         Some(SubscriberProgress {
             written: member.acknowledged + sent,
             acknowledged: member.acknowledged,
-            waiting: !member.given.is_empty(),
-            unsent: member.unsent > 0 || (self.has_pending() && !member.given.is_empty()),
+            waiting: !member.given.is_empty()
+                || has_backlog
+                || member.phase == ShareMemberPhase::Recalled,
+            unsent: member.unsent > 0 || (is_occupied && self.has_pending()),
         })
     }
 
@@ -265,160 +375,15 @@ impl ShareGroup {
         taken
     }
 
+    /// The number of frames that the group has pulled, and no member has acknowledged.
+    pub(super) fn unread(&self) -> u64 {
+        let given: usize = self.members.iter().map(|member| member.given.len()).sum();
+        (given + self.pending.len()) as u64
+    }
+
     /// Ends the group, and returns the bodies of its unacknowledged frames.
     pub(super) fn into_undelivered(self) -> impl Iterator<Item = Bytes> {
         let given = self.members.into_iter().flat_map(|member| member.given);
         given.chain(self.pending.into_values()).map(|frame| frame.body())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::streams::frames::{DataFrame, Splitter};
-
-    fn frame(number: u64) -> ShareGroupFrame {
-        let bytes = Bytes::from(vec![1, u8::try_from(number).unwrap()]);
-        ShareGroupFrame { number, bytes, payload_bytes: 1, redelivered: false }
-    }
-
-    fn group(frames: usize) -> ShareGroup {
-        ShareGroup::new(Window { frames, bytes: 1 << 20 })
-    }
-
-    /// The frames sent to a member: the number of each, and whether it is marked.
-    fn sent(group: &mut ShareGroup, id: CursorId) -> Vec<(u64, bool)> {
-        let mut batch = Vec::new();
-        let taken = group.next_batch(id, &mut batch);
-        let (mut out, mut marked) = (Vec::new(), false);
-        let mut splitter = Splitter::new();
-        for bytes in batch {
-            splitter.buffers()[0] = bytes;
-            splitter.filled(1, 0);
-            while let Some(item) = splitter.next().unwrap() {
-                match item {
-                    DataFrame::Item(body) => {
-                        out.push((u64::from(body[0]), std::mem::take(&mut marked)));
-                    }
-                    DataFrame::Mark(FrameMark::Redelivered(1)) => marked = true,
-                    DataFrame::Mark(mark) => panic!("{mark:?}"),
-                }
-            }
-        }
-        assert_eq!(out.len(), taken.frames);
-        out
-    }
-
-    fn fresh(numbers: impl IntoIterator<Item = u64>) -> Vec<(u64, bool)> {
-        numbers.into_iter().map(|number| (number, false)).collect()
-    }
-
-    fn ids() -> impl Iterator<Item = CursorId> {
-        (0..).map(CursorId::new)
-    }
-
-    #[test]
-    fn frames_go_to_the_freest_member_and_ties_rotate() {
-        let mut group = group(4);
-        let ids: Vec<_> = ids().take(2).collect();
-        ids.iter().for_each(|id| group.join(*id));
-        assert_eq!(group.capacity().frames, 8);
-        group.add((0..4).map(frame), 0);
-        assert_eq!(sent(&mut group, ids[0]), fresh([0, 2]));
-        assert_eq!(sent(&mut group, ids[1]), fresh([1, 3]));
-        group.acknowledge(ids[1], 2);
-        group.add((4..6).map(frame), 0);
-        assert_eq!(sent(&mut group, ids[1]), fresh([4, 5]));
-        assert_eq!(sent(&mut group, ids[0]), []);
-        group.add((6..12).map(frame), 0);
-        assert_eq!((group.capacity().frames, group.pending.len()), (0, 2));
-        sent(&mut group, ids[0]);
-        group.acknowledge(ids[0], 1);
-        assert_eq!(sent(&mut group, ids[0]), fresh([10]), "who has room gets what waits");
-    }
-
-    #[test]
-    fn unacknowledged_frames_are_redelivered_with_a_mark() {
-        let mut group = group(8);
-        let ids: Vec<_> = ids().take(2).collect();
-        group.join(ids[0]);
-        group.add((0..4).map(frame), 0);
-        assert_eq!(sent(&mut group, ids[0]), fresh(0..4));
-        group.acknowledge(ids[0], 1);
-        group.add([frame(4)], 0);
-        group.leave(ids[0]);
-        assert!(group.is_empty());
-        group.join(ids[1]);
-        let marked = [(1, true), (2, true), (3, true), (4, true)];
-        assert_eq!(sent(&mut group, ids[1]), marked);
-        group.acknowledge(ids[1], 99);
-        assert_eq!(group.into_undelivered().count(), 0);
-    }
-
-    proptest! {
-        /// Every frame is taken by somebody, in order among those that are not marked; and twice
-        /// only if a member has left meanwhile.
-        #[test]
-        fn every_item_is_taken(
-            window in 1usize..5,
-            steps in prop::collection::vec((0u8..5, 0usize..3), 0..200),
-        ) {
-            let mut group = group(window);
-            let mut ids = ids();
-            // Each member: its id, what it has taken, the last number that was not marked.
-            let mut members: Vec<(CursorId, u64, Option<u64>)> = Vec::new();
-            let (mut next, mut taken, mut left) = (0, BTreeSet::new(), false);
-            let mut take = |group: &mut ShareGroup,
-                            member: &mut (CursorId, u64, Option<u64>),
-                            left| {
-                for (number, marked) in sent(group, member.0) {
-                    if !marked {
-                        assert!(member.2 < Some(number), "in order");
-                        member.2 = Some(number);
-                    }
-                    assert!(taken.insert(number) || left);
-                    member.1 += 1;
-                }
-                taken.len() as u64
-            };
-            for (step, which) in steps {
-                let member = (!members.is_empty()).then(|| which % members.len());
-                match (step, member) {
-                    (0, _) if members.len() < 4 => {
-                        let id = ids.next().unwrap();
-                        group.join(id);
-                        members.push((id, 0, None));
-                    }
-                    (1, Some(at)) => {
-                        group.leave(members.swap_remove(at).0);
-                        left = true;
-                    }
-                    (2, Some(at)) => { take(&mut group, &mut members[at], left); }
-                    (3, Some(at)) => {
-                        let (id, count, _) = members[at];
-                        group.acknowledge(id, count);
-                    }
-                    _ if next < 200 && group.capacity().frames > 0 => {
-                        group.add([frame(next)], 0);
-                        next += 1;
-                    }
-                    _ => {}
-                }
-                prop_assert!(group.members.iter().all(|member| member.given.len() <= window));
-            }
-            let mut last = (ids.next().unwrap(), 0, None);
-            for (id, ..) in members { group.leave(id) }
-            group.join(last.0);
-            let mut count = 0;
-            for _ in 0..=next {
-                count = take(&mut group, &mut last, true);
-                group.acknowledge(last.0, last.1);
-            }
-            prop_assert_eq!(count, next);
-        }
     }
 }

@@ -7,8 +7,8 @@ use crate::id::PeerId;
 /// The number of peers remembered. Beyond it the oldest is forgotten, and is waited for again.
 const MAX_PEERS: usize = 512;
 
-/// Peers that were cut as too slow and have taken nothing new since. The producer waits for none of
-/// their consumers, whatever start position they request.
+/// Peers that were cut as too slow and have taken nothing new since. None of their consumers can
+/// hold up others, whatever start position it requests.
 #[derive(Debug, Default)]
 pub(super) struct SlowPeers(VecDeque<PeerId>);
 

@@ -10,10 +10,12 @@ use tokio::{
 use super::{
     OnLag,
     core::ProducerState,
+    losses::LossCause,
     outlet::{OutletError, SubscriberOutlet},
     permit::{Attach, AttachResponse, ConsumerPermit, Join, PermitRefusal, SubscriberRequest},
     ring::{RingPosition, SubscriberProgress},
     stall::Stall,
+    supervisor::{Intervention, SubscriberRole, SubscriberSupervisor, UNREAD_TIMEOUT},
 };
 use crate::{
     discovery::PeerInfo,
@@ -32,9 +34,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for a consumer to say if it reads the producer's version of the type. After it the
 /// consumer is refused with `Timeout`.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time that a consumer may make no progress on data already sent, once the producer has ended.
-/// After it the connection is no longer kept open for that consumer.
-const UNREAD_TIMEOUT: Duration = Duration::from_secs(600);
+/// The time to wait for the last acknowledgement of a consumer that has stopped its streams.
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The control stream of one subscription, at the producer.
 pub(in crate::streams) struct Subscriber {
@@ -51,6 +52,8 @@ enum End {
     Cut(CloseReason),
     /// The consumer has unsubscribed.
     Left,
+    /// The consumer's node has started again.
+    Restarted,
     /// The connection broke: it may come back.
     Broken,
 }
@@ -115,7 +118,10 @@ impl Subscriber {
         request: Subscribe,
     ) {
         let slot = request.slot;
-        let is_member = request.group.is_some();
+        let role = SubscriberRole {
+            is_member: request.group.is_some(),
+            reads_requests: request.reads_requests,
+        };
         let (reply, response) = oneshot::channel();
         let response = match core.requests.unbounded_send(SubscriberRequest::Join(Box::new(Join {
             peer,
@@ -132,10 +138,8 @@ impl Subscriber {
         };
         match self.attach(&core, &mut permit, slot).await {
             Ok(outlet) => {
-                let end = self.run(&core, &mut permit, &outlet, is_member).await;
-                permit.too_slow = matches!(end, End::Cut(CloseReason::TooSlow));
-                // Keep the frames of a slow group member for members that may still join.
-                permit.broken = matches!(end, End::Broken) || (permit.too_slow && is_member);
+                let end = self.run(&core, &mut permit, &outlet, role).await;
+                permit.cause = end.cause();
                 self.end(&core, permit, &outlet, end).await;
             }
             Err(reason) => {
@@ -193,8 +197,9 @@ impl Subscriber {
         let accepted =
             ProducerMessage::Accepted(protocol::StreamOffset { epoch: core.epoch, next });
         let sent = self.send(&accepted).await;
-        permit.broken = matches!(sent, Err(End::Broken));
-        permit.too_slow = matches!(sent, Err(End::Cut(_)));
+        if let Err(end) = &sent {
+            permit.cause = end.cause();
+        }
         sent.map(|()| outlet).map_err(|_| CloseReason::Cancelled)
     }
 
@@ -203,43 +208,20 @@ impl Subscriber {
         core: &ProducerState,
         permit: &mut ConsumerPermit,
         outlet: &SubscriberOutlet,
-        is_member: bool,
+        role: SubscriberRole,
     ) -> End {
-        let receiving = receive_acknowledgements(&mut self.reader, core, outlet, u64::MAX);
-        // After closing, only unsent frames count; `UNREAD_TIMEOUT` covers the rest.
-        let ended = || core.closing.is_cancelled();
-        let waiting = |progress: &SubscriberProgress| {
-            if ended() { progress.unsent } else { progress.waiting }
-        };
-        let stalled = stalled(core, outlet, core.config.stall_timeout, waiting);
-        let waits = core.config.on_lag == OnLag::Block || is_member;
-        tokio::pin!(receiving, stalled);
-        tokio::select! {
-            undriven = outlet.drive(core) => {
-                return undriven.map_or_else(End::from, |()| End::Complete);
-            }
+        let Self { link, writer, reader } = self;
+        let receiving = receive_acknowledgements(reader, core, outlet, u64::MAX);
+        tokio::pin!(receiving);
+        let end = tokio::select! {
             end = &mut receiving => return end,
-            () = &mut stalled, if waits => return End::Cut(CloseReason::TooSlow),
-            reason = &mut permit.ended => if let Ok(reason) = reason {
-                return End::Cut(reason);
-            },
-            () = core.closing.cancelled() => {}
+            end = transmit(writer, link, core, permit, outlet, role) => end,
+        };
+
+        if matches!(end, End::Left) {
+            let _ = timeout(LAST_REPORT_TIMEOUT, receiving).await;
         }
-        if let Err(end) = send(&mut self.writer, &ProducerMessage::Closing).await {
-            return end;
-        }
-        let unread = UNREAD_TIMEOUT.max(core.config.stall_timeout);
-        let unread = self::stalled(core, outlet, unread, |progress| progress.waiting);
-        // Deliver what was sent before the last handle was dropped or the worker ended, while the
-        // consumer makes progress and stays eligible.
-        tokio::select! {
-            driven = outlet.drive_to_end(core) => driven.map_or_else(End::from, |()| End::Complete),
-            end = &mut receiving => end,
-            () = &mut stalled => End::Cut(CloseReason::TooSlow),
-            // Reassign its unread frames to the other members, whose streams stay open for that.
-            () = unread, if is_member => End::Cut(CloseReason::TooSlow),
-            Ok(reason) = &mut permit.ended, if !permit.ended.is_terminated() => End::Cut(reason),
-        }
+        end
     }
 
     async fn end(
@@ -260,21 +242,78 @@ impl Subscriber {
                 }
                 return;
             }
-            End::Left | End::Broken => return outlet.reset(CloseReason::Cancelled),
+            End::Left | End::Restarted | End::Broken => {
+                return outlet.reset(CloseReason::Cancelled);
+            }
         }
         let ended = ProducerMessage::Ended { code: CloseReason::StreamNotFound.code() };
-        if self.send(&ended).await.is_err() {
-            return;
+        // If this fails, the acknowledgements end as well.
+        if self.send(&ended).await.is_ok() {
+            self.writer.finish();
         }
-        self.writer.finish();
+
         // The link must not be closed as unused while the consumer has not read everything.
-        tokio::select! {
-            _ = receive_acknowledgements(&mut self.reader, core, outlet, core.sent()) => {}
-            () = may_leave(core, outlet) => {}
-            () = stalled(core, outlet, UNREAD_TIMEOUT, |_| true) => outlet.reset(CloseReason::TooSlow),
-            Ok(reason) = &mut permit.ended, if !permit.ended.is_terminated() => outlet.reset(reason),
+        let all = core.progress(outlet.cursor()).map_or(0, |progress| progress.written);
+        let end = tokio::select! {
+            end = receive_acknowledgements(&mut self.reader, core, outlet, all) => end,
+            () = may_leave(core, outlet) => End::Complete,
+            () = stalled(core, outlet) => End::Cut(CloseReason::TooSlow),
+            Ok(reason) = &mut permit.ended, if !permit.ended.is_terminated() => End::Cut(reason),
+        };
+        permit.cause = end.cause();
+        if let End::Cut(reason) = end {
+            outlet.reset(reason);
         }
     }
+}
+
+/// Sends items and control messages until the stream or the subscription ends.
+async fn transmit(
+    writer: &mut MessageWriter,
+    link: &Link,
+    core: &ProducerState,
+    permit: &mut ConsumerPermit,
+    outlet: &SubscriberOutlet,
+    role: SubscriberRole,
+) -> End {
+    if role.is_member && role.reads_requests {
+        core.change_group(outlet.cursor(), |group| group.allow_recalls(outlet.cursor()));
+        if let Err(end) = send(writer, &ProducerMessage::ReportIdle).await {
+            return end;
+        }
+    }
+
+    let mut supervisor = SubscriberSupervisor::new(core, outlet, link, role);
+    let waits = core.config.on_lag == OnLag::Block || role.is_member;
+    tokio::select! {
+        driven = outlet.drive(core) => return driven.map_or_else(End::from, |()| End::Complete),
+        end = intervene(&mut supervisor, writer), if waits => return end,
+        reason = &mut permit.ended => if let Ok(reason) = reason {
+            return End::Cut(reason);
+        },
+        () = core.closing.cancelled() => {}
+    }
+
+    if let Err(end) = send(writer, &ProducerMessage::Closing).await {
+        return end;
+    }
+    // Deliver what was sent before the last handle was dropped or the worker ended, while the
+    // consumer makes progress and stays eligible.
+    tokio::select! {
+        driven = outlet.drive_to_end(core) => driven.map_or_else(End::from, |()| End::Complete),
+        end = intervene(&mut supervisor, writer) => end,
+        Ok(reason) = &mut permit.ended, if !permit.ended.is_terminated() => End::Cut(reason),
+    }
+}
+
+/// Carries out the supervisor's interventions until one ends the subscription. Cancel safe.
+async fn intervene(supervisor: &mut SubscriberSupervisor<'_>, writer: &mut MessageWriter) -> End {
+    while let Intervention::Send(message) = supervisor.next().await {
+        if let Err(end) = send(writer, &message).await {
+            return end;
+        }
+    }
+    End::Cut(CloseReason::TooSlow)
 }
 
 impl From<OutletError> for End {
@@ -289,15 +328,36 @@ impl From<OutletError> for End {
 }
 
 impl End {
+    fn cause(&self) -> LossCause {
+        match self {
+            Self::Complete => LossCause::ProducerEnded,
+            Self::Cut(CloseReason::TooSlow) => LossCause::TooSlow,
+            Self::Cut(_) => LossCause::NotAllowed,
+            Self::Left => LossCause::ConsumerLeft,
+            Self::Restarted => LossCause::ConsumerRestarted,
+            Self::Broken => LossCause::Disconnected,
+        }
+    }
+
+    /// Classifies a failure of the control stream.
+    fn of_error(error: &MessageError) -> Self {
+        match error {
+            MessageError::Stream(StreamError::Lost(reason)) => Self::of_lost(*reason),
+            // The consumer has lost the data's lane, and says so.
+            MessageError::Stream(StreamError::Reset(CloseReason::UnexpectedClose)) => Self::Broken,
+            _ => Self::Left,
+        }
+    }
+
     /// Classifies a lost link: the consumer has left for good, or may resume.
     fn of_lost(reason: CloseReason) -> Self {
         match reason {
             CloseReason::GracefulShutdown
-            | CloseReason::Superseded
             | CloseReason::ProtocolViolation
             | CloseReason::NoTicket
             | CloseReason::TicketsPending
             | CloseReason::DifferentNetwork => Self::Left,
+            CloseReason::Superseded => Self::Restarted,
             _ => Self::Broken,
         }
     }
@@ -307,23 +367,11 @@ impl End {
 async fn send(writer: &mut MessageWriter, message: &ProducerMessage) -> Result<(), End> {
     match timeout(SEND_TIMEOUT, writer.send(message)).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) if is_broken(&error) => Err(End::Broken),
-        Ok(Err(_)) => Err(End::Left),
+        Ok(Err(error)) => Err(End::of_error(&error)),
         Err(_) => {
             writer.reset(CloseReason::Timeout);
             Err(End::Cut(CloseReason::TooSlow))
         }
-    }
-}
-
-fn is_broken(error: &MessageError) -> bool {
-    match error {
-        MessageError::Stream(StreamError::Lost(reason)) => {
-            matches!(End::of_lost(*reason), End::Broken)
-        }
-        // The consumer has lost the data's lane, and says so.
-        MessageError::Stream(StreamError::Reset(CloseReason::UnexpectedClose)) => true,
-        _ => false,
     }
 }
 
@@ -335,32 +383,40 @@ async fn receive_acknowledgements(
     all: u64,
 ) -> End {
     loop {
-        match next_known(reader, &core.meter.unknown).await {
-            Ok(Some(message)) => {
-                core.leaving.count_report();
-                let next = match message {
-                    ConsumerMessage::Taken(next) => next,
-                    ConsumerMessage::CanRead(_) => continue,
-                    ConsumerMessage::Held { complete } => {
-                        if complete {
-                            outlet.set_held();
-                        }
-                        0
-                    }
-                };
-                core.acknowledge(outlet.cursor(), next);
-                outlet.resume(core);
-                if next >= all || (core.leaving.has_begun() && outlet.may_stop(core)) {
-                    return End::Complete;
-                }
-            }
+        let message = match next_known(reader, &core.meter.unknown).await {
+            Ok(Some(message)) => message,
             Ok(None) => return End::Left,
-            Err(error) if is_broken(&error) => return End::Broken,
-            Err(error) if error.is_violation() => {
-                core.meter.rejected(CloseReason::ProtocolViolation);
-                return End::Left;
+            Err(error) => {
+                if error.is_violation() {
+                    core.meter.rejected(CloseReason::ProtocolViolation);
+                }
+                return End::of_error(&error);
             }
-            Err(_) => return End::Left,
+        };
+
+        let cursor = outlet.cursor();
+        let mut taken = 0;
+        match message {
+            ConsumerMessage::Taken(next) | ConsumerMessage::Idle(next) => {
+                core.acknowledge(cursor, next, matches!(message, ConsumerMessage::Idle(_)));
+                taken = next;
+            }
+            ConsumerMessage::Held { complete: true } => outlet.set_held(),
+            ConsumerMessage::Held { complete: false } => {}
+            ConsumerMessage::Returned(count) => {
+                core.change_group(cursor, |group| group.end_recall(cursor, count));
+            }
+            ConsumerMessage::Alive => {
+                core.on_alive(outlet);
+                continue;
+            }
+            ConsumerMessage::CanRead(_) => continue,
+        }
+
+        core.leaving.count_report();
+        outlet.resume(core);
+        if taken >= all || (core.leaving.has_begun() && outlet.may_stop(core)) {
+            return End::Complete;
         }
     }
 }
@@ -374,20 +430,14 @@ async fn may_leave(core: &ProducerState, outlet: &SubscriberOutlet) {
     }
 }
 
-/// Resolves when the consumer has made no progress for `limit` while `waiting` holds.
-async fn stalled(
-    core: &ProducerState,
-    outlet: &SubscriberOutlet,
-    limit: Duration,
-    waiting: impl Fn(&SubscriberProgress) -> bool,
-) {
-    let mut stall = Stall::new(limit, Instant::now());
+/// Resolves when the consumer has made no progress for [`UNREAD_TIMEOUT`].
+async fn stalled(core: &ProducerState, outlet: &SubscriberOutlet) {
+    let mut stall = Stall::new(UNREAD_TIMEOUT, Instant::now());
     loop {
         sleep_until(stall.next_check()).await;
         // A subscriber without a cursor was already cut.
-        let Some(mut progress) = core.progress(outlet.cursor()) else { continue };
-        progress.waiting = waiting(&progress);
-        if stall.observe(progress, Instant::now()) {
+        let Some(progress) = core.progress(outlet.cursor()) else { continue };
+        if stall.observe(SubscriberProgress { waiting: true, ..progress }, Instant::now()) {
             return;
         }
     }

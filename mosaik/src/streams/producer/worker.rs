@@ -11,6 +11,7 @@ use tokio::{
 use super::{
     OnLag, after,
     core::ProducerState,
+    losses::{LossCause, Recipient},
     member::AdmittedConsumer,
     outlet::SubscriberOutlet,
     permit::{
@@ -18,12 +19,12 @@ use super::{
         SubscriberRequest, reason_of,
     },
     reservations::{ResumeReservations, ResumeTarget},
-    ring::CursorStart,
+    ring::{CursorId, CursorStart},
     slow::SlowPeers,
     wait_list::WaitList,
 };
 use crate::{
-    discovery::{Discovery, PeerInfo, credential::Expiration},
+    discovery::{Discovery, PeerEntry, PeerInfo, credential::Expiration},
     eligibility::ReviewTimer,
     id::{PeerId, UniqueId},
     streams::{
@@ -97,8 +98,9 @@ impl Worker {
             let earliest = served.map(|member| member.until).min();
             tokio::select! {
                 () = closing.cancelled(), if !closing.is_cancelled() => {}
+                () = self.core.losses.keep_logging() => {}
                 Some(request) = self.requests.next() => self.handle(request),
-                changed = catalog.changed(), if watched => match changed {
+                changed = catalog.changed(), if watched || next_release.is_some() => match changed {
                     Ok(()) => self.review(),
                     Err(_) => return,
                 },
@@ -109,14 +111,15 @@ impl Worker {
                     self.log_absence();
                 }
                 Some(()) = OptionFuture::from(next_release.map(sleep_until)) => {
-                    release(&self.core, self.reservations.take_expired(Instant::now()));
+                    let expired = self.reservations.take_expired(Instant::now());
+                    release(&self.core, expired, LossCause::Disconnected);
                 }
             }
             if closing.is_cancelled() {
                 self.core.close();
                 self.waiting.clear();
                 // The stream is no longer announced, so no consumer can resume.
-                release(&self.core, self.reservations.take_all());
+                release(&self.core, self.reservations.take_all(), LossCause::ProducerEnded);
             }
         }
     }
@@ -134,9 +137,7 @@ impl Worker {
                     let _ = reply.send(attached);
                 }
             }
-            SubscriberRequest::Leave { number, broken, too_slow } => {
-                self.leave(number, broken, too_slow)
-            }
+            SubscriberRequest::Leave { number, cause } => self.leave(number, cause),
         }
     }
 
@@ -213,7 +214,7 @@ impl Worker {
         self.members.insert(number, Box::new(member));
         self.publish();
         let requests = self.core.requests.clone();
-        Ok(ConsumerPermit { number, ended, broken: false, too_slow: false, requests })
+        Ok(ConsumerPermit { number, ended, cause: LossCause::ConsumerLeft, requests })
     }
 
     /// Returns true if the peer may have one more permit. At the limit, releases its oldest
@@ -228,7 +229,7 @@ impl Worker {
             return true;
         }
         let Some(oldest) = self.reservations.take_competing(key, group) else { return false };
-        release(&self.core, [oldest]);
+        release(&self.core, [oldest], LossCause::Disconnected);
         true
     }
 
@@ -257,7 +258,7 @@ impl Worker {
         member.suspect = suspect;
         let mut attached = None;
         let channel = member.channel.clone();
-        let from = self.core.join(member.start, member.group, suspect, |cursor| {
+        let from = self.core.join(member.start, member.recipient(), suspect, |cursor| {
             let outlet = Arc::new(SubscriberOutlet::new(cursor, channel, stream));
             attached = Some(outlet.clone());
             outlet
@@ -279,57 +280,75 @@ impl Worker {
     /// Releases the reservation and the stale subscriptions of a consumer that has returned.
     fn supersede(&mut self, key: ConsumerKey, number: u64) {
         let core = &self.core;
-        release(core, self.reservations.take_cursors(key));
+        for target in self.reservations.take_cursors(key) {
+            if let ResumeTarget::Cursor(_, cursor, _) = target {
+                core.supersede(cursor);
+            }
+        }
+
         for (other, member) in &mut self.members {
             if member.key == key
                 && *other != number
                 && let Some(end) = member.end.take()
             {
                 // Remove the cursor now, so that senders do not wait for its task to notice.
-                member.outlet.iter().for_each(|outlet| core.leave(outlet.cursor()));
+                member.outlet.iter().for_each(|outlet| core.supersede(outlet.cursor()));
                 member.state.send_replace(State::Terminated);
                 let _ = end.send(CloseReason::Duplicate);
             }
         }
     }
 
-    fn leave(&mut self, number: u64, broken: bool, too_slow: bool) {
+    fn leave(&mut self, number: u64, cause: LossCause) {
         let Some(member) = self.members.remove(&number) else { return };
-        // The consumer was on probation and was too slow again.
-        let is_slow_again = too_slow && member.suspect && !member.has_caught_up(&self.core);
-        if too_slow && self.core.config.on_lag == OnLag::Block {
+        if cause == LossCause::TooSlow && self.core.config.on_lag == OnLag::Block {
             self.slow.remember(member.key.0);
         } else if member.has_caught_up(&self.core) {
             self.slow.forget(&member.key.0);
         }
+
+        // Go offline first: a sender that the removal wakes would otherwise send to nobody.
+        self.core.set_online(self.core.when.would_be_online(&self.connected()));
         if let Some(outlet) = &member.outlet {
-            let back = self
-                .members
-                .values()
-                .any(|other| other.key == member.key && *other.state.borrow() == State::Connected);
-            let window = self.core.config.resume_window;
-            let broken = broken && !is_slow_again;
-            let hold = broken && !back && !window.is_zero() && !self.core.closing.is_cancelled();
-            let cursor = outlet.cursor();
-            if hold && self.core.hold(cursor) {
-                let target = match member.group {
-                    Some(group) => ResumeTarget::Group { group, by: member.key.0 },
-                    None => ResumeTarget::Cursor(member.key, cursor),
-                };
-                self.reservations.insert(target, after(window));
-            } else {
-                self.core.leave(cursor);
-            }
+            self.keep_or_release(&member, outlet.cursor(), cause);
         }
+
         member.state.send_replace(State::Terminated);
         tracing::debug!(stream = %self.core.config.name, peer = %member.key.0.fmt_short(), "left");
         self.publish();
         self.invite();
     }
 
+    /// Keeps a departed consumer's unread items if it may resume, or may have a successor in its
+    /// share group. Gives them up otherwise.
+    fn keep_or_release(&mut self, member: &AdmittedConsumer, cursor: CursorId, cause: LossCause) {
+        let window = self.core.config.resume_window;
+        let may_go_on = member.group.is_some() || cause == LossCause::Disconnected;
+        let keeps = may_go_on && !window.is_zero() && !self.core.closing.is_cancelled();
+
+        // A consumer that is back already has no such cursor any more.
+        if keeps && self.core.hold(cursor) {
+            let target = match member.group {
+                Some(group) => ResumeTarget::Group { group, by: member.key.0 },
+                None => ResumeTarget::Cursor(member.key, cursor, member.peer.started_at()),
+            };
+            return self.reservations.insert(target, after(window));
+        }
+
+        let is_last_member = member.group.is_some() && cause == LossCause::ConsumerLeft;
+        let cause = if is_last_member { LossCause::NoMember } else { cause };
+        self.core.leave(cursor, member.recipient(), cause);
+    }
+
     /// Checks consumers again after a catalog change, and invites those that are now eligible.
     fn review(&mut self) {
         let catalog = self.discovery.catalog();
+        release(
+            &self.core,
+            self.reservations.take_restarted(&catalog),
+            LossCause::ConsumerRestarted,
+        );
+
         let rtt = |peer: &PeerInfo| self.discovery.rtt(peer.id()).or(peer.rtt());
         let mut changed = false;
         for member in self.members.values_mut() {
@@ -377,17 +396,16 @@ impl Worker {
         });
     }
 
+    fn connected(&self) -> Vec<PeerEntry> {
+        let connected =
+            self.members.values().filter(|member| *member.state.borrow() == State::Connected);
+        connected.map(|member| member.info.peer().clone()).collect()
+    }
+
     /// Publishes the connected consumers. The send state changes before the roster, so that a task
     /// woken by `online()` can send.
     fn publish(&mut self) {
-        let connected = |member: &&AdmittedConsumer| *member.state.borrow() == State::Connected;
-        let peers: Vec<_> = self
-            .members
-            .values()
-            .map(Box::as_ref)
-            .filter(connected)
-            .map(|member| member.info.peer().clone())
-            .collect();
+        let peers = self.connected();
         let core = &self.core;
         self.absence.set_peers(peers.len());
         core.meter.consumers(peers.len());
@@ -397,11 +415,17 @@ impl Worker {
     }
 }
 
-/// Frees the frames that reservations have kept.
-fn release(core: &ProducerState, targets: impl IntoIterator<Item = ResumeTarget>) {
+/// Frees the frames that reservations have kept. `cause` applies to consumers outside groups.
+fn release(
+    core: &ProducerState,
+    targets: impl IntoIterator<Item = ResumeTarget>,
+    cause: LossCause,
+) {
     for target in targets {
         match target {
-            ResumeTarget::Cursor(_, cursor) => core.leave(cursor),
+            ResumeTarget::Cursor(key, cursor, _) => {
+                core.leave(cursor, Recipient::Consumer(key), cause)
+            }
             ResumeTarget::Group { group, .. } => core.end_empty_group(&group),
         }
     }

@@ -2,12 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::*;
+use super::{scenario::member as worker, *};
 use crate::streams::consumer::Delivery;
-
-fn worker(node: &Network) -> Consumer<u64> {
-    node.streams().consumer::<u64>().in_group("workers").build()
-}
 
 /// Receives until nothing more comes for a while.
 async fn all(consumer: &mut Consumer<u64>) -> Vec<Delivery<u64>> {
@@ -124,6 +120,8 @@ async fn first_member_gets_retained_items_and_last_leaves_the_rest() {
     assert_eq!(soon(second.recv()).await, Some(10));
     sleep(Duration::from_millis(100)).await;
     drop(second);
+    let early = timeout(Duration::from_secs(9), undelivered.recv()).await;
+    assert!(early.is_err(), "it is kept for a successor");
     assert_eq!(soon(undelivered.recv()).await, Some(11));
 }
 
@@ -216,9 +214,6 @@ async fn dropped_producer_redelivers_a_lost_members_items() {
     drop(producer);
     let first = all(&mut stays).await;
     assert_eq!(first.len(), 50);
-    // Longer than a stall may last: what was sent may be read late.
-    sleep(Duration::from_secs(100)).await;
-    assert_eq!(all(&mut stays).await.len(), 0);
     drop(lost);
     let second = all(&mut stays).await;
     assert!(second.iter().all(|delivery| delivery.redelivered));
@@ -241,23 +236,4 @@ async fn after_the_last_handle_members_of_a_group_stay_until_all_is_taken() {
     assert_eq!(first.producers().count(), 1, "there may be more for it");
     assert_eq!(all(&mut second).await.len(), 50);
     until(|| first.producers().count() + second.producers().count() == 0).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn dropped_producer_redelivers_a_stalled_members_items() {
-    let n = nodes(3).await;
-    let producer = n[0].streams().produce::<u64>();
-    let (mut takes, sleeps) = (worker(&n[1]), worker(&n[2]));
-    soon(producer.when().subscribed().minimum_of(2)).await;
-    for i in 0..100 {
-        producer.send(i).await.unwrap();
-    }
-    drop(producer);
-    let first = all(&mut takes).await.len();
-    sleep(Duration::from_secs(500)).await;
-    assert_eq!((first, all(&mut takes).await.len()), (50, 0));
-    sleep(Duration::from_secs(200)).await;
-    assert_eq!(all(&mut takes).await.len(), 50);
-    until(|| takes.producers().count() == 0).await;
-    drop(sleeps);
 }

@@ -57,6 +57,7 @@ impl Raw {
             from,
             group,
             layout: None,
+            reads_requests: false,
         };
         writer.send(&request).await.unwrap();
         let answer = soon(reader.next()).await.unwrap().unwrap();
@@ -117,6 +118,7 @@ async fn holds_the_producer_once(group: impl Fn(u64) -> Option<UniqueId>) {
     let n = nodes(2).await;
     let builder = n[0].streams().producer::<String>().online_when(|c| c.minimum_of(0));
     let producer = builder.build().unwrap();
+    add_reader(&n, &producer).await;
     for consumer in 0..3 {
         let raw = Raw::join(&n, *producer.stream_id(), consumer, group(consumer)).await;
         let swallowing = tokio::spawn(raw.swallow());
@@ -136,21 +138,22 @@ async fn holds_the_producer_once(group: impl Fn(u64) -> Option<UniqueId>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn group_frames_are_not_kept_for_members_on_probation() {
-    let n = nodes(2).await;
-    let (sink, mut undelivered) = tokio::sync::mpsc::unbounded_channel();
-    let builder = n[0].streams().producer::<u64>().with_undelivered_sink(sink);
-    let producer = builder.online_when(|c| c.minimum_of(0)).build().unwrap();
-    for consumer in 0..3 {
-        let group = Some(UniqueId::from_u64(consumer));
-        let raw = Raw::join(&n, *producer.stream_id(), consumer, group).await;
-        producer.send(consumer).await.unwrap();
-        let cut = timeout(Duration::from_secs(40), raw.ended()).await.unwrap();
-        assert_eq!(cut, CloseReason::TooSlow);
-        let begun = Instant::now();
-        assert_eq!(timeout(Duration::from_secs(20), undelivered.recv()).await, Ok(Some(consumer)));
-        let kept = begun.elapsed() > Duration::from_secs(5);
-        assert_eq!(kept, consumer == 0, "{:?}", begun.elapsed());
+async fn stalled_member_that_cannot_return_items_is_cut_for_another() {
+    for (drops_producer, limit) in [(false, 35), (true, 700)] {
+        let n = nodes(3).await;
+        let producer = n[0].streams().produce::<u64>();
+        let finished = scenario::FinishedItems::default();
+        finished.read(scenario::member(&n[2]));
+        let raw = Raw::join(&n, *producer.stream_id(), 1, Some("workers".into())).await;
+        soon(producer.when().subscribed().minimum_of(2)).await;
+
+        scenario::send_at(&producer, 0..100, 1000).await;
+        let _kept = (!drops_producer).then_some(producer);
+        sleep(Duration::from_secs(25)).await;
+        assert!(finished.count() < 100);
+        finished.assert_each_once(100, Duration::from_secs(limit)).await;
+        // This also checks that it was sent no message that 0.1.3 lacks.
+        assert_eq!(soon(raw.ended()).await == CloseReason::TooSlow, !drops_producer);
     }
 }
 
@@ -160,6 +163,7 @@ async fn acknowledging_ends_a_members_probation() {
     let builder = n[0].streams().producer::<u64>().online_when(|c| c.minimum_of(0));
     let producer = builder.with_buffer_size(8).build().unwrap();
     let id = *producer.stream_id();
+    add_reader(&n, &producer).await;
     let send = async || {
         for i in 0..20 {
             if producer.send_timeout(i, Duration::from_secs(5)).await.is_err() {
@@ -179,14 +183,14 @@ async fn acknowledging_ends_a_members_probation() {
     assert!(!send().await, "it has taken something");
     // The peer is forgotten as well, whatever it comes as.
     drop(raw);
-    until(|| producer.consumers().count() == 0).await;
+    until(|| producer.consumers().count() == 1).await;
     let _raw = Raw::join(&n, id, 3, Some(UniqueId::from("another one"))).await;
     assert!(!send().await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn closed_producer_cuts_a_stalled_consumer() {
-    for on_lag in [OnLag::Block, OnLag::DropOldest] {
+    for (on_lag, limit) in [(OnLag::Block, 600), (OnLag::DropOldest, 30)] {
         let n = nodes(2).await;
         let producer = n[0].streams().producer::<Vec<u8>>().on_lag(on_lag).build().unwrap();
         let raw = Raw::subscribe(&n, *producer.stream_id(), 1, From::Retained).await;
@@ -194,7 +198,9 @@ async fn closed_producer_cuts_a_stalled_consumer() {
             producer.send(vec![7; 100_000]).await.unwrap();
         }
         drop(producer);
-        let ended = timeout(Duration::from_secs(60), raw.ended()).await;
+        let started = Instant::now();
+        let ended = timeout(Duration::from_secs(limit + 10), raw.ended()).await;
+        assert!(started.elapsed() >= Duration::from_secs(limit));
         assert_eq!(ended.expect("it is served for ever"), CloseReason::TooSlow);
     }
 }

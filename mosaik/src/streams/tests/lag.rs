@@ -288,11 +288,13 @@ async fn consumer_that_caught_up_after_a_cut_loses_nothing() {
     let n = nodes(2).await;
     let (producer, mut consumer) = pair(&n, OnLag::Block).await;
     let mut events = consumer.events();
+    let other = add_reader(&n, &producer).await;
     for i in 0..100 {
         let sent = producer.send_timeout(item(i), Duration::from_secs(60)).await;
         assert!(matches!(sent, Ok(()) | Err(SendError::Offline(_))), "{sent:?}");
     }
     until_too_slow(&mut events).await;
+    other.abort();
     let sender = producer.clone();
     tokio::spawn(async move {
         for i in 1000.. {
@@ -344,6 +346,7 @@ async fn zero_stall_timeout_blocks_the_producer_for_100_ms() {
     let consumer = n[1].streams().consume::<Vec<u8>>();
     soon(producer.when().online()).await;
     let mut events = consumer.events();
+    add_reader(&n, &producer).await;
     let started = Instant::now();
     for i in 0..100 {
         let sent = producer.send_timeout(item(i), Duration::from_secs(5)).await;

@@ -5,11 +5,17 @@ mod eligibility;
 mod evolution;
 mod groups;
 mod hostile;
+mod killed;
 mod lag;
 mod leaving;
 mod lies;
 mod lifetimes;
+mod losses;
+mod pauses;
+mod recall;
+mod restarts;
 mod resume;
+mod scenario;
 mod select;
 mod sending;
 mod types;
@@ -63,6 +69,17 @@ async fn nodes_with(count: u8, config: discovery::ConfigBuilder) -> Vec<Network>
             .unwrap();
     }
     nodes
+}
+
+/// Adds a consumer that reads everything, for whose sake a stalled one is cut.
+async fn add_reader<D: crate::schema::Datum>(
+    n: &[Network],
+    producer: &Producer<D>,
+) -> tokio::task::AbortHandle {
+    let consumer = n[0].streams().consumer::<D>().include_local().build();
+    soon(consumer.when().subscribed()).await;
+    assert_eq!(consumer.stream_id(), producer.stream_id());
+    tokio::spawn(consumer.count()).abort_handle()
 }
 
 /// Awaits the future, and panics if it takes too long.

@@ -93,6 +93,8 @@ async fn gap_after_the_resume_window_is_reported_and_counted() {
     soon(producer.when().subscribed()).await;
     producer.send(0).await.unwrap();
     receive(&mut consumer, [0]).await;
+    // Time for the acknowledgement, without which this item would count as lost.
+    sleep(Duration::from_millis(100)).await;
     let net = n[0].sim().unwrap().clone();
     net.partition(&[vec![n[0].local().id()], vec![n[1].local().id()]]);
     soon(producer.when().unsubscribed()).await;
@@ -106,10 +108,11 @@ async fn gap_after_the_resume_window_is_reported_and_counted() {
     receive(&mut consumer, [6]).await;
     assert_eq!(gaps(&mut events), [(n[0].local().id(), Some(5))]);
     assert_eq!(consumer.missed(), 5);
+    assert_eq!(scenario::lost(&n[0], &producer), [("Disconnected", 5)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn reserved_consumer_is_not_counted_but_blocks_the_producer() {
+async fn reserved_consumer_is_not_counted_and_loses_nothing_while_others_go_on() {
     let n = nodes(3).await;
     let producer = n[0].streams().producer::<u64>().with_buffer_size(8).build().unwrap();
     let mut held = n[1].streams().consume::<u64>();
@@ -126,17 +129,14 @@ async fn reserved_consumer_is_not_counted_but_blocks_the_producer() {
             sender.send(i).await.unwrap();
         }
     });
-    receive(&mut other, 0..8).await;
-    sleep(Duration::from_secs(3)).await;
-    assert!(other.try_recv().is_err() && !sending.is_finished());
-    let held_up = producer.send_timeout(99, Duration::from_secs(1)).await;
-    assert!(matches!(held_up, Err(SendError::Full(99))));
+    receive(&mut other, 0..20).await;
+    assert!(started.elapsed() < Duration::from_secs(1));
     net.heal();
     receive(&mut held, 0..20).await;
-    receive(&mut other, 8..20).await;
     soon(sending).await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(10));
     assert_eq!((held.missed(), other.missed()), (0, 0));
+    assert_eq!(scenario::lost(&n[0], &producer), []);
 }
 
 #[tokio::test(start_paused = true)]

@@ -51,7 +51,7 @@ impl From<Zero> for u8 {
     }
 }
 
-/// A subscription that lacks a ticket, and one that ends for its items.
+/// A subscription that lacks a ticket, one that ends for its items, and an item without a consumer.
 async fn use_streams(a: &Network, b: &Network) -> Handles {
     let closed = a.streams().producer::<u8>().with_stream_id("closed");
     let closed = closed.require_ticket(SharedKey::new("a secret")).build().unwrap();
@@ -64,7 +64,11 @@ async fn use_streams(a: &Network, b: &Network) -> Handles {
         // It fails once the subscription has ended.
         let _ = producer.send(Zero(1)).await;
     }
-    Box::new((closed, outside, producer))
+
+    let unread = a.streams().producer::<u8>().with_stream_id("unread");
+    let unread = unread.online_when(|consumers| consumers.minimum_of(0)).build().unwrap();
+    unread.send(1).await.unwrap();
+    Box::new((closed, outside, producer, unread))
 }
 
 /// A call that is refused for its types.

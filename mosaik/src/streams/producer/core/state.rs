@@ -77,10 +77,18 @@ impl SendState {
     }
 
     /// Applies the lag policy to full subscribers that are not waited for: they skip, or are cut.
+    /// Returns the number of skipped frames.
     #[cold]
-    pub(super) fn overrun(&mut self) {
-        for cursor in self.sending.ring.overrun() {
+    pub(super) fn overrun(&mut self) -> u64 {
+        let overrun = self.sending.ring.overrun();
+        for cursor in overrun.cut {
             self.outlets.cut(cursor);
         }
+        overrun.skipped
+    }
+
+    /// Returns true if a send or a flush may be waiting for a subscriber.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.sending.ring.was_full() || !self.draining.is_empty()
     }
 }

@@ -5,7 +5,7 @@ use std::task::{Context, Wake, Waker};
 use std::sync::atomic::AtomicU64;
 
 use super::*;
-use crate::id::NetworkId;
+use crate::{id::NetworkId, streams::producer::ring::CursorStart};
 
 /// Counts how often it is woken.
 #[derive(Default)]

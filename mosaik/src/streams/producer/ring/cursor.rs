@@ -66,7 +66,11 @@ pub(super) struct RingCursor {
     skipped: u64,
     /// Its connection broke; it may come back.
     pub(super) held: bool,
-    /// Set after being cut as too slow: the producer does not wait for the subscriber until it
+    /// True while its node does not respond, although the connection is not known to be broken.
+    pub(super) silent: bool,
+    /// The lag that it may have beyond its window. It shrinks as the subscriber catches up.
+    pub(super) slack: RingPosition,
+    /// Set after being cut as too slow: the subscriber cannot hold up others until it
     /// acknowledges a frame beyond this one.
     pub(super) probation: Option<u64>,
     /// True for a group's cursor: when it is not waited for, it skips under every lag policy.
@@ -86,9 +90,16 @@ impl RingCursor {
             writes: SmallWrites::default(),
             skipped: 0,
             held: false,
+            silent: false,
+            slack: RingPosition::default(),
             probation: on_probation.then_some(at.frames),
             skips: false,
         }
+    }
+
+    /// Returns true if the subscriber is disconnected or silent.
+    pub(super) fn is_away(&self) -> bool {
+        self.held || self.silent
     }
 
     /// Returns true if the remaining frames are held back until there are more.

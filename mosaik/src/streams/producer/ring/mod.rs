@@ -6,6 +6,7 @@
 //! consumers.
 
 mod cursor;
+mod limits;
 mod segments;
 mod small_writes;
 #[cfg(test)]
@@ -14,10 +15,7 @@ mod tests;
 use bytes::{Bytes, BytesMut};
 
 pub(super) use self::cursor::{CursorId, CursorStart, SubscriberProgress};
-use self::{
-    cursor::RingCursor,
-    segments::{Segment, SegmentLog},
-};
+use self::{cursor::RingCursor, segments::SegmentLog};
 use super::{OnLag, share_group::ShareGroupFrame};
 use crate::streams::frames::{self, MAX_PREFIX};
 
@@ -99,6 +97,11 @@ pub(super) struct FrameRing {
     /// True from when a window fills until all are half free: senders may be waiting.
     was_full: bool,
     cursors: Vec<RingCursor>,
+    /// True if some subscriber is neither away nor on probation. Only for its sake does the
+    /// producer run ahead of those that are.
+    has_healthy: bool,
+    /// The subscribers that were cut and have not left yet, each with its acknowledged frames.
+    cut: Vec<(CursorId, u64)>,
     next_cursor: u64,
     /// The total number of frames not sent to lagging subscribers.
     dropped: u64,
@@ -117,6 +120,8 @@ impl FrameRing {
             soft_limit: RingPosition::END,
             was_full: false,
             cursors: Vec::new(),
+            has_healthy: false,
+            cut: Vec::new(),
             next_cursor: 0,
             dropped: 0,
         }
@@ -125,6 +130,11 @@ impl FrameRing {
     /// The position of the next frame.
     pub(super) fn head(&self) -> RingPosition {
         self.log.head
+    }
+
+    /// The position of the next frame that a subscriber takes.
+    pub(super) fn position(&self, id: CursorId) -> RingPosition {
+        self.find(id).map_or(self.log.head, |at| self.cursors[at].taken)
     }
 
     /// The total number of frames not sent to lagging subscribers.
@@ -198,14 +208,18 @@ impl FrameRing {
         std::mem::take(&mut self.log.undelivered)
     }
 
-    /// Releases all frames at the end of the stream.
-    pub(super) fn close(&mut self) {
+    /// Releases all frames at the end of the stream. Returns the sum of those that each subscriber
+    /// has not acknowledged.
+    pub(super) fn close(&mut self) -> u64 {
+        let head = self.log.head.frames;
+        let unread = self.cursors.drain(..).map(|cursor| head - cursor.acknowledged).sum();
         self.config.retain = 0;
-        self.cursors.clear();
         self.tidy();
+        unread
     }
 
-    fn keeps(&self) -> bool {
+    /// Returns false if a new frame is discarded at once.
+    pub(super) fn keeps(&self) -> bool {
         !self.cursors.is_empty() || self.config.retain > 0
     }
 
@@ -232,6 +246,9 @@ impl FrameRing {
 
     /// Releases unneeded segments, and recomputes the limits.
     fn roll(&mut self) {
+        self.has_healthy =
+            self.cursors.iter().any(|cursor| !cursor.is_away() && cursor.probation.is_none());
+
         let mut keep = self.log.end();
         let mut owed = self.log.end();
         let mut untaken = self.log.end();
@@ -261,31 +278,6 @@ impl FrameRing {
         self.find_limits();
     }
 
-    fn find_limits(&mut self) {
-        (self.limit, self.soft_limit) = (RingPosition::END, RingPosition::END);
-        for cursor in &self.cursors {
-            if self.waits_for(cursor) {
-                self.limit = self.limit.min(self.limit_of(cursor));
-            } else {
-                self.soft_limit = self.soft_limit.min(cursor.taken.plus(self.config.window));
-            }
-        }
-        self.was_full = !self.has_capacity() || (self.was_full && !self.is_half_free());
-    }
-
-    /// Returns true if the producer waits for the subscriber when it lags.
-    #[inline]
-    fn waits_for(&self, cursor: &RingCursor) -> bool {
-        self.config.on_lag == OnLag::Block && cursor.probation.is_none()
-    }
-
-    /// The position at which the producer must wait for this subscriber.
-    fn limit_of(&self, cursor: &RingCursor) -> RingPosition {
-        let kept = self.log.segment(cursor.unacknowledged).map_or(self.log.head, Segment::start);
-        let kept = RingPosition { frames: u64::MAX, ..kept.plus(KEPT) };
-        cursor.written.plus(self.config.window).min(kept)
-    }
-
     /// Adds a subscriber, and returns its cursor and start position.
     pub(super) fn join(&mut self, start: CursorStart) -> (CursorId, RingPosition) {
         self.log.cut_segment();
@@ -298,7 +290,12 @@ impl FrameRing {
         };
         let (next, at) = self.log.locate(from);
         let id = self.new_id();
-        self.cursors.push(RingCursor::new(id, next, at, start == CursorStart::Live));
+        let mut cursor = RingCursor::new(id, next, at, start == CursorStart::Live);
+        if self.has_healthy && matches!(start, CursorStart::At(_)) {
+            // The others do not wait until it has caught up.
+            cursor.slack = RingPosition::END;
+        }
+        self.cursors.push(cursor);
         self.roll();
         (id, at)
     }
@@ -351,13 +348,29 @@ impl FrameRing {
     pub(super) fn set_held(&mut self, id: CursorId, held: bool) {
         if let Some(at) = self.find(id) {
             self.cursors[at].held = held;
+            self.roll();
         }
     }
 
-    /// Removes the subscriber permanently.
-    pub(super) fn leave(&mut self, id: CursorId) {
-        self.cursors.retain(|cursor| cursor.id != id);
+    /// Sets whether the subscriber's node has stopped responding.
+    pub(super) fn set_silent(&mut self, id: CursorId, silent: bool) {
+        if let Some(at) = self.find(id)
+            && self.cursors[at].silent != silent
+        {
+            self.cursors[at].silent = silent;
+            self.roll();
+        }
+    }
+
+    /// Removes the subscriber permanently. Returns the number of frames that it has not
+    /// acknowledged; `None` if it had left before.
+    pub(super) fn leave(&mut self, id: CursorId) -> Option<u64> {
+        let acknowledged = match self.find(id) {
+            Some(at) => self.cursors.remove(at).acknowledged,
+            None => self.cut.extract_if(.., |(cut, _)| *cut == id).next()?.1,
+        };
         self.tidy();
+        Some(self.log.head.frames - acknowledged)
     }
 
     /// Returns true if the subscriber has yet to acknowledge some frames.
@@ -375,24 +388,19 @@ impl FrameRing {
 
     pub(super) fn progress(&self, id: CursorId) -> Option<SubscriberProgress> {
         let cursor = &self.cursors[self.find(id)?];
-        // This covers both missing writes and missing acknowledgements.
-        let holds_up = self.was_full
-            && self.waits_for(cursor)
-            && !self.is_half_free_up_to(self.limit_of(cursor));
-        // Held-back frames that block no sender are no reason to cut an idle consumer.
-        let behind = cursor.written != self.log.head && !cursor.is_gathered(self.log.head);
+        let waiting = self.holds_up(cursor) || self.is_behind(cursor);
         Some(SubscriberProgress {
             written: cursor.written.frames,
             acknowledged: cursor.acknowledged,
-            waiting: holds_up || behind,
-            unsent: holds_up || behind,
+            waiting,
+            unsent: waiting,
         })
     }
 
     /// The number of frames handed to the transport, or held back, for every connected subscriber
     /// that the producer waits for.
     pub(super) fn written(&self) -> u64 {
-        let awaited = self.cursors.iter().filter(|cursor| !cursor.held && self.waits_for(cursor));
+        let awaited = self.cursors.iter().filter(|cursor| self.flush_waits_for(cursor));
         let written = awaited.map(|cursor| match cursor.is_gathered(self.log.head) {
             true => self.log.head.frames,
             false => cursor.written.frames,
@@ -400,12 +408,12 @@ impl FrameRing {
         written.min().unwrap_or(u64::MAX)
     }
 
-    /// Stops waiting for a subscriber until it takes a new frame.
+    /// Keeps a subscriber from holding up others until it takes a new frame.
     pub(super) fn put_on_probation(&mut self, id: CursorId) {
         if let Some(at) = self.find(id) {
             let cursor = &mut self.cursors[at];
             cursor.probation.get_or_insert(cursor.acknowledged);
-            self.find_limits();
+            self.roll();
         }
     }
 
@@ -414,13 +422,14 @@ impl FrameRing {
         if let Some(at) = self.find(id)
             && self.cursors[at].probation.take().is_some()
         {
-            self.find_limits();
+            self.roll();
         }
     }
 
-    /// Returns true if the producer waits for the subscriber when it lags.
+    /// Returns true if the producer waits for the subscriber even at the expense of others.
     pub(super) fn is_awaited(&self, id: CursorId) -> bool {
-        self.find(id).is_some_and(|at| self.waits_for(&self.cursors[at]))
+        self.config.on_lag == OnLag::Block
+            && self.find(id).is_some_and(|at| self.cursors[at].probation.is_none())
     }
 
     /// Marks the subscriber's previous batch as written and takes the next, unless that is held
@@ -448,32 +457,7 @@ impl FrameRing {
         taken
     }
 
-    /// Applies the lag policy to full subscribers that are not waited for: they skip, or are cut.
-    /// Returns those that were cut.
-    pub(super) fn overrun(&mut self) -> Vec<CursorId> {
-        self.log.cut_segment();
-        let mut cut = Vec::new();
-        for at in (0..self.cursors.len()).rev() {
-            let cursor = &self.cursors[at];
-            if self.waits_for(cursor)
-                || self.log.head.is_below(cursor.taken.plus(self.config.window))
-            {
-                continue;
-            }
-            if self.config.on_lag == OnLag::DropOldest || cursor.skips {
-                self.dropped += self.cursors[at].skip(&self.log, self.config.window);
-            } else {
-                self.dropped += self.log.head.frames - cursor.taken.frames;
-                cut.push(self.cursors.swap_remove(at).id);
-            }
-        }
-        self.tidy();
-        cut
-    }
-
     fn find(&self, id: CursorId) -> Option<usize> {
         self.cursors.iter().position(|cursor| cursor.id == id)
     }
 }
-
-const KEPT: Window = Window { frames: 0, bytes: KEPT_BYTES };

@@ -284,7 +284,7 @@ fn drop_oldest_skips_and_marks_the_gap() {
     let mut seen = Vec::new();
     for i in 0..40 {
         if ring.is_overrun() {
-            assert!(ring.overrun().is_empty());
+            assert!(ring.overrun().cut.is_empty());
         }
         assert!(ring.has_capacity());
         push(&mut ring, [i]);
@@ -307,7 +307,7 @@ fn disconnect_cuts_only_the_lagging_subscriber() {
     push(&mut ring, 0..4);
     assert!(ring.has_capacity() && ring.is_overrun());
     drain(&mut ring, fast);
-    assert_eq!((ring.overrun(), ring.dropped()), (vec![slow], 4));
+    assert_eq!((ring.overrun().cut, ring.dropped()), (vec![slow], 4));
     assert!(!ring.is_overrun() && !ring.hold(slow));
     push(&mut ring, 4..6);
     assert_eq!(drain(&mut ring, fast), items(4..6));
@@ -321,13 +321,16 @@ fn probation_lasts_until_a_new_frame_is_taken() {
     let (back, from) = ring.join(CursorStart::Live);
     assert_eq!(from.frames, 3);
     push(&mut ring, 3..7);
+    assert!(!ring.has_capacity() && !ring.is_overrun(), "alone, it is waited for");
+    let healthy = join(&mut ring);
     assert!(ring.has_capacity() && ring.is_overrun());
-    assert_eq!(ring.overrun(), [back]);
+    assert_eq!(ring.overrun().cut, [back]);
     let (again, _) = ring.join(CursorStart::Live);
     push(&mut ring, 7..10);
     drain(&mut ring, again);
     ring.acknowledge(again, 8);
     push(&mut ring, 10..14);
+    drain(&mut ring, healthy);
     assert!(!ring.is_overrun() && !ring.has_capacity(), "it has caught up: it is waited for");
 }
 
@@ -402,7 +405,7 @@ proptest! {
         for (step, count) in steps {
             match step {
                 0..=2 => for _ in 0..count {
-                    if ring.is_overrun() { prop_assert!(ring.overrun().is_empty()); }
+                    if ring.is_overrun() { prop_assert!(ring.overrun().cut.is_empty()); }
                     if !ring.has_capacity() { break }
                     ring.push(&sent.to_le_bytes());
                     sent += 1;
@@ -480,6 +483,7 @@ fn flush_ignores_held_back_frames_and_unawaited_subscribers() {
     let mut ring = ring(1000);
     ring.join(CursorStart::Live);
     push(&mut ring, 0..3);
+    join(&mut ring);
     assert!(ring.written() >= 3, "on probation");
 }
 

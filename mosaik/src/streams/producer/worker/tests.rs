@@ -46,6 +46,7 @@ async fn expiry_check_uses_the_renewed_ticket() {
         from: From::Retained,
         group: None,
         layout: None,
+        reads_requests: false,
     };
     let info = PeerInfo::new(discovery.catalog().get(&peer).unwrap().clone(), None);
     let mut permit = worker.join(info, request).unwrap();

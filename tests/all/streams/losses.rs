@@ -1,0 +1,67 @@
+//! The log of a reliable stream that waits, or gives items up.
+
+use mosaik::{Network, futures::StreamExt};
+use mosaik_tests::{node_log::NodeLog, secs};
+use tokio::time::sleep;
+use tracing::Level;
+
+#[mosaik::network_test(sim)]
+async fn losses_are_logged_with_their_cause_once_a_minute([node]: [Network; 1]) {
+    let log = NodeLog::listen_at(Level::INFO);
+    let builder = node.streams().producer::<u64>();
+    let producer = builder.online_when(|consumers| consumers.minimum_of(0)).build().unwrap();
+    let lines_of = |count: u64| {
+        log.count(&format!("has given up {count} of its items: no consumer was connected"))
+    };
+
+    for item in 0..30 {
+        producer.send(item).await.unwrap();
+        sleep(secs(1)).await;
+    }
+    assert_eq!((lines_of(1), log.count("has given up")), (1, 1), "{}", log.lines());
+    sleep(secs(31)).await;
+    assert_eq!(lines_of(29), 1, "{}", log.lines());
+
+    producer.send(30).await.unwrap();
+    node.leave().await;
+    assert_eq!(lines_of(1), 2, "the rest is logged at the end: {}", log.lines());
+}
+
+#[mosaik::network_test(sim)]
+async fn stall_and_missing_successor_are_warnings(nodes: [Network; 2]) {
+    let log = NodeLog::listen();
+    let producer = nodes[0].streams().producer::<u64>().with_buffer_size(4).build().unwrap();
+    let member = nodes[1].streams().consumer::<u64>().in_group("workers").build();
+
+    let mut sent = 0;
+    while producer.send_timeout(sent, secs(70)).await.is_ok() {
+        sent += 1;
+        assert!(sent < 100, "the producer does not wait");
+    }
+    assert_eq!(log.count("waits for a consumer that has read nothing"), 1, "{}", log.lines());
+
+    drop(member);
+    sleep(secs(11)).await;
+    let line = format!("has given up {sent} of its items: a share group was left without a member");
+    assert_eq!(log.count(&line), 1, "{}", log.lines());
+}
+
+#[mosaik::network_test(sim)]
+async fn member_logs_the_unread_items_of_a_stopped_producer(nodes: [Network; 2]) {
+    let log = NodeLog::listen();
+    let producer = nodes[0].streams().produce::<u64>();
+    let member = nodes[1].streams().consumer::<u64>().in_group("workers").build();
+    for item in 0..10 {
+        producer.send(item).await.unwrap();
+    }
+    nodes[0].leave().await;
+
+    assert_eq!(member.take(3).count().await, 3);
+    nodes[1].leave().await;
+    assert_eq!(
+        (log.count("has given up 7 of"), log.count("has given up")),
+        (1, 1),
+        "{}",
+        log.lines()
+    );
+}
