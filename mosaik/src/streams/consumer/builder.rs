@@ -219,6 +219,9 @@ impl<D, S> Builder<'_, D, S> {
     /// another one at once, and is [marked](super::Delivery::redelivered); a member that was cut
     /// off may still read what had come to it, later than the other. Otherwise each member gets
     /// its part in order.
+    ///
+    /// Items that wait at a busy member move to an idle one, and are marked too. A
+    /// [drain](crate::Network::drain) waits until the member reads again or is dropped.
     pub fn in_group(mut self, group: impl Into<UniqueId>) -> Self {
         self.options.config.group = Some(group.into());
         self

@@ -291,22 +291,23 @@ impl<D, S> Builder<'_, D, S> {
     /// zero keeps nothing, `Duration::MAX` keeps it for ever.
     ///
     /// Meanwhile the consumer does not count as subscribed. Under [`OnLag::Block`] the producer
-    /// waits for it when its window is full.
+    /// waits for it when its window is full; if other consumers are connected, only at 32 MiB or
+    /// 500,000 items. A share group is kept for as long after its last member has left.
     pub fn with_resume_window(mut self, window: Duration) -> Self {
         self.options.config.resume_window = window;
         self
     }
 
-    /// Sets how long, under [`OnLag::Block`], the producer waits for a stalled consumer: one that
-    /// makes no progress while data wait for it or its unacknowledged items block the producer.
-    /// Default 30 s; at least 100 ms.
+    /// Sets how long, under [`OnLag::Block`], a consumer that makes no progress may leave other
+    /// consumers without items. Default 30 s; at least 100 ms. One that holds up only the producer
+    /// is waited for; [`Producer::send_timeout`] limits that wait.
     ///
     /// The consumer is then cut with [`TooSlow`](crate::transport::CloseReason::TooSlow), and
-    /// resubscribes for new items only. The producer waits for no new consumer of that peer until
-    /// one has taken something.
+    /// resubscribes for new items only. No new consumer of that peer can hold up others until one
+    /// has taken something.
     ///
-    /// After the last handle is dropped, the timeout applies under every policy to a consumer with
-    /// items still to be sent.
+    /// Under the other policies, the timeout applies after the last handle is dropped, to a
+    /// consumer with items still to be sent.
     pub fn with_stall_timeout(mut self, timeout: Duration) -> Self {
         self.options.config.stall_timeout = timeout;
         self
