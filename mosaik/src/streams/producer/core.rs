@@ -314,7 +314,7 @@ impl ProducerState {
         } else {
             self.shut_if_full(&mut state);
         }
-        let flushes = state.draining.take();
+        let flushes = state.take_flushes();
         self.release(state);
         senders.wake();
         flushes.wake();

@@ -1,9 +1,16 @@
 //! The data behind a producer's lock: its frames, its subscribers and the tasks that wait for them.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+
 use crate::{
-    eligibility::Waiters,
+    eligibility::{Waiters, WakerBatch},
     streams::producer::{dispatcher::FrameDispatcher, outlet::SubscriberOutlets, tap::TapBuffers},
 };
+
+/// The time for which a woken flush still counts as waiting, since it may register again.
+const WOKEN_FLUSH_GRACE: Duration = Duration::from_secs(1);
 
 /// The subscribers that must have capacity for a push to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +43,7 @@ pub(super) struct SendState {
     pub(super) waiting: Waiters,
     /// Flushes that wait for frames to be written.
     pub(super) draining: Waiters,
+    flushes_woken_at: Option<Instant>,
     next_key: u64,
 }
 
@@ -50,6 +58,7 @@ impl SendState {
             taps: TapBuffers::default(),
             waiting: Waiters::default(),
             draining: Waiters::default(),
+            flushes_woken_at: None,
             next_key: 0,
         }
     }
@@ -87,8 +96,21 @@ impl SendState {
         overrun.skipped
     }
 
+    /// Takes the waiting flushes, to be woken.
+    pub(super) fn take_flushes(&mut self) -> WakerBatch {
+        if !self.draining.is_empty() {
+            self.flushes_woken_at = Some(Instant::now());
+        }
+        self.draining.take()
+    }
+
+    pub(super) fn is_flushing(&self) -> bool {
+        !self.draining.is_empty()
+            || self.flushes_woken_at.is_some_and(|at| at.elapsed() < WOKEN_FLUSH_GRACE)
+    }
+
     /// Returns true if a send or a flush may be waiting for a subscriber.
     pub(super) fn is_blocked(&self) -> bool {
-        self.sending.ring.was_full() || !self.draining.is_empty()
+        self.sending.ring.was_full() || self.is_flushing()
     }
 }

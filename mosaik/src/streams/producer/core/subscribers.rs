@@ -158,11 +158,7 @@ impl ProducerState {
         let mut state = self.state.lock();
         outlet.set_probed(false);
         state.sending.set_silent(outlet.cursor(), false);
-        self.shut_if_full(&mut state);
-        // Flushes are not woken without need: until they wait again, a stall would seem harmless.
-        if state.sending.ring.is_half_free() && !state.gate_open {
-            self.after_progress(state);
-        }
+        self.after_progress(state);
     }
 
     /// Lets the others go on without a subscriber, unless it has responded to its probe.
@@ -173,8 +169,9 @@ impl ProducerState {
     }
 
     pub(in crate::streams::producer) fn impact(&self, cursor: CursorId) -> LagImpact {
-        let SendState { sending, draining, .. } = &mut *self.state.lock();
-        sending.impact(cursor, !draining.is_empty())
+        let mut state = self.state.lock();
+        let is_flushing = state.is_flushing();
+        state.sending.impact(cursor, is_flushing)
     }
 
     /// Resolves when a send or a flush may be waiting for a subscriber. Cancel safe.
