@@ -74,6 +74,9 @@ async fn mismatched_settings_are_reported_with_their_nodes() {
     let _producer = a.streams().producer::<u8>().with_stream_id("prices").build().unwrap();
     let _consumers =
         ["prices", "prizes"].map(|it| b.streams().consumer::<f32>().with_stream_id(it).build());
+    let _unread = a.streams().producer::<u8>().with_stream_id("orders").build().unwrap();
+    let handler = a.functions().handler().with_function_id("echo");
+    let _handler = handler.serve(|number: u8, _| async move { Ok::<_, ()>(number) }).unwrap();
     let _caller = b.functions().caller::<u8, u8, ()>().with_function_id("square").build();
     discover_all(&nodes).await;
     let (code, output, _) = outcome(&mut observing(&name, a, "doctor")).await;
@@ -83,6 +86,8 @@ async fn mismatched_settings_are_reported_with_their_nodes() {
         &[
             "problem streams prices has different types",
             "warning streams prizes has no producer",
+            "warning streams orders has no consumer",
+            "note functions no node reports a caller of echo",
             "warning functions square has no handler",
             "problem groups the members of scores differ in quorum: `elastic, Replay` on",
             "(ada); `strict 3` on",

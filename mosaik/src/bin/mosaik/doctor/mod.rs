@@ -30,7 +30,7 @@ use crate::{
 pub enum Severity {
     Ok,
     Skipped,
-    /// The network works, and is in the middle of an upgrade.
+    /// The network works, and is in the middle of an upgrade or has an unused part.
     Note,
     /// The network works, with a restriction.
     Warning,

@@ -137,6 +137,22 @@ impl SettingsCheck<'_> {
                 "start a producer, or check the stream's name",
             ));
         }
+        for stream in self.overview.streams.iter().filter(|stream| stream.consumers.is_empty()) {
+            let name = select::name(&stream.id, &stream.name);
+            let peers: BTreeSet<_> =
+                stream.producers.iter().map(|producer| producer.peer).collect();
+            // Only a producer's report shows the consumers on nodes that do not report.
+            if !peers.iter().all(|peer| matches!(self.survey.response(peer), Some(Ok(_)))) {
+                continue;
+            }
+            let peers = self.observer.titles(&peers);
+            let text = format!("{name} has no consumer, and is produced by {peers}");
+            findings.push(Finding::warning(
+                CHECK,
+                text,
+                "start a consumer, or check the stream's name",
+            ));
+        }
         for (peer, report) in self.survey.reports() {
             for it in &report.consumers {
                 findings.extend(it.refusals.iter().take(1).map(|(producer, reason)| {
@@ -171,6 +187,18 @@ impl SettingsCheck<'_> {
                 CHECK,
                 text,
                 "start a handler, or check the function's name",
+            ));
+        }
+
+        // No warning, because a caller may exist only for the time of a call.
+        let uncalled =
+            self.overview.functions.iter().filter(|function| function.callers.is_empty());
+        let uncalled: Vec<_> =
+            uncalled.map(|function| select::name(&function.id, &function.name)).collect();
+        if !uncalled.is_empty() {
+            findings.push(Finding::note(
+                CHECK,
+                format_args!("no node reports a caller of {}", uncalled.join(", ")),
             ));
         }
         findings
