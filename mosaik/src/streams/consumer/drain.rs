@@ -1,6 +1,11 @@
 //! A share group's member in its node's drain: it finishes the item in hand, and returns the rest.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::pending,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use tokio::time::timeout;
 
@@ -9,7 +14,9 @@ use super::{
     control::{SubscriptionControl, finish_with},
 };
 use crate::{
+    id::{PeerId, StreamId},
     lifecycle::{DrainGuard, Shutdown},
+    streams::{StreamsState, registry::ProducerRegistry},
     util::sync::Mutex,
 };
 
@@ -20,13 +27,32 @@ const HAND_BACK_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) struct MemberDrain {
     pub(super) shutdown: Shutdown,
+    producers: Weak<ProducerRegistry>,
     /// By the key of the handle.
     in_hand: Mutex<BTreeMap<u64, DrainGuard>>,
 }
 
 impl MemberDrain {
-    pub(super) fn new(shutdown: Shutdown) -> Self {
-        Self { shutdown, in_hand: Mutex::default() }
+    pub(super) fn new(streams: &StreamsState) -> Self {
+        let producers = Arc::downgrade(&streams.registry);
+        Self { shutdown: streams.shutdown.clone(), producers, in_hand: Mutex::default() }
+    }
+
+    /// Waits until the member is to hand its items back to a producer. The guard holds the drain for that.
+    ///
+    /// A producer on this node that has no consumer elsewhere keeps the member. Otherwise it would go
+    /// offline, and block the work that the drain waits for.
+    pub(super) async fn hand_back_due(&self, stream: &StreamId, producer: PeerId) -> DrainGuard {
+        let guard = self.shutdown.guard();
+        guard.started().await;
+
+        let is_needed =
+            self.producers.upgrade().is_some_and(|own| own.is_local_only(stream, producer));
+        if is_needed {
+            drop(guard);
+            return pending().await;
+        }
+        guard
     }
 
     pub(super) fn acquire(&self, key: u64) {

@@ -50,7 +50,6 @@ use super::{
 use crate::{
     eligibility::Roster,
     id::{PeerId, StreamId},
-    lifecycle::Shutdown,
     schema::Schema,
     util::sync::Mutex,
 };
@@ -100,14 +99,14 @@ impl ConsumerState {
         config: ConsumerConfig,
         schema: Option<Arc<Schema>>,
         id: u64,
-        shutdown: &Shutdown,
+        streams: &StreamsState,
     ) -> Self {
         let roster = Roster::new(config.name.clone());
         let when = When::new(roster.clone(), &*config.online_when);
         let events = Arc::new(ConsumerEvents::default());
         let meter = ConsumerMeter::new(config.stream_id, config.intent.clone());
         Self {
-            drain: config.group.map(|_| MemberDrain::new(shutdown.clone())),
+            drain: config.group.map(|_| MemberDrain::new(streams)),
             config,
             schema,
             id,
@@ -164,7 +163,7 @@ impl Drop for ConsumerState {
 
 impl<D> Consumer<D> {
     pub(super) fn open(config: ConsumerConfig, codec: Codec<D>, streams: &StreamsState) -> Self {
-        let StreamsState { transport, discovery, random, tasks, telemetry, shutdown, .. } = streams;
+        let StreamsState { transport, discovery, random, tasks, telemetry, .. } = streams;
         let tasks = tasks.for_stream(&config.stream_id).child();
         let schema = codec.schema();
         if let Some(fault) = schema.as_ref().and_then(|schema| schema.fault()) {
@@ -175,7 +174,7 @@ impl<D> Consumer<D> {
             );
         }
         let id = u64::from_le_bytes(random.bytes());
-        let core = Arc::new(ConsumerState::new(config, schema, id, shutdown));
+        let core = Arc::new(ConsumerState::new(config, schema, id, streams));
         telemetry.add(core.meter.clone());
         // Each subscription queues at most a few reports. A tokio channel would allocate 1.5 KB up
         // front.

@@ -25,7 +25,6 @@ use super::{
 use crate::{
     discovery::PeerEntry,
     id::{PeerId, UniqueId},
-    lifecycle::DrainGuard,
     streams::{
         config::Pauses,
         error::SubscribeError,
@@ -379,7 +378,10 @@ impl Subscription {
         let number = self.number;
         let other_preferred = self.other_preferred(*entry.id());
         let consumer_ended = self.context.tasks.token().clone();
-        let drain = core.drain.as_ref().map(|drain| drain.shutdown.guard());
+        let drain = core
+            .drain
+            .as_ref()
+            .map(|drain| drain.hand_back_due(&core.config.stream_id, *entry.id()));
         let SubscriptionControl { writer, reader, pending, .. } = control;
         let end = tokio::select! {
             message = SubscriptionControl::next_of(reader, pending, taken, &core.meter) => {
@@ -388,7 +390,7 @@ impl Subscription {
             // This ends only when a write fails; the control stream then gives the reason.
             () = acknowledge(&core, number, writer, taken, false, &consumer_ended) => None,
             end = ended.end() => end,
-            Some(()) = OptionFuture::from(drain.as_ref().map(DrainGuard::started)) => {
+            Some(_guard) = OptionFuture::from(drain) => {
                 hand_back(&core, number, control).await;
                 let (until, error) = lost(CloseReason::GracefulShutdown);
                 return SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error };
@@ -399,7 +401,6 @@ impl Subscription {
                 return SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error };
             }
         };
-        drop(drain);
 
         let error = match end {
             Some(SourceEnd::Undecodable(error)) => SubscribeError::Undecodable(error.to_string()),

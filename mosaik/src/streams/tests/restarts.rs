@@ -65,6 +65,25 @@ fn drain_waits_for_the_item_in_hand_and_hands_back_the_rest() {
 }
 
 #[test]
+fn work_in_a_drain_still_reaches_the_only_member_on_its_node() {
+    with_nodes(async |n| {
+        let producer = n[0].streams().produce::<u64>();
+        let finished = FinishedItems::default();
+        finished.read(n[0].streams().consumer::<u64>().include_local().in_group("pool").build());
+        producer.when().subscribed().await;
+
+        let guard = n[0].drain_guard();
+        let work = async {
+            guard.started().await;
+            send_at(&producer, 0..10, 10).await;
+            finished.assert_each_once(10, SECOND).await;
+            drop(guard);
+        };
+        timeout(SECOND * 4, futures::future::join(n[0].drain(), work)).await.unwrap();
+    });
+}
+
+#[test]
 fn drain_does_not_wait_for_an_idle_member() {
     with_nodes(async |n| {
         let producer = n[0].streams().produce::<u64>();

@@ -19,7 +19,7 @@ use crate::{
 };
 
 fn worker(network: &crate::Network, config: ConsumerConfig) -> Worker {
-    let core = Arc::new(ConsumerState::new(config, None, 1, &network.streams().0.shutdown));
+    let core = Arc::new(ConsumerState::new(config, None, 1, &network.streams().0));
     let (reports, received) = mpsc::unbounded();
     let context = SubscriptionContext {
         transport: network.streams().0.transport.clone(),
