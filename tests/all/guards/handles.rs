@@ -97,6 +97,20 @@ async fn repeated_validator_is_neither_doubled_nor_relaxed(node: Network) {
     builder::<StaffOnly>(&node).require_ticket(DryRun(staff())).try_join().unwrap();
 }
 
+#[mosaik::network_test(sim)]
+async fn builder_joins_a_member_that_has_the_ticket_and_does_not_require_it(nodes: [Network; 2]) {
+    for node in &nodes {
+        issue(&staff(), node);
+    }
+    let before = Open::join(&nodes[0], key());
+    within(before.when().online()).await;
+    before.add().await.unwrap();
+
+    let after = builder::<StaffOnly>(&nodes[1]).try_join().unwrap();
+    within(after.when().online()).await;
+    assert_eq!(after.read(|state| state.0), 1);
+}
+
 #[mosaik::network_test(sim, disk)]
 async fn state_stored_without_the_declared_tickets_opens_with_them(mut nodes: [Network; 1]) {
     let before = Open::join(&nodes[0], key());

@@ -159,6 +159,7 @@ impl StoreSpec<'_> {
             snapshot_every: config.snapshot_every,
             has_outbox: self.topics().next().is_some(),
             validators,
+            inherited_validators: Vec::new(),
             client_tickets,
             zone,
             preference,

@@ -245,6 +245,7 @@ impl<'g> GroupBuilder<'g> {
             snapshot_every: options.snapshot_every.unwrap_or(DEFAULT_SNAPSHOT_EVERY),
             has_outbox: !M::__outboxes().is_empty(),
             validators: options.validators,
+            inherited_validators: options.inherited_validators,
             client_tickets: options.client_tickets,
             preference,
             schema,

@@ -21,6 +21,8 @@ pub(super) struct GroupOptions {
     pub(super) expected_founders: Option<usize>,
     pub(super) snapshot_every: Option<u64>,
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
+    /// Those of the validators that only the attribute names.
+    pub(super) inherited_validators: Vec<Arc<dyn TicketValidator>>,
     pub(super) client_tickets: ClientTickets,
     pub(super) zone: Option<ZoneRef>,
     pub(super) holds_readiness: Option<bool>,
@@ -35,6 +37,11 @@ impl GroupOptions {
     /// The quorum, the voters and the storage stay: groups that released programs have founded through
     /// the builder would refuse a member with others.
     pub(super) fn add_declared(&mut self, declared: Self) {
+        self.inherited_validators = declared.validators.clone();
+        self.inherited_validators.retain(|inherited| {
+            self.validators.iter().all(|own| own.signature() != inherited.signature())
+        });
+
         add_validators(&mut self.validators, declared.validators);
         add_validators(&mut self.client_tickets.admission, declared.client_tickets.admission);
         add_validators(&mut self.client_tickets.cursors, declared.client_tickets.cursors);

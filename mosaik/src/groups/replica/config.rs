@@ -47,6 +47,9 @@ pub struct GroupConfig {
     /// True if the state has an outbox or a topic.
     pub(crate) has_outbox: bool,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
+    /// Those of the validators that a builder has taken from the attribute. They are enforced, but a
+    /// member need not name them: in earlier releases the same program ran without them.
+    pub(crate) inherited_validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) client_tickets: ClientTickets,
     pub(crate) preference: LeadershipPreference,
     /// The fingerprint of the commands and responses, which a release without formats compares.

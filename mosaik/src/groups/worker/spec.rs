@@ -115,7 +115,7 @@ pub(super) fn bonds(
         secret: *config.key().secret(),
         keyring: config.keyring.clone(),
         agreement: agreement(config),
-        dry_runs: signatures(&config.dry_runs_and_required().0),
+        dry_runs: optional_validators(config),
         types: Box::new({
             let core = core.clone();
             move || core.config().types()
@@ -142,6 +142,13 @@ pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
         schema: config.schema,
         storage: config.storage().to_string(),
     }
+}
+
+/// Returns the validators that another member may require or lack.
+fn optional_validators(config: &GroupConfig) -> Vec<String> {
+    let (mut optional, _required) = config.dry_runs_and_required();
+    optional.extend(config.inherited_validators.iter().map(AsRef::as_ref));
+    signatures(&optional)
 }
 
 fn signatures(validators: &[&dyn TicketValidator]) -> Vec<String> {
