@@ -68,8 +68,13 @@ impl PeerConnector {
     }
 
     /// Returns the number of other nodes that this one knows.
+    #[cfg(feature = "dht")]
     pub(super) fn peer_count(&self) -> usize {
         self.shared().catalog().signed_peers_count()
+    }
+
+    pub(super) fn live_peer_count(&self) -> usize {
+        self.shared().catalog().signed_peers().filter(|peer| self.is_alive(peer.id())).count()
     }
 
     /// Returns true if a peer is connected, or its heartbeat is not overdue. Those are rare in a large network.

@@ -13,6 +13,8 @@ pub enum Source {
     /// A DNS name whose changes show after 30 s.
     StaleName,
     Dht,
+    /// The first node's id and address. It has its key from a file.
+    OneId,
     TwoAddresses,
     Name,
     Multicast,
@@ -41,10 +43,11 @@ pub struct Plan {
     pub pauses: [Duration; 3],
 }
 
-const SOURCES: [Source; 7] = [
+const SOURCES: [Source; 8] = [
     Source::OneAddress,
     Source::StaleName,
     Source::Dht,
+    Source::OneId,
     Source::TwoAddresses,
     Source::Name,
     Source::Multicast,
@@ -54,18 +57,18 @@ const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2,
 const PAUSES: [u64; 8] = [0, 0, 0, 1, 2, 7, 20, 60];
 
 impl Plan {
-    /// Each 42 numbers combine every source with every order, and with every value of `kept` and
-    /// `moves`. The second 42 kill. The first run of each source has no pauses.
+    /// Each 48 numbers combine every source with every order, and with every value of `kept` and
+    /// `moves`. The second 48 kill. The first eight of each 48 have no pauses.
     pub fn new(number: usize) -> Self {
         let round = number / SOURCES.len();
         let mut random = StdRng::seed_from_u64(number as u64);
-        let choices = if round == 0 { 1 } else { PAUSES.len() };
+        let choices = if round.is_multiple_of(6) { 1 } else { PAUSES.len() };
         Self {
             source: SOURCES[number % SOURCES.len()],
             kept: [Kept::Nothing, Kept::Map, Kept::Directory][round % 3],
             moves: round.is_multiple_of(2),
             kills: round / 6 % 2 == 1,
-            order: ORDERS[(number + round / 6) % ORDERS.len()],
+            order: ORDERS[(number % SOURCES.len() + round + round / 6) % ORDERS.len()],
             pauses: std::array::from_fn(|_| secs(PAUSES[random.random_range(0..choices)])),
         }
     }
@@ -73,7 +76,7 @@ impl Plan {
     /// Returns the number of nodes whose addresses are given to `--bootstrap`.
     pub fn fixed_addresses(&self) -> usize {
         match self.source {
-            Source::OneAddress => 1,
+            Source::OneAddress | Source::OneId => 1,
             Source::TwoAddresses => 2,
             _ => 0,
         }

@@ -1,7 +1,8 @@
 //! The hosts of a rollout, with their DNS server and DHT.
 
-use std::{fs, net::IpAddr, thread, time::Duration};
+use std::{fs, net::IpAddr, process::Command, thread, time::Duration};
 
+use mosaik::SecretKey;
 use mosaik_tests::{Process, secs};
 
 use super::plan::{Kept, Plan, Source};
@@ -13,6 +14,7 @@ use crate::{
 const NAME: &str = "service.example";
 const PORT: u16 = 4700;
 const SECRET_FILE: &str = "/run/secret";
+const KEY_FILE: &str = "/run/key";
 /// The time for which Kubernetes caches a name.
 const DNS_CACHE: Duration = secs(30);
 
@@ -34,6 +36,8 @@ impl Sites {
         dns.answer_dns();
         let dht = (plan.source == Source::Dht).then(|| Server::start("dht", &servers));
         fs::write(SECRET_FILE, "the secret of the rollouts").unwrap();
+        fs::write(KEY_FILE, "07".repeat(32)).unwrap();
+        assert!(Command::new("chmod").args(["600", KEY_FILE]).status().unwrap().success());
 
         let is_one_lan = matches!(plan.source, Source::Multicast | Source::OfflineMulticast);
         let numbers = if is_one_lan { 1..2 } else { 1..4 };
@@ -66,6 +70,11 @@ impl Sites {
         let mut flags = match self.plan.source {
             Source::OneAddress if at == 0 => vec![bind],
             Source::OneAddress => vec![bind, bootstrap(0)],
+            Source::OneId if at == 0 => vec![bind, format!("--secret-key-file={KEY_FILE}")],
+            Source::OneId => {
+                let id = SecretKey::from_bytes(&[7; 32]).public();
+                vec![bind, format!("--bootstrap={id}@{}:{PORT}", self.addresses[0])]
+            }
             Source::TwoAddresses => vec![bind, bootstrap(0), bootstrap(1)],
             Source::Name | Source::StaleName => vec![bind, format!("--bootstrap={NAME}:{PORT}")],
             Source::Dht => vec![format!("--network-secret-file={SECRET_FILE}")],

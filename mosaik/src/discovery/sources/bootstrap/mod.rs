@@ -43,9 +43,13 @@ enum ContactError {
 }
 
 impl ContactError {
-    /// Returns true if a request for the id has timed out.
-    fn is_silence(&self) -> bool {
-        matches!(self, Self::Unidentified(_, error) if error.kind() == io::ErrorKind::TimedOut)
+    /// Returns true if no node is there: its address is silent, or its name is gone with its container.
+    fn is_absence(&self) -> bool {
+        match self {
+            Self::Unresolved(_) => true,
+            Self::Unidentified(_, error) => error.kind() == io::ErrorKind::TimedOut,
+            Self::Dial(_) => false,
+        }
     }
 }
 
@@ -91,19 +95,23 @@ impl BootstrapSource {
         let mut retries = reach.search.retries();
         loop {
             let begun = Instant::now();
-            let interval = schedule.request_interval(reach.peer_count());
-            match contact(address.clone(), host, interval, reach).await {
+            let interval = schedule.request_interval(reach.live_peer_count());
+            let contacted = contact(address.clone(), host, interval, reach).await;
+            match &contacted {
                 Ok(addresses) => {
                     schedule.on_reached();
                     reach.search.set_bootstrap_reached(&name, true);
-                    until_lost(address.id, &addresses, reach).await;
+                    until_lost(address.id, addresses, reach).await;
                     schedule.on_lost();
                     reach.search.set_bootstrap_reached(&name, false);
                 }
-                Err(error) => log_failure(&name, &error, schedule.on_failure(&error)),
+                Err(error) => log_failure(&name, error, schedule.on_failure(error)),
             }
 
-            let delay = self.random.jittered(schedule.next_delay(reach.peer_count()), JITTER);
+            let delay = match (contacted, interval) {
+                (Err(error), Some(interval)) if error.is_absence() => interval,
+                _ => self.random.jittered(schedule.next_delay(reach.live_peer_count()), JITTER),
+            };
             tokio::select! {
                 biased;
                 () = sleep_until(begun + delay) => {}

@@ -93,19 +93,12 @@ impl<'a> NameFollower<'a> {
             NameEvent::Contacted(address, Err(error)) => {
                 self.addresses.remove(&address);
                 self.on_failure(&error);
-                // In a small network, a pause would leave a gap between the requests.
-                let interval = self.schedule.request_interval(reach.peer_count());
-                if error.is_silence()
-                    && let Some(interval) = interval
-                {
-                    self.resolve_by(Instant::now() + interval / 2);
-                }
             }
             NameEvent::Lost(address) => {
                 self.addresses.remove(&address);
                 self.schedule.on_lost();
                 reach.search.set_bootstrap_reached(self.name, false);
-                let delay = self.schedule.next_delay(reach.peer_count());
+                let delay = self.schedule.next_delay(reach.live_peer_count());
                 self.resolve_by(Instant::now() + delay / 2);
             }
         }
@@ -116,7 +109,7 @@ impl<'a> NameFollower<'a> {
     }
 
     fn on_resolved(&mut self, resolved: io::Result<Vec<SocketAddr>>) {
-        let delay = self.schedule.next_delay(self.reach.peer_count());
+        let delay = self.schedule.next_delay(self.reach.live_peer_count());
         self.resolve_at = Some(Instant::now() + self.random.jittered(delay, JITTER));
 
         let mut found = resolved.unwrap_or_else(|error| {
@@ -138,7 +131,7 @@ impl<'a> NameFollower<'a> {
 
     fn contact(&mut self, address: SocketAddr) {
         let reach = self.reach;
-        let interval = self.schedule.request_interval(reach.peer_count());
+        let interval = self.schedule.request_interval(reach.live_peer_count());
         let contact = async move {
             let identified = reach.transport.identify(address, interval).await;
             let id = identified.map_err(|error| ContactError::Unidentified(address, error))?;
@@ -174,6 +167,13 @@ impl<'a> NameFollower<'a> {
     fn on_failure(&mut self, error: &ContactError) {
         let warns = self.count(AddressState::Reached) == 0 && self.schedule.on_failure(error);
         log_failure(self.name, error, warns);
+
+        // The usual delay would leave a gap between the requests.
+        if error.is_absence()
+            && let Some(interval) = self.schedule.request_interval(self.reach.live_peer_count())
+        {
+            self.resolve_by(Instant::now() + interval);
+        }
     }
 
     fn count(&self, state: AddressState) -> usize {

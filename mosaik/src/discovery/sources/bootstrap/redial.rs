@@ -23,7 +23,7 @@ const EAGER_FOR: Duration = Duration::from_secs(600);
 const REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval between eager attempts that fail at once. Each may query the DNS.
 const EAGER_DELAY: Duration = Duration::from_secs(1);
-/// Both intervals grow by their length for this many peers, so that a large network sends no more
+/// Both intervals grow by their length for this many live peers, so that a large network sends no more
 /// than a small one.
 const PEERS_PER_INTERVAL: usize = 16;
 /// The number of consecutive failures after which one warning is logged.
@@ -34,7 +34,8 @@ const WARN_AFTER: u32 = 5;
 pub(super) struct RedialSchedule {
     backoff: Backoff,
     eager_until: Instant,
-    has_lost_node: bool,
+    /// The number of nodes that were lost, and have no successor yet.
+    lost_nodes: usize,
     /// The attempts that have failed since a node was last reached.
     failures: u32,
     has_warned: bool,
@@ -46,21 +47,24 @@ impl RedialSchedule {
         Self {
             backoff: Backoff::new(DELAY_MIN, DELAY_MAX),
             eager_until: Instant::now() + SEARCH_LIMIT,
-            has_lost_node: false,
+            lost_nodes: 0,
             failures: 0,
             has_warned: false,
         }
     }
 
     pub(super) fn on_reached(&mut self) {
-        self.eager_until = Instant::now();
+        self.lost_nodes = self.lost_nodes.saturating_sub(1);
+        if self.lost_nodes == 0 {
+            self.eager_until = Instant::now();
+        }
         self.failures = 0;
         self.has_warned = false;
     }
 
     pub(super) fn on_lost(&mut self) {
+        self.lost_nodes = if self.is_eager() { self.lost_nodes + 1 } else { 1 };
         self.eager_until = Instant::now() + EAGER_FOR;
-        self.has_lost_node = true;
         self.backoff.reset();
     }
 
@@ -88,7 +92,7 @@ impl RedialSchedule {
     /// Returns the interval at which an attempt repeats its request for the id. Only a loss is
     /// worth that: nodes that start together would flood a busy bootstrap node with handshakes.
     pub(super) fn request_interval(&self, peers: usize) -> Option<Duration> {
-        (self.has_lost_node && self.is_eager()).then(|| scaled(REQUEST_INTERVAL, peers))
+        (self.lost_nodes > 0 && self.is_eager()).then(|| scaled(REQUEST_INTERVAL, peers))
     }
 
     /// Returns the time from the start of one attempt to that of the next, before jitter.
@@ -122,6 +126,18 @@ mod tests {
 
         tokio::time::advance(EAGER_FOR).await;
         assert_eq!(delays(&mut schedule, 2)[49], DELAY_MAX);
+        assert_eq!(schedule.request_interval(2), None);
+    }
+
+    #[test]
+    fn requests_go_on_until_each_lost_node_has_a_successor() {
+        let mut schedule = RedialSchedule::new();
+        schedule.on_lost();
+        schedule.on_lost();
+
+        schedule.on_reached();
+        assert_eq!(schedule.request_interval(2), Some(REQUEST_INTERVAL));
+        schedule.on_reached();
         assert_eq!(schedule.request_interval(2), None);
     }
 
