@@ -59,6 +59,7 @@ async fn only_entries_that_are_wanted_and_free_come_back(nodes: [Network; 3]) {
         for key in [kept, taken, removed, revoked] {
             owner.insert_while_member(key, 1).await.unwrap();
         }
+        assert!(owner.compare_and_set(kept, Some(7), Some(8)).await.is_err());
         let both = vec![MapCommand::InsertWhileMember(atomic, 1), MapCommand::Remove(9)];
         owner.execute_many(both).await.unwrap();
         owner.when().reaches(other.remove(&revoked).await.unwrap()).await;

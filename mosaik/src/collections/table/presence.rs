@@ -32,7 +32,14 @@ pub(in crate::collections) fn written_keys(
     let mut input = CommandReader(command);
     match input.byte()? & !op::RETURN_PREVIOUS {
         op::INSERT_WHILE_MEMBER => on_write(KeyWrite::WhileMember(input.bytes()?)),
-        op::INSERT | op::INSERT_FOR | op::REMOVE | op::COMPARE_EXCHANGE => {
+        // An exchange that fails writes nothing, and one that stores a value leaves no free key.
+        op::COMPARE_EXCHANGE => {
+            let (key, _expected, new) = (input.bytes()?, input.option()?, input.option()?);
+            if new.is_none() {
+                on_write(KeyWrite::Other(key));
+            }
+        }
+        op::INSERT | op::INSERT_FOR | op::REMOVE => {
             on_write(KeyWrite::Other(input.bytes()?));
         }
         opcode @ (op::EXTEND | op::REMOVE_MANY) => {
