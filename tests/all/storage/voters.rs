@@ -34,6 +34,8 @@ fn last_copy_does_not_yield_to_an_empty_rival_and_can_be_backed_up() {
         let _old = pair(disks).await;
         disks.crash(1).await;
         fs::remove_dir_all(disks.store(1)).unwrap();
+        // With this file the node would wait for its former member, and found no rival yet.
+        fs::remove_file(disks.data_dir(1).join("peers")).unwrap();
         disks.restart_all().await;
         let _empty = online(&disks.nodes[1], "pair").await;
         let (last, mut backup) = (Set::<u8>::writer(&disks.nodes[0], "pair"), Vec::new());

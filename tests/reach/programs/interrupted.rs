@@ -54,7 +54,7 @@ fn until(room: &Process, last: &str) -> Vec<String> {
     lines
 }
 
-/// They end without a word.
+/// They end without a word, except on the items that a lost network has kept from their peer.
 fn stop_two(first: &[&str]) -> Outcome {
     is_permitted(MACHINE)?;
     let script = format!("{MACHINE}{ROOM}");
@@ -71,7 +71,10 @@ fn stop_two(first: &[&str]) -> Outcome {
         room.send_line(&format!("stop {who}")).unwrap();
         let lines = until(&room, &format!("{who} ended with 0"));
         let loud = |line: &&String| line.contains("ERROR") || line.contains("WARN");
-        assert_eq!(lines.iter().find(loud), None, "{lines:?}");
+        let is_expected = |line: &String| {
+            first.contains(&"down") && line.contains("before their delivery was confirmed")
+        };
+        assert_eq!(lines.iter().filter(|line| !is_expected(line)).find(loud), None, "{lines:?}");
     }
     Ok(())
 }
