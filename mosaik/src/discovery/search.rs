@@ -69,7 +69,7 @@ struct SearchState {
     /// The end of the wait for the first peer's catalog.
     contact_deadline: Option<Instant>,
     has_synced: bool,
-    /// The groups that the previous run shared with other machines.
+    /// The groups that the previous run shared with peers that local discovery does not find.
     remembered_groups: BTreeSet<GroupId>,
     /// The groups that are yet to be stored, by their other members. `None` without a data directory.
     shared_groups: Option<BTreeMap<PeerId, BTreeSet<GroupId>>>,
@@ -110,7 +110,7 @@ impl PeerSearch {
         state.awaits_dht.then_some(ExpectedPeer::Dht)
     }
 
-    /// Returns true if the group had members on other machines in this node's previous run.
+    /// Returns true if the previous run shared the group with a peer that local discovery does not find.
     pub(crate) fn remembers(&self, group: &GroupId) -> bool {
         self.state.lock().remembered_groups.contains(group)
     }

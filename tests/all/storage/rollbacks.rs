@@ -1,15 +1,15 @@
 //! Data directories that were rolled back or copied.
 
 use mosaik::{
-    collections::{CollectionEvent, Map},
-    groups::{GroupEvent, LeaveReason, MembershipReason, StorageError},
+    collections::{CollectionConfig, CollectionEvent, Map},
+    groups::{GroupEvent, LeaveReason, MembershipReason, Storage, StorageError},
     network::NetworkError,
     testing::Faults,
 };
-use mosaik_tests::secs;
+use mosaik_tests::{secs, within};
 use tokio::time::sleep;
 
-use super::{copy, count, files, on_disks, roles};
+use super::{DiskNodes, copy, count, files, on_disks, roles};
 use crate::groups::{await_event, is_online};
 
 pub(super) const REFUSED: GroupEvent = GroupEvent::Left { reason: LeaveReason::RolledBack };
@@ -162,7 +162,7 @@ fn tailing_reader_follows_a_writer_whose_directory_was_put_back() {
             assert!(disks.nodes[TAILING].discovery().me().groups().is_empty());
             let mut events = reader.events();
 
-            // Observers are members, and so are stopped too.
+            // Leaves only the writer to tail.
             (1..TAILING).for_each(|at| disks.nodes.crash(at));
             disks.crash(0).await;
             copy(&old, &disks.store(0));
@@ -181,4 +181,56 @@ fn tailing_reader_follows_a_writer_whose_directory_was_put_back() {
             assert!(events.any(|event| event == CollectionEvent::Replaced));
         });
     }
+}
+
+/// The copy is of a stopped writer, so the lost log and the new one have the same terms.
+#[test]
+fn observers_follow_a_writer_whose_directory_was_put_back() {
+    for writes in [1, 40] {
+        on_disks(4, async |disks| {
+            let old = disks.root.path().join("old");
+            let open = |node: &_, storage| {
+                let config = CollectionConfig::default().with_storage(storage);
+                Map::<u8, u8>::reader_with_config(node, "rolled", config)
+            };
+            let _writer = Map::<u8, u8>::new(&disks.nodes[0], "rolled");
+            let mut readers = [(1, Storage::Memory), (2, Storage::Disk), (3, Storage::Disk)]
+                .map(|(at, storage)| open(&disks.nodes[at], storage));
+            sleep(secs(5)).await;
+            let mut events = readers[0].events();
+            let mut replacements = || {
+                let events = std::iter::from_fn(|| events.try_recv().ok());
+                events.filter(|event| *event == CollectionEvent::Replaced).count()
+            };
+
+            disks.crash(0).await;
+            copy(&disks.store(0), &old);
+            let _writer = restart_and_write(disks, 1, 20).await;
+            assert!(readers.iter().all(|reader| reader.get(&1) == Some(20)));
+            assert_eq!(replacements(), 0, "a restart is no rollback");
+
+            disks.crash(3).await;
+            disks.crash(0).await;
+            copy(&old, &disks.store(0));
+            disks.nodes.restart(3).await;
+            readers[2] = open(&disks.nodes[3], Storage::Disk);
+            let _writer = restart_and_write(disks, 2, writes).await;
+            for reader in &readers {
+                assert_eq!(Vec::from_iter(reader.iter()), [(2, writes)]);
+            }
+            assert_eq!(replacements(), 1);
+        });
+    }
+}
+
+async fn restart_and_write(disks: &mut DiskNodes, key: u8, writes: u8) -> Map<u8, u8> {
+    disks.nodes.restart(0).await;
+    let writer = Map::new(&disks.nodes[0], "rolled");
+    within(secs(20), "the writer", writer.when().online()).await;
+
+    for value in 1..=writes {
+        writer.insert(key, value).await.unwrap();
+    }
+    sleep(secs(15)).await;
+    writer
 }

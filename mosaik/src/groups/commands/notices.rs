@@ -12,7 +12,7 @@ use crate::{
         consensus::formation::{self, FormationStatus},
         member::results::{CheckpointId, ReplicaDigest, ResultsClaim, ResultsState},
         replica::format::FormatClaim,
-        storage::DiskMark,
+        storage::{DiskMark, StartHistory},
         types::{
             config::Quorum,
             ids::{IncarnationId, MemberId},
@@ -73,6 +73,8 @@ pub(crate) enum WorkerNotice {
     /// To the leader: the sender holds its commit index back, and needs a fresh snapshot. With a nonce
     /// it also needs the digest of that.
     Load { incarnation: IncarnationId, nonce: Option<u64> },
+    /// To an observer, at the start of a bond: the marks of the sender's disk.
+    History(StartHistory),
 }
 
 /// Returns true if the notice is on its way.

@@ -56,7 +56,7 @@ pub enum LeaveReason {
     /// The member stopped with an error, which is logged, and lost its Raft log.
     Failed,
     /// Another member has seen a later state of this node's data directory, which was rolled back or
-    /// copied.
+    /// copied. On a reader or an observer, it may also be the directory of a writer.
     RolledBack,
     /// The incarnation lost its quorum. This member goes on from its own log, or joins one that has.
     Reforming,
@@ -305,7 +305,7 @@ impl fmt::Display for LeaveReason {
             Self::Deserted => "those who vote are gone, and others begin anew",
             Self::Reforming => "the group has lost its quorum, and is reformed",
             Self::Failed => "stopped at an error",
-            Self::RolledBack => "its data directory was rolled back or copied",
+            Self::RolledBack => "a data directory was rolled back or copied",
         })
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Such a member has forgotten votes and entries that it acknowledged. So each member reports how
 //! far its disk has come, the others store that, and they show it to the member in each handshake.
+//! An observer shows nothing: it gets the member's history, and gives up its own copy.
 
 use std::collections::VecDeque;
 
@@ -42,6 +43,16 @@ impl StartHistory {
         self.witnessed.iter().filter(|(member, _)| member.is_of(peer)).copied().collect()
     }
 
+    /// Returns the member's own marks alone.
+    pub(crate) fn own(&self) -> Self {
+        Self { starts: self.starts.clone(), witnessed: VecDeque::new() }
+    }
+
+    /// Returns true if this member has seen a mark of `member` that its history lacks.
+    pub(crate) fn refutes(&self, member: MemberId, history: &Self) -> bool {
+        self.witnessed.iter().any(|(id, mark)| *id == member && !history.includes(mark))
+    }
+
     pub(super) fn start(&mut self, nonce: u64) {
         let start = self.mark().map_or(0, |last| last.start).saturating_add(1);
         push_bounded(&mut self.starts, DiskMark { start, nonce, writes: 0 });
@@ -53,7 +64,7 @@ impl StartHistory {
         }
     }
 
-    pub(super) fn witness(&mut self, member: MemberId, mark: DiskMark) {
+    pub(crate) fn witness(&mut self, member: MemberId, mark: DiskMark) {
         let at = self.witnessed.iter().position(|(known, _)| *known == member);
         let known = at.and_then(|at| self.witnessed.remove(at));
         push_bounded(&mut self.witnessed, (member, known.map_or(mark, |known| known.1.max(mark))));

@@ -30,7 +30,7 @@ mod writer;
 
 pub(crate) use self::{
     change::{StoredChange, StoredEntry, StoredMember},
-    history::{DiskMark, Testimony},
+    history::{DiskMark, StartHistory, Testimony},
     member::{MemberDisk, StoredLog},
     store::{DirectoryLock, DiskStore},
 };

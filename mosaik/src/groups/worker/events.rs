@@ -81,8 +81,15 @@ impl Worker {
             }
         }
         self.dead_peers.send_to(&bond);
+
+        // The history comes first, because the mark replaces the one that it is compared with.
+        let status = self.record_status(peer, bond.status());
+        if status.as_ref().is_some_and(|status| status.observer) && !self.cx.core.is_observer() {
+            self.persistence.send_history(&bond);
+        }
         self.persistence.send_mark(&bond);
-        if let Some(status) = self.record_status(peer, bond.status()) {
+
+        if let Some(status) = status {
             if !status.observer {
                 self.cx.discovery.search().on_shared_group(*self.cx.config().group_id(), peer);
             }
@@ -161,8 +168,11 @@ impl Worker {
                 }
             }
             WorkerNotice::Mark(mark) => {
-                if let Some(log) = self.persistence.log().filter(|_| self.raft.has_member(&from)) {
-                    log.defer_mark(from, mark);
+                self.persistence.on_mark(&self.cx, from, mark, self.raft.has_member(&from));
+            }
+            WorkerNotice::History(history) => {
+                if self.cx.core.is_observer() && self.persistence.has_seen_beyond(from, &history) {
+                    self.on_writer_rollback(from).await;
                 }
             }
             WorkerNotice::Died { lives } => self.on_dead_peers(lives).await,
@@ -277,6 +287,14 @@ impl Worker {
         self.formation.await_readmission();
         let renewed = self.discard(DiscardReason::RolledBack).await;
         self.cx.core.emit(GroupEvent::Left { reason: LeaveReason::RolledBack });
+        self.drive(renewed).await;
+    }
+
+    /// Gives up an observer's copy, which may have commands that the writers have lost.
+    async fn on_writer_rollback(&mut self, writer: MemberId) {
+        tracing::info!(group = %self.cx.group(), "{} loads its state again: the data directory of \
+            member {writer} was rolled back", self.cx.name());
+        let renewed = self.discard(DiscardReason::RolledBack).await;
         self.drive(renewed).await;
     }
 

@@ -37,6 +37,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .sample(encode(&WorkerNotice::Formation(join)))
         .sample(encode(&WorkerNotice::Digest { incarnation, mark, digest }))
         .sample(encode(&WorkerNotice::Compare { incarnation }))
+        .sample(encode(&WorkerNotice::History(Default::default())))
         .sample(encode(&WorkerNotice::Load { incarnation, nonce: Some(7) }))
         .sample(encode(&WorkerNotice::Unwanted {
             incarnation,

@@ -15,7 +15,9 @@ use crate::{
             raft::{RaftNode, Timing, stored_voters},
         },
         replica::{config::GroupConfig, format::Format, state::logged_format},
-        storage::{DiskMark, DiskStore, MemberDisk, StoredChange, StoredLog, StoredMember},
+        storage::{
+            DiskMark, DiskStore, MemberDisk, StartHistory, StoredChange, StoredLog, StoredMember,
+        },
         types::{
             error::storage::StorageError,
             ids::{IncarnationId, MemberId},
@@ -56,7 +58,7 @@ fn plan_closing(is_stored: bool, is_removed: bool) -> Vec<DiskEffect> {
     }
 }
 
-/// A member's files. For a group in memory, all operations do nothing.
+/// A member's files. For a group in memory, nothing is stored.
 pub(super) struct Persistence {
     /// `None` for a group in memory.
     store: Option<DiskStore>,
@@ -64,6 +66,8 @@ pub(super) struct Persistence {
     log: Option<Arc<MemberDisk>>,
     /// The mark that was last sent to all peers.
     sent_mark: Option<DiskMark>,
+    /// The marks of other members that an observer has seen under its member id, even without a disk.
+    observed: StartHistory,
     /// The damage by which the member has lost its state, until it is online again.
     damage: Option<StorageError>,
     /// The arguments with which the format file was written last.
@@ -73,7 +77,8 @@ pub(super) struct Persistence {
 impl Persistence {
     pub(super) fn new(store: Option<DiskStore>, group: &GroupId) -> Self {
         let damage = store.as_ref().and_then(|store| store.loss_of(group));
-        Self { store, log: None, sent_mark: None, damage, stored_format: None }
+        let observed = StartHistory::default();
+        Self { store, log: None, sent_mark: None, observed, damage, stored_format: None }
     }
 
     pub(super) fn damage(&self) -> Option<&StorageError> {
@@ -186,6 +191,7 @@ impl Persistence {
         is_removed: bool,
         is_retained: bool,
     ) {
+        self.observed = StartHistory::default();
         let is_stored = self.log.take().inspect(|log| log.close()).is_some() || is_retained;
         // Only opening a log can fail.
         let _ = self.execute(cx, plan_closing(is_stored, is_removed)).await;
@@ -287,6 +293,38 @@ impl Persistence {
             // If this fails, the peer gets the next mark.
             let _ = bond.send(encode(&WorkerNotice::Mark(mark)));
         }
+    }
+
+    pub(super) fn send_history(&self, bond: &BondHandle) {
+        if let Some(log) = &self.log
+            && let Some(history) = log.read(|member| member.history.own())
+        {
+            // A new bond's queue is not full. If the bond has ended, the next one carries it.
+            let _ = bond.send(encode(&WorkerNotice::History(history)));
+        }
+    }
+
+    pub(super) fn on_mark(
+        &mut self,
+        cx: &WorkerContext,
+        from: MemberId,
+        mark: DiskMark,
+        is_member: bool,
+    ) {
+        // An observer gets the first mark before it knows the members.
+        if cx.core.is_observer() {
+            self.observed.witness(from, mark);
+        }
+        if is_member && let Some(log) = &self.log {
+            log.defer_mark(from, mark);
+        }
+    }
+
+    /// Returns true if this observer has seen a later state of a member's disk than `history`.
+    pub(super) fn has_seen_beyond(&self, member: MemberId, history: &StartHistory) -> bool {
+        let refutes = |own: &StoredMember| own.history.refutes(member, history);
+        self.observed.refutes(member, history)
+            || self.log.as_ref().is_some_and(|log| log.read(refutes) == Some(true))
     }
 
     fn mark(&self) -> Option<DiskMark> {

@@ -17,7 +17,7 @@ pub(super) const MAX_GROUPS: usize = 8192;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::discovery) struct PeersFile {
     pub(super) peers: Vec<EndpointAddr>,
-    /// The groups that had members on other machines.
+    /// The groups that had members that local discovery does not find.
     pub(super) groups: BTreeSet<GroupId>,
 }
 
