@@ -187,15 +187,16 @@ fn tailing_reader_follows_a_writer_whose_directory_was_put_back() {
 #[test]
 fn observers_follow_a_writer_whose_directory_was_put_back() {
     for writes in [1, 40] {
-        on_disks(4, async |disks| {
+        on_disks(3, async |disks| {
             let old = disks.root.path().join("old");
-            let open = |node: &_, storage| {
-                let config = CollectionConfig::default().with_storage(storage);
+            let open = |node: &_| {
+                let config = CollectionConfig::default().with_storage(Storage::Disk);
                 Map::<u8, u8>::reader_with_config(node, "rolled", config)
             };
+            let diskless = disks.simulation.builder().build().await.unwrap();
+            diskless.discovery().dial(disks.nodes[0].local().addr()).await;
             let _writer = Map::<u8, u8>::new(&disks.nodes[0], "rolled");
-            let mut readers = [(1, Storage::Memory), (2, Storage::Disk), (3, Storage::Disk)]
-                .map(|(at, storage)| open(&disks.nodes[at], storage));
+            let mut readers = [&diskless, &disks.nodes[1], &disks.nodes[2]].map(open);
             sleep(secs(5)).await;
             let mut events = readers[0].events();
             let mut replacements = || {
@@ -209,11 +210,11 @@ fn observers_follow_a_writer_whose_directory_was_put_back() {
             assert!(readers.iter().all(|reader| reader.get(&1) == Some(20)));
             assert_eq!(replacements(), 0, "a restart is no rollback");
 
-            disks.crash(3).await;
+            disks.crash(2).await;
             disks.crash(0).await;
             copy(&old, &disks.store(0));
-            disks.nodes.restart(3).await;
-            readers[2] = open(&disks.nodes[3], Storage::Disk);
+            disks.nodes.restart(2).await;
+            readers[2] = open(&disks.nodes[2]);
             let _writer = restart_and_write(disks, 2, writes).await;
             for reader in &readers {
                 assert_eq!(Vec::from_iter(reader.iter()), [(2, writes)]);
