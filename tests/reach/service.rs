@@ -1,7 +1,7 @@
 //! A program with all defaults: a map, a stream with a share group, and a function.
 //!
 //! It prints the map's latest value when the map is online, and again when the node is ready. Then it
-//! responds to each input line with one line.
+//! responds to each input line with one line. With the tag `bootstrap` it opens nothing.
 
 use std::time::Instant;
 
@@ -16,6 +16,10 @@ async fn echo(number: u64) -> u64 {
 
 #[mosaik::main("service")]
 pub async fn main(network: Network) -> anyhow::Result<()> {
+    if network.discovery().me().tags().contains(&mosaik::tag!("bootstrap")) {
+        return std::future::pending().await;
+    }
+
     let map = Map::<String, u64>::new(&network, "service.map");
     let latest = || map.get(&LATEST.to_owned());
     let producer = network.streams().produce::<u64>();

@@ -28,6 +28,9 @@ const CONTACT_LIMIT: Duration = Duration::from_secs(10);
 /// The same for an address that a source has found, which may be that of a stopped node.
 const FOUND_LIMIT: Duration = Duration::from_secs(3);
 
+/// The time in which its former peers find a bootstrap node that has restarted. New nodes may be quicker.
+const REDIAL_TIME: Duration = Duration::from_secs(1);
+
 /// The evidence of a peer that this node has not met.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ExpectedPeer {
@@ -37,6 +40,8 @@ pub(crate) enum ExpectedPeer {
     Dht,
     /// A first peer is known, and its catalog has not arrived.
     Connecting,
+    /// This node has just met a peer by a bootstrap address, at which either may have restarted.
+    Redial,
 }
 
 /// Completes "waits for".
@@ -46,6 +51,7 @@ impl fmt::Display for ExpectedPeer {
             Self::Bootstrap(name) => write!(f, "the bootstrap node {name}"),
             Self::Dht => f.write_str("the first lookup in the DHT"),
             Self::Connecting => f.write_str("the catalog of a first peer"),
+            Self::Redial => f.write_str("the bootstrap node's other peers"),
         }
     }
 }
@@ -69,6 +75,8 @@ struct SearchState {
     /// The end of the wait for the first peer's catalog.
     contact_deadline: Option<Instant>,
     has_synced: bool,
+    /// The time at which a bootstrap address first led to another node.
+    identified_at: Option<Instant>,
     /// The groups that the previous run shared with peers that local discovery does not find.
     remembered_groups: BTreeSet<GroupId>,
     /// The groups that are yet to be stored, by their other members. `None` without a data directory.
@@ -100,7 +108,8 @@ impl PeerSearch {
             return Some(ExpectedPeer::Bootstrap(name.clone()));
         }
         if state.has_synced {
-            return None;
+            let met_at = state.identified_at.or(self.transport.first_id_request())?;
+            return (met_at.elapsed() < REDIAL_TIME).then_some(ExpectedPeer::Redial);
         }
 
         let requested = self.transport.first_id_request().map(|at| at + CONTACT_LIMIT);
@@ -173,6 +182,10 @@ impl PeerSearch {
     /// Only the first address counts, because sources report those of stopped nodes again and again.
     pub(super) fn on_found(&self) {
         self.state.lock().contact_deadline.get_or_insert(Instant::now() + FOUND_LIMIT);
+    }
+
+    pub(super) fn on_identified(&self) {
+        self.state.lock().identified_at.get_or_insert_with(Instant::now);
     }
 
     pub(super) fn on_connected(&self) {

@@ -424,6 +424,14 @@ impl Transport {
         timeout(self.0.config.dial_timeout, self.0.id_requests.send(address, interval)).await?
     }
 
+    /// Keeps steady traffic on the links that this node dials to a peer from now on, so that
+    /// [`Link::received_datagrams`] shows its end at once.
+    pub(crate) fn watch(&self, peer: PeerId) {
+        if let Endpoint::Iroh(endpoint) = &self.0.endpoint {
+            endpoint.watch(peer);
+        }
+    }
+
     /// Returns the time at which another node of this network first requested this node's id.
     pub(crate) fn first_id_request(&self) -> Option<Instant> {
         self.0.id_requests.first_received()

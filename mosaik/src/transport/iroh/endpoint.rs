@@ -1,6 +1,6 @@
 //! Binding, dialling and accepting with iroh.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
 
 use iroh::{
     EndpointAddr, TransportAddr, Watcher,
@@ -16,13 +16,20 @@ use super::{
     sockets::{BindError, sockets},
 };
 use crate::{
+    id::PeerId,
     system::tasks::Tasks,
     transport::{
         config::Config,
         connection::{LaneKind, SideLaneKind},
         error::DialError,
     },
+    util::sync::Mutex,
 };
+
+/// The keep-alive interval of the control lane that this node dials to a watched peer.
+const WATCHED_KEEP_ALIVE: Duration = Duration::from_millis(200);
+/// The most watched peers. A further one replaces the oldest.
+const MAX_WATCHED: usize = 4;
 
 #[derive(Clone, Debug)]
 pub(in crate::transport) struct IrohEndpoint {
@@ -30,6 +37,7 @@ pub(in crate::transport) struct IrohEndpoint {
     addr: watch::Receiver<EndpointAddr>,
     sides: Arc<SideLaneConfigs>,
     config: Arc<Config>,
+    watched: Arc<Mutex<VecDeque<PeerId>>>,
 }
 
 impl IrohEndpoint {
@@ -46,7 +54,7 @@ impl IrohEndpoint {
         let addr = follow_addr(&inner, &options, tasks);
         let sides = Arc::new(SideLaneConfigs::new(&inner, config));
         let bound = Arc::new(BoundEndpoint::new(inner));
-        Ok(Self { bound, addr, sides, config: Arc::new(config.clone()) })
+        Ok(Self { bound, addr, sides, config: Arc::new(config.clone()), watched: Arc::default() })
     }
 
     pub(in crate::transport) fn inner(&self) -> &endpoint::Endpoint {
@@ -57,12 +65,24 @@ impl IrohEndpoint {
         self.addr.clone()
     }
 
+    pub(in crate::transport) fn watch(&self, peer: PeerId) {
+        let mut watched = self.watched.lock();
+        watched.retain(|other| *other != peer);
+        watched.push_front(peer);
+        watched.truncate(MAX_WATCHED);
+    }
+
     pub(in crate::transport) async fn connect(
         &self,
         to: EndpointAddr,
         lane: LaneKind,
     ) -> Result<IrohConnection, DialError> {
-        let options = ConnectOptions::new().with_transport_config(quic_config(&self.config, lane));
+        let mut config = Config::clone(&self.config);
+        if matches!(lane, LaneKind::Control) && self.watched.lock().contains(&to.id) {
+            config.keep_alive = config.keep_alive.min(WATCHED_KEEP_ALIVE);
+        }
+
+        let options = ConnectOptions::new().with_transport_config(quic_config(&config, lane));
         let connecting = self
             .inner()
             .connect_with_opts(to, lane.alpn(), options)
@@ -229,7 +249,16 @@ fn dial_error(error: &ConnectWithOptsError) -> DialError {
 }
 
 fn handshake_error(error: &ConnectingError) -> DialError {
+    /// QUIC's code for the TLS alert `unknown_ca`, with which iroh refuses a key that it has not dialled.
+    const OTHER_KEY: u64 = 0x130;
+
     match error {
+        ConnectingError::ConnectionError {
+            source: iroh::endpoint::ConnectionError::TransportError(alert),
+            ..
+        } if u64::from(alert.code) == OTHER_KEY => {
+            DialError::Failed("a node with another id has its address".into())
+        }
         ConnectingError::ConnectionError { source, .. } => match reason_of(source.clone()) {
             crate::transport::close::CloseReason::TimedOut => DialError::TimedOut,
             crate::transport::close::CloseReason::Failed => DialError::Failed(format!("{error:#}")),

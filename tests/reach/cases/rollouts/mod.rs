@@ -19,14 +19,37 @@ const DETECTION: Duration = secs(7);
 /// A call that goes to a dead node first takes at least this long.
 const SLOW_CALL_MS: u64 = 1000;
 
-/// Returns the first three runs, or as many as `MOSAIK_ROLLOUTS` says.
+/// One address, a stale name and the DHT without pauses; and kills of nodes on disk, with a pause of 20 s.
+const USUAL_RUNS: [usize; 4] = [0, 1, 2, 63];
+
+/// Returns the usual runs, or as many as `MOSAIK_ROLLOUTS` says.
 pub fn cases() -> Vec<Case> {
-    let count = env::var("MOSAIK_ROLLOUTS").map_or(3, |count| count.parse().unwrap());
+    let numbers = match env::var("MOSAIK_ROLLOUTS") {
+        Ok(count) => Vec::from_iter(0..count.parse().unwrap()),
+        Err(_) => USUAL_RUNS.to_vec(),
+    };
     let case = |number| {
         let name = format!("rollouts::{:?}::{number:03}", Plan::new(number).source);
         Case { limit: secs(400), ..Case::new(name.leak(), rollout) }
     };
-    (0..count).map(case).collect()
+    let killed = Case::new("rollouts::killed_bootstrap_node", killed_bootstrap_node);
+    numbers.into_iter().map(case).chain([killed]).collect()
+}
+
+/// The bootstrap node is no member, so no heartbeats show the map's only holder that it was killed.
+/// Two new members then meet each other before the holder finds them.
+fn killed_bootstrap_node() -> Outcome {
+    let sites = Sites::new(Plan::new(0));
+    let mut bootstrap = sites.start_with(0, &["--tag=bootstrap"]);
+    let holder = sites.start(1);
+    assert_eq!([line(&holder), line(&holder)], ["online None", "ready Some(0)"]);
+
+    // Lets the traffic of the start end.
+    thread::sleep(secs(4));
+    bootstrap.kill();
+    let new = [sites.start(0), sites.start(2)];
+    assert_eq!(new.each_ref().map(line), ["online Some(0)"; 2]);
+    Ok(())
 }
 
 fn rollout() -> Outcome {

@@ -65,6 +65,10 @@ impl Sites {
 
     /// Starts the service with the flags that the guide gives for the plan's source.
     pub fn start(&self, at: usize) -> Process {
+        self.start_with(at, &[])
+    }
+
+    pub fn start_with(&self, at: usize, further_flags: &[&str]) -> Process {
         let bind = format!("--bind=0.0.0.0:{PORT}");
         let bootstrap = |node: usize| format!("--bootstrap={}:{PORT}", self.addresses[node]);
         let mut flags = match self.plan.source {
@@ -82,6 +86,8 @@ impl Sites {
             Source::OfflineMulticast => vec!["--offline".into()],
         };
         flags.extend(self.dht.iter().map(|dht| format!("--dht-node={}", dht.address())));
+
+        flags.extend(further_flags.iter().map(ToString::to_string));
 
         let host = &self.hosts[at];
         if self.plan.kept != Kept::Nothing {

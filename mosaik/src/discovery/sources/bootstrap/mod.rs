@@ -163,6 +163,8 @@ async fn contact(
     }
     let addresses: Vec<_> = address.ip_addrs().copied().take(MAX_ADDRESSES).collect();
 
+    reach.transport.watch(address.id);
+
     // A dial leaves seconds between its packets. The requests make the node wait for the next one.
     let requests = async {
         if let Some(interval) = request_interval {

@@ -84,6 +84,7 @@ impl<'a> NameFollower<'a> {
             NameEvent::Contacted(address, Ok(id)) => {
                 self.addresses.insert(address, AddressState::Reached);
                 self.schedule.on_reached();
+                reach.search.on_identified();
                 reach.search.set_bootstrap_reached(self.name, true);
                 self.jobs.push(Box::pin(async move {
                     until_lost(id, &[address], reach).await;
@@ -132,9 +133,14 @@ impl<'a> NameFollower<'a> {
     fn contact(&mut self, address: SocketAddr) {
         let reach = self.reach;
         let interval = self.schedule.request_interval(reach.live_peer_count());
+        // Among more nodes, one that restarts finds the others by the name.
+        let is_watched = self.addresses.len() < 2;
         let contact = async move {
             let identified = reach.transport.identify(address, interval).await;
             let id = identified.map_err(|error| ContactError::Unidentified(address, error))?;
+            if is_watched {
+                reach.transport.watch(id);
+            }
 
             // A node that has just restarted under its id still counts as alive.
             let is_known = reach.is_alive(&id) && !reach.transport.links().is_empty();
