@@ -153,3 +153,41 @@ fn dead_members_in_the_catalog_do_not_delay_a_restore() {
         });
     }
 }
+
+#[test]
+fn default_of_a_node_that_founded_alone_does_not_replace_the_real_value() {
+    simulated(async |simulation| {
+        let nodes = simulation.nodes(3).await;
+        nodes.partition(&[&[0, 1], &[2]]);
+        let real = [stock(&nodes[0]), stock(&nodes[1])];
+        fill(&real[0], 10).await;
+
+        let empty = stock(&nodes[2]);
+        ready(&nodes[2]).await;
+        assert!(empty.try_exchange(7, None, Some(0)).await.unwrap().1);
+
+        nodes.heal();
+        eventually(secs(60), "the merge", || empty.len() == 10).await;
+        assert_eq!([&real[0], &empty].map(|map| map.get(&7)), [Some(7); 2]);
+    });
+}
+
+#[test]
+fn member_whose_fellow_was_just_killed_hands_its_copy_to_a_successor() {
+    for killed in 0..2 {
+        simulated(async |simulation| {
+            let mut nodes = simulation.nodes(3).await;
+            let maps = [stock(&nodes[0]), stock(&nodes[1])];
+            fill(&maps[0], 100).await;
+            join_all(nodes[..2].iter().map(ready)).await;
+            sleep(secs(5)).await;
+
+            nodes.crash(killed);
+            let copy = stock(&nodes[2]);
+            sleep(secs(1)).await;
+            nodes.remove(1 - killed).shutdown().await;
+            within(secs(60), "the map", copy.when().online()).await;
+            assert_eq!(copy.len(), 100);
+        });
+    }
+}

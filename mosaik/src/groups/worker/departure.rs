@@ -23,6 +23,8 @@ pub(super) struct MemberDeparture {
     caller: Option<oneshot::Sender<Result<(), Error>>>,
     /// The members that have acknowledged the last announcement.
     acknowledged: BTreeSet<MemberId>,
+    /// The members that have acknowledged any announcement.
+    responsive: BTreeSet<MemberId>,
     /// True once the leader has removed this member.
     is_removed: bool,
     deadline: Instant,
@@ -75,6 +77,7 @@ impl MemberDeparture {
             is_for_good,
             caller: None,
             acknowledged: BTreeSet::new(),
+            responsive: BTreeSet::new(),
             is_removed: false,
             deadline,
             lease,
@@ -99,6 +102,15 @@ impl MemberDeparture {
 
     pub(super) fn on_acknowledged(&mut self, member: MemberId) {
         self.acknowledged.insert(member);
+        self.responsive.insert(member);
+    }
+
+    /// Returns true if a writer has not responded to the announcements. The bond to a killed one
+    /// lasts for seconds.
+    pub(super) fn is_silent(&self, member: &MemberId, now: Instant) -> bool {
+        self.announced.is_some()
+            && now >= self.started_at + self.lease
+            && !self.responsive.contains(member)
     }
 
     pub(super) fn on_removed(&mut self) {

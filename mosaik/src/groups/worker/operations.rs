@@ -322,6 +322,15 @@ impl Worker {
                 continue;
             }
             *if votes { &mut view.staying_voters } else { &mut view.spares } += 1;
+
+            let is_silent = |own: &MemberDeparture| own.is_silent(&status.member, Instant::now());
+            if view.notifies_all
+                && !view.is_in_touch
+                && self.departure.as_ref().is_some_and(is_silent)
+            {
+                continue;
+            }
+
             // A leader's learner may still be catching up.
             let is_fellow = status.stage == Stage::Member
                 && status.incarnation.is_some_and(|it| self.raft.is_in(it));
