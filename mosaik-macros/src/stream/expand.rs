@@ -38,8 +38,23 @@ fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
     let options = channel.datum_options();
     let of_producer = channel.producer.iter().filter_map(|end| end.zone.as_ref());
     let zone =
-        of_producer.chain(channel.consumer.iter().filter_map(|end| end.zone.as_ref())).take(1);
+        of_producer.chain(channel.consumer.iter().filter_map(|end| end.zone.as_ref())).next();
+
+    // A generic type has no list of its instances.
+    let is_registered = (options.is_some() || zone.is_some()) && generics.params.is_empty();
+    let registration = is_registered.then(|| {
+        quote! {
+            #[allow(deprecated)]
+            const _: () = {
+                #private::inventory::submit!(#private::DeclaredItemType::of::<#name>());
+            };
+        }
+    });
+
+    let zone = zone.into_iter();
     quote! {
+        #registration
+
         #[automatically_derived]
         #[allow(deprecated)]
         impl #impl_generics #private::Identity for #name #type_generics #bounds {

@@ -78,6 +78,8 @@ pub mod groups {
 }
 #[cfg(feature = "faults")]
 pub use crate::test_hooks::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};
+pub use inventory;
+
 pub use crate::{
     Bytes, BytesMut, Digest, Network, StreamId, UniqueId, Wait,
     runtime::testing::{self, lock},
@@ -87,7 +89,7 @@ pub use crate::{
     },
     streams::{
         self, Consumer, Producer, StreamConsumer, StreamProducer,
-        declared::stream_options,
+        declared::{DeclaredItemType, stream_options},
         producer::{BuilderError, OnLag},
     },
     tickets::ZoneRef,

@@ -38,6 +38,15 @@ impl UniqueId {
         self
     }
 
+    /// Removes the id's source text from this thread's cache, so that a secret never becomes a name.
+    pub(crate) fn forget_text(&self) {
+        RECENT.with(|all| {
+            for slot in all {
+                slot.set(slot.get().filter(|text| text.id != *self));
+            }
+        });
+    }
+
     /// Returns the name for logs: the id's source text if this thread has it cached, otherwise its
     /// first digits.
     pub(crate) fn name(&self) -> Cow<'static, str> {

@@ -12,7 +12,9 @@ use mosaik::{
 };
 use mosaik_tests::node_log::NodeLog;
 
-use super::{Open, StaffOnly, StaffOnlyCommand, builder, customers, issue, key, staff, within};
+use super::{
+    Open, StaffClients, StaffOnly, StaffOnlyCommand, builder, customers, issue, key, staff, within,
+};
 
 fn has_label(label: &'static str) -> impl Fn(&PeerInfo) -> bool {
     move |peer| peer.label(label).is_some()
@@ -74,6 +76,15 @@ async fn second_member_fails_if_the_first_lacks_its_validators(node: Network) {
     }
     open().try_join().unwrap();
     open().admit_clients(customers()).try_join().unwrap();
+}
+
+#[mosaik::network_test(sim)]
+async fn clients_of_the_builder_need_only_its_ticket(nodes: [Network; 2]) {
+    let member = builder::<StaffClients>(&nodes[0]).admit_clients(customers()).join();
+    issue(&customers(), &nodes[1]);
+
+    let client = builder::<StaffClients>(&nodes[1]).client_by_ticket(*member.id());
+    within(client.online()).await;
 }
 
 mosaik::collection!(Salaries = Map<u8, u8>, "guards.map", require_ticket: staff());

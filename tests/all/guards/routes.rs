@@ -17,6 +17,7 @@ use mosaik::{
     unique_id,
 };
 use mosaik_tests::secs;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{sleep, timeout};
 
 use super::{InZone, StaffClients, StaffOnly, builder, issue, key, staff};
@@ -94,6 +95,15 @@ type Route = for<'a> fn(&'a Network, &'a Network) -> LocalBoxFuture<'a, ()>;
 async fn deliver<T: Default + Send + 'static>(producer: Producer<T>, mut consumer: Consumer<T>) {
     producer.send(T::default()).await.unwrap();
     consumer.recv().await.unwrap();
+}
+
+/// Generic code that knows only the item's serde traits.
+async fn deliver_by_serde<T>(server: &Network, user: &Network, id: &str)
+where
+    T: Serialize + DeserializeOwned + Default + Send + 'static,
+{
+    let producer = server.streams().producer::<T>().with_stream_id(id).build().unwrap();
+    deliver(producer, user.streams().consumer::<T>().with_stream_id(id).build()).await;
 }
 
 async fn until(mut holds: impl AsyncFnMut() -> bool) {
@@ -182,6 +192,7 @@ fn each_declaration_holds_on_each_route() {
                 server.streams().producer::<D>().with_stream_id(D::INTENT).build().unwrap(),
                 user.streams().consumer::<D>().with_stream_id("other").with_stream_id(D::STREAM_ID).build(),
             ).await,
+            deliver_by_serde::<D>(server, user, D::INTENT).await,
             deliver::<D>(
                 server.streams().producer_of(StreamDef::new()).build().unwrap(),
                 user.streams().consumer_of(StreamDef::new()).prefer(Preference::Local).build(),
@@ -206,6 +217,14 @@ fn each_declaration_holds_on_each_route() {
         ticketed: USER, tagged: USER, zoned: BOTH,
         AmongStaff: BOTH, ByStaff: SERVER, ForStaff: USER => |server, user| [
             call::<D>(server, user).await,
+        ]
+    }
+    table! {
+        ticketed: USER, tagged: USER, zoned: BOTH => |server, user| [
+            {
+                let _handler = D::serve(server).unwrap();
+                until(async || D::caller(user).call(()).await.is_ok()).await;
+            },
         ]
     }
     table! {
@@ -276,6 +295,15 @@ fn declared_peer_refuses_a_stranger_that_opens_the_bare_id() {
     table! {
         SecondName: USER => |server, user| [
             deliver(D::producer(server), user.streams().consumer::<u8>().with_stream_id(D::INTENT).build()).await,
+        ]
+    }
+    table! {
+        tagged: USER => |server, user| [
+            {
+                let _handler = D::serve(server).unwrap();
+                let caller: Caller<(), ()> = user.functions().caller().with_function_id(D::ID).build();
+                until(async || caller.call(()).await.is_ok()).await;
+            },
         ]
     }
     table! {

@@ -65,10 +65,11 @@ async fn id_in_an_operators_flag_is_not_reported(mut nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn text_of_a_key_file_does_not_become_a_name(nodes: [Network; 2]) {
+async fn text_of_a_key_does_not_become_a_name(nodes: [Network; 2]) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "hush-hush\n").unwrap();
     let map = Map::<u8, u8>::writer(&nodes[0], *GroupKey::from_file(&file).unwrap().secret());
+    let _other = Map::<u8, u8>::writer(&nodes[0], *GroupKey::from_secret("hush-too").secret());
     within(map.when().online()).await;
 
     assert!(!published(&nodes).await.contains("hush"));

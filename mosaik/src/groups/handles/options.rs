@@ -43,8 +43,12 @@ impl GroupOptions {
         });
 
         add_validators(&mut self.validators, declared.validators);
-        add_validators(&mut self.client_tickets.admission, declared.client_tickets.admission);
         add_validators(&mut self.client_tickets.cursors, declared.client_tickets.cursors);
+
+        // These replace the key. Added to the builder's, they would shut its clients out.
+        if self.client_tickets.admission.is_empty() {
+            self.client_tickets.admission = declared.client_tickets.admission;
+        }
 
         self.consensus = self.consensus.take().or(declared.consensus);
         self.snapshot_every = self.snapshot_every.or(declared.snapshot_every);

@@ -39,6 +39,7 @@ impl GroupKey {
     /// Creates a key from a secret text or digest.
     pub fn from_secret(secret: impl Into<Digest>) -> Self {
         let secret = secret.into();
+        secret.forget_text();
         if secret == Digest::from("") {
             tracing::warn!("a group's secret is empty, and keeps nobody out: give it a value");
         }

@@ -1,6 +1,6 @@
 //! The builder of a consumer.
 
-use std::{marker::PhantomData, ops::Deref, sync::Arc};
+use std::{any::TypeId, marker::PhantomData, ops::Deref, sync::Arc};
 
 use backon::BackoffBuilder;
 
@@ -13,7 +13,7 @@ use crate::{
         ChannelConditions, Criteria, Preference, Streams,
         codec::{Codec, name_of},
         config,
-        declared::TypeOptions,
+        declared::{DeclaredItemType, TypeOptions},
         producer::OnlineWhen,
     },
     tickets::{self, TicketValidator, ZoneRef},
@@ -123,8 +123,11 @@ impl<'s, D> BySerde<'s, D> {
         D: Payload,
     {
         let id = id.into();
-        let config = self.config.clone().with_stream(id, id.name().into());
-        let choices = self.choices.clone();
+        let mut config = self.config.clone().with_stream(id, id.name().into());
+        let (of_type, zone) = DeclaredItemType::find(TypeId::of::<D>(), id);
+        config.zone = config.zone.or(zone);
+
+        let choices = ConsumerChoices { of_type, ..self.choices.clone() };
         let options = BySerde { streams: self.streams, config, choices, _item: PhantomData };
         Builder { options, state: Named::new(Codec::of_payload()) }
     }

@@ -1,6 +1,6 @@
 //! The builder of a producer.
 
-use std::{ops::Deref, sync::Arc, time::Duration};
+use std::{any::TypeId, ops::Deref, sync::Arc, time::Duration};
 
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -12,7 +12,7 @@ use crate::{
     streams::{
         ChannelConditions, Streams,
         codec::{Codec, name_of},
-        declared::TypeOptions,
+        declared::{DeclaredItemType, TypeOptions},
         requirement_id::RequirementId,
     },
     tickets::{self, TicketValidator, ZoneRef},
@@ -157,11 +157,14 @@ impl<'s, D> BySerde<'s, D> {
         D: Payload,
     {
         let id = id.into();
-        let config = self.config.clone().with_stream(id, id.name().into());
+        let mut config = self.config.clone().with_stream(id, id.name().into());
+        let (of_type, zone) = DeclaredItemType::find(TypeId::of::<D>(), id);
+        config.zone = config.zone.or(zone);
+
         let options = BySerde {
             streams: self.streams,
             config,
-            choices: self.choices.clone(),
+            choices: ProducerChoices { of_type, ..self.choices.clone() },
             undelivered: self.undelivered.clone(),
         };
         Builder { options, state: Named::new(Codec::of_payload()) }
@@ -292,9 +295,11 @@ impl<D, S> Builder<'_, D, S> {
     ///
     /// Meanwhile the consumer does not count as subscribed. Under [`OnLag::Block`] the producer
     /// waits for it when its window is full; if other consumers are connected, only at 32 MiB or
-    /// 500,000 items. A share group is kept for as long after its last member has left.
+    /// 500,000 items. A share group is kept for as long after its last member has left. Unless this is
+    /// set, a reliable producer keeps it [ten minutes longer](crate::guide::streams#share-groups).
     pub fn with_resume_window(mut self, window: Duration) -> Self {
         self.options.config.resume_window = window;
+        self.options.config.successor_window = Duration::ZERO;
         self
     }
 

@@ -56,6 +56,8 @@ pub struct ProducerConfig {
     /// The time for which a disconnected consumer's position is kept. After it, the consumer
     /// reports what it missed as a gap.
     pub resume_window: Duration,
+    /// The further time for which a share group without members is kept, while it holds up no sender.
+    pub(in crate::streams) successor_window: Duration,
     /// The longest time that a consumer without progress may hold up others. After it the consumer
     /// is cut with `TooSlow`.
     pub stall_timeout: Duration,
@@ -89,6 +91,7 @@ impl ProducerConfig {
             retain: 0,
             series: None,
             resume_window: Duration::from_secs(10),
+            successor_window: Duration::from_secs(600),
             stall_timeout: Duration::from_secs(30),
             max_consumers: usize::MAX,
             require: Vec::new(),
