@@ -116,9 +116,9 @@ impl Shutdown {
 
     /// Waits for the work in progress, for two thirds of the limit at most.
     pub(crate) async fn drain(&self) {
-        let ShutdownState { limit, work, drained, .. } = &*self.0;
-        let share = *limit * 2 / 3;
-        if timeout_at(self.start_time() + share, work.wait()).await.is_err() {
+        let ShutdownState { work, drained, .. } = &*self.0;
+        let share = self.drain_end() - self.start_time();
+        if timeout_at(self.drain_end(), work.wait()).await.is_err() {
             tracing::warn!(
                 "{} calls, jobs or drain guards have not finished within {share:.1?}, and are cut \
                  off; raise --shutdown-timeout to give them more time",
@@ -126,6 +126,11 @@ impl Shutdown {
             );
         }
         drained.cancel();
+    }
+
+    /// Returns the time at which the work in progress is cut off.
+    pub(crate) fn drain_end(&self) -> Instant {
+        self.start_time() + self.0.limit * 2 / 3
     }
 
     /// Waits until [`Shutdown::drain`] has returned.

@@ -200,12 +200,6 @@ impl ProducerRegistry {
         channels.map(|channel| (*channel.stream_id(), *channel.consumer_id())).collect()
     }
 
-    /// Returns true if `producer` is this node, and no other node consumes the stream from it.
-    pub(super) fn is_local_only(&self, stream: &StreamId, producer: PeerId) -> bool {
-        producer == self.local
-            && self.consumers().iter().all(|(id, consumer)| id != stream || *consumer == self.local)
-    }
-
     /// A peer, as producers check it; none if it is not in the catalog.
     pub(super) fn peer(&self, peer: &PeerId, rtt: Option<Duration>) -> Option<PeerInfo> {
         Some(PeerInfo::new(self.discovery.catalog().get(peer)?.clone(), rtt))

@@ -178,7 +178,7 @@ metrics! {
     CONSUMER_ITEMS_UNDECODABLE: Counter "mosaik.streams.consumer.items.undecodable" Count Stream
         "Items skipped because they failed to decode";
     CONSUMER_ITEMS_LOST: Counter "mosaik.streams.consumer.items.lost" Count Stream
-        "Items that a share group's member left unread after their producer had ended";
+        "Items left unread after their producer had ended, or cut off by the end of a drain";
     CONSUMER_BYTES_RECEIVED: Counter "mosaik.streams.consumer.bytes.received" Bytes Stream
         "Bytes of items received, without framing and encryption";
     MESSAGES_UNKNOWN: Counter "mosaik.streams.messages.unknown" Count Stream

@@ -27,7 +27,7 @@ async fn losses_are_logged_with_their_cause_once_a_minute([node]: [Network; 1]) 
     assert_eq!(lines_of(1), 2, "the rest is logged at the end: {}", log.lines());
 }
 
-#[mosaik::network_test(sim)]
+#[mosaik::network_test(sim, timeout = "1200s")]
 async fn stall_and_missing_successor_are_warnings(nodes: [Network; 2]) {
     let log = NodeLog::listen();
     let producer = nodes[0].streams().producer::<u64>().with_buffer_size(4).build().unwrap();
@@ -41,7 +41,9 @@ async fn stall_and_missing_successor_are_warnings(nodes: [Network; 2]) {
     assert_eq!(log.count("waits for a consumer that has read nothing"), 1, "{}", log.lines());
 
     drop(member);
-    sleep(secs(11)).await;
+    sleep(secs(605)).await;
+    assert_eq!((log.count("has a share group without"), log.count("has given up")), (1, 0));
+    sleep(secs(7)).await;
     let line = format!("has given up {sent} of its items: a share group was left without a member");
     assert_eq!(log.count(&line), 1, "{}", log.lines());
 }
@@ -64,4 +66,55 @@ async fn member_logs_the_unread_items_of_a_stopped_producer(nodes: [Network; 2])
         "{}",
         log.lines()
     );
+}
+
+#[mosaik::network_test(sim)]
+async fn unread_items_of_an_ended_producer_are_logged_once(nodes: [Network; 2]) {
+    let log = NodeLog::listen_at(Level::INFO);
+    let producer = nodes[0].streams().produce::<u64>();
+    let member = nodes[1].streams().consumer::<u64>().in_group("workers").build();
+    let consumer = nodes[1].streams().consume::<u64>();
+    producer.when().subscribed().minimum_of(2).await;
+
+    for item in 0..50 {
+        producer.send(item).await.unwrap();
+    }
+    drop(producer);
+    sleep(secs(2)).await;
+    drop((member, consumer));
+    sleep(secs(2)).await;
+
+    assert_eq!(log.count("has given up"), 2);
+    assert_eq!(log.count("50 of its items: this consumer ended"), 2);
+}
+
+#[mosaik::network_test(sim)]
+async fn item_that_outlasts_a_drain_is_logged(nodes: [Network; 2]) {
+    let producer = nodes[0].streams().produce::<u64>();
+    let mut member = nodes[1].streams().consumer::<u64>().in_group("workers").build();
+    producer.send(1).await.unwrap();
+    member.recv().await.unwrap();
+
+    let log = NodeLog::listen();
+    nodes[1].drain().await;
+    drop(member);
+    assert_eq!(log.count("1 of its items: the drain ended with it in hand"), 1);
+    assert_eq!(log.count("has no producer"), 0);
+}
+
+#[mosaik::network_test(sim)]
+async fn producer_reports_a_stalled_consumer_until_it_reads(nodes: [Network; 2]) {
+    let producer = nodes[0].streams().produce::<u64>();
+    let mut consumer = nodes[1].streams().consumer::<u64>().in_group("workers").build();
+    let stalled = async || {
+        let report = nodes[1].inspector().describe(nodes[0].local().addr()).await.unwrap();
+        report.producers[0].declaration.options.get("stalled").cloned()
+    };
+
+    while producer.send_timeout(1, secs(40)).await.is_ok() {}
+    assert_eq!(stalled().await, Some(nodes[1].local().id().fmt_short().to_string()));
+
+    consumer.recv().await.unwrap();
+    sleep(secs(2)).await;
+    assert_eq!(stalled().await, None);
 }

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ConsumerState,
+    drain::MemberDrain,
     inflow::BufferingStatus,
     source::{SourceEnd, SourceOutcome, TakenSignal},
 };
@@ -30,6 +31,10 @@ pub(super) const END_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay by which acknowledgements are batched. One is sent earlier if much data was taken.
 const ACKNOWLEDGE_AFTER: Duration = Duration::from_millis(10);
+
+/// The interval at which a member checks if it is busy with another producer's item. A producer takes
+/// a member that is idle, and leaves items unread for a second, for one that only polls.
+const BUSY_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The interval between reports to a closing producer while its data are being buffered.
 const HOLD_REPORTED_EVERY: Duration = Duration::from_millis(100);
@@ -136,6 +141,12 @@ pub(super) async fn acknowledge(
             () = taken.some() => {
                 let _ = timeout(ACKNOWLEDGE_AFTER, taken.much()).await;
                 core.reader.lock().acknowledge(number, taken)
+            }
+            () = sleep(BUSY_CHECK_INTERVAL), if core.drain.is_some() && !has_ended => {
+                if core.drain.as_ref().is_some_and(MemberDrain::is_busy) {
+                    core.reader.lock().set_busy(number);
+                }
+                None
             }
             () = taken.probed.notified() => Some(ConsumerMessage::Alive),
             sent = taken.recalled() => {

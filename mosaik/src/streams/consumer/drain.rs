@@ -7,14 +7,14 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     ConsumerState,
     control::{SubscriptionControl, finish_with},
 };
 use crate::{
-    id::{PeerId, StreamId},
+    id::{PeerId, StreamId, UniqueId},
     lifecycle::{DrainGuard, Shutdown},
     streams::{StreamsState, registry::ProducerRegistry},
     util::sync::Mutex,
@@ -22,45 +22,100 @@ use crate::{
 
 /// The longest time that a drain waits for a producer to confirm a member's final position.
 const HAND_BACK_TIMEOUT: Duration = Duration::from_millis(500);
+/// The interval at which a draining member checks if its own node's producer needs it.
+const NEED_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The least time that must be left of a drain for a member to begin an item.
+const LEAST_ITEM_TIME: Duration = Duration::from_millis(100);
 
 /// Makes a drain wait for the handles that have taken an item, and have not come back for the next.
 #[derive(Debug)]
 pub(super) struct MemberDrain {
     pub(super) shutdown: Shutdown,
     producers: Weak<ProducerRegistry>,
-    /// By the key of the handle.
-    in_hand: Mutex<BTreeMap<u64, DrainGuard>>,
+    local: PeerId,
+    stream: StreamId,
+    group: UniqueId,
+    in_hand: Mutex<ItemsInHand>,
+}
+
+#[derive(Debug, Default)]
+struct ItemsInHand {
+    /// The time at which each handle took its item, by the handle's key.
+    items: BTreeMap<u64, (Instant, DrainGuard)>,
+    /// The longest time for an item that was finished during the drain.
+    longest: Duration,
 }
 
 impl MemberDrain {
-    pub(super) fn new(streams: &StreamsState) -> Self {
-        let producers = Arc::downgrade(&streams.registry);
-        Self { shutdown: streams.shutdown.clone(), producers, in_hand: Mutex::default() }
+    pub(super) fn new(streams: &StreamsState, stream: StreamId, group: UniqueId) -> Self {
+        Self {
+            shutdown: streams.shutdown.clone(),
+            producers: Arc::downgrade(&streams.registry),
+            local: streams.transport.id(),
+            stream,
+            group,
+            in_hand: Mutex::default(),
+        }
+    }
+
+    /// Returns true for a producer on this node that has no member of the group elsewhere. Without this
+    /// member it would block, or lose, the work that the drain waits for.
+    fn is_needed_by(&self, producer: PeerId) -> bool {
+        if producer != self.local {
+            return false;
+        }
+        let own = self.producers.upgrade().and_then(|producers| producers.get(&self.stream));
+        own.is_none_or(|own| !own.has_remote_member(&self.group))
     }
 
     /// Waits until the member is to hand its items back to a producer. The guard holds the drain for that.
-    ///
-    /// A producer on this node that has no consumer elsewhere keeps the member. Otherwise it would go
-    /// offline, and block the work that the drain waits for.
-    pub(super) async fn hand_back_due(&self, stream: &StreamId, producer: PeerId) -> DrainGuard {
-        let guard = self.shutdown.guard();
+    pub(super) async fn hand_back_due(&self, producer: PeerId) -> DrainGuard {
+        let mut guard = self.shutdown.guard();
         guard.started().await;
 
-        let is_needed =
-            self.producers.upgrade().is_some_and(|own| own.is_local_only(stream, producer));
-        if is_needed {
+        while self.is_needed_by(producer) {
             drop(guard);
-            return pending().await;
+            sleep(NEED_CHECK_INTERVAL).await;
+            guard = self.shutdown.guard();
         }
         guard
     }
 
-    pub(super) fn acquire(&self, key: u64) {
-        self.in_hand.lock().entry(key).or_insert_with(|| self.shutdown.guard());
+    /// Waits until the member may subscribe to a producer, which is at once before a drain.
+    pub(super) async fn subscription_due(&self, producer: PeerId) {
+        while self.shutdown.has_started() && !self.is_needed_by(producer) {
+            if producer != self.local {
+                return pending().await;
+            }
+            sleep(NEED_CHECK_INTERVAL).await;
+        }
     }
 
-    pub(super) fn release(&self, key: u64) {
-        self.in_hand.lock().remove(&key);
+    /// Counts the handle's next item as in hand. Returns false if the drain may end before that item.
+    pub(super) fn acquire(&self, key: u64) -> bool {
+        let now = Instant::now();
+        let ItemsInHand { items, longest } = &mut *self.in_hand.lock();
+        let (taken_at, _) = items.entry(key).or_insert_with(|| (now, self.shutdown.guard()));
+        let previous = now - std::mem::replace(taken_at, now);
+        if !self.shutdown.has_started() {
+            return true;
+        }
+
+        *longest = previous.max(*longest);
+        now + LEAST_ITEM_TIME + *longest * 2 < self.shutdown.drain_end()
+    }
+
+    /// Returns true if the handle had an item in hand.
+    pub(super) fn release(&self, key: u64) -> bool {
+        self.in_hand.lock().items.remove(&key).is_some()
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        !self.in_hand.lock().items.is_empty()
+    }
+
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.shutdown.has_started() && self.shutdown.drain_end() <= Instant::now()
     }
 }
 

@@ -106,7 +106,7 @@ impl ConsumerState {
         let events = Arc::new(ConsumerEvents::default());
         let meter = ConsumerMeter::new(config.stream_id, config.intent.clone());
         Self {
-            drain: config.group.map(|_| MemberDrain::new(streams)),
+            drain: config.group.map(|group| MemberDrain::new(streams, config.stream_id, group)),
             config,
             schema,
             id,
@@ -142,21 +142,30 @@ impl ConsumerState {
         self.roster.close();
         self.events.close();
     }
+
+    fn is_draining_member(&self) -> bool {
+        self.drain.as_ref().is_some_and(|drain| drain.shutdown.has_started())
+    }
+
+    /// Counts and logs items that their producer takes for delivered.
+    fn count_lost(&self, count: u64, cause: &str) {
+        self.meter.lost.fetch_add(count, Ordering::Relaxed);
+
+        let line = format!("\"{}\" has given up {count} of its items: {cause}", self.config.name);
+        // Outside a share group, nobody else was to get them.
+        if self.config.group.is_some() {
+            tracing::warn!("{line}");
+        } else {
+            tracing::info!("{line}");
+        }
+    }
 }
 
 impl Drop for ConsumerState {
     fn drop(&mut self) {
-        if self.config.group.is_none() {
-            return;
-        }
         let count = self.reader.lock().discard_handed_over();
         if count > 0 {
-            self.meter.lost.fetch_add(count, Ordering::Relaxed);
-            tracing::warn!(
-                "\"{}\" has given up {count} of its items: this member of a share group ended \
-                 after their producer, without reading them",
-                self.config.name
-            );
+            self.count_lost(count, "this consumer ended after their producer, with items unread");
         }
     }
 }
@@ -287,12 +296,16 @@ impl<D> Consumer<D> {
         let decode = |bytes: &[u8]| self.codec.decode(bytes);
         let drain = self.core.drain.as_ref();
         // Counted first, so that a drain which starts now waits for the item.
-        if let Some(drain) = drain {
-            drain.acquire(self.key);
-        }
+        let has_time = drain.is_none_or(|drain| drain.acquire(self.key));
 
-        let polled =
-            self.core.reader.lock().poll_next(waiter, decode, &self.core.meter.received, wrap);
+        let mut reader = self.core.reader.lock();
+        let polled = if has_time || reader.poll_closed(waiter).is_ready() {
+            reader.poll_next(waiter, decode, &self.core.meter.received, wrap)
+        } else {
+            Poll::Pending
+        };
+        drop(reader);
+
         if let Some(drain) = drain
             && !matches!(polled, Poll::Ready(Some(_)))
         {
@@ -323,8 +336,11 @@ impl<D> Clone for Consumer<D> {
 impl<D> Drop for Consumer<D> {
     fn drop(&mut self) {
         self.core.reader.lock().forget(self.key);
-        if let Some(drain) = &self.core.drain {
-            drain.release(self.key);
+        if let Some(drain) = &self.core.drain
+            && drain.release(self.key)
+            && drain.has_timed_out()
+        {
+            self.core.count_lost(1, "the drain ended with it in hand; raise --shutdown-timeout");
         }
     }
 }

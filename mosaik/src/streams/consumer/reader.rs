@@ -139,6 +139,16 @@ impl Reader {
         Some(count)
     }
 
+    /// Takes back a lane's report that the application is idle.
+    pub(super) fn set_busy(&mut self, number: u64) {
+        if let Some(lane) = self.lane(number)
+            && lane.sources.front_mut().is_some_and(ItemSource::set_busy)
+        {
+            // The application's next attempt to read must reach this lane, which then reports it.
+            lane.waker.wake_by_ref();
+        }
+    }
+
     /// Discards the unread items that ended producers have handed over. Returns their number.
     pub(super) fn discard_handed_over(&mut self) -> u64 {
         let lanes = self.lanes.values_mut().chain(&mut self.current);
@@ -266,6 +276,16 @@ impl Reader {
     pub(super) fn close(&mut self) {
         self.closed = true;
         self.signal.wake_all();
+    }
+
+    pub(super) fn poll_closed(&self, waiter: Option<(u64, &Waker)>) -> Poll<()> {
+        if self.closed {
+            return Poll::Ready(());
+        }
+        if let Some((key, waker)) = waiter {
+            self.signal.0.lock().waiting.register(key, waker);
+        }
+        Poll::Pending
     }
 
     /// Polls for the next item, and passes it to `wrap` with its source and redelivery flag. If

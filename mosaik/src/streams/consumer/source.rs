@@ -291,6 +291,15 @@ impl ItemSource {
         }
     }
 
+    /// Records that the application has an item of another producer. Returns true if it was idle.
+    pub(super) fn set_busy(&mut self) -> bool {
+        let was_idle = std::mem::take(&mut self.is_idle);
+        if was_idle {
+            self.taken.some.notify_one();
+        }
+        was_idle
+    }
+
     /// Responds to a recall; see [`ConsumerMessage::Returned`]. `has_data` is true if some arrived
     /// after the application's last attempt to read.
     pub(super) fn return_unread(&mut self, sent: u64, has_data: bool) -> Option<u64> {

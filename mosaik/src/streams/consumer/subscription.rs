@@ -108,9 +108,8 @@ impl Subscription {
                 }
                 continue;
             };
-            if self.is_draining_member() {
-                // A task that ended would be started again.
-                return std::future::pending().await;
+            if let Some(drain) = &self.core.drain {
+                drain.subscription_due(*entry.id()).await;
             }
             let version = entry.update_version();
             let peer = *entry.id();
@@ -120,15 +119,11 @@ impl Subscription {
             );
             self.retry.on_error(&error);
             let is_own_choice =
-                error == SubscribeError::OtherPreferred || self.is_draining_member();
+                error == SubscribeError::OtherPreferred || self.core.is_draining_member();
             self.report_refusal(peer, Some(error).filter(|_| !is_own_choice));
             self.retry.wait(until, &mut self.peer, version, &self.context.transport).await;
         }
         self.context.report(Report::Ended { number: self.number });
-    }
-
-    fn is_draining_member(&self) -> bool {
-        self.core.drain.as_ref().is_some_and(|drain| drain.shutdown.has_started())
     }
 
     /// Waits until the remaining data of a producer that withdrew the stream are read; it is still
@@ -378,10 +373,7 @@ impl Subscription {
         let number = self.number;
         let other_preferred = self.other_preferred(*entry.id());
         let consumer_ended = self.context.tasks.token().clone();
-        let drain = core
-            .drain
-            .as_ref()
-            .map(|drain| drain.hand_back_due(&core.config.stream_id, *entry.id()));
+        let drain = core.drain.as_ref().map(|drain| drain.hand_back_due(*entry.id()));
         let SubscriptionControl { writer, reader, pending, .. } = control;
         let end = tokio::select! {
             message = SubscriptionControl::next_of(reader, pending, taken, &core.meter) => {
@@ -392,7 +384,8 @@ impl Subscription {
             end = ended.end() => end,
             Some(_guard) = OptionFuture::from(drain) => {
                 hand_back(&core, number, control).await;
-                let (until, error) = lost(CloseReason::GracefulShutdown);
+                let until = ResubscribeTrigger::Now;
+                let error = SubscribeError::Lost(CloseReason::GracefulShutdown);
                 return SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error };
             }
             () = other_preferred => {

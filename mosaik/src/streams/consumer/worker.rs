@@ -438,7 +438,10 @@ impl Worker {
     fn publish(&mut self) {
         let connected = self.subscriptions.channels().filter(|channel| channel.is_connected());
         let peers: Vec<_> = connected.map(|channel| channel.peer().clone()).collect();
-        self.log.set_connected(&peers);
+        // A draining member has left its producers on purpose.
+        if !self.core.is_draining_member() {
+            self.log.set_connected(&peers);
+        }
         self.core.meter.producers(peers.len());
         self.core.channels.set(self.subscriptions.channels().cloned().collect());
         self.core.roster.publish(peers);

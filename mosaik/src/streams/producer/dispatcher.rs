@@ -129,6 +129,16 @@ impl FrameDispatcher {
         Some(unread)
     }
 
+    /// Returns a group and its cursor in the ring.
+    pub(super) fn named_group(&self, name: &UniqueId) -> Option<&(CursorId, ShareGroup)> {
+        self.groups.get(name)
+    }
+
+    /// Returns the number of groups that have no member.
+    pub(super) fn empty_groups(&self) -> usize {
+        self.groups.values().filter(|(_, group)| group.is_empty()).count()
+    }
+
     /// The group of a member, for what does not assign frames.
     pub(super) fn group_of(&mut self, member: CursorId) -> Option<&mut ShareGroup> {
         self.group(member).map(|(_, _, group)| group)

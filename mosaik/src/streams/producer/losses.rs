@@ -55,7 +55,7 @@ impl LossCause {
             Self::ConsumerRestarted => "a consumer's node has restarted",
             Self::ConsumerLeft => "a consumer has left",
             Self::NotAllowed => "a consumer no longer meets the producer's requirements",
-            Self::NoMember => "a share group was left without a member; see `with_resume_window`",
+            Self::NoMember => "a share group was left without a member; keep one running",
             Self::NoConsumer => "no consumer was connected",
             Self::ProducerEnded => "the producer ended before their delivery was confirmed",
         }

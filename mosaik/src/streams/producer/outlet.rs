@@ -49,6 +49,8 @@ pub(super) struct SubscriberOutlet {
     held: AtomicBool,
     /// True while the response to a probe is outstanding.
     probed: AtomicBool,
+    /// True while senders wait for a consumer that has read nothing for long.
+    stalled: AtomicBool,
 }
 
 /// The reason why writing to a subscriber stopped.
@@ -93,6 +95,7 @@ impl SubscriberOutlet {
             too_slow: AtomicBool::new(false),
             held: AtomicBool::new(false),
             probed: AtomicBool::new(false),
+            stalled: AtomicBool::new(false),
         }
     }
 
@@ -199,6 +202,18 @@ impl SubscriberOutlet {
         self.probed.load(Ordering::Acquire)
     }
 
+    pub(super) fn set_stalled(&self, is_stalled: bool) {
+        self.stalled.store(is_stalled, Ordering::Release);
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.stalled.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.held.load(Ordering::Acquire)
+    }
+
     /// Records that the consumer has buffered all data.
     pub(super) fn set_held(&self) {
         self.held.store(true, Ordering::Release);
@@ -207,7 +222,7 @@ impl SubscriberOutlet {
     /// Returns true if the node may stop: the consumer has acknowledged or buffered everything
     /// sent.
     pub(super) fn may_stop(&self, core: &ProducerState) -> bool {
-        if self.held.load(Ordering::Acquire) {
+        if self.is_held() {
             core.acknowledge(self.cursor, u64::MAX, false);
         }
         !core.owes(self.cursor)

@@ -1,5 +1,7 @@
 //! The cursors and share groups that a producer keeps for consumers that may resume.
 
+use std::time::Duration;
+
 use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
@@ -9,13 +11,16 @@ use crate::{
     id::{PeerId, UniqueId},
 };
 
+/// The step by which a group's reservation is prolonged, and so the longest that it holds up a sender.
+const PROLONGATION: Duration = Duration::from_secs(1);
+
 /// The part of the ring that a reservation keeps.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ResumeTarget {
     /// The cursor of one consumer, and the time at which its node started.
     Cursor(ConsumerKey, CursorId, DateTime<Utc>),
-    /// An empty group, and the peer of its last member.
-    Group { group: UniqueId, by: PeerId },
+    /// An empty group, the peer of its last member, and the time by which its deadline has moved.
+    Group { group: UniqueId, by: PeerId, prolonged: Duration },
 }
 
 impl ResumeTarget {
@@ -23,7 +28,7 @@ impl ResumeTarget {
     fn competes_with(&self, (peer, consumer): ConsumerKey, group: Option<UniqueId>) -> bool {
         match *self {
             Self::Cursor(key, ..) => key.0 == peer && key.1 != consumer,
-            Self::Group { group: of, by } => by == peer && group != Some(of),
+            Self::Group { group: of, by, .. } => by == peer && group != Some(of),
         }
     }
 }
@@ -81,6 +86,28 @@ impl ResumeReservations {
         })
     }
 
+    /// Prolongs the expired reservations of the groups that `may_keep` accepts, up to `limit` in all.
+    /// Returns the groups for which that is the first time.
+    pub(super) fn prolong_groups(
+        &mut self,
+        now: Instant,
+        limit: Duration,
+        may_keep: impl Fn(&UniqueId) -> bool,
+    ) -> Vec<UniqueId> {
+        let mut new = Vec::new();
+        for (target, until) in self.0.iter_mut().filter(|(_, until)| *until <= now) {
+            if let ResumeTarget::Group { group, prolonged, .. } = target
+                && *prolonged < limit
+                && may_keep(group)
+            {
+                new.extend(prolonged.is_zero().then_some(*group));
+                *prolonged += PROLONGATION;
+                *until = now + PROLONGATION;
+            }
+        }
+        new
+    }
+
     pub(super) fn take_expired(&mut self, now: Instant) -> Vec<ResumeTarget> {
         self.take(|_, until| until <= now)
     }
@@ -96,8 +123,6 @@ impl ResumeReservations {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use iroh::SecretKey;
 
     use super::*;
@@ -109,10 +134,10 @@ mod tests {
         let (group, now) = (UniqueId::from("group"), Instant::now());
         let later = now + Duration::from_secs(1);
         let mut all = ResumeReservations::default();
-        all.insert(ResumeTarget::Group { group, by: other }, now);
+        all.insert(ResumeTarget::Group { group, by: other, prolonged: Duration::ZERO }, now);
         all.insert(cursor((peer, 1)), later);
         all.insert(cursor((other, 1)), now);
-        all.insert(ResumeTarget::Group { group, by: peer }, later);
+        all.insert(ResumeTarget::Group { group, by: peer, prolonged: Duration::ZERO }, later);
         assert_eq!(all.count_competing((peer, 2), None), 2);
         assert_eq!(all.count_competing((peer, 1), Some(group)), 0);
         assert_eq!(all.take_expired(now), [cursor((other, 1))]);

@@ -74,7 +74,10 @@ struct ShareGroupMember {
 
 impl ShareGroupMember {
     fn is_idle(&self) -> bool {
-        let waits = if self.recall.is_some() { self.reported_idle } else { self.given.is_empty() };
+        let waits = match &self.recall {
+            Some(timer) => self.reported_idle && !timer.only_polls(),
+            None => self.given.is_empty(),
+        };
         waits && self.phase == ShareMemberPhase::Active
     }
 

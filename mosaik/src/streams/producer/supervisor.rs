@@ -48,7 +48,6 @@ pub(super) struct SubscriberSupervisor<'a> {
     blocking: Stall,
     /// Runs once the producer has ended.
     unread: Stall,
-    is_blocking_logged: bool,
     probe_deadline: Option<Instant>,
 }
 
@@ -69,7 +68,6 @@ impl<'a> SubscriberSupervisor<'a> {
             harmful: Stall::new(timeout, now),
             blocking: Stall::new(LOG_BLOCKED_AFTER, now),
             unread: Stall::new(UNREAD_TIMEOUT.max(timeout), now),
-            is_blocking_logged: false,
             probe_deadline: None,
         }
     }
@@ -156,8 +154,8 @@ impl<'a> SubscriberSupervisor<'a> {
     }
 
     /// Logs once for each stall that senders wait for it.
-    fn log_blocking(&mut self, is_blocking: bool) {
-        if is_blocking && !self.is_blocking_logged {
+    fn log_blocking(&self, is_blocking: bool) {
+        if is_blocking && !self.outlet.is_stalled() {
             let stream = &self.core.config.name;
             let peer = self.link.peer().fmt_short();
             tracing::warn!(
@@ -165,6 +163,6 @@ impl<'a> SubscriberSupervisor<'a> {
                  on {peer}; sends go on when it reads or leaves"
             );
         }
-        self.is_blocking_logged = is_blocking;
+        self.outlet.set_stalled(is_blocking);
     }
 }

@@ -1,6 +1,6 @@
 //! The task that admits, queues and evicts a producer's consumers.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt, channel::mpsc::UnboundedReceiver, future::OptionFuture};
 use tokio::{
@@ -110,10 +110,7 @@ impl Worker {
                 Some(()) = OptionFuture::from(self.absence.due().map(sleep_until)) => {
                     self.log_absence();
                 }
-                Some(()) = OptionFuture::from(next_release.map(sleep_until)) => {
-                    let expired = self.reservations.take_expired(Instant::now());
-                    release(&self.core, expired, LossCause::Disconnected);
-                }
+                Some(()) = OptionFuture::from(next_release.map(sleep_until)) => self.release_expired(),
             }
             if closing.is_cancelled() {
                 self.core.close();
@@ -139,6 +136,21 @@ impl Worker {
             }
             SubscriberRequest::Leave { number, cause } => self.leave(number, cause),
         }
+    }
+
+    fn release_expired(&mut self) {
+        let now = Instant::now();
+        let limit = self.core.config.successor_window;
+        let may_keep = |group: &UniqueId| self.core.may_keep_group(group);
+        if let Some(group) = self.reservations.prolong_groups(now, limit, may_keep).first() {
+            let stream = &self.core.config.name;
+            tracing::warn!(
+                share_group = %group.fmt_short(),
+                "\"{stream}\" has a share group without a member; start one within {limit:?} to get its items"
+            );
+        }
+
+        release(&self.core, self.reservations.take_expired(now), LossCause::Disconnected);
     }
 
     /// Logs that the producer has had no consumer for a while, and why.
@@ -210,6 +222,7 @@ impl Worker {
             end: Some(end),
             outlet: None,
             suspect: false,
+            counts_losses: request.reads_requests,
         };
         self.members.insert(number, Box::new(member));
         self.publish();
@@ -329,14 +342,22 @@ impl Worker {
         // A consumer that is back already has no such cursor any more.
         if keeps && self.core.hold(cursor) {
             let target = match member.group {
-                Some(group) => ResumeTarget::Group { group, by: member.key.0 },
+                Some(group) => {
+                    ResumeTarget::Group { group, by: member.key.0, prolonged: Duration::ZERO }
+                }
                 None => ResumeTarget::Cursor(member.key, cursor, member.peer.started_at()),
             };
             return self.reservations.insert(target, after(window));
         }
 
-        let is_last_member = member.group.is_some() && cause == LossCause::ConsumerLeft;
-        let cause = if is_last_member { LossCause::NoMember } else { cause };
+        let is_handed_over = member.outlet.as_ref().is_some_and(|outlet| outlet.is_held());
+        let cause = match cause {
+            LossCause::ConsumerLeft if is_handed_over && member.counts_losses => {
+                return self.core.supersede(cursor);
+            }
+            LossCause::ConsumerLeft if member.group.is_some() => LossCause::NoMember,
+            cause => cause,
+        };
         self.core.leave(cursor, member.recipient(), cause);
     }
 

@@ -31,8 +31,10 @@ fn late_successor_learns_what_its_group_has_lost() {
 
         send_at(&producer, 0..10, 10).await;
         drop(first);
-        send_at(&producer, 10..200, 10).await;
-        assert!(matches!(lost(&n[0], &producer)[..], [("NoMember", 100..120)]));
+        send_at(&producer, 10..100, 10).await;
+        sleep(SECOND * 610).await;
+        assert_eq!(lost(&n[0], &producer), [("NoMember", 100)]);
+        send_at(&producer, 100..200, 10).await;
 
         let mut second = member(&n[2]);
         producer.when().subscribed().minimum_of(2).await;

@@ -120,3 +120,21 @@ fn uneven_workers_read_each_item_once_over_a_poor_link() {
         finished.assert_each_once(2000, SECOND * 60).await;
     });
 }
+
+#[test]
+fn items_move_from_a_member_that_is_busy_with_another_producer() {
+    with_nodes(async |n| {
+        let [slow, quick] = [0, 1].map(|at| n[at].streams().produce::<u64>());
+        let finished = FinishedItems::default();
+        finished.work(member(&n[2]), SECOND * 5, Duration::ZERO);
+        finished.work(member(&n[3]), SECOND * 100, Duration::ZERO);
+        slow.when().subscribed().minimum_of(2).await;
+        quick.when().subscribed().minimum_of(2).await;
+        sleep(SECOND).await;
+
+        send_at(&slow, 0..2, 10).await;
+        send_at(&quick, 2..6, 10).await;
+        timeout(SECOND * 7, until(|| finished.count() == 5)).await.unwrap();
+        finished.assert_each_once(6, SECOND * 100).await;
+    });
+}

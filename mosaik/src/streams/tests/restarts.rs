@@ -64,22 +64,93 @@ fn drain_waits_for_the_item_in_hand_and_hands_back_the_rest() {
     });
 }
 
-#[test]
-fn work_in_a_drain_still_reaches_the_only_member_on_its_node() {
-    with_nodes(async |n| {
-        let producer = n[0].streams().produce::<u64>();
-        let finished = FinishedItems::default();
-        finished.read(n[0].streams().consumer::<u64>().include_local().in_group("pool").build());
-        producer.when().subscribed().await;
+fn local_member(node: &Network) -> Consumer<u64> {
+    node.streams().consumer::<u64>().include_local().in_group("workers").build()
+}
 
-        let guard = n[0].drain_guard();
-        let work = async {
-            guard.started().await;
-            send_at(&producer, 0..10, 10).await;
-            finished.assert_each_once(10, SECOND).await;
-            drop(guard);
-        };
-        timeout(SECOND * 4, futures::future::join(n[0].drain(), work)).await.unwrap();
+#[test]
+fn work_in_a_drain_reaches_the_last_member_on_its_own_node() {
+    for other in [None, Some("archive"), Some("workers")] {
+        with_nodes(async |n| {
+            let producer = n[0].streams().produce::<u64>();
+            let finished = FinishedItems::default();
+            finished.read(local_member(&n[0]));
+            let _other =
+                other.map(|group| n[1].streams().consumer::<u64>().in_group(group).build());
+            producer.when().subscribed().minimum_of(1 + other.iter().count()).await;
+
+            let guard = n[0].drain_guard();
+            let work = async {
+                sleep(SECOND).await;
+                if other == Some("workers") {
+                    n[1].drain().await;
+                }
+                send_at(&producer, 0..10, 10).await;
+                finished.assert_each_once(10, SECOND).await;
+                drop(guard);
+            };
+            timeout(SECOND * 4, futures::future::join(n[0].drain(), work)).await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn draining_member_begins_no_item_that_it_cannot_finish() {
+    for is_local in [true, false] {
+        with_nodes(async |n| {
+            let producer = n[usize::from(!is_local)].streams().produce::<u64>();
+            let finished = FinishedItems::default();
+            let member = local_member(&n[0]);
+            finished.work(member.clone(), SECOND / 3, SECOND / 3);
+            send_at(&producer, 0..100, 1000).await;
+            let _producer = is_local.then_some(producer);
+            sleep(SECOND).await;
+
+            n[0].drain().await;
+            assert_eq!(member.stats().datums() as u64, finished.count());
+            assert!(finished.count() > 15, "it uses the drain");
+        });
+    }
+}
+
+#[test]
+fn only_member_may_be_away_for_minutes() {
+    for has_archive in [true, false] {
+        with_nodes(async |n| {
+            let producer = n[0].streams().produce::<u64>();
+            let finished = FinishedItems::default();
+            if has_archive {
+                tokio::spawn(n[3].streams().consume::<u64>().count());
+            }
+            let first = member(&n[1]);
+            producer.when().subscribed().minimum_of(1 + usize::from(has_archive)).await;
+
+            let restart = async {
+                sleep(SECOND * 20).await;
+                drop(first);
+                sleep(SECOND * 120).await;
+                finished.read(member(&n[2]));
+            };
+            tokio::join!(restart, send_at(&producer, 0..4000, 100));
+            finished.assert_each_once(4000, SECOND * 5).await;
+        });
+    }
+}
+
+#[test]
+fn group_without_members_is_given_up_once_it_holds_up_others() {
+    with_nodes(async |n| {
+        let producer = n[0].streams().produce::<Bytes>();
+        tokio::spawn(n[3].streams().consume::<Bytes>().count());
+        let first = n[1].streams().consumer::<Bytes>().in_group("workers").build();
+        producer.when().subscribed().minimum_of(2).await;
+        drop(first);
+        sleep(SECOND * 20).await;
+
+        for _ in 0..40 {
+            timeout(SECOND * 2, producer.send(vec![7; 1 << 20].into())).await.unwrap().unwrap();
+        }
+        assert!(matches!(lost(&n[0], &producer)[..], [("NoMember", 30..=33)]));
     });
 }
 

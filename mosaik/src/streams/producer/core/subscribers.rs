@@ -4,10 +4,14 @@ use std::sync::{Arc, MutexGuard};
 
 use tokio::time::Instant;
 
-use super::{ProducerState, state::SendState};
+use super::{
+    ProducerState,
+    state::{ProducerPhase, SendState},
+};
 use crate::{
-    id::UniqueId,
+    id::{PeerId, UniqueId},
     streams::producer::{
+        OnLag,
         dispatcher::LagImpact,
         losses::{LossCause, Recipient},
         outlet::{SubscriberOutlet, SubscriberOutlets},
@@ -68,7 +72,7 @@ impl ProducerState {
         self.after_leaving(state, cursor);
     }
 
-    /// Removes the former cursor of a subscriber that has joined again.
+    /// Removes a cursor without counting a loss, such as that of a subscriber that has joined again.
     pub(in crate::streams::producer) fn supersede(&self, cursor: CursorId) {
         let mut state = self.state.lock();
         state.sending.leave(cursor);
@@ -90,6 +94,37 @@ impl ProducerState {
         self.after_progress(state);
         // Other members of a group take over the frames left behind.
         outlets.wake();
+    }
+
+    /// Returns true if a share group has a member on another node.
+    pub(in crate::streams) fn has_remote_member(&self, group: &UniqueId) -> bool {
+        let state = self.state.lock();
+        let Some((_, group)) = state.sending.named_group(group) else { return false };
+
+        let mut members = state.outlets.iter().filter(|outlet| group.contains(outlet.cursor()));
+        members.any(|outlet| outlet.channel().consumer != outlet.channel().producer)
+    }
+
+    /// Returns true if the items of a group without members would be lost, and hold up no sender.
+    pub(in crate::streams::producer) fn may_keep_group(&self, group: &UniqueId) -> bool {
+        if self.config.on_lag != OnLag::Block || self.undelivered.is_some() {
+            return false;
+        }
+
+        let state = self.state.lock();
+        let Some((cursor, _)) = state.sending.named_group(group) else { return false };
+        state.phase == ProducerPhase::Offline || !state.sending.ring.blocks_senders(*cursor, false)
+    }
+
+    pub(in crate::streams::producer) fn empty_groups(&self) -> usize {
+        self.state.lock().sending.empty_groups()
+    }
+
+    /// Returns the nodes of the consumers for which senders have waited for long.
+    pub(in crate::streams::producer) fn stalled_consumers(&self) -> Vec<PeerId> {
+        let state = self.state.lock();
+        let stalled = state.outlets.iter().filter(|outlet| outlet.is_stalled());
+        stalled.map(|outlet| outlet.channel().consumer).collect()
     }
 
     /// Ends a share group unless it has members again.

@@ -28,6 +28,10 @@ pub(super) struct RecallTimer {
 }
 
 impl RecallTimer {
+    pub(super) fn only_polls(&self) -> bool {
+        self.polls_until.is_some_and(|until| Instant::now() < until)
+    }
+
     pub(super) fn on_progress(&mut self) {
         self.delay = RECALL_AFTER;
     }
@@ -45,8 +49,7 @@ impl ShareGroup {
     /// Records whether the member's application waits for an item.
     pub(in crate::streams::producer) fn set_idle(&mut self, id: CursorId, is_idle: bool) {
         let Some(member) = self.member(id) else { return };
-        let polls_until = member.recall.as_ref().and_then(|timer| timer.polls_until);
-        member.reported_idle = is_idle && polls_until.is_none_or(|until| until <= Instant::now());
+        member.reported_idle = is_idle;
         if is_idle && member.phase == ShareMemberPhase::Busy {
             member.phase = ShareMemberPhase::Active;
         }
