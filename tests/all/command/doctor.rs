@@ -6,6 +6,7 @@ use mosaik::{
     GroupKey,
     collections::{CollectionConfig, Map},
     groups::Quorum,
+    tickets::{DryRun, SharedKey},
 };
 use mosaik_tests::{discover_all, lone, secs, strangers, unique_name, within};
 
@@ -122,4 +123,29 @@ async fn dead_peers_share_one_line() {
     let (_, findings, _) = outcome(&mut observing(&name, &node, "doctor")).await;
     assert_eq!(findings.matches("a dead node leaves").count(), 1, "{findings}");
     assert_has(&findings, &["and 2 more"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn empty_share_group_is_a_finding_and_a_dry_run_hides_no_handler() {
+    let name = unique_name();
+    let nodes = strangers(&name, 2).await;
+    discover_all(&nodes).await;
+
+    let producer = nodes[0].streams().producer::<u8>().with_stream_id("jobs").build().unwrap();
+    let member =
+        nodes[1].streams().consumer::<u8>().with_stream_id("jobs").in_group("pool").build();
+    within(secs(30), "the member", producer.when().subscribed()).await;
+    drop(member);
+    within(secs(30), "its end", producer.when().unsubscribed()).await;
+
+    let validator = DryRun(SharedKey::new("00112233445566778899aabbccddeeff"));
+    let handler = nodes[0].functions().handler().with_function_id("echo");
+    let handler = handler.require_caller_ticket(validator);
+    let _handler = handler.serve(async |number: u8, _| Ok::<_, ()>(number)).unwrap();
+    let caller = nodes[1].functions().caller::<u8, u8, ()>().with_function_id("echo").build();
+    caller.call(1).await.unwrap();
+
+    let output = succeeds(&mut observing(&name, &nodes[0], "doctor")).await;
+    assert_has(&output, &["has a share group without a member"]);
+    assert!(!output.contains("has no handler"), "{output}");
 }

@@ -55,6 +55,9 @@ impl When {
 
     /// Resolves when all writes up to and including `version` are visible on this node; at once if
     /// they already are.
+    ///
+    /// A version is only a number. For one that may be of an earlier incarnation, use a
+    /// [`Bookmark`](crate::collections::Bookmark).
     pub fn reaches(&self, version: Version) -> Wait<(), GroupFailure> {
         let mut watched = self.published.watch();
         self.core.wait(async move { until(&mut watched, |now| now >= version.0).await })

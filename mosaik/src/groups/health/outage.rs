@@ -75,7 +75,8 @@ impl Outage {
                  that was there before. {remedy}"
             ),
             Self::NoVoters => format!(
-                "{name}: none of its {noun} can be reached; this node only reads, and waits for one"
+                "{name}: none of its {noun} can be reached; this node only reads, and waits for one. \
+                 If one runs, check the tickets and keys of both"
             ),
             Self::TooFewFounders { founders, needed } => format!(
                 "{name}: needs {needed} {noun} to start, but only {founders} can be reached; \
@@ -91,7 +92,7 @@ impl Outage {
             ),
             Self::NotAdded { by } => format!(
                 "{name}: its leader {} has not added this node yet; check the load and the disks of \
-                 both, and the leader's log",
+                 both, and the leader's log. A reader also waits while the group awaits a restore",
                 by.fmt_short()
             ),
             Self::NotAdmitted { by } => format!(

@@ -154,6 +154,9 @@ impl SettingsCheck<'_> {
             ));
         }
         for (peer, report) in self.survey.reports() {
+            for producer in &report.producers {
+                findings.extend(self.backlog(&peer, &producer.declaration));
+            }
             for it in &report.consumers {
                 findings.extend(it.refusals.iter().take(1).map(|(producer, reason)| {
                     let [peer, producer] = [&peer, producer].map(|peer| self.observer.title(peer));
@@ -172,6 +175,20 @@ impl SettingsCheck<'_> {
         findings
     }
 
+    /// Reports a producer whose items wait for a stalled consumer, or for a share group's next member.
+    fn backlog(&self, peer: &PeerId, producer: &Declaration) -> Option<Finding> {
+        let subject = format!("{} on {}", producer.name(), self.observer.title(peer));
+        if let Some(consumers) = producer.options.get("stalled") {
+            let text = format!("{subject} waits for consumers that read nothing, on {consumers}");
+            return Some(Finding::warning("streams", text, "find out what their code waits for"));
+        }
+
+        producer.options.contains_key("empty_share_groups").then(|| {
+            let text = format!("{subject} has a share group without a member");
+            Finding::warning("streams", text, "start one before the producer gives its items up")
+        })
+    }
+
     async fn functions(&self) -> Vec<Finding> {
         const CHECK: &str = "functions";
         let declared =
@@ -180,6 +197,13 @@ impl SettingsCheck<'_> {
         let mut findings = types::check(self.observer, CHECK, &declared).await;
         findings.extend(self.compare_ids(CHECK, &declared, "ticket requirements and trust zone"));
         for function in self.overview.functions.iter().filter(|it| it.handlers.is_empty()) {
+            // During a dry run, callers reach handlers that report another id.
+            let mut callers = self.survey.reports().flat_map(|(_, report)| &report.callers);
+            if callers
+                .any(|caller| caller.declaration.id == function.id && !caller.handlers.is_empty())
+            {
+                continue;
+            }
             let name = select::name(&function.id, &function.name);
             let peers = self.observer.titles(&function.callers);
             let text = format!("{name} has no handler, and is called by {peers}");
