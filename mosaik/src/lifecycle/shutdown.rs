@@ -150,7 +150,7 @@ impl Shutdown {
         (start + limit).max(*self.0.leaves_at.get().unwrap_or(&start) + limit / 3)
     }
 
-    fn start_time(&self) -> Instant {
+    pub(crate) fn start_time(&self) -> Instant {
         self.0.started_at.get().copied().unwrap_or_else(Instant::now)
     }
 }

@@ -68,7 +68,7 @@ async fn member_logs_the_unread_items_of_a_stopped_producer(nodes: [Network; 2])
     );
 }
 
-#[mosaik::network_test(sim)]
+#[mosaik::network_test(sim, timeout = "1200s")]
 async fn unread_items_of_an_ended_producer_are_logged_once(nodes: [Network; 2]) {
     let log = NodeLog::listen_at(Level::INFO);
     let producer = nodes[0].streams().produce::<u64>();
@@ -81,7 +81,9 @@ async fn unread_items_of_an_ended_producer_are_logged_once(nodes: [Network; 2]) 
     }
     drop(producer);
     sleep(secs(2)).await;
-    drop((member, consumer));
+    drop(member);
+    sleep(secs(800)).await;
+    drop(consumer);
     sleep(secs(2)).await;
 
     assert_eq!(log.count("has given up"), 2);

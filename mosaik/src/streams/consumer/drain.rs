@@ -42,7 +42,7 @@ pub(super) struct MemberDrain {
 struct ItemsInHand {
     /// The time at which each handle took its item, by the handle's key.
     items: BTreeMap<u64, (Instant, DrainGuard)>,
-    /// The longest time for an item that was finished during the drain.
+    /// The longest part of the drain that one item has taken.
     longest: Duration,
 }
 
@@ -96,11 +96,12 @@ impl MemberDrain {
         let now = Instant::now();
         let ItemsInHand { items, longest } = &mut *self.in_hand.lock();
         let (taken_at, _) = items.entry(key).or_insert_with(|| (now, self.shutdown.guard()));
-        let previous = now - std::mem::replace(taken_at, now);
+        let previous_at = std::mem::replace(taken_at, now);
         if !self.shutdown.has_started() {
             return true;
         }
 
+        let previous = now - previous_at.max(self.shutdown.start_time());
         *longest = previous.max(*longest);
         now + LEAST_ITEM_TIME + *longest * 2 < self.shutdown.drain_end()
     }

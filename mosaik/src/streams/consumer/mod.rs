@@ -299,10 +299,10 @@ impl<D> Consumer<D> {
         let has_time = drain.is_none_or(|drain| drain.acquire(self.key));
 
         let mut reader = self.core.reader.lock();
-        let polled = if has_time || reader.poll_closed(waiter).is_ready() {
+        let polled = if has_time {
             reader.poll_next(waiter, decode, &self.core.meter.received, wrap)
         } else {
-            Poll::Pending
+            reader.poll_closed(waiter).map(|()| None)
         };
         drop(reader);
 

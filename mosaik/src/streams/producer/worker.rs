@@ -352,7 +352,9 @@ impl Worker {
 
         let is_handed_over = member.outlet.as_ref().is_some_and(|outlet| outlet.is_held());
         let cause = match cause {
-            LossCause::ConsumerLeft if is_handed_over && member.counts_losses => {
+            LossCause::ConsumerLeft | LossCause::TooSlow
+                if is_handed_over && member.counts_losses =>
+            {
                 return self.core.supersede(cursor);
             }
             LossCause::ConsumerLeft if member.group.is_some() => LossCause::NoMember,

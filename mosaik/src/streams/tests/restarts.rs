@@ -101,14 +101,15 @@ fn draining_member_begins_no_item_that_it_cannot_finish() {
             let producer = n[usize::from(!is_local)].streams().produce::<u64>();
             let finished = FinishedItems::default();
             let member = local_member(&n[0]);
-            finished.work(member.clone(), SECOND / 3, SECOND / 3);
+            finished.work(member.clone(), SECOND * 4, SECOND / 3);
             send_at(&producer, 0..100, 1000).await;
             let _producer = is_local.then_some(producer);
-            sleep(SECOND).await;
+            sleep(SECOND * 7 / 2).await;
 
             n[0].drain().await;
+            n[0].leave().await;
             assert_eq!(member.stats().datums() as u64, finished.count());
-            assert!(finished.count() > 15, "it uses the drain");
+            assert!(finished.count() > 10, "it uses the drain");
         });
     }
 }
