@@ -212,7 +212,13 @@ pub(super) async fn gossip_lies(aim: &Aim<'_>) -> u64 {
 }
 
 pub(super) async fn gossip_flood(aim: &Aim<'_>) -> u64 {
-    gossip(aim, |attacker, _| {
+    gossip(aim, |attacker, number| {
+        // 50 messages fill a neighbour's quota, but a slow node takes longer than the quota's window to
+        // verify them. Updates of an unknown kind cost it no time.
+        if number % 51 == 50 {
+            return wire::gossip_frame(vec![vec![0x7f]; 2001]);
+        }
+
         let phantom = || wire::encode(&Item::Entry(wire::phantom(&attacker.network, 10)));
         wire::gossip_frame((0..20).map(|_| phantom()).collect())
     })
