@@ -40,8 +40,8 @@ pub(super) struct MemberDrain {
 
 #[derive(Debug, Default)]
 struct ItemsInHand {
-    /// The time at which each handle took its item, by the handle's key.
-    items: BTreeMap<u64, (Instant, DrainGuard)>,
+    /// By the handle's key: the time at which it took its item, if that was during the drain.
+    items: BTreeMap<u64, (Option<Instant>, DrainGuard)>,
     /// The longest part of the drain that one item has taken.
     longest: Duration,
 }
@@ -93,15 +93,16 @@ impl MemberDrain {
 
     /// Counts the handle's next item as in hand. Returns false if the drain may end before that item.
     pub(super) fn acquire(&self, key: u64) -> bool {
-        let now = Instant::now();
         let ItemsInHand { items, longest } = &mut *self.in_hand.lock();
-        let (taken_at, _) = items.entry(key).or_insert_with(|| (now, self.shutdown.guard()));
-        let previous_at = std::mem::replace(taken_at, now);
+        let is_first = !items.contains_key(&key);
+        let (taken_at, _) = items.entry(key).or_insert_with(|| (None, self.shutdown.guard()));
         if !self.shutdown.has_started() {
             return true;
         }
 
-        let previous = now - previous_at.max(self.shutdown.start_time());
+        let now = Instant::now();
+        let previous_at = taken_at.replace(now).unwrap_or_else(|| self.shutdown.start_time());
+        let previous = if is_first { Duration::ZERO } else { now - previous_at };
         *longest = previous.max(*longest);
         now + LEAST_ITEM_TIME + *longest * 2 < self.shutdown.drain_end()
     }

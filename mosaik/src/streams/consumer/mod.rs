@@ -340,7 +340,9 @@ impl<D> Drop for Consumer<D> {
             && drain.release(self.key)
             && drain.has_timed_out()
         {
-            self.core.count_lost(1, "the drain ended with it in hand; raise --shutdown-timeout");
+            let cause = "the drain ended with it in hand; raise --shutdown-timeout, or drop the \
+                         consumer sooner if the item was finished";
+            self.core.count_lost(1, cause);
         }
     }
 }

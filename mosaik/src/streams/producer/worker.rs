@@ -142,11 +142,11 @@ impl Worker {
         let now = Instant::now();
         let limit = self.core.config.successor_window;
         let may_keep = |group: &UniqueId| self.core.may_keep_group(group);
-        if let Some(group) = self.reservations.prolong_groups(now, limit, may_keep).first() {
+        for group in self.reservations.prolong_groups(now, limit, may_keep) {
             let stream = &self.core.config.name;
             tracing::warn!(
                 share_group = %group.fmt_short(),
-                "\"{stream}\" has a share group without a member; start one within {limit:?} to get its items"
+                "\"{stream}\" has a share group without a member; start one. Its items are kept for up to {limit:?}, while they fit into the buffer"
             );
         }
 
@@ -295,7 +295,7 @@ impl Worker {
         let core = &self.core;
         for target in self.reservations.take_cursors(key) {
             if let ResumeTarget::Cursor(_, cursor, _) = target {
-                core.supersede(cursor);
+                core.remove_without_loss(cursor);
             }
         }
 
@@ -305,7 +305,7 @@ impl Worker {
                 && let Some(end) = member.end.take()
             {
                 // Remove the cursor now, so that senders do not wait for its task to notice.
-                member.outlet.iter().for_each(|outlet| core.supersede(outlet.cursor()));
+                member.outlet.iter().for_each(|outlet| core.remove_without_loss(outlet.cursor()));
                 member.state.send_replace(State::Terminated);
                 let _ = end.send(CloseReason::Duplicate);
             }
@@ -355,7 +355,7 @@ impl Worker {
             LossCause::ConsumerLeft | LossCause::TooSlow
                 if is_handed_over && member.counts_losses =>
             {
-                return self.core.supersede(cursor);
+                return self.core.remove_without_loss(cursor);
             }
             LossCause::ConsumerLeft if member.group.is_some() => LossCause::NoMember,
             cause => cause,

@@ -72,8 +72,8 @@ impl ProducerState {
         self.after_leaving(state, cursor);
     }
 
-    /// Removes a cursor without counting a loss, such as that of a subscriber that has joined again.
-    pub(in crate::streams::producer) fn supersede(&self, cursor: CursorId) {
+    /// Removes the cursor of a subscriber that has joined again, or that counts its losses itself.
+    pub(in crate::streams::producer) fn remove_without_loss(&self, cursor: CursorId) {
         let mut state = self.state.lock();
         state.sending.leave(cursor);
         self.after_leaving(state, cursor);
