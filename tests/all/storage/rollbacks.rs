@@ -1,8 +1,9 @@
 //! Data directories that were rolled back or copied.
 
 use mosaik::{
-    collections::{CollectionConfig, CollectionEvent, Map},
-    groups::{GroupEvent, LeaveReason, MembershipReason, Storage, StorageError},
+    collections::{CollectionConfig, CollectionEvent, Map, Topic},
+    futures::{StreamExt, future::try_join_all},
+    groups::{GroupEvent, LeaveReason, MembershipReason, Quorum, Storage, StorageError},
     network::NetworkError,
     testing::Faults,
 };
@@ -138,22 +139,26 @@ fn running_client_writes_after_all_directories_are_restored() {
     });
 }
 
-/// The writer keeps its incarnation, and its new log is shorter or longer than the one that is lost.
+/// The writer keeps its incarnation, and its new log is shorter or longer than the one that is lost, or
+/// compacted beyond it. A lost burst has many commands in few entries.
 #[test]
 #[ignore = "long"]
 fn tailing_reader_follows_a_writer_whose_directory_was_put_back() {
     const TAILING: usize = 16;
 
-    for writes in [1, 200] {
+    for (burst, writes, snapshot_every) in
+        [(0, 1, 10_000), (0, 200, 10_000), (0, 3000, 100), (4000, 3000, 100)]
+    {
         on_disks(TAILING + 1, async |disks| {
-            let writer = Map::<u8, u8>::new(&disks.nodes[0], "rolled");
-            let open = |node| Map::<u8, u8>::reader(node, "rolled");
+            let writer = Map::<u8, u16>::new(&disks.nodes[0], "rolled");
+            let open = |node| Map::<u8, u16>::reader(node, "rolled");
             let _observers = Vec::from_iter(disks.nodes[1..TAILING].iter().map(open));
             sleep(secs(10)).await;
             let reader = open(&disks.nodes[TAILING]);
 
             let old = disks.root.path().join("old");
             copy(&disks.store(0), &old);
+            try_join_all((0..burst).map(|value| writer.insert(1, value))).await.unwrap();
             for value in 0..100 {
                 writer.insert(1, value).await.unwrap();
             }
@@ -168,7 +173,8 @@ fn tailing_reader_follows_a_writer_whose_directory_was_put_back() {
             copy(&old, &disks.store(0));
             disks.nodes.restart(0).await;
             disks.nodes.partition(&[&Vec::from_iter(0..TAILING), &[TAILING]]);
-            let writer = Map::<u8, u8>::new(&disks.nodes[0], "rolled");
+            let config = CollectionConfig::default().snapshot_every(snapshot_every);
+            let writer = Map::<u8, u16>::new_with_config(&disks.nodes[0], "rolled", config);
             sleep(secs(10)).await;
             for value in 0..writes {
                 writer.insert(2, value).await.unwrap();
@@ -222,6 +228,39 @@ fn observers_follow_a_writer_whose_directory_was_put_back() {
             assert_eq!(replacements(), 1);
         });
     }
+}
+
+#[test]
+fn subscribers_go_on_after_the_directory_was_put_back() {
+    on_disks(3, async |disks| {
+        let config = || CollectionConfig::default().with_quorum(Quorum::Strict(1));
+        let mut writer = Topic::<u8>::new_with_config(&disks.nodes[0], "news", config());
+        let reader = Topic::<u8>::reader_with_config(&disks.nodes[1], "news", config());
+        let client = Topic::<u8>::client_with_config(&disks.nodes[2], "news", config());
+        let mut subscriptions = [reader.subscribe("reader"), client.subscribe_or_wait("client")];
+        let old = disks.root.path().join("old");
+
+        for round in 0..3 {
+            sleep(secs(20)).await;
+            for item in (round * 10..).take(5) {
+                writer.push(item).await.unwrap();
+                for subscription in &mut subscriptions {
+                    let next = within(secs(30), "an item", subscription.next()).await;
+                    assert_eq!(next.unwrap().unwrap().done().await, Ok(item));
+                    subscription.flush().await.unwrap();
+                }
+            }
+
+            disks.crash(0).await;
+            if round == 0 {
+                copy(&disks.store(0), &old)
+            } else {
+                copy(&old, &disks.store(0))
+            }
+            disks.nodes.restart(0).await;
+            writer = Topic::new_with_config(&disks.nodes[0], "news", config());
+        }
+    });
 }
 
 async fn restart_and_write(disks: &mut DiskNodes, key: u8, writes: u8) -> Map<u8, u8> {

@@ -59,6 +59,13 @@ impl HistorySummary {
         self.marks.get(&session).map_or(1, |mark| mark.next)
     }
 
+    /// Returns true if this state cannot have followed from `earlier`, since it lacks one of its calls.
+    pub(crate) fn lacks(&self, earlier: &Self) -> bool {
+        earlier.marks.iter().any(|(session, mark)| {
+            self.next(*session) < mark.next && !self.forgotten.may_include(mark.used_us)
+        })
+    }
+
     pub(super) fn shares_a_session_with(&self, other: &Self) -> bool {
         self.marks.keys().any(|session| other.marks.contains_key(session))
     }

@@ -16,6 +16,7 @@ use crate::{
         member::{caller::LeaderStatus, state::MemberWriter},
         replica::{
             format::Format,
+            replay::HistorySummary,
             state::{ReplicaFactory, RestoreError, Step},
         },
         services::clients::{ClientError, malformed},
@@ -76,6 +77,8 @@ pub(super) struct LogTail {
     shown: Option<IncarnationId>,
     /// True if that state has entries that the group has lost.
     has_diverged: bool,
+    /// The calls of that state, if the source had purged the entries that follow it.
+    shown_calls: Option<HistorySummary>,
     /// The numbers of refusals and of snapshots since the reader was last current.
     refusals: u32,
     starts: u32,
@@ -98,6 +101,7 @@ impl LogTail {
             phase: TailPhase::Starting(None),
             shown,
             has_diverged: false,
+            shown_calls: None,
             refusals: 0,
             starts: 0,
         }
@@ -189,6 +193,12 @@ impl LogTail {
             (TailPhase::Following(..), TailResponse::Diverged) => {
                 self.has_diverged = self.shown.is_some();
                 self.source.pause();
+                TailPhase::Starting(None)
+            }
+            (TailPhase::Following(_, applier), TailResponse::Missing)
+                if applier.flags().is_revealed =>
+            {
+                self.shown_calls = Some(applier.replica().summary());
                 TailPhase::Starting(None)
             }
             (_, TailResponse::Missing) => TailPhase::Starting(None),
@@ -320,10 +330,17 @@ impl LogTail {
         let flags = applier.flags();
         let is_same = self.shown == Some(incarnation);
         let is_behind = applier.index() < self.core.applied().index();
+        if let Some(shown) = self.shown_calls.as_ref().filter(|_| is_same) {
+            // A source that only lags has no calls of its own.
+            let calls = applier.replica().summary();
+            self.has_diverged |= calls.lacks(shown) && (!is_behind || shown.lacks(&calls));
+        }
         if flags.is_revealed || is_same && is_behind && !self.has_diverged {
             return;
         }
+
         applier.reveal();
+        self.shown_calls = None;
         let before = self.shown.replace(incarnation);
         if std::mem::take(&mut self.has_diverged) {
             self.core.emit(GroupEvent::Left { reason: LeaveReason::RolledBack });
