@@ -9,6 +9,7 @@ use mosaik::{
     groups::ConsensusConfig,
     testing::Faults,
 };
+use mosaik_tests::node_log::NodeLog;
 
 use super::*;
 
@@ -80,6 +81,30 @@ async fn replayed_pop_takes_the_same_element(nodes: [Network; 3]) {
     );
     assert_eq!(Vec::from_iter(few.list().iter()), [9, 3, 4, 8]);
     assert_eq!([1, 5, 6].map(|key| few.queue().contains_key(&key)), [true, false, true]);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn default_that_overwrites_the_other_sides_value_is_logged(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    few.map().insert(4, 0).await.unwrap();
+    split(&nodes).await;
+    many.map().extend([(1, 7), (2, 0)]).await.unwrap();
+    many.cell().write(7).await.unwrap();
+    many.queue().insert(1, 1, 7).await.unwrap();
+
+    // Of the map's keys, the others have an equal value, none, and one that this side knew.
+    for (key, value) in [(1, 0), (2, 0), (3, 0), (4, 1)] {
+        few.map().insert(key, value).await.unwrap();
+    }
+    few.cell().write(0).await.unwrap();
+    few.queue().insert(1, 1, 0).await.unwrap();
+
+    let log = NodeLog::listen();
+    heal(&nodes, &few, &[]).await;
+    sleep(secs(1)).await;
+    for method in ["map.insert", "cell.write", "queue.insert"] {
+        assert_eq!(log.count(method), nodes.len(), "{method}");
+    }
 }
 
 #[mosaik::network_test(sim, seed = 1)]

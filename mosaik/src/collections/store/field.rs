@@ -137,6 +137,15 @@ pub(super) fn is_much_more(old: &dyn FieldState, new: &dyn FieldState) -> bool {
 
 pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
 
+/// The effect of a command on a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WriteEffect {
+    Nothing,
+    /// It has added or removed entries, or written the values that they had.
+    Change,
+    Overwrite,
+}
+
 /// The mutable side of a field of any kind.
 pub(super) trait WorkingField: Send + Sync {
     /// Applies a command. A refused command changes nothing.
@@ -147,14 +156,14 @@ pub(super) trait WorkingField: Send + Sync {
         response: &mut BytesMut,
     ) -> Result<(), WriteRefusal>;
 
-    /// Like `step`, and appends the command's note. Returns true if it has changed an entry.
+    /// Like `step`, and appends the command's note.
     fn record(
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
         response: &mut BytesMut,
         note: &mut BytesMut,
-    ) -> Result<bool, WriteRefusal>;
+    ) -> Result<WriteEffect, WriteRefusal>;
 
     /// Like `step`, for a replay with this note and in this log entry.
     fn replay(
@@ -163,7 +172,7 @@ pub(super) trait WorkingField: Send + Sync {
         at: &CommandOrigin,
         response: &mut BytesMut,
         replay: (&[u8], u64),
-    ) -> Result<(), WriteRefusal>;
+    ) -> Result<WriteEffect, WriteRefusal>;
 
     /// See [`CollectionKind::adopt`].
     fn adopt(&mut self, entries: CommandReader<'_>, at: &CommandOrigin)
@@ -279,6 +288,14 @@ fn keep<K: CollectionKind>(
 }
 
 impl<K: CollectionKind> DoubleBufferedField<K> {
+    fn effect_since(&self, change_count: usize) -> WriteEffect {
+        match &self.changes[change_count..] {
+            [] => WriteEffect::Nothing,
+            new if new.iter().any(|(_, _, event)| K::is_overwrite(event)) => WriteEffect::Overwrite,
+            _ => WriteEffect::Change,
+        }
+    }
+
     /// Runs a change of the state, and undoes it if it panics.
     fn guarded(
         &mut self,
@@ -329,13 +346,13 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         at: &CommandOrigin,
         response: &mut BytesMut,
         note: &mut BytesMut,
-    ) -> Result<bool, WriteRefusal> {
+    ) -> Result<WriteEffect, WriteRefusal> {
         let before = self.changes.len();
         self.guarded(command, at, response, &mut |state, step| {
             K::note(state, &step, note);
             K::step(state, step)
         })?;
-        Ok(self.changes.len() > before)
+        Ok(self.effect_since(before))
     }
 
     fn replay(
@@ -344,7 +361,8 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         at: &CommandOrigin,
         response: &mut BytesMut,
         (note, entry): (&[u8], u64),
-    ) -> Result<(), WriteRefusal> {
+    ) -> Result<WriteEffect, WriteRefusal> {
+        let before = self.changes.len();
         let mut search =
             self.search.take().filter(|search| search.entry == entry).unwrap_or_default();
         search.entry = entry;
@@ -352,7 +370,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
             K::replay(state, step, note, &mut search)
         })?;
         self.search = Some(search);
-        Ok(())
+        Ok(self.effect_since(before))
     }
 
     fn adopt(

@@ -152,6 +152,11 @@ pub trait CollectionKind: Sized + 'static {
         true
     }
 
+    /// Returns true if the event replaces a value with another.
+    fn is_overwrite(_: &Self::Event) -> bool {
+        false
+    }
+
     /// Returns the number of bytes that an event keeps in memory.
     fn event_bytes(event: &Self::Event) -> usize;
 

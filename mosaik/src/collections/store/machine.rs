@@ -44,6 +44,9 @@ use crate::{
     util::{hasher::BackgroundHasher, rope::RopeBuilder},
 };
 
+/// The most overwrites that are logged between two publications of the state.
+const MAX_LOGGED_OVERWRITES: usize = 10;
+
 pub(super) struct StoreMachine {
     kinds: Vec<FieldKind>,
     fields: WorkingFields,
@@ -65,6 +68,7 @@ pub(super) struct StoreMachine {
     is_torn: bool,
     /// A refused command was logged since the state was last published; further ones are not.
     warned: bool,
+    logged_overwrites: usize,
     /// The zone of all members.
     zone: Option<&'static ZoneLabel>,
 }
@@ -86,6 +90,7 @@ impl StoreMachine {
             is_replaced: false,
             is_torn: false,
             warned: false,
+            logged_overwrites: 0,
             zone: None,
         }
     }
@@ -105,18 +110,16 @@ impl StoreMachine {
         Self { zone, ..self }
     }
 
-    /// `replay` holds the note of a replayed command, and the last index of its log entry.
     fn apply_command(
         &mut self,
         command: &[u8],
         at: &CommandOrigin,
-        replay: Option<(&[u8], u64)>,
+        replay: Option<Execution<'_>>,
     ) -> Result<(), WriteRefusal> {
         let is_shown = self.hidden.is_none() && !self.is_torn;
         let Self { fields, format, response, note, published, .. } = self;
         let fields = format.stored(fields);
-        let execution = replay
-            .map_or(Execution::First(note), |(note, entry)| Execution::Replay { note, entry });
+        let execution = replay.unwrap_or(Execution::First(note));
         let mut input = CommandReader(command);
         let number = input.number()?;
         let field = usize::try_from(number).ok().and_then(|number| fields.get_mut(number));
@@ -162,7 +165,20 @@ impl StoreMachine {
         }
         // Deadlines stay where they were.
         at.time_us = first.time_us;
-        self.apply_command(command, &at, Some((&first.note, ctx.log_position().index().0)))
+        let entry = ctx.log_position().index().0;
+        let mut overwrites = false;
+        let replay = Execution::Replay { note: &first.note, entry, overwrites: &mut overwrites };
+        self.apply_command(command, &at, Some(replay))?;
+
+        if overwrites && self.logged_overwrites < MAX_LOGGED_OVERWRITES {
+            self.logged_overwrites += 1;
+            tracing::warn!(
+                group = %ctx.group_id().fmt_short(), caller = %at.caller.fmt_short(),
+                index = %first.index, method = %self.method_name(command),
+                "a replayed write has overwritten a value, which it did not at first; insert defaults with `try_exchange`"
+            );
+        }
+        Ok(())
     }
 
     fn warn(&mut self, refusal: &WriteRefusal, ctx: &ApplyContext) {
@@ -278,6 +294,7 @@ impl ErasedMachine for StoreMachine {
             return;
         }
         (self.warned, self.is_torn) = (false, false);
+        self.logged_overwrites = 0;
         if self.is_replaced || self.hidden.is_some() {
             return self.begin(version);
         }

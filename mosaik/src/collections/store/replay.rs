@@ -6,15 +6,25 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::{field::WorkingField, kind::CommandOrigin, refusal::WriteRefusal};
+use super::{
+    field::{WorkingField, WriteEffect},
+    kind::CommandOrigin,
+    refusal::WriteRefusal,
+};
 use crate::collections::types::wire::{CommandReader, put_number};
+
+/// The first byte of the note of a write that may have overwritten a value, and of one that has not. Only
+/// the report of a replay depends on it.
+const MAY_OVERWRITE: u8 = 1;
+const NO_OVERWRITE: u8 = 2;
 
 /// The run of a write.
 pub(super) enum Execution<'a> {
     /// The first, which appends its note.
     First(&'a mut BytesMut),
-    /// A replay with that note, in the log entry whose last index is `entry`.
-    Replay { note: &'a [u8], entry: u64 },
+    /// A replay with that note, in the log entry whose last index is `entry`. It sets `overwrites` if it
+    /// overwrites a value, though the first run did not.
+    Replay { note: &'a [u8], entry: u64, overwrites: &'a mut bool },
 }
 
 /// Returns true if a note has more than the byte that marks a change.
@@ -36,15 +46,17 @@ impl Execution<'_> {
         match self {
             Self::First(note) => {
                 let start = note.len();
-                note.put_u8(1);
-                let has_changed = field.record(command, at, response, note)?;
-                if !has_changed && note.len() == start + 1 {
-                    note.truncate(start);
+                note.put_u8(NO_OVERWRITE);
+                match field.record(command, at, response, note)? {
+                    WriteEffect::Nothing if note.len() == start + 1 => note.truncate(start),
+                    WriteEffect::Nothing | WriteEffect::Change => {}
+                    WriteEffect::Overwrite => note[start] = MAY_OVERWRITE,
                 }
             }
             Self::Replay { note: [], .. } => {}
-            Self::Replay { note: [_, note @ ..], entry } => {
-                field.replay(command, at, response, (note, entry))?
+            Self::Replay { note: [first, note @ ..], entry, overwrites } => {
+                let effect = field.replay(command, at, response, (note, entry))?;
+                *overwrites |= *first == NO_OVERWRITE && effect == WriteEffect::Overwrite;
             }
         }
         if let Some(before) = before {

@@ -122,10 +122,10 @@ pub(super) fn apply(
     let done = run(fields, &mut touched, input, at, &mut execution);
     let keep = keep && done == Ok(true);
     touched.into_iter().for_each(|number| fields[number].finish(keep));
-    if let Execution::First(notes) = execution
-        && !(keep && has_changes(CommandReader(notes)))
-    {
-        notes.clear();
+    match execution {
+        Execution::First(notes) if keep && has_changes(CommandReader(notes)) => {}
+        Execution::First(notes) => notes.clear(),
+        Execution::Replay { overwrites, .. } => *overwrites &= keep,
     }
     response.put_u8(if done? { DONE } else { CONFLICT });
     Ok(())
@@ -190,7 +190,7 @@ fn run_step(
             put_bytes(notes, if is_bulk { step_response } else { &[] });
             Ok(true)
         }
-        Execution::Replay { note: notes, entry } => {
+        Execution::Replay { note: notes, entry, overwrites } => {
             let mut rest = CommandReader(notes);
             let note = rest.bytes()?;
             let removed = rest.bytes()?;
@@ -199,7 +199,7 @@ fn run_step(
             let mut fresh = BytesMut::new();
             let execution = match note {
                 [] => Execution::First(&mut fresh),
-                note => Execution::Replay { note, entry: *entry },
+                note => Execution::Replay { note, entry: *entry, overwrites },
             };
             execution.apply(field, command, at, step_response)?;
             Ok(!names_an_element(&fresh) && (!is_bulk || removed == &step_response[..]))

@@ -130,6 +130,11 @@ impl<T: Value> CollectionKind for CellKind<T> {
             .map_err(|Malformed| serde::de::Error::custom("neither a value nor none"))
     }
 
+    fn is_overwrite(event: &Self::Event) -> bool {
+        matches!(event, CellEvent::Written { element, before: Some(before) }
+            if element.encoded() != before.encoded())
+    }
+
     fn event_bytes(event: &CellEvent<T>) -> usize {
         match event {
             CellEvent::Written { element, before } => {

@@ -153,6 +153,11 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
         )
     }
 
+    fn is_overwrite(event: &Self::Event) -> bool {
+        matches!(event, TableEvent::Inserted { entry, before: Some(before), .. }
+            if entry.0.value_bytes() != before.0.value_bytes())
+    }
+
     fn event_bytes(event: &Self::Event) -> usize {
         event.bytes()
     }

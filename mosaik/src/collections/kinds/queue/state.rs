@@ -180,6 +180,11 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKi
         Entries::decode(bytes, CAP).map(QueueState)
     }
 
+    fn is_overwrite(event: &Self::Event) -> bool {
+        matches!(event, QueueEvent::Inserted { entry, before: Some(before) }
+            if entry.0.value_bytes() != before.0.value_bytes())
+    }
+
     fn event_bytes(event: &Self::Event) -> usize {
         event.bytes()
     }
