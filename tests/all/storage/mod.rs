@@ -17,6 +17,7 @@ use tempfile::TempDir;
 mod backups;
 mod failing;
 mod formats;
+mod layouts;
 mod migrations;
 mod processes;
 mod reforming;
