@@ -10,6 +10,7 @@
 //! promises.
 
 pub(crate) mod commands;
+pub(crate) mod compat;
 mod consensus;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -93,9 +94,7 @@ pub(crate) use self::{
     },
     replica::{
         config::{GroupProfile, Title},
-        encoding::{
-            reply::Reply, response::MachineResponse, run::CallsReader, verdict::STATE_IS_FULL,
-        },
+        encoding::{reply::Reply, response::MachineResponse, run::CallsReader},
         format::{description::MachineFormat, earlier::EarlierVersion},
         machine::{
             CallRecorder, ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, machine_formats,

@@ -41,7 +41,7 @@ pub enum SubscribeError {
     #[error("this node has too many subscriptions at the producer's node")]
     TooManySubscriptions,
     /// This version of the type cannot read the producer's; the consumer's log says what would
-    /// work. A producer of mosaik 0.1.1 or earlier refuses any other version. Tried again when
+    /// work. A producer without layouts refuses any other version. Tried again when
     /// the producer's record changes, or after 30 s.
     #[error("the types differ: {}", difference_text(.producer, .consumer, .difference.as_ref()))]
     SchemaMismatch {

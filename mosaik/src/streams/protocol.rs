@@ -67,10 +67,10 @@ pub(super) struct Subscribe {
     /// The share group that it is a member of.
     pub(super) group: Option<UniqueId>,
     /// The layout id of the consumer's type, which says that it reads [`ProducerMessage::Layout`].
-    /// 0.1.1 ends its request before this field.
+    /// An older consumer ends its request before this field.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) layout: Option<UniqueId>,
-    /// True if the consumer reads [`ProducerMessage::Probe`] and the kinds after it. 0.1.3 ends its
+    /// True if the consumer reads [`ProducerMessage::Probe`] and the kinds after it. An older one ends its
     /// request before this field.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) reads_requests: bool,

@@ -9,8 +9,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The variable that makes [`normalize`] keep all bytes. It has no flag, so that nodes of 0.1.1 or
-/// earlier can be given it before their upgrade.
+/// The variable that makes [`normalize`] keep all bytes. It has no flag, so that older nodes
+/// can be given it before their upgrade.
 pub(crate) const EXACT: &str = "MOSAIK_EXACT_TEXT";
 
 /// The largest file of a secret, a key or a ticket, in MiB.

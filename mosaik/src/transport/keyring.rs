@@ -133,7 +133,7 @@ impl Keyring {
         self.0.as_ref()?.0.previous
     }
 
-    /// Returns the proof of the oldest key, which is all that 0.1.2 or earlier reads, and that of a newer.
+    /// Returns the proof of the oldest key, which is all that an older node reads, and that of a newer.
     pub(crate) fn prove<P>(&self, proof: impl Fn(AccessKey) -> P) -> (P, Option<P>) {
         match self.0.as_ref().map(|(keys, _)| *keys) {
             None => (proof(AccessKey::Original), None),

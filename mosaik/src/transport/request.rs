@@ -152,7 +152,7 @@ impl Exchange {
         link: Link,
         (send, recv): (SendStream, RecvStream),
     ) -> Self {
-        // Nodes of 0.1.0 also use `Ask`, and expect all of it on the control lane.
+        // Older nodes also use `Ask`, and expect all of it on the control lane.
         let short_bytes = if kind == StreamKind::Discovery { usize::MAX } else { SHORT_BYTES };
         let reader = MessageReader::new(recv, 0);
         let unsent = BytesMut::new();

@@ -42,7 +42,11 @@ impl ModuleGraph {
         let base = root().join("mosaik/src").join(module.join("/"));
         let files = [base.join("lib.rs"), base.join("mod.rs"), base.with_extension("rs")];
         let file: &Path = files.iter().find(|it| it.exists()).unwrap();
-        self.add_tokens(module, read(file).parse().unwrap());
+        let source = read(file);
+        let may_name_releases = module.iter().any(|name| name == "compat");
+        assert!(may_name_releases || !source.contains(" 0.1."), "{file:?} names a release");
+
+        self.add_tokens(module, source.parse().unwrap());
     }
 
     fn add_tokens(&mut self, module: &[String], tokens: TokenStream) {

@@ -101,7 +101,7 @@ pub(super) fn error_of<T>(core: &GroupCaller, outcome: CallOutcome, value: T) ->
         CallOutcome::NotYet(needs) => Error::NotYet(value, core.formats().not_yet(needs)),
         CallOutcome::Outdated(reason) => Error::Outdated(value, reason.into()),
         CallOutcome::KeyRefused { error, .. } => Error::Once(value, error),
-        outcome if outcome.is_full() => Error::Full(value),
+        CallOutcome::Full { .. } => Error::Full(value),
         CallOutcome::Refused { refusal, .. } => Error::Request(value, refusal),
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => Error::Refused(value),
         CallOutcome::Applied { index, .. }

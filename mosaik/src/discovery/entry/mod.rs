@@ -97,7 +97,7 @@ struct Body {
     streams: BTreeSet<StreamId>,
     tickets: BTreeSet<TicketDigest>,
     groups: BTreeSet<GroupId>,
-    /// Records of 0.1.0 lack this field and those after it.
+    /// Older records lack this field and those after it.
     #[serde(default)]
     labels: BTreeMap<String, String>,
     #[serde(default)]

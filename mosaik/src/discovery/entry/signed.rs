@@ -220,7 +220,7 @@ impl RawEntry {
         if self.bytes.len() > MAX_ENTRY_BYTES {
             return Err(Refusal::Oversized);
         }
-        // Bytes beyond the known fields are those of a later version. A record of 0.1.0
+        // Bytes beyond the known fields are those of a later version. An older record
         // ends before the labels: the zeros read as no labels, and no functions.
         let bytes = [&self.bytes[..], &[0, 0]].concat();
         let (body, rest) = schema::take::<Body>(&bytes).map_err(|_| Refusal::Malformed)?;

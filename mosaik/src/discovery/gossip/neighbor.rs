@@ -59,7 +59,7 @@ pub(in crate::discovery) enum ChooseError {
     #[error("it cannot be reached: {0}")]
     Unreachable(#[from] DialError),
     #[error("it runs an earlier release, which gossips in another way")]
-    EarlierRelease,
+    OlderProtocol,
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]
@@ -88,7 +88,7 @@ impl Gossip {
         let Some(guard) = self.neighbors.request(peer) else { return Ok(()) };
         let link = reach.connect(peer.into()).await?;
         if link.version() < SINCE_VERSION {
-            return Err(ChooseError::EarlierRelease);
+            return Err(ChooseError::OlderProtocol);
         }
         let requesting = async {
             let (send, recv) = link.open(StreamKind::Gossip).await?;

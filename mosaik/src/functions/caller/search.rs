@@ -11,7 +11,7 @@ use tracing::Instrument;
 
 use super::{
     candidates::HandlerCandidate,
-    mismatch::{EARLIER_RELEASE, SAME_VERSION, log_mismatch},
+    mismatch::{LACKS_LAYOUTS, SAME_VERSION, log_mismatch},
     resolution::{HandlerVersion, PreparedRequest, ResponseDecoder},
     route::CallRoute,
 };
@@ -352,7 +352,7 @@ impl CallerState {
                     }
                     None if has_layouts => break,
                     None => CallAttemptError::Passed(HandlerSkipReason::OtherTypes(
-                        EARLIER_RELEASE.into(),
+                        LACKS_LAYOUTS.into(),
                     )),
                 },
                 Err(RequestError::Open(OpenError::NoCapacity)) => {

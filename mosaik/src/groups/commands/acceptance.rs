@@ -9,11 +9,11 @@ use super::{
     cursor_tickets::{changes_cursor, forbids_cursors},
     method_tickets::MethodTickets,
     request_error::GroupRequestError,
-    time_reset::earlier_release,
 };
 use crate::{
     groups::{
         MemberState,
+        compat::Feature,
         health::size::StateSize,
         member::{calls::PanicBreaker, content::GrowthCheck, upkeep::MemberUpkeep},
         replica::{
@@ -83,9 +83,9 @@ fn check_run(
                 && schema::take(command).is_ok_and(|(variant, _)| forbidden.contains(&variant))
                 || are_cursors_forbidden && changes_cursor(core, &log.binding, command)
             {
-                return match earlier_release(core) {
-                    None => CommandVerdict::Refused(CommandRefusal::NotAllowed),
-                    Some(_) => CommandVerdict::Rejected,
+                return match may_refuse(core) {
+                    true => CommandVerdict::Refused(CommandRefusal::NotAllowed),
+                    false => CommandVerdict::Rejected,
                 };
             }
             if let Err(error) = config.formats.check_command(&log.binding, command) {
@@ -122,6 +122,10 @@ fn check_run(
     Ok(CheckedRun { payload, has_refusal })
 }
 
+fn may_refuse(core: &MemberState) -> bool {
+    core.formats().levels.check(Feature::Refusals).is_ok()
+}
+
 /// Returns `None` unless the run may take a collection beyond its limit, and all members know that refusal.
 fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<GrowthCheck> {
     let content = core.collection()?;
@@ -129,14 +133,13 @@ fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<Gr
     core.service::<StateSize>().set_bytes(core.config(), bytes);
     let is_near =
         bytes + run.bytes().len() as u64 * MAX_GROWTH > core.config().consensus().state_limit;
-    (is_near && earlier_release(core).is_none()).then(|| content.growth_check(core, time_us))
+    (is_near && may_refuse(core)).then(|| content.growth_check(core, time_us))
 }
 
 /// Returns the first bytes of the commands that are refused to the caller of this run.
 fn panicking_methods(core: &MemberState, run: &EncodedRun) -> Vec<u8> {
-    let applies_to = |session| {
-        run.view().is_some_and(|run| run.session == session) && earlier_release(core).is_none()
-    };
+    let applies_to =
+        |session| run.view().is_some_and(|run| run.session == session) && may_refuse(core);
     let refused = core.service::<PanicBreaker>().refused(Instant::now()).into_iter();
     refused.filter(|(session, _)| applies_to(*session)).map(|(_, method)| method).collect()
 }

@@ -7,6 +7,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{reports::report_excess, savepoints::SavepointSchedule, tracker::ResultsTracker};
 use crate::{
     groups::{
+        compat::Feature,
         consensus::raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
         health::{
             event::GroupEvent,
@@ -180,16 +181,7 @@ impl ReplicaApplier {
             status.is_serving && self.is_revealed,
         );
         self.core.counts().set_sessions(self.replica.session_count());
-        if let Some(keys) = self.replica.key_usage() {
-            self.core.formats().set_has_services();
-            if keys.limits().is_some() {
-                self.core.formats().exclude_third_release();
-            }
-            self.core.service::<KeyMonitor>().set_usage(self.core.config(), keys);
-        }
-        if self.replica.marks().is_some() {
-            self.core.formats().exclude_third_release();
-        }
+        self.publish_features();
         if self.is_revealed {
             self.publish_format();
             let marks = self.replica.marks().unwrap_or_default();
@@ -219,6 +211,21 @@ impl ReplicaApplier {
             lineage: self.replica.history().lineage(),
         };
         self.channels.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
+    }
+
+    /// Publishes the features that the state uses, and the size of its keys.
+    fn publish_features(&self) {
+        let levels = &self.core.formats().levels;
+        if let Some(keys) = self.replica.key_usage() {
+            levels.require(keys.limits().map_or(Feature::Services, |_| Feature::HashedKeys));
+            self.core.service::<KeyMonitor>().set_usage(self.core.config(), keys);
+        }
+        if self.replica.marks().is_some() {
+            levels.require(Feature::OperatorMarks);
+        }
+        if self.replica.log_time().ahead_us > 0 {
+            levels.require(Feature::TimeReset);
+        }
     }
 
     /// Publishes a state in which the commands that follow `after` were applied again.

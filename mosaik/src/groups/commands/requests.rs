@@ -34,8 +34,8 @@ pub(crate) enum MemberRequest {
     ReplayIn(ReplayBatch, u8),
     /// Sets the date back, or continues the time of a backup. The response is a `ResetResponse`.
     ResetTime { backup: Option<LogTime> },
-    /// From the leader. The response is true if a reader of 0.1.2 tails the member.
-    HasEarlierReaders,
+    /// To any member. The response is its `ReaderLevel`.
+    ReaderLevel,
     /// The response is an `UpkeepResponse`.
     Upkeep(UpkeepRequest),
     /// To any member. The response is its `ScrubProgress`.
@@ -46,13 +46,13 @@ pub(crate) enum MemberRequest {
 pub(crate) struct AppendedResponse {
     /// The index of the last command up to the request's entry.
     pub(crate) last: Index,
-    /// True if a command of the request was refused. Releases before 0.1.3 refuse none, and end
+    /// True if a command of the request was refused. Older releases refuse none, and end
     /// before it.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) has_refusal: bool,
 }
 
-/// Precedes a refusal. It is no valid varint, so 0.1.2 or earlier takes the request as failed.
+/// Precedes a refusal. It is no valid varint, so an older node takes the request as failed.
 const REFUSED: &[u8] = &[0xff; 10];
 
 pub(crate) fn encode_refusal(refusal: RequestRefusal) -> Bytes {

@@ -161,7 +161,7 @@ async fn scrub_files(
 ) -> Result<(), String> {
     let group = core.config().id;
     let is_covered =
-        || Some(operator_marks(&core.node()?.snapshot_head()?)?.0.scrubbed_us >= scrubbed_us);
+        || Some(operator_marks(&core.node()?.snapshot_head()?)?.scrubbed_us >= scrubbed_us);
     let mut pauses = Backoff::new(POLL_INTERVAL / 4, RETRY_PAUSE);
     if core.config().storage == Storage::Memory && store.read(&group, |_| ()).is_some() {
         return Err("it runs in memory, and its data directory has an old copy".into());

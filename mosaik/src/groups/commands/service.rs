@@ -16,7 +16,6 @@ use crate::groups::{
     consensus::{bonds::RequestHandler, raft::RaftNode},
     member::{
         calls::{MAX_BATCH_CALLS, RequestRefusal},
-        served_readers::ServedReaders,
         state::MemberState,
         upkeep::MemberUpkeep,
     },
@@ -140,8 +139,8 @@ impl MemberService {
                 has_refusal = checked.has_refusal;
                 checked.payload
             }
-            MemberRequest::HasEarlierReaders => {
-                return Ok(encode(&self.core.service::<ServedReaders>().has_earlier_release()));
+            MemberRequest::ReaderLevel => {
+                return Ok(encode(&super::features::ReaderLevel::of(&self.core)));
             }
             MemberRequest::Upkeep(request) => {
                 return Ok(encode(

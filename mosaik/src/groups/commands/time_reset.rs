@@ -6,12 +6,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
+    features::{self, SilentMembers},
     request_error::GroupRequestError,
     requests::{MemberRequest, decode_response, encode},
 };
 use crate::{
     groups::{
         MemberState, OperateError,
+        compat::Feature,
         consensus::raft::RaftNode,
         member::time::{estimate::MAX_SLEWED, micros},
         replica::state::{Control, LogPayload, LogTime},
@@ -24,9 +26,9 @@ use crate::{
 pub(crate) enum ResetResponse {
     /// The date has gone back by this many microseconds.
     Done(u64),
-    /// This member would skip the entry.
-    EarlierRelease(PeerId),
-    /// This member may be of 0.1.2 or earlier.
+    /// This peer, or a reader of it, would skip the entry.
+    HeldBack(PeerId),
+    /// The level of this voter is unknown.
     Disconnected(PeerId),
 }
 
@@ -37,8 +39,8 @@ pub(crate) async fn reset(
     backup: Option<LogTime>,
 ) -> Result<Duration, OperateError> {
     let request = async {
-        if let Some(peer) = earlier_release(core) {
-            return Ok(ResetResponse::EarlierRelease(peer));
+        if let Err(peer) = core.formats().levels.check(Feature::GroupTime) {
+            return Ok(ResetResponse::HeldBack(peer));
         }
         core.leader_status()
             .subscribe()
@@ -49,9 +51,9 @@ pub(crate) async fn reset(
     };
     match core.tasks().until_cancelled(timeout(core.limit(), request)).await {
         Some(Ok(Ok(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
-        Some(Ok(Ok(ResetResponse::EarlierRelease(peer)))) => Err(OperateError::Unsuitable(
+        Some(Ok(Ok(ResetResponse::HeldBack(peer)))) => Err(OperateError::Unsuitable(
             peer,
-            "it runs an earlier release of mosaik; upgrade it first",
+            "it or a reader of it runs an earlier release of mosaik; upgrade it first",
         )),
         Some(Ok(Ok(ResetResponse::Disconnected(peer)))) => {
             Err(OperateError::Unsuitable(peer, "it is not connected; start or replace it first"))
@@ -72,8 +74,9 @@ pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result
     let date_us = now_us.saturating_sub(core.clock().ahead_us());
     let time_us = backup.time_us.max(date_us.saturating_add(backup.ahead_us));
     let is_ahead = time_us.saturating_sub(now_us) > micros(MAX_SLEWED);
-    // The time of 0.1.2 or earlier would stand still.
-    if is_ahead && (backup.ahead_us > 0 || earlier_release(core).is_none()) {
+    // The time of a member without the feature would stand still.
+    if is_ahead && (backup.ahead_us > 0 || core.formats().levels.check(Feature::GroupTime).is_ok())
+    {
         reset(core, Some(LogTime { time_us, ..backup })).await?;
     }
     Ok(())
@@ -96,7 +99,7 @@ pub(crate) async fn reset_as_leader(
         None => LogTime { time_us: micros(time), ahead_us: ahead_us.saturating_add(by_us) },
     };
     if next.ahead_us > 0
-        && let Some(refusal) = refusal(core, node)
+        && let Some(refusal) = refusal(core, node).await
     {
         return Ok(refusal);
     }
@@ -109,21 +112,12 @@ pub(crate) async fn reset_as_leader(
     Ok(ResetResponse::Done(by_us))
 }
 
-fn refusal(core: &MemberState, node: &RaftNode) -> Option<ResetResponse> {
-    let missing = absent_voter(core, node).map(ResetResponse::Disconnected);
-    missing.or_else(|| earlier_release(core).map(ResetResponse::EarlierRelease))
-}
-
-/// Returns a member whose release sends no clock. It knows neither resets nor the limit of a state.
-pub(crate) fn earlier_release(core: &MemberState) -> Option<PeerId> {
-    let bonds = core.bonds().borrow();
-    bonds.iter().find(|it| it.bond.clock().is_none()).map(|it| it.bond.peer())
-}
-
-/// Returns a voter without a bond, whose release is therefore unknown.
-pub(crate) fn absent_voter(core: &MemberState, node: &RaftNode) -> Option<PeerId> {
-    let voters = node.current_view().members.voters.clone();
-    voters.iter().find(|it| **it != node.me() && core.bond_with(it).is_none())?.peer()
+async fn refusal(core: &MemberState, node: &RaftNode) -> Option<ResetResponse> {
+    if let Some(voter) = features::absent_voter(core, node) {
+        return Some(ResetResponse::Disconnected(voter));
+    }
+    let enabled = features::enable(core, node, Feature::TimeReset, SilentMembers::Ignore).await;
+    enabled.err().map(ResetResponse::HeldBack)
 }
 
 pub(crate) async fn request_time_reset(

@@ -4,13 +4,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    key_limits::{find_earlier_release, limits_of},
+    features::{self, SilentMembers},
+    key_limits::limits_of,
     request_error::GroupRequestError,
     requests::{MemberRequest, decode_response, encode},
-    time_reset::earlier_release,
 };
 use crate::{
     groups::{
+        compat::Feature,
         consensus::raft::RaftNode,
         member::{state::MemberState, upkeep::MemberUpkeep},
         replica::state::{Control, LogPayload, OperatorMarks, ScrubScope},
@@ -26,7 +27,7 @@ pub(crate) enum UpkeepRequest {
     SetFrozen(bool),
 }
 
-/// The marks after the entry, or a member that runs or serves 0.1.2, which would skip it.
+/// The marks after the entry, or a peer that holds the feature back.
 pub(crate) type UpkeepResponse = Result<OperatorMarks, PeerId>;
 
 /// Returns once the entry is committed, also across a change of leader.
@@ -57,7 +58,7 @@ async fn send(
     core: &MemberState,
     request: UpkeepRequest,
 ) -> Result<UpkeepResponse, GroupRequestError> {
-    if let Some(peer) = earlier_release(core) {
+    if let Err(peer) = core.formats().levels.check(Feature::OperatorMarks) {
         return Ok(Err(peer));
     }
     let node = core.node().ok_or(GroupRequestError::NOT_SERVING)?;
@@ -93,10 +94,12 @@ pub(super) async fn log_as_leader(
             })
         }
     };
-    if let Some(peer) = find_earlier_release(core, node, true).await {
+    if let Err(peer) =
+        features::enable(core, node, Feature::OperatorMarks, SilentMembers::Ignore).await
+    {
         return Ok(Err(peer));
     }
-    core.formats().exclude_third_release();
+
     let upkeep = core.service::<MemberUpkeep>();
     node.propose_holding(LogPayload::control(core.now_us(), &control), upkeep.proposals.clone())
         .await?

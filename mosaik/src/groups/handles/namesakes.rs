@@ -50,7 +50,7 @@ fn warn_of_namesake(core: &MemberState, store: &DiskStore) {
     let name = |title: &str| title.split_once(' ').map(|(_, name)| name.to_owned());
     let is_namesake = |group: &GroupId| match store.name_of(group) {
         Some(title) => name(&title) == name(&config.title.name),
-        // Releases before 0.1.2 stored no names. The types of a collection say little about it.
+        // Older releases stored no names. The types of a collection say little about it.
         None => {
             !config.is_collection() && store.read(group, |it| it.machine) == Some(config.format())
         }

@@ -22,15 +22,9 @@ pub(crate) const KEEP_FOR: Duration = Duration::from_secs(40);
 pub(crate) struct ServedReaders {
     /// The time of each one's last request.
     seen_at: Mutex<BTreeMap<PeerId, Instant>>,
-    /// The time of the last request by 0.1.2.
-    pub(crate) earlier_release_at: Mutex<Option<Instant>>,
 }
 
 impl ServedReaders {
-    pub(crate) fn has_earlier_release(&self) -> bool {
-        self.earlier_release_at.lock().is_some_and(|at| at.elapsed() < KEEP_FOR)
-    }
-
     pub(crate) fn count(&self, now: Instant) -> usize {
         prune(&mut self.seen_at.lock(), now)
     }

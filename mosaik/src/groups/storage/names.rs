@@ -46,7 +46,7 @@ pub(super) fn leftovers(
 }
 
 impl DiskStore {
-    /// Returns the name of a stored group, unless only releases before 0.1.2 have opened it.
+    /// Returns the name of a stored group, unless only older releases have opened it.
     pub(crate) fn name_of(&self, group: &GroupId) -> Option<String> {
         self.names.lock().get(&number_of(group)).cloned()
     }

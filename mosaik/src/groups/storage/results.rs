@@ -1,4 +1,4 @@
-//! The files that keep acknowledged results across builds. Releases before 0.1.3 ignore them.
+//! The files that keep acknowledged results across builds. Older releases ignore them.
 
 use std::path::PathBuf;
 

@@ -9,3 +9,4 @@ pub(crate) mod key;
 pub(crate) mod log_end;
 pub(crate) mod majority;
 pub(crate) mod preference;
+pub(crate) mod skip;

@@ -245,7 +245,7 @@ impl Worker {
                 }
                 continue;
             }
-            if self.upgrades.take_change(&self.cx, &self.peers) {
+            if self.upgrades.take_change(&self.cx) {
                 let status = encode_status(&self.cx.core, self.formation.status());
                 self.cx.bonds.publish_status(status);
             }

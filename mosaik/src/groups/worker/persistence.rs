@@ -153,7 +153,7 @@ impl Persistence {
             return Ok(None);
         };
         if let Some(base) = base {
-            // Releases before 0.1.2 have not stored it.
+            // Older releases have not stored it.
             self.store_format(cx, stored.member.id, base, stored.member.machine).await?;
         }
         let timing = decode_timing(stored.member.timing, spec::timing(cx.config()));

@@ -111,7 +111,7 @@ impl PeerRefusals {
     }
 
     /// Returns true if there are refusals, and all are of versions whose stored state this program
-    /// can migrate. Only 0.1.1 refuses those; a member in memory cannot get its state.
+    /// can migrate. Only a release without formats refuses those; a member in memory cannot get its state.
     pub(super) fn are_migrated(&self, candidates: &BTreeSet<PeerId>, config: &GroupConfig) -> bool {
         let is_earlier = |Mismatch { field, theirs, .. }: &Mismatch| {
             *field == Mismatch::VERSION

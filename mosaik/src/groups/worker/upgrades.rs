@@ -13,6 +13,7 @@ use super::{
 use crate::{
     groups::{
         MemberState, Storage,
+        compat::Feature,
         consensus::{formation::FormationStatus, raft::RaftNode},
         replica::{
             format::{
@@ -68,26 +69,22 @@ pub(super) struct Upgrades {
 
 impl Upgrades {
     /// Returns true if the member's claim has changed since the last call.
-    pub(super) fn take_change(&mut self, cx: &WorkerContext, peers: &KnownPeers) -> bool {
+    pub(super) fn take_change(&mut self, cx: &WorkerContext) -> bool {
         if self.requested_until.take_if(|until| *until <= Instant::now()).is_some() {
             cx.core.formats().set_requested(false);
         }
         self.next_trial.take_if(|at| *at <= Instant::now());
         let formats = cx.core.formats();
-        let earlier = peers.statuses().keys().filter(|peer| peers.claim(peer).is_none());
-        if formats.has_evolved() {
-            // The next handshake refuses them, and says why.
-            let bonds = earlier.clone().filter_map(|peer| cx.bonds.get(peer));
-            bonds.for_each(|bond| bond.close(CloseReason::Cancelled));
+        let required = formats.levels.required();
+        for member in cx.core.bonds().borrow().iter() {
+            let level = member.bond.level();
+            if level < required || !level.has(Feature::Services) && formats.has_evolved() {
+                // The next handshake refuses it, and says why.
+                member.bond.close(CloseReason::Cancelled);
+            }
         }
-        if formats.excludes_third_release() {
-            let bonds = peers.statuses().keys().filter_map(|peer| cx.bonds.get(peer));
-            bonds
-                .filter(|bond| bond.clock().is_none())
-                .for_each(|bond| bond.close(CloseReason::Cancelled));
-        }
-        formats.set_earlier_releases(earlier.copied().collect());
-        cx.core.queue().set_refuses_keys(formats.holds_services());
+        cx.core.queue().set_refuses_keys(formats.levels.check(Feature::Services).is_err());
+
         let claim = formats.claim();
         self.published.replace(claim) != Some(claim)
     }
@@ -341,7 +338,7 @@ pub(super) fn join_log(
 ) -> Result<bool, RestoreError> {
     let formats = cx.core.formats();
     let members = peers.statuses().iter().filter(|(_, it)| it.incarnation == Some(incarnation));
-    // Members of 0.1.1 make no claim.
+    // Members without formats make no claim.
     let rank = |(peer, status): &(&PeerId, &FormationStatus)| {
         (peers.claim(peer).is_some_and(|it| it.log.is_some()), status.leading, status.open)
     };
@@ -353,7 +350,7 @@ pub(super) fn join_log(
         let log = claim.log?;
         Some((formats.get(log.base)?, formats.get(log.agreed)?, log.generation))
     };
-    // 0.1.1 bonds only with members that have its commands and responses.
+    // A member without formats bonds only with those that have its commands and responses.
     let Some((base, agreed, generation)) = peers.claim(leader).map_or_else(own, claimed) else {
         return Ok(false);
     };

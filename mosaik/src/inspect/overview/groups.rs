@@ -244,7 +244,7 @@ impl<'a> GroupReports<'a> {
                 && self.best.is_some_and(|(_, best)| value(best) != value(report))
         };
         let option = MemberReport::AGREED_OPTIONS.into_iter().find(differs);
-        // A node of 0.1.1 does not report that it is refused.
+        // An older node does not report that it is refused.
         let status = match report.health.as_ref().map_or(option.is_some(), |it| it.is_refused) {
             true => MemberStatus::Refused,
             false if report.is_online => MemberStatus::Online,

@@ -14,7 +14,7 @@ use super::Feed;
 use crate::{
     groups::{
         BackupError, CallAbort, CallOutcome, Consistency, EncodedCall, KeptResponses, Kind,
-        MAX_COMMAND_BYTES, MemberState, OperateError, Operation, STATE_IS_FULL,
+        MAX_COMMAND_BYTES, MemberState, OperateError, Operation,
         commands::{
             backup::{self, encode_backup},
             scrub, time_reset,
@@ -22,6 +22,7 @@ use crate::{
         },
         member::content::RowWrite,
         services::outbox::Outboxes,
+        types::skip::CommandRefusal,
     },
     id::PeerId,
     inspect::{
@@ -240,7 +241,7 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
             return Err(failed(format!("nothing was written: {refusal}")));
         }
         CallOutcome::Offline => "the collection is offline; nothing was written",
-        outcome if outcome.is_full() => STATE_IS_FULL,
+        CallOutcome::Full { .. } => CommandRefusal::Full.message(),
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
             "the members refused it; nothing was written. The leader's log says why"
         }

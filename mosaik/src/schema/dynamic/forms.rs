@@ -1,7 +1,7 @@
 //! What JSON needs beyond the shapes: the types that are text in it, and the names of numbered variants.
 //!
 //! A schema lists them in a last type that nothing refers to, and that fingerprints and
-//! releases before 0.1.3 therefore ignore.
+//! older releases therefore ignore.
 
 use std::{
     collections::{BTreeSet, HashMap},

@@ -282,7 +282,7 @@ fn parse<T: FromStr>(value: &DynamicValue) -> Option<T> {
 fn bytes_of(value: &DynamicValue) -> Option<Vec<u8>> {
     match value {
         DynamicValue::List(items) => items.iter().map(parse).collect(),
-        // The schemas of releases before 0.1.3 do not mark a UUID.
+        // The schemas of older releases do not mark a UUID.
         DynamicValue::Text(text) if text.len() == 36 => from_hex(&text.replace('-', "")),
         DynamicValue::Text(text) => from_hex(text),
         _ => None,

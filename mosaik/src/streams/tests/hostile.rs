@@ -152,7 +152,7 @@ async fn stalled_member_that_cannot_return_items_is_cut_for_another() {
         sleep(Duration::from_secs(25)).await;
         assert!(finished.count() < 100);
         finished.assert_each_once(100, Duration::from_secs(limit)).await;
-        // This also checks that it was sent no message that 0.1.3 lacks.
+        // This also checks that it was sent no message that an older consumer lacks.
         assert_eq!(soon(raw.ended()).await == CloseReason::TooSlow, !drops_producer);
     }
 }

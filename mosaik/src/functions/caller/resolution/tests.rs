@@ -204,7 +204,7 @@ async fn variants_with_aliases_are_matched_by_name_despite_equal_fingerprints() 
     let _handler = serve(&a, |it: Theirs| if it == Theirs::On { Ok(it) } else { Err(it) });
     assert_eq!(caller(&b).call(Ours::On).await.unwrap(), Ours::On);
 
-    // The command and 0.1.1 present the fingerprint.
+    // The command and older callers present the fingerprint.
     let report =
         a.functions().handler_reports(&mut Declarations::new(SchemaChoice::None)).remove(0);
     let (on, timeout) = (Bytes::from_static(&[1]), std::time::Duration::from_secs(5));

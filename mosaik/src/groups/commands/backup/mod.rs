@@ -18,13 +18,14 @@ use self::{
     verify::verify_state,
 };
 use super::{
-    key_limits::find_earlier_release,
+    features::{self, SilentMembers},
     proposer::log_backup_part,
     reads::{awaits_restore, catch_up_with_log},
     time_reset::continue_from,
 };
 use crate::groups::{
     Consistency, Index, MemberState, OperateError,
+    compat::Feature,
     consensus::raft::{RaftNode, transmission_limit},
     replica::{
         format::{Format, LogFormats},
@@ -210,15 +211,13 @@ async fn replicate(
     if !core.origin().is_new() {
         return Err(BackupError::NotNew);
     }
-    if backup.has_hashed_keys() {
-        if let Some(peer) = find_earlier_release(core, node, false).await {
-            let advice = "the backup's keys of `once` need this release of mosaik on all members and readers";
-            return Err(BackupError::State(format!(
-                "{advice}; upgrade or start {}",
-                peer.fmt_short()
-            )));
-        }
-        core.formats().exclude_third_release();
+    if backup.has_hashed_keys()
+        && let Err(peer) =
+            features::enable(core, node, Feature::HashedKeys, SilentMembers::HoldBack).await
+    {
+        let advice =
+            "the backup's keys of `once` need this release of mosaik on all members and readers";
+        return Err(BackupError::State(format!("{advice}; upgrade or start {}", peer.fmt_short())));
     }
     if backup.has_services() {
         core.formats().use_services().map_err(|it| BackupError::State(it.to_string()))?;

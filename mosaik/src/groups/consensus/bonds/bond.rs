@@ -22,7 +22,7 @@ use super::{
     traffic::Traffic,
 };
 use crate::{
-    groups::{consensus::raft::WireError, types::ids::MemberId},
+    groups::{compat::FeatureLevel, consensus::raft::WireError, types::ids::MemberId},
     id::{PeerId, UniqueId},
     transport::{CloseReason, Link},
     util::sync::Mutex,
@@ -100,6 +100,10 @@ impl BondHandle {
         self.state.peer()
     }
 
+    pub(crate) fn level(&self) -> FeatureLevel {
+        self.state.level
+    }
+
     pub(crate) fn is_observer(&self) -> bool {
         self.observer
     }
@@ -109,7 +113,7 @@ impl BondHandle {
         &self.status
     }
 
-    /// Returns the last reading of the peer's clock; `None` for 0.1.2 or earlier.
+    /// Returns the last reading of the peer's clock; `None` for an older node.
     pub(crate) fn clock(&self) -> Option<ClockReading> {
         *self.state.shared.clock.lock()
     }
@@ -156,6 +160,7 @@ pub(super) struct BondState {
     pub(super) shared: Arc<SharedPeerState>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) opener: PeerId,
+    pub(super) level: FeatureLevel,
     /// The number by which the peer names this bond in requests and heartbeats.
     pub(super) _number: BondNumber,
     pub(super) their_number: u64,

@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     groups::{
+        compat::FeatureLevel,
         replica::format::{Format, FormatClaim, FormatRefusal, MAX_FORMAT_BYTES, MemberFormats},
         types::ids::MemberId,
     },
@@ -91,6 +92,7 @@ impl LocalBondHello {
             sets: group.formats.as_ref().map(|formats| formats.declared.own.sets_digest()),
             formats: group.formats.as_ref().map(|formats| formats.claim()),
             clock_ms: Some(group.shared.clock_ms()),
+            level: Some(FeatureLevel::CURRENT),
             session: me.session,
             observer: me.observer,
             agreement,
@@ -126,6 +128,7 @@ impl LocalBondHello {
             shared: self.peer,
             traffic: self.traffic,
             opener,
+            level: theirs.level(),
             _number: self.number,
             their_number: theirs.number,
             their_log_slot: theirs.log_slot,
@@ -148,28 +151,26 @@ async fn check_tickets(group: &BondGroup, link: &Link) -> Option<bool> {
     timeout(TICKET_CHECK_TIMEOUT, (group.check_tickets)(link.peer())).await.ok()
 }
 
-/// 0.1.0 frames its messages differently, so its version is taken from the hello.
-fn is_of_earlier_release(link: &Link) -> bool {
+/// An older protocol frames its messages differently, so the version is taken from the hello.
+fn has_older_protocol(link: &Link) -> bool {
     link.version() < u32::from(VERSION)
 }
 
-/// Refuses 0.1.2, which sends no clock, once it cannot follow the log.
-fn release_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
-    let advice = "that node cannot read this group's keys of `once`, scrub or final backup: upgrade mosaik there";
-    (theirs.clock_ms.is_none() && group.formats.as_ref()?.excludes_third_release()).then(|| {
-        Mismatch {
-            field: Mismatch::PROTOCOL,
-            ours: "this release".into(),
-            theirs: "an earlier release".into(),
-            detail: Some(advice.into()),
-        }
+/// Refuses a peer that cannot follow the log.
+fn level_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
+    let advice = "that node cannot read this group's keys of `once`, reset, scrub or final backup: upgrade mosaik there";
+    (theirs.level() < group.formats.as_ref()?.levels.required()).then(|| Mismatch {
+        field: Mismatch::PROTOCOL,
+        ours: "this release".into(),
+        theirs: "an earlier release".into(),
+        detail: Some(advice.into()),
     })
 }
 
 /// Establishes a bond with the peer of `link`. Fails with `NotAllowed` if this node has refused an
 /// outsider, which says nothing about this node's place in the group.
 pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStream, CloseReason> {
-    if is_of_earlier_release(&link) {
+    if has_older_protocol(&link) {
         let ours = VERSION.to_string();
         let theirs = link.version().to_string();
         let mismatch = Mismatch { field: Mismatch::PROTOCOL, ours, theirs, detail: None };
@@ -201,7 +202,7 @@ pub(super) async fn accept(
 ) {
     let Some(step) = shared.upgrade().map(|shared| shared.handshake_timeout) else { return };
     let mut handshake = BondHandshake::new(link, send, recv, step);
-    if is_of_earlier_release(&handshake.link) {
+    if has_older_protocol(&handshake.link) {
         return handshake.refuse(CloseReason::UnsupportedVersion);
     }
     let claim = handshake.next(step).await.and_then(|claim| read_claim(&claim));
@@ -329,7 +330,7 @@ impl BondHandshake {
         theirs: &Hello,
     ) -> Result<(), CloseReason> {
         let mismatch = Box::pin(self.find_mismatch(group, side, ours, theirs)).await?;
-        if let Some(mismatch) = mismatch.or_else(|| release_mismatch(group, theirs)) {
+        if let Some(mismatch) = mismatch.or_else(|| level_mismatch(group, theirs)) {
             group.differs(self.link.peer(), mismatch, Some(theirs.status.clone().into())).await;
             return Err(CloseReason::GroupMismatch);
         }

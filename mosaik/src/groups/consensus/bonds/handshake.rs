@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::protocol::{PROTOCOL, VERSION};
 use crate::{
     groups::{
+        compat::FeatureLevel,
         consensus::formation::{FormationStatus, Stage},
         replica::format::FormatClaim,
         storage::Testimony,
@@ -223,18 +224,24 @@ pub(super) struct Hello {
     /// `None` from a release without formats.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) formats: Option<FormatClaim>,
-    /// The `sets_digest` of its own format; `None` from 0.1.2 or earlier.
+    /// The `sets_digest` of its own format; `None` from an older node.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) sets: Option<UniqueId>,
-    /// The sender's clock, in milliseconds since 1970; `None` from 0.1.2 or earlier.
+    /// The sender's clock, in milliseconds since 1970; `None` from an older node.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) clock_ms: Option<u64>,
     /// The validators that the receiver may require or lack; `None` from a release whose settings must be equal.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) dry_runs: Option<Vec<String>>,
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) level: Option<FeatureLevel>,
 }
 
 impl Hello {
+    pub(super) fn level(&self) -> FeatureLevel {
+        FeatureLevel::of_member(self.level, self.formats.is_some(), self.clock_ms.is_some())
+    }
+
     /// Returns the first difference that a rollout may not have. Both sides come to the same result.
     pub(super) fn differs_from(&self, theirs: &Self) -> Option<Mismatch> {
         let mut agreements = [self.agreement.clone(), theirs.agreement.clone()];

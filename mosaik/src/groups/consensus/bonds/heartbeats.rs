@@ -47,7 +47,7 @@ pub(super) struct HeartbeatResponse {
     pub(super) count: usize,
     /// The bonds whose members do not follow the sender in that term.
     pub(super) refused: BTreeSet<u64>,
-    /// The sender's clock, in milliseconds since 1970; `None` from 0.1.2 or earlier.
+    /// The sender's clock, in milliseconds since 1970; `None` from an older node.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) clock_ms: Option<u64>,
 }

@@ -10,6 +10,7 @@ pub(super) fn hello() -> Hello {
         formats: None,
         sets: None,
         clock_ms: None,
+        level: None,
         session: u64::MAX,
         observer: true,
         agreement: agreement(),

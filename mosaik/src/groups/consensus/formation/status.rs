@@ -71,7 +71,7 @@ pub(crate) struct FormationStatus {
     pub(crate) timing: Timing,
     pub(crate) quorum: QuorumStatus,
     pub(crate) lineage: Lineage,
-    /// Only nodes with equal values found together. 0.1.1 sends none.
+    /// Only nodes with equal values found together. Older ones send none.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) founding_quorum: FoundingQuorum,
 }

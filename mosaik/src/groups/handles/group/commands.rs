@@ -283,7 +283,10 @@ impl<M: StateMachine> CommandSender<M> {
             CallOutcome::Panicked { index, message } => {
                 CommandError::Panicked { index, message: message.into() }
             }
-            CallOutcome::Rejected { index } => CommandError::Rejected { index },
+            // Only a collection gets full.
+            CallOutcome::Rejected { index } | CallOutcome::Full { index } => {
+                CommandError::Rejected { index }
+            }
             CallOutcome::NotYet(needs) => {
                 CommandError::NotYet(commands(), self.core().formats().not_yet(needs))
             }

@@ -139,7 +139,7 @@ impl<M: StateMachine> Group<M> {
     /// itself. Leases and keys keep their remaining time. Call it on any member, once the clocks are right.
     ///
     /// # Errors
-    /// [`OperateError::Unsuitable`] names a member of 0.1.2 or earlier, or a voter that is not
+    /// [`OperateError::Unsuitable`] names a node whose release lacks this, or a voter that is not
     /// connected. [`OperateError::Timeout`] if no
     /// leader has confirmed it within `forward_timeout`; repeating it is safe.
     /// [`OperateError::GroupTerminated`] if the group has ended on this node.
@@ -152,7 +152,7 @@ impl<M: StateMachine> Group<M> {
     /// so. Call it on any member that is no observer. Dropping the future may not cancel it.
     ///
     /// # Errors
-    /// [`OperateError::Unsuitable`] names a member of 0.1.2 or earlier. [`OperateError::Timeout`] if the
+    /// [`OperateError::Unsuitable`] names a node whose release lacks this. [`OperateError::Timeout`] if the
     /// group has no leader; repeating it is safe. [`OperateError::GroupTerminated`] if the group has ended
     /// on this node.
     pub async fn scrub(&self, responses: KeptResponses) -> Result<ScrubReport, OperateError> {

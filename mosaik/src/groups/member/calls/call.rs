@@ -15,6 +15,7 @@ use crate::{
             },
             format::Translation,
         },
+        types::skip::{CommandRefusal, SkipCause},
         types::{config::MAX_COMMAND_BYTES, error::OnceError, index::Index},
     },
     schema::evolution::Fidelity,
@@ -154,6 +155,8 @@ pub(crate) enum CallOutcome {
     Outdated(Box<str>),
     /// Not applied, because the leader has refused the request that carried it.
     Refused { index: Index, refusal: RequestRefusal },
+    /// Committed, and refused for the limit of a collection's state.
+    Full { index: Index },
     /// Committed, and refused for its key.
     KeyRefused { index: Index, error: OnceError },
     /// Timed out before it was sent, and will not be applied.
@@ -168,8 +171,24 @@ pub(crate) enum CallOutcome {
 }
 
 impl CallOutcome {
-    /// Returns true if the call was refused for the limit of a collection's state.
-    pub(crate) fn is_full(&self) -> bool {
-        matches!(self, Self::Panicked { message, .. } if &**message == crate::groups::STATE_IS_FULL)
+    pub(super) fn skipped(index: Index, cause: SkipCause) -> Self {
+        let refusal = match cause {
+            SkipCause::Panic(message) => return Self::Panicked { index, message },
+            SkipCause::Refusal(refusal) => refusal,
+        };
+
+        match refusal {
+            CommandRefusal::Full => Self::Full { index },
+            CommandRefusal::KeepsPanicking => {
+                Self::Panicked { index, message: refusal.message().into() }
+            }
+            CommandRefusal::NotAllowed => {
+                Self::Refused { index, refusal: RequestRefusal::NotAllowed }
+            }
+            CommandRefusal::Frozen => Self::Refused { index, refusal: RequestRefusal::Frozen },
+            CommandRefusal::KeptTooLong => {
+                Self::KeyRefused { index, error: OnceError::KeptTooLong }
+            }
+        }
     }
 }

@@ -13,7 +13,7 @@ pub(super) struct CallFormat {
     pub(super) down: Option<Translation>,
     /// For a client: the way back, by which a write that would erase a newer field is found.
     pub(super) up: Option<Translation>,
-    /// True while a member of 0.1.1 is bonded, which cannot read a key.
+    /// True while a member without services is bonded, which cannot read a key.
     pub(super) refuses_keys: bool,
 }
 

@@ -54,7 +54,7 @@ impl SubmittedCall {
         let outcome = (&mut self.outcome).await;
         self.is_resolved = true;
         let outcome = outcome.ok()?;
-        if matches!(outcome, CallOutcome::Panicked { .. }) && !outcome.is_full() {
+        if matches!(outcome, CallOutcome::Panicked { .. }) {
             let pause = self.queue.panics.lock().on_panic(started.elapsed(), Instant::now());
             // Callers may run outside of tokio, where a timer panics.
             if !pause.is_zero() && Handle::try_current().is_ok() {

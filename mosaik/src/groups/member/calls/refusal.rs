@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::groups::replica::encoding::verdict::{FROZEN, NOT_ALLOWED};
+use crate::groups::types::skip::CommandRefusal;
 
 /// The reason why a member refuses a request, however often it is sent.
 // Peers receive it, so new variants are appended.
@@ -24,9 +24,9 @@ pub enum RequestRefusal {
     )]
     Unreadable,
     /// The method has `#[require_ticket]`, and the caller has no valid one.
-    #[error("{NOT_ALLOWED}")]
+    #[error("{}", CommandRefusal::NotAllowed.message())]
     NotAllowed,
     /// The group has had a [final backup](crate::guide::operating#moving-a-group).
-    #[error("{FROZEN}")]
+    #[error("{}", CommandRefusal::Frozen.message())]
     Frozen,
 }

@@ -15,12 +15,7 @@ use super::{
 };
 use crate::groups::{
     replica::{
-        encoding::{
-            response::MachineResponse,
-            run::RunBuilder,
-            session_id::SessionId,
-            verdict::{FROZEN, KEPT_TOO_LONG, NOT_ALLOWED},
-        },
+        encoding::{response::MachineResponse, run::RunBuilder, session_id::SessionId},
         format::Translation,
         state::{ApplyOutcome, ApplyOutcomeKind},
     },
@@ -405,16 +400,7 @@ impl<W> CallTable<W> {
                         None => self.format.outdated(&self.sent[at].call),
                     })
                     .unwrap_or(CallOutcome::Rejected { index }),
-                MachineResponse::Panicked(it) if &*it == KEPT_TOO_LONG => {
-                    refused(OnceError::KeptTooLong)
-                }
-                MachineResponse::Panicked(it) if &*it == NOT_ALLOWED => {
-                    CallOutcome::Refused { index, refusal: RequestRefusal::NotAllowed }
-                }
-                MachineResponse::Panicked(it) if &*it == FROZEN => {
-                    CallOutcome::Refused { index, refusal: RequestRefusal::Frozen }
-                }
-                MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
+                MachineResponse::Skipped(cause) => CallOutcome::skipped(index, cause),
                 MachineResponse::KeyReused => refused(OnceError::KeyReused),
                 MachineResponse::KeysFull => refused(OnceError::Full),
             },
@@ -463,6 +449,7 @@ impl<W> CallTable<W> {
             | CallOutcome::Rejected { index }
             | CallOutcome::Appended { index }
             | CallOutcome::Panicked { index, .. }
+            | CallOutcome::Full { index }
             | CallOutcome::KeyRefused { index, .. }
             | CallOutcome::Refused { index, .. }
             | CallOutcome::Lagging { index } => *index,

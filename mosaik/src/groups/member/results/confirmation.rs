@@ -64,7 +64,7 @@ pub(crate) struct Confirmation {
     /// The commands after the first index, up to the second, that were acknowledged from another run of
     /// this build: an earlier leader's, or that before a rebuild. The next checkpoint tests them.
     pub(crate) repeated: Option<(Index, Index)>,
-    /// True beside a member of 0.1.2 or earlier, which may lead without naming its build.
+    /// True beside an older member, which may lead without naming its build.
     pub(crate) is_suspended: bool,
     pub(crate) has_unsuitable_digest: bool,
     /// True from a start after an orderly stop until the member may have answered a command.

@@ -68,13 +68,13 @@ impl CheckpointId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplicaDigest {
     pub(crate) state: Digest,
-    /// Of the kept responses; `None` from 0.1.2 or earlier. A hash map in one makes it differ
+    /// Of the kept responses; `None` from an older node. A hash map in one makes it differ
     /// between equal replicas, so it is compared only to confirm a member.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) responses: Option<Digest>,
 }
 
-/// A log entry that leaves the replica as it is. Releases before 0.1.3 skip it.
+/// A log entry that leaves the replica as it is. Older releases skip it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ResultsEntry {
     /// Moves the commit index, before and after a load.

@@ -53,7 +53,7 @@ pub(crate) struct Findings {
     pub(crate) first: Option<String>,
     /// Describes a use of new types before the switch, until that.
     pub(crate) excess: Option<String>,
-    /// Beside 0.1.2 or earlier: the peers whose states have differed at their last checkpoint.
+    /// Beside an older node: the peers whose states have differed at their last checkpoint.
     pub(crate) differing: BTreeMap<PeerId, Index>,
     pub(crate) recomputed: Option<(u64, u64)>,
     loads: u64,

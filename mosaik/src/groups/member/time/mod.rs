@@ -149,7 +149,7 @@ impl GroupClock {
         let now = Instant::now();
         let own = core.discovery().date().timestamp_micros();
         let own = Duration::from_micros(u64::try_from(own).unwrap_or(0));
-        // A member of 0.1.2 or earlier gives no readings, and counts as agreeing with this one.
+        // An older member gives no readings, and counts as agreeing with this one.
         let readings = bonds().map(|it| (it.peer(), it.clock())).chain([(core.local(), None)]);
         let known = readings.map(|(peer, reading)| MemberClock {
             peer,

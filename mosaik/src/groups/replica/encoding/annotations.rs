@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The bit in the flags of a run's first trace context which says that the leader's types accept all
-/// its commands. Without a context, the flags stand alone. Releases before 0.1.3 ignore both.
+/// its commands. Without a context, the flags stand alone. Older releases ignore both.
 const ACCEPTED: u8 = 0x80;
 /// The position of the flags in an encoded context.
 const FLAGS_AT: usize = 24;

@@ -2,10 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    reply::Reply,
-    verdict::{FROZEN, KEPT_TOO_LONG, NOT_ALLOWED, STATE_IS_FULL},
-};
+use super::{reply::Reply, verdict::SkipCause};
 
 /// The state machine's response to a call. It is kept while the caller may retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,8 +13,8 @@ pub(crate) enum MachineResponse {
     Unencodable,
     /// The call could not be decoded as commands of this machine; nothing was applied.
     Undecodable,
-    /// The machine panicked with this message; the call changed nothing.
-    Panicked(Box<str>),
+    /// The call has panicked or was refused, and changed nothing.
+    Skipped(SkipCause),
     /// The call's key belongs to another call; nothing was applied.
     KeyReused,
     /// The group has no capacity for the call's key; nothing was applied.
@@ -25,10 +22,13 @@ pub(crate) enum MachineResponse {
 }
 
 impl MachineResponse {
+    pub(crate) const fn panicked(message: Box<str>) -> Self {
+        Self::Skipped(SkipCause::Panic(message))
+    }
+
     /// Returns true if members that run other code may have applied the call.
     pub(crate) fn is_refused_by_code(&self) -> bool {
-        matches!(self, Self::Undecodable)
-            || matches!(self, Self::Panicked(it) if ![STATE_IS_FULL, KEPT_TOO_LONG, FROZEN, NOT_ALLOWED].contains(&&**it))
+        matches!(self, Self::Undecodable | Self::Skipped(SkipCause::Panic(_)))
     }
 
     /// Returns the size of the encoded reply.

@@ -7,7 +7,13 @@ use serde::{Deserialize, Serialize};
 use super::{
     DeclaredFormats, Format, FormatBinding, FormatId, FormatRefusal, HoldReason, UpgradeHold,
 };
-use crate::{groups::types::config::Upgrade, id::PeerId, util::sync::Mutex};
+use crate::{
+    groups::{
+        compat::{Feature, PeerLevels},
+        types::config::Upgrade,
+    },
+    util::sync::Mutex,
+};
 
 /// The most formats of peers that are kept. Beyond it one is forgotten, and sent again when needed.
 const MAX_KNOWN: usize = 32;
@@ -94,6 +100,7 @@ impl std::error::Error for NotYet {}
 #[derive(Debug)]
 pub(crate) struct MemberFormats {
     pub(crate) declared: Arc<DeclaredFormats>,
+    pub(crate) levels: PeerLevels,
     own: FormatId,
     upgrade: Upgrade,
     state: Mutex<MemberFormatsState>,
@@ -109,17 +116,17 @@ struct MemberFormatsState {
     has_failed_trial: bool,
     /// The reason why this program cannot follow its log.
     refusal: Option<String>,
-    /// The bonded peers that run a release without formats and services.
-    earlier_releases: Vec<PeerId>,
-    /// True if the log has, or is about to get, an entry that those cannot read.
-    has_services: bool,
-    /// The same for an entry that 0.1.2 cannot read.
-    excludes_third_release: bool,
 }
 
 impl MemberFormats {
     pub(crate) fn new(declared: Arc<DeclaredFormats>, upgrade: Upgrade) -> Self {
-        Self { own: declared.own.id(), declared, upgrade, state: Mutex::default() }
+        Self {
+            own: declared.own.id(),
+            declared,
+            levels: PeerLevels::default(),
+            upgrade,
+            state: Mutex::default(),
+        }
     }
 
     pub(crate) fn claim(&self) -> FormatClaim {
@@ -156,42 +163,14 @@ impl MemberFormats {
 
     /// Returns true unless the log is one that a release without formats can share.
     pub(crate) fn has_evolved(&self) -> bool {
-        let MemberFormatsState { log, has_services, .. } = &*self.state.lock();
-        *has_services
+        let MemberFormatsState { log, .. } = &*self.state.lock();
+        self.levels.required().has(Feature::Services)
             || log.as_ref().is_some_and(|(log, _)| log.generation > 0 || log.binding.up.is_some())
     }
 
-    pub(crate) fn set_earlier_releases(&self, peers: Vec<PeerId>) {
-        self.state.lock().earlier_releases = peers;
-    }
-
-    pub(crate) fn exclude_third_release(&self) {
-        self.state.lock().excludes_third_release = true;
-    }
-
-    pub(crate) fn excludes_third_release(&self) -> bool {
-        self.state.lock().excludes_third_release
-    }
-
-    /// Records that the log has an entry for a client, a key or a timer.
-    pub(crate) fn set_has_services(&self) {
-        self.state.lock().has_services = true;
-    }
-
-    /// Returns true if a member of 0.1.1 is bonded, which could not read such an entry.
-    pub(crate) fn holds_services(&self) -> bool {
-        let state = self.state.lock();
-        !state.has_services && !state.earlier_releases.is_empty()
-    }
-
-    /// At a serving member: allows such an entry unless it is held. From then on, releases before
-    /// 0.1.2 are refused.
+    /// At a serving member: allows an entry for a client, a key or a timer, unless a member lacks those.
     pub(crate) fn use_services(&self) -> Result<(), NotYet> {
-        let mut state = self.state.lock();
-        state.has_services |= state.earlier_releases.is_empty();
-        let is_allowed = state.has_services;
-        drop(state);
-        is_allowed.then_some(()).ok_or_else(|| self.not_yet(SERVICES.into()))
+        self.levels.try_require(Feature::Services).map_err(|_| self.not_yet(SERVICES.into()))
     }
 
     pub(crate) fn is_upgraded(&self) -> bool {
@@ -255,10 +234,10 @@ impl MemberFormats {
     }
 
     pub(crate) fn not_yet(&self, needs: Box<str>) -> NotYet {
-        let earlier = self.state.lock().earlier_releases.clone();
+        let lacking = self.levels.lacking(Feature::Services);
         let hold = |peer| UpgradeHold { peer, reason: HoldReason::EarlierRelease };
-        let holds = match &*needs == SERVICES && !earlier.is_empty() {
-            true => earlier.into_iter().map(hold).collect(),
+        let holds = match &*needs == SERVICES && !lacking.is_empty() {
+            true => lacking.into_iter().map(hold).collect(),
             false => self.holds(),
         };
         NotYet { needs: needs.into(), holds }

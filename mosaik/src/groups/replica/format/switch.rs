@@ -72,7 +72,7 @@ pub(crate) struct SwitchView {
     pub(crate) voters: BTreeSet<PeerId>,
     /// The voters whose nodes have restarted since, and so do not vote yet.
     pub(crate) restarted: BTreeSet<PeerId>,
-    /// This member and the bonded ones, observers aside. 0.1.1 makes no claim.
+    /// This member and the bonded ones, observers aside. One without formats makes no claim.
     pub(crate) writers: Vec<(PeerId, Option<FormatClaim>)>,
     /// True if an operator has requested the switch at any member or observer.
     pub(crate) is_requested: bool,
@@ -104,7 +104,7 @@ impl SwitchView {
         let Some((_, target)) = newer().max_by_key(|(peer, _)| *peer == self.me) else {
             return SwitchDecision::Stay;
         };
-        // 0.1.1 bonds only with members that have its types.
+        // A member without formats bonds only with those that have its types.
         let own = claims().find(|(peer, _)| *peer == self.me).map(|(_, claim)| claim.own);
         let has_target = |claim: Option<FormatClaim>| match claim {
             Some(claim) => claim.own == target.own,

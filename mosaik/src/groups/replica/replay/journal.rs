@@ -44,7 +44,7 @@ impl<'a> From<&'a MachineResponse> for RecordedResponse<'a> {
             MachineResponse::Applied(reply) => Self::Applied(reply.as_bytes()),
             MachineResponse::Unencodable => Self::Unencodable,
             MachineResponse::Undecodable
-            | MachineResponse::Panicked(_)
+            | MachineResponse::Skipped(_)
             | MachineResponse::KeyReused
             | MachineResponse::KeysFull => Self::Refused,
         }

@@ -326,7 +326,7 @@ impl Replica {
                 self.status.ahead_us = self.status.ahead_us.max(ahead_us);
             }
             Control::SetKeyLimits(limits) => {
-                // 0.1.2 would skip this entry, but refuses the snapshot that follows it.
+                // A member without hashed keys would skip this entry, but refuses the snapshot that follows it.
                 if self.status.services.get_or_insert_default().keys.set_limits(limits) {
                     self.publish();
                     return Step::Replace;

@@ -55,7 +55,7 @@ impl CachedResponse {
     pub(super) fn without_reply(&self) -> Self {
         let response = match &self.response {
             MachineResponse::Applied(_) => MachineResponse::Applied(Reply::new(&[])),
-            MachineResponse::Panicked(_) => MachineResponse::Panicked(Box::default()),
+            MachineResponse::Skipped(_) => MachineResponse::panicked(Box::default()),
             other => other.clone(),
         };
         Self { index: self.index, response }

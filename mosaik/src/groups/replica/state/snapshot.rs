@@ -1,6 +1,6 @@
 //! The snapshot format of a replica.
 //!
-//! Encoded as: the layout's version (1 byte), after a switch the latest formats, the state of the
+//! Encoded as: its [`SnapshotLayout`], after a switch the latest formats, the state of the
 //! services if there is one, the header, the call history, and the machine's own encoding. All but that follow their length (8 bytes, little-endian). The Raft
 //! layer checks the bytes for corruption.
 
@@ -22,6 +22,7 @@ use super::{
 use crate::{
     groups::{
         StorageError,
+        compat::{LayoutError, SnapshotLayout},
         replica::{
             encoding::session_id::SessionId,
             format::{Format, FormatRefusal, Translation},
@@ -37,21 +38,6 @@ use crate::{
     schema::{self, DecodeError, EncodeError},
     util::rope::{Rope, RopeBuilder},
 };
-
-const VERSION: u8 = 4;
-/// The version after a switch of formats, which it has before the header.
-const WITH_FORMATS: u8 = 5;
-/// The version with the formats, which are empty before a switch, and then the state of the services.
-const WITH_SERVICES: u8 = 6;
-/// The version after the date was set back: `ahead_us` (8 bytes, little-endian), and an earlier version.
-const WITH_DATE: u8 = 7;
-/// Like [`WITH_SERVICES`], whose section ends with the hashed keys.
-const WITH_HASHED_KEYS: u8 = 8;
-/// The version after a scrub or a final backup: the [`OperatorMarks`], and an earlier version.
-const WITH_MARKS: u8 = 9;
-
-/// The version in disk format 1, which has no call history.
-const WITHOUT_HISTORY: u8 = 3;
 
 /// A replica could not be restored. It is unchanged, unless the error comes from a rebuild.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -149,7 +135,7 @@ pub(super) struct ReplicaStatus {
     pub(super) version: u32,
     pub(super) switches: FormatSwitches,
     pub(super) services: Option<ServiceState>,
-    /// `None` while 0.1.2 can read the state.
+    /// `None` until the first scrub or final backup.
     pub(super) marks: Option<OperatorMarks>,
 }
 
@@ -211,13 +197,13 @@ impl ReplicaStatus {
     }
 
     /// `services` is empty if the snapshot has none.
-    fn decode(head: &[u8], services: &[u8], version: u8) -> Option<Self> {
+    fn decode(head: &[u8], services: &[u8], layout: SnapshotLayout) -> Option<Self> {
         let head: ReplicaHeader = schema::decode(head).ok()?;
         let (clients, services): (Vec<SessionRecord>, _) = match services {
             [] => (Vec::new(), None),
             bytes => {
                 let (clients, rest) = schema::take(bytes).ok()?;
-                let Ok((state, [])) = ServiceState::take(rest, version == WITH_HASHED_KEYS) else {
+                let Ok((state, [])) = ServiceState::take(rest, layout.has_hashed_keys) else {
                     return None;
                 };
                 (clients, Some(state))
@@ -244,8 +230,8 @@ impl ReplicaStatus {
         Some(Self {
             applied: head.applied,
             time_us: head.time_us,
-            ahead_us: 0,
-            marks: None,
+            ahead_us: layout.ahead_us,
+            marks: marks_of(layout),
             open: head.open,
             dissolved: head.dissolved,
             yielded_to: head.yielded_to,
@@ -346,21 +332,17 @@ impl FrozenReplica {
         let out = snapshot.buffer();
         let has_switched = status.switches.generation > 0;
         let formats = if has_switched { status.switches.encode() } else { Bytes::new() };
-        let version = match &status.services {
-            Some(services) if services.has_hashed_keys() => WITH_HASHED_KEYS,
-            Some(_) => WITH_SERVICES,
-            None if has_switched => WITH_FORMATS,
-            None => VERSION,
+        let layout = SnapshotLayout {
+            marks: status.marks.map(|marks| (marks.scrubbed_us, marks.is_frozen)),
+            ahead_us: status.ahead_us,
+            has_history: true,
+            has_formats: has_switched || status.services.is_some(),
+            has_services: status.services.is_some(),
+            has_hashed_keys: status.services.as_ref().is_some_and(ServiceState::has_hashed_keys),
         };
-        if let Some(marks) = status.marks {
-            schema::encode_into(&(WITH_MARKS, marks), out)?;
-        }
-        if status.ahead_us > 0 {
-            out.put_u8(WITH_DATE);
-            out.put_u64_le(status.ahead_us);
-        }
-        out.put_u8(version);
-        if version != VERSION {
+
+        layout.put(out);
+        if layout.has_formats {
             put_section(out, |out| out.put(formats));
         }
         if let Some(services) = &status.services {
@@ -443,60 +425,57 @@ pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes, bool
 
 /// Returns the format of a snapshot that follows a switch.
 pub(crate) fn logged_format(snapshot: &[u8]) -> Option<Arc<Format>> {
-    split_switches(split_ahead(snapshot).1).ok()?.1.agreed().cloned()
+    split_switches(snapshot).ok()?.1.agreed().cloned()
 }
 
 /// Returns a snapshot for a trial of the machine's part. Hashed keys would only cost memory and time there.
 pub(crate) fn without_hashed_keys(snapshot: Bytes) -> Bytes {
-    let Ok((WITH_HASHED_KEYS, _, services)) = split_switches(split_ahead(&snapshot).1) else {
+    let Ok((SnapshotLayout { has_hashed_keys: true, .. }, _, services)) = split_switches(&snapshot)
+    else {
         return snapshot;
     };
     let Some((_, rest)) = section(services) else { return snapshot };
     [&snapshot[..snapshot.len() - services.len()], &0_u64.to_le_bytes(), rest].concat().into()
 }
 
-/// Returns the marks at the start of a snapshot, and the bytes after them.
-pub(crate) fn operator_marks(snapshot: &[u8]) -> Option<(OperatorMarks, &[u8])> {
-    schema::take(snapshot.strip_prefix(&[WITH_MARKS])?).ok()
+/// Returns the marks at the start of a snapshot.
+pub(crate) fn operator_marks(snapshot: &[u8]) -> Option<OperatorMarks> {
+    marks_of(SnapshotLayout::take(snapshot).ok()?.0)
 }
 
-/// Splits off [`ReplicaStatus::ahead_us`].
-fn split_ahead(bytes: &[u8]) -> (u64, &[u8]) {
-    let bytes = operator_marks(bytes).map_or(bytes, |(_, rest)| rest);
-    let split = bytes.strip_prefix(&[WITH_DATE]).and_then(<[u8]>::split_first_chunk);
-    split.map_or((0, bytes), |(ahead_us, rest)| (u64::from_le_bytes(*ahead_us), rest))
+fn marks_of(layout: SnapshotLayout) -> Option<OperatorMarks> {
+    layout.marks.map(|(scrubbed_us, is_frozen)| OperatorMarks { scrubbed_us, is_frozen })
 }
 
 /// Returns a snapshot's layout, its switches, and the bytes after them.
-fn split_switches(bytes: &[u8]) -> Result<(u8, FormatSwitches, &[u8]), RestoreError> {
-    match bytes.split_first().ok_or(RestoreError::Malformed)? {
-        (&version @ (VERSION | WITHOUT_HISTORY), rest) => {
-            Ok((version, FormatSwitches::default(), rest))
-        }
-        (&version @ (WITH_FORMATS | WITH_SERVICES | WITH_HASHED_KEYS), rest) => section(rest)
-            .and_then(|(formats, rest)| match formats {
-                [] if version >= WITH_SERVICES => Some((version, FormatSwitches::default(), rest)),
-                formats => Some((version, FormatSwitches::decode(formats)?, rest)),
-            })
-            .ok_or(RestoreError::Malformed),
-        (version, _) => Err(RestoreError::Version(*version)),
+fn split_switches(bytes: &[u8]) -> Result<(SnapshotLayout, FormatSwitches, &[u8]), RestoreError> {
+    let (layout, rest) = SnapshotLayout::take(bytes).map_err(|error| match error {
+        LayoutError::Unknown(number) => RestoreError::Version(number),
+        LayoutError::Truncated => RestoreError::Malformed,
+    })?;
+    if !layout.has_formats {
+        return Ok((layout, FormatSwitches::default(), rest));
     }
+
+    let (formats, rest) = section(rest).ok_or(RestoreError::Malformed)?;
+    let switches = match formats {
+        [] if layout.has_services => FormatSwitches::default(),
+        formats => FormatSwitches::decode(formats).ok_or(RestoreError::Malformed)?,
+    };
+    Ok((layout, switches, rest))
 }
 
 /// Splits a snapshot into the decoded status and the machine's bytes.
 pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
-    let marks = operator_marks(bytes).map(|(marks, _)| marks);
-    let (ahead_us, bytes) = split_ahead(bytes);
-    let (version, switches, rest) = split_switches(bytes)?;
-    let services = if version >= WITH_SERVICES { section(rest) } else { Some((&[][..], rest)) };
+    let (layout, switches, rest) = split_switches(bytes)?;
+    let services = if layout.has_services { section(rest) } else { Some((&[][..], rest)) };
     let (services, rest) = services.ok_or(RestoreError::Malformed)?;
     let (head, rest) = section(rest).ok_or(RestoreError::Malformed)?;
     let mut status =
-        ReplicaStatus::decode(head, services, version).ok_or(RestoreError::Malformed)?;
+        ReplicaStatus::decode(head, services, layout).ok_or(RestoreError::Malformed)?;
     status.switches = switches;
-    status.ahead_us = ahead_us;
-    status.marks = marks;
-    if version == WITHOUT_HISTORY {
+
+    if !layout.has_history {
         status.history = CallHistory::unknown(status.applied.index(), status.time_us);
         for (id, session) in status.sessions.open.iter().filter(|(_, it)| it.next() > 1) {
             status.history.include_gap((*id, session.peer), 1..session.next(), status.time_us);

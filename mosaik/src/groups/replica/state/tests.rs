@@ -244,7 +244,7 @@ fn calls_that_panic_are_skipped_whole_and_each_call_completes_once() {
     assert_eq!(skipped, [3, 5, 6]);
     assert_eq!((lines(&replica), replica.log_time().time_us), (vec![(1, 1), (2, 2), (7, 4)], 9));
     assert!(out.iter().map(|outcome| outcome.sequence).eq(0..=6));
-    let panicked = MachineResponse::Panicked("as it was told to".into());
+    let panicked = MachineResponse::panicked("as it was told to".into());
     assert_eq!(
         out[3],
         ApplyOutcome::new(SESSION, 3, Index(3), ApplyOutcomeKind::Executed(panicked.clone()))

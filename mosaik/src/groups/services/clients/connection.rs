@@ -19,8 +19,8 @@ use super::{
 use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
     groups::{
-        CallOutcome, GroupCaller, GroupKey, Quorum, RequestRefusal, replica::format::Format,
-        types::key::KeyProof,
+        CallOutcome, GroupCaller, GroupKey, Quorum, RequestRefusal, compat::FeatureLevel,
+        replica::format::Format, types::key::KeyProof,
     },
     id::PeerId,
     schema::{self, EncodeError, Sent},
@@ -47,7 +47,7 @@ pub(crate) enum ClientError {
     )]
     Refused,
     #[error("has members of an earlier release, which serves no clients; upgrade mosaik there")]
-    EarlierRelease,
+    NotServed,
     #[error("is announced by a peer that lacks its key")]
     Unproved,
     #[error("is elastic, and this client expects a strict quorum; declare it as its members do")]
@@ -76,7 +76,7 @@ impl ClientError {
             Self::NoMembers | Self::Unproved => "no_members",
             Self::Offline => "no_leader",
             // A member that stops lacks the function too.
-            Self::Unreachable(_) | Self::EarlierRelease => "unreachable",
+            Self::Unreachable(_) | Self::NotServed => "unreachable",
             Self::Refused | Self::NotStrict => "refused",
             Self::NotYet => "version",
             Self::Unanswerable(_) | Self::Encoding(_) | Self::Request(_) => "request",
@@ -92,7 +92,7 @@ impl<E: Debug> From<CallError<E>> for ClientError {
             CallError::Encode(error) => Self::Encoding(error.clone()),
             CallError::Rejected(close) => match close.clone().into() {
                 CloseReason::CallNotAllowed | CloseReason::TicketsPending => Self::Refused,
-                CloseReason::FunctionNotFound => Self::EarlierRelease,
+                CloseReason::FunctionNotFound => Self::NotServed,
                 CloseReason::ProtocolViolation => Self::Unanswerable(
                     "the request is too large, or the member's types cannot read it".into(),
                 ),
@@ -218,6 +218,7 @@ impl ClientConnection {
         let greeting = ClientGreeting {
             proof,
             newer_proof: newer_proof.flatten(),
+            level: Some(FeatureLevel::CURRENT),
             format: known.as_ref().map(|it| it.agreed),
         };
         let MemberGreeting::Admitted(proof, status) =
@@ -347,7 +348,7 @@ impl ClientConnection {
                         Err(ClientError::Encoding(error)) => {
                             return Err(ReadError::Encoding(error));
                         }
-                        Err(ClientError::EarlierRelease)
+                        Err(ClientError::NotServed)
                             if !is_fresh || suspects.insert(source.peer) =>
                         {
                             self.state.lock().source = None;
@@ -357,9 +358,7 @@ impl ClientConnection {
                             return Err(ReadError::Unanswerable(error.to_string()));
                         }
                         // It has greeted in between, so it is its program that lacks the function.
-                        Err(
-                            error @ (ClientError::Unanswerable(_) | ClientError::EarlierRelease),
-                        ) => {
+                        Err(error @ (ClientError::Unanswerable(_) | ClientError::NotServed)) => {
                             reason = Some(match error {
                                 ClientError::Unanswerable(text) => text,
                                 _ => "the members' version lacks it".to_owned(),

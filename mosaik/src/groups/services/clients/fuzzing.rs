@@ -10,6 +10,7 @@ use super::protocol::{
 use crate::{
     groups::{
         GroupKey, KeyProof, Reply,
+        compat::FeatureLevel,
         consensus::raft::{LogMark, LogPage},
         replica::{
             encoding::{response::MachineResponse, session_id::SessionId},
@@ -91,13 +92,19 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             &tail_requests.map(|request| TailEnvelope {
                 request,
                 reads_hashed_keys: true,
+                level: Some(FeatureLevel::CURRENT),
                 mark: Some(LogMark { index: Index(7), time_us: 7 }),
             }),
         ),
         messages("groups/tail-response", &tail_responses),
         messages(
             "groups/client-greeting",
-            &[ClientGreeting { proof, format: Some(id), newer_proof: proof }],
+            &[ClientGreeting {
+                proof,
+                format: Some(id),
+                newer_proof: proof,
+                level: Some(FeatureLevel::CURRENT),
+            }],
         ),
         messages("groups/member-greeting", &[MemberGreeting::Admitted(proof, Some(status))]),
         messages("groups/client-request", &requests),

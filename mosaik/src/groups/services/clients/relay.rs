@@ -15,6 +15,7 @@ use crate::{
     groups::{
         MemberState, RequestRefusal,
         commands::{applier::ReplicaApplier, request_error::GroupRequestError},
+        compat::Feature,
         consensus::raft::transmission_limit,
         member::{caller::LeaderStatus, calls::SLOW_COMMIT},
         replica::{encoding::session_id::SessionId, state::ApplyOutcome},
@@ -69,7 +70,7 @@ async fn relay_error(
     let is_final = match error {
         ClientError::Unanswerable(_) | ClientError::Encoding(_) => true,
         // A leader that has just stopped lacks all functions.
-        ClientError::EarlierRelease if name != CALLS => match core.node() {
+        ClientError::NotServed if name != CALLS => match core.node() {
             Some(node) => {
                 node.read_index().await.is_some()
                     && node.current_view().leader.is_some_and(|it| it.is_of(&leader))
@@ -90,9 +91,8 @@ async fn unavailable() -> RelayError {
 pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientResponse> {
     let node = core.node().filter(|_| !core.is_observer())?;
     let mut seen = core.leader_status().subscribe();
-    // A leader that shows no clock is of a release that takes no forwarded requests.
     let leader = node.current_view().leader?;
-    core.bond_with(&leader)?.clock()?;
+    core.bond_with(&leader).filter(|bond| bond.level().has(Feature::Forwarding))?;
     tokio::select! {
         biased;
         _ = seen.wait_for(|seen| seen.term != term) => None,

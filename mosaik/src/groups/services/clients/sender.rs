@@ -285,7 +285,7 @@ impl ClientSender {
     ) -> Result<ControlFlow<()>, ClientError> {
         let queue = self.connection.core.queue().clone();
         let calls = batch.first..batch.first + batch.calls;
-        // A leader of 0.1.2 adds those of the other requests under way.
+        // An older leader adds those of the other requests under way.
         let outcomes = select_outcomes(outcomes, &calls);
         let final_outcome = outcomes.last().map(|(it, _)| (it.sequence, it.kind.clone()));
         queue.update(|calls, notifications| {

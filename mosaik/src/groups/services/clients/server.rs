@@ -175,7 +175,8 @@ impl ClientAccess {
 
     fn greet(&self, client: PeerId, greeting: &[u8]) -> Option<MemberGreeting> {
         let core = self.core.upgrade()?;
-        let Ok(ClientGreeting { proof, format: known, newer_proof }) = decode_message(greeting)
+        let Ok(ClientGreeting { proof, format: known, newer_proof, level }) =
+            decode_message(greeting)
         else {
             GroupRequestError::from(RequestRefusal::Malformed).report(&core, Some(client));
             return Some(MemberGreeting::Refused);
@@ -198,6 +199,8 @@ impl ClientAccess {
         // One node may have a client with the key and one without.
         *greeted.entry(client).or_default() |= has_key;
         drop(greeted);
+
+        tracing::debug!(client = %client.fmt_short(), ?level, "a client is admitted");
         Some(MemberGreeting::Admitted(
             key.map(|key| proof_of(MEMBER_PROOF, key)),
             status(&core, known),

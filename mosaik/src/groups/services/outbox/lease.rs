@@ -34,7 +34,7 @@ pub(super) fn function_name(outbox: &str) -> String {
     format!("subscriber lease {outbox}")
 }
 
-/// Names the function that takes an [`EndedClaim`]. Members of 0.1.3 lack it.
+/// Names the function that takes an [`EndedClaim`]. Members below level 4 lack it.
 pub(super) fn release_function_name(outbox: &str) -> String {
     format!("subscriber release {outbox}")
 }
@@ -198,7 +198,7 @@ impl SubscriberLease {
         self.send(action()).await
     }
 
-    /// Members of 0.1.2 keep no leases, and so refuse none.
+    /// Members below level 3 keep no leases, and so refuse none.
     async fn send(&self, action: LeaseAction) -> bool {
         let sent_at = Instant::now();
         let response = self.requests.poll(LeaseRequest { action, ..self.request.clone() }).await;

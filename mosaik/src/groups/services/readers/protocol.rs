@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     groups::{
+        compat::FeatureLevel,
         consensus::{
             bonds::Agreement,
             raft::{LogMark, LogPage},
@@ -39,12 +40,14 @@ pub(crate) enum TailRequest {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct TailEnvelope {
     pub(crate) request: TailRequest,
-    /// False from 0.1.2, whose message ends before it.
+    /// For the members that do not read `level`.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) reads_hashed_keys: bool,
-    /// The reader's replica, with a request for entries. 0.1.3 neither sends nor checks it.
+    /// The reader's replica, with a request for entries.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) mark: Option<LogMark>,
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(crate) level: Option<FeatureLevel>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

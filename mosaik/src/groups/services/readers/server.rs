@@ -10,6 +10,7 @@ use crate::{
     groups::{
         MemberState, RequestRefusal,
         commands::{reads::awaits_restore, request_error::GroupRequestError},
+        compat::FeatureLevel,
         consensus::{
             bonds::Agreement,
             raft::{ExportedSnapshot, LogMark, RaftNode},
@@ -18,6 +19,7 @@ use crate::{
         services::clients::{ClientAccess, wait_until_current},
         worker::agreement,
     },
+    id::PeerId,
     schema,
     transport::decode_message,
     util::{rope::Rope, sync::Mutex},
@@ -108,19 +110,7 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
             if has_capacity {
                 let core = core?;
                 response = match decode_message(&request) {
-                    Ok(TailEnvelope { request, reads_hashed_keys: true, mark }) => {
-                        respond(&core, &kept, request, mark).await
-                    }
-                    Ok(TailEnvelope { request, .. }) => {
-                        *core.service::<ServedReaders>().earlier_release_at.lock() = Some(Instant::now());
-                        let response = respond(&core, &kept, request, None).await;
-                        let is_refused = core.formats().excludes_third_release();
-                        if is_refused && core.health().should_log_rejection("reader") {
-                            let config = core.config();
-                            tracing::warn!(group = %config.id.fmt_short(), peer = %reader.fmt_short(), "{} refuses a reader of an earlier release; upgrade mosaik there", config.title.name);
-                        }
-                        is_refused.then_some(TailResponse::Mismatch).or(response)
-                    }
+                    Ok(envelope) => respond_by_level(&core, &kept, reader, envelope).await,
                     Err(_) => {
                         GroupRequestError::from(RequestRefusal::Malformed)
                             .report(&core, Some(reader));
@@ -135,6 +125,28 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
             schema::encode(&response?).ok()
         }
     });
+}
+
+/// Like [`respond`], unless the reader lacks a feature that the log has by then.
+async fn respond_by_level(
+    core: &Arc<MemberState>,
+    kept: &Arc<KeptSnapshots>,
+    reader: PeerId,
+    TailEnvelope { request, reads_hashed_keys, mark, level }: TailEnvelope,
+) -> Option<TailResponse> {
+    let level = FeatureLevel::of_reader(level, reads_hashed_keys);
+    core.formats().levels.on_reader(level, reader);
+
+    let response = respond(core, kept, request, mark).await;
+    if level >= core.formats().levels.required() {
+        return response;
+    }
+
+    if core.health().should_log_rejection("reader") {
+        let config = core.config();
+        tracing::warn!(group = %config.id.fmt_short(), peer = %reader.fmt_short(), "{} refuses a reader of an earlier release; upgrade mosaik there", config.title.name);
+    }
+    Some(TailResponse::Mismatch)
 }
 
 /// Returns `None` while the member cannot serve.

@@ -10,6 +10,7 @@ use crate::{
     functions::{Functions, PeerCaller},
     groups::{
         MemberState,
+        compat::FeatureLevel,
         consensus::raft::LogMark,
         member::served_readers::WAIT,
         services::clients::{ClientConnection, ClientError, ClientHealth, exchange},
@@ -73,7 +74,12 @@ impl TailSource {
             sleep_until(self.next_at).await;
         }
         let member = self.member().await?;
-        let request = &TailEnvelope { request: request.clone(), reads_hashed_keys: true, mark };
+        let request = &TailEnvelope {
+            request: request.clone(),
+            reads_hashed_keys: true,
+            mark,
+            level: Some(FeatureLevel::CURRENT),
+        };
         let started = Instant::now();
         let limit = WAIT + self.patience.peek();
         let response = tokio::select! {

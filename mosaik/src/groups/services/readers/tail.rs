@@ -35,7 +35,7 @@ const WARN_AT_STARTS: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TailEnd {
     Requested,
-    /// The members do not serve it: they run 0.1.1, or it does not fit them. As an
+    /// The members do not serve it: they lack services, or it does not fit them. As an
     /// observer it gets in, or learns what differs.
     Refused,
 }
@@ -172,7 +172,7 @@ impl LogTail {
             self.source.replace();
         }
         let may_work_as_observer =
-            matches!(error, ClientError::EarlierRelease | ClientError::Unanswerable(_));
+            matches!(error, ClientError::NotServed | ClientError::Unanswerable(_));
         self.refusals = if may_work_as_observer { self.refusals + 1 } else { 0 };
         self.status.set_stale(true);
     }

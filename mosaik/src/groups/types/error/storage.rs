@@ -88,7 +88,7 @@ pub enum StorageError {
         version: u32,
         /// True for a collection or a replicated struct.
         is_collection: bool,
-        /// The first field or command that differs, and what would work. Releases before 0.1.2 do not
+        /// The first field or command that differs, and what would work. Older releases do not
         /// store their types.
         difference: Option<String>,
     },

@@ -55,7 +55,7 @@ fn a_founding_opens_only_with_the_promises_of_a_majority() {
 fn a_node_without_the_setting_joins_only_after_the_opening() {
     assert_eq!(started(&Node::new(0, strict(3)).bonded(agreeing(founder(1, 1)))), None);
     assert_eq!(started(&Node::new(0, of_seven()).bonded(agreeing(founder(1, 1)))), Some(false));
-    // A node of 0.1.1 asks all the same.
+    // An older node asks all the same.
     let mut leader = Node::inside(0, of_seven(), founding(0));
     leader.bonded(idle(5));
     let join = Message::Join { incarnation: incarnation(1), member: member(5) };

@@ -15,7 +15,7 @@ use crate::{
             key::{CallKey, KeyDigest},
             response::MachineResponse,
             run::CallsReader,
-            verdict::{CommandRefusal, KEPT_TOO_LONG},
+            verdict::CommandRefusal,
         },
         format::{DeclaredFormats, Format},
     },
@@ -104,7 +104,7 @@ impl HashedKeys {
     /// Returns the refusal of a new key. A caller may hold as much as is still free, so it never takes all.
     pub(super) fn refusal(&self, key: &CallKey, caller: &PeerId) -> Option<MachineResponse> {
         if key.keep_us > self.limits.keep_us {
-            return Some(MachineResponse::Panicked(KEPT_TOO_LONG.into()));
+            return Some(CommandRefusal::KeptTooLong.response());
         }
         let totals = &self.keys.totals;
         let own = totals.callers.get(&share_of(key, caller)).unwrap_or(&0);

@@ -1,7 +1,7 @@
 //! The keys of the calls that apply once whoever repeats them, with their first responses.
 //!
-//! A group keeps whole commands, as 0.1.2 does, until its log sets [`KeyLimits`]. From then on
-//! it keeps hashes, and that release cannot follow it.
+//! A group keeps whole commands until its log sets [`KeyLimits`]. From then on
+//! it keeps hashes, and nodes without that feature cannot follow it.
 
 mod hashed;
 mod packed;
@@ -63,7 +63,7 @@ impl KeyedCall<'_> {
 pub(crate) struct KeyTable {
     #[serde(serialize_with = "KeyRecords::serialize_by_digest")]
     whole: KeyRecords<WholeKey>,
-    /// It is encoded after the parts that 0.1.2 reads.
+    /// It is encoded after the parts that every layout with services has.
     #[serde(skip)]
     pub(super) hashed: Option<Box<HashedKeys>>,
 }
@@ -200,7 +200,7 @@ impl KeyUsage {
         self.hashed.as_ref().map(|(limits, _)| *limits)
     }
 
-    /// Returns true if hashes save enough to give up 0.1.2.
+    /// Returns true if hashes save enough to refuse the nodes that lack them.
     pub(crate) fn is_large(&self) -> bool {
         self.count >= HASH_FROM_KEYS || self.whole_bytes >= HASH_FROM_BYTES + 100 * self.count
     }

@@ -88,7 +88,7 @@ impl<R: KeyRecord> KeyRecords<R> {
         }
     }
 
-    /// Writes the same bytes as 0.1.2.
+    /// Writes the records in the order that the disk format has for whole keys.
     pub(super) fn serialize_by_digest<S: Serializer>(
         &self,
         serializer: S,

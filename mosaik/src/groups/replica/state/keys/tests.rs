@@ -66,7 +66,7 @@ fn key_returns_its_first_response_until_it_expires() {
 fn call_that_changed_nothing_may_be_repeated() {
     for mut table in tables() {
         for response in
-            [MachineResponse::Panicked("no".into()), MachineResponse::Undecodable, applied(1)]
+            [MachineResponse::panicked("no".into()), MachineResponse::Undecodable, applied(1)]
         {
             assert_eq!(call(&mut table, 1, b"a", response, 0), None);
         }

@@ -1,4 +1,4 @@
-//! Keys with their whole commands, as 0.1.2 keeps and limits them.
+//! Keys with their whole commands, which a group keeps until it has hashed keys.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -12,7 +12,7 @@ use crate::{
                 response::MachineResponse,
                 run::{CallsReader, Run, Runs},
                 session_id::SessionId,
-                verdict::{CommandRefusal, FROZEN},
+                verdict::CommandRefusal,
             },
             machine::MachinePanic,
             replay::RecordedCall,
@@ -178,14 +178,13 @@ impl Replica {
             let mut keyed = key.map(|key| (key, &mut services.get_or_insert_default().keys));
             let panic = panics.range(ctx.index()..ctx.index() + commands).next();
             let settled =
-                panic.map(|(_, it)| MachineResponse::Panicked(it.clone())).or_else(|| {
+                panic.map(|(_, it)| MachineResponse::panicked(it.clone())).or_else(|| {
                     // A caller without the ticket must not get another's response.
                     let is_allowed = !matches!(call.refusal(), Some(CommandRefusal::NotAllowed));
                     let (key, table) = keyed.as_ref().filter(|_| is_allowed)?;
                     table.check(key, machine.declared())
                 });
-            let settled =
-                settled.or_else(|| is_frozen.then(|| MachineResponse::Panicked(FROZEN.into())));
+            let settled = settled.or_else(|| is_frozen.then(|| CommandRefusal::Frozen.response()));
             if let Some(response) = settled.or_else(|| Some(call.refusal()?.response())) {
                 keep(ctx.index(), response, &[]);
                 ctx.skip(commands);

@@ -140,7 +140,7 @@ impl Replica {
         self.end_restoring();
         let mut response = MachineResponse::Undecodable;
         if let Some((_, message)) = self.panics.range(index..index + count).next() {
-            (response, self.refused) = (MachineResponse::Panicked(message.clone()), index);
+            (response, self.refused) = (MachineResponse::panicked(message.clone()), index);
             self.ctx.skip(count);
         } else if call.response() == RecordedResponse::Refused {
             self.ctx.skip(count);

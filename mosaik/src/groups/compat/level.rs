@@ -1,0 +1,64 @@
+//! The features that each release has.
+
+use serde::{Deserialize, Serialize};
+
+/// The number that a node announces for what it can read. Level `n` began with release `0.1.n`, and has
+/// the features of all lower ones. Releases before 0.1.4 announce none, and show it by their fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct FeatureLevel(pub(super) u8);
+
+/// A part of the protocols or the log that some release lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Feature {
+    /// Changes of types, clients, keys of `once`, timers, and tailing readers.
+    Services,
+    /// Keys of `once` that hold a hash of their command, within logged limits.
+    HashedKeys,
+    /// Scrubs and final backups.
+    OperatorMarks,
+    /// A time that runs on while it is ahead of the clocks.
+    GroupTime,
+    /// A date that differs from the time in the log.
+    TimeReset,
+    /// A marker with a reason in place of a refused command.
+    Refusals,
+    /// A leader that takes a client's requests from a follower.
+    Forwarding,
+}
+
+impl Feature {
+    pub(super) const fn level(self) -> FeatureLevel {
+        match self {
+            Self::Services => FeatureLevel(2),
+            Self::HashedKeys
+            | Self::OperatorMarks
+            | Self::GroupTime
+            | Self::TimeReset
+            | Self::Refusals
+            | Self::Forwarding => FeatureLevel(3),
+        }
+    }
+
+    /// Returns false if a tailing reader that lacks it still gets the right state.
+    pub(super) const fn concerns_readers(self) -> bool {
+        !matches!(self, Self::GroupTime | Self::Refusals | Self::Forwarding)
+    }
+}
+
+impl FeatureLevel {
+    pub(crate) const CURRENT: Self = Self(4);
+
+    pub(crate) fn has(self, feature: Feature) -> bool {
+        self >= feature.level()
+    }
+
+    /// Returns the level of a member, from its handshake.
+    pub(crate) fn of_member(announced: Option<Self>, has_formats: bool, has_clock: bool) -> Self {
+        announced.unwrap_or(Self(1 + u8::from(has_formats) + u8::from(has_clock)))
+    }
+
+    /// Returns the level of a tailing reader, from its request.
+    pub(crate) fn of_reader(announced: Option<Self>, reads_hashed_keys: bool) -> Self {
+        announced.unwrap_or(Self(2 + u8::from(reads_hashed_keys)))
+    }
+}
