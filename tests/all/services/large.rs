@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Mutex,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -59,6 +59,53 @@ async fn panics_are_undone_without_decoding(nodes: [Network; 3]) {
     }
     assert_eq!(report(&nodes[0]).await.bytes, 1 + 28);
     assert_no_divergence(&nodes).await;
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "u64", into = "u64")]
+struct SharedTotal(Arc<Mutex<u64>>);
+
+impl From<u64> for SharedTotal {
+    fn from(total: u64) -> Self {
+        Self(Arc::new(Mutex::new(total)))
+    }
+}
+
+impl From<SharedTotal> for u64 {
+    fn from(total: SharedTotal) -> Self {
+        *total.0.lock().unwrap()
+    }
+}
+
+#[mosaik::group_state("tests.large.shared", quorum = 3)]
+#[derive(Clone, Default)]
+struct SharedBank(SharedTotal);
+
+#[mosaik::group_state]
+impl SharedBank {
+    /// Panics at 0 before it changes anything, and at 100 with a changed and poisoned total.
+    pub fn deposit(&mut self, amount: u64) {
+        assert_ne!(amount, 0, "on purpose");
+        let mut total = self.0.0.lock().unwrap();
+        *total += amount;
+        assert_ne!(amount, 100, "on purpose");
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn panic_repeats_no_command_in_a_state_that_clones_share(nodes: [Network; 3]) {
+    let members = found(&nodes, |node| SharedBank::join(node, key())).await;
+
+    // The first panics come before anything shows the sharing.
+    for amounts in [&[0][..], &[0, 1, 1, 0, 1], &[1, 100, 1]] {
+        let outcomes = join_all(amounts.iter().map(|amount| members[0].deposit(*amount))).await;
+        assert!(outcomes.iter().map(Result::is_ok).eq(amounts.iter().map(|amount| *amount == 1)));
+    }
+
+    pass(20).await;
+    for member in &members {
+        assert_eq!(member.read(|bank| u64::from(bank.0.clone())), 5);
+    }
 }
 
 #[mosaik::network_test(sim, seed = 1)]

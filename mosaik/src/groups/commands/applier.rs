@@ -84,6 +84,7 @@ pub(crate) struct ReplicaApplier {
     /// True if the last responses to this node's calls were left to the leader.
     has_withheld: bool,
     savepoints: SavepointSchedule,
+    has_logged_sharing: bool,
 }
 
 /// The channels on which the applier reports to the worker.
@@ -125,6 +126,7 @@ impl ReplicaApplier {
             tracker,
             has_withheld: false,
             savepoints: SavepointSchedule::default(),
+            has_logged_sharing: false,
         }
     }
 
@@ -238,6 +240,15 @@ impl ReplicaApplier {
         for MachinePanic { index, message } in skipped {
             tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
             self.core.emit(GroupEvent::Skipped { index });
+        }
+    }
+
+    fn log_sharing(&mut self) {
+        if self.replica.shares_state_with_clones()
+            && !std::mem::replace(&mut self.has_logged_sharing, true)
+        {
+            let config = self.core.config();
+            tracing::warn!(group = %config.id.fmt_short(), "{} has a state that its clones share, so its snapshots may be inconsistent; take what commands change out of any `Arc`", config.title.name);
         }
     }
 
@@ -429,6 +440,10 @@ impl ReplicatedState for ReplicaApplier {
         if let Some(tracker) = &mut self.tracker {
             tracker.on_cloned(time);
         }
+
+        let Some(mut previous) = previous else { return };
+        previous.check_sharing();
+        self.log_sharing();
         if !self.savepoints.is_quick() {
             self.core.tasks().drop_elsewhere(previous);
         }
@@ -448,7 +463,9 @@ impl ReplicatedState for ReplicaApplier {
         };
         let discard = |torn| self.core.tasks().drop_elsewhere(torn);
         let rewound = self.replica.rewind(panicked.clone(), &mut self.out, on_panic, discard);
-        let (after, skipped) = rewound.map_err(|error| StateError(error.to_string()))?;
+        let Some((after, skipped)) = rewound.map_err(|error| StateError(error.to_string()))? else {
+            return Ok(false);
+        };
         self.on_rebuilt(after, skipped);
         Ok(true)
     }
@@ -515,6 +532,7 @@ impl ReplicatedState for ReplicaApplier {
         snapshot: Option<&[u8]>,
         entries: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
+        self.log_sharing();
         let rebuilt = self.replica.rebuild(panicked, snapshot, entries, &mut self.out);
         let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
         let count: u64 = entries.iter().map(|(_, payload)| payload.indices()).sum();

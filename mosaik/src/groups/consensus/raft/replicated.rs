@@ -24,7 +24,7 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
     /// Makes a savepoint. Runs on a blocking thread.
     fn save(&mut self) {}
 
-    /// Like [`Self::rebuild`], from a savepoint. Returns false if there is none.
+    /// Like [`Self::rebuild`], from a savepoint. Returns false if there is no usable one.
     fn rewind(&mut self, _panicked: &MachinePanic) -> Result<bool, StateError> {
         Ok(false)
     }

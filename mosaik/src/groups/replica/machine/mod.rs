@@ -163,7 +163,8 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     /// Answers a query. It runs while no command is applied, so it should be quick.
     fn query(&self, query: Self::Query) -> Self::QueryResult;
 
-    /// Encodes the state, on a thread of its own. For serde types: [`encode_state`].
+    /// Encodes the state, on a thread of its own. For serde types: [`encode_state`]. A small state is also
+    /// encoded between commands, to [check its clones](crate::guide::groups#panics).
     ///
     /// If this fails or panics, or `restore` refuses the result, no snapshot is taken, and the next attempt follows after another
     /// `snapshot_every` commands. The log is not compacted until one succeeds.

@@ -8,7 +8,10 @@ mod savepoint;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use self::{replace::StateReplacement, savepoint::Savepoint};
+use self::{
+    replace::StateReplacement,
+    savepoint::{Savepoint, SharingDetector},
+};
 use super::{
     Control, FrozenReplica, KeyUsage, LogPayload, LogTime, OperatorMarks, RestoreError,
     StateOrigin,
@@ -50,9 +53,10 @@ pub(crate) struct Replica {
     machine: VersionedMachine,
     status: ReplicaStatus,
     ctx: ApplyContext,
-    /// The panic messages of the commands to skip, back to the last snapshot or savepoint.
+    /// The panic messages of the commands that a rewind or a rebuild skips.
     panics: BTreeMap<Index, Box<str>>,
     savepoint: Option<Box<Savepoint>>,
+    sharing: SharingDetector,
     listening: Option<SessionId>,
     checkpoint: Option<FrozenReplica>,
     /// The index of the last call that was undecodable or panicked.
@@ -93,6 +97,7 @@ impl Replica {
             ctx: ApplyContext::new(group, network),
             panics: BTreeMap::new(),
             savepoint: None,
+            sharing: SharingDetector::default(),
             listening: None,
             checkpoint: None,
             refused: Index::zero(),
@@ -376,6 +381,7 @@ impl Replica {
         let logged = status.switches.agreed().cloned();
         let format = logged.map_or_else(|| self.machine.format_of(status.version), Ok)?;
         self.machine.load(&format, machine, status.applied.index())?;
+        self.sharing.on_restored(machine.len());
         self.begin_with(status);
         if let Some(session) = self.listening {
             self.recall(session, out);

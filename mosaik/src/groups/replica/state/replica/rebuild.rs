@@ -12,40 +12,68 @@ use crate::groups::{
 
 /// A panic message is cut to this many characters.
 const MAX_PANIC_CHARS: usize = 1024;
+/// The most panics before the savepoint that are kept for a rebuild from the snapshot.
+const MAX_EARLIER_PANICS: usize = 1024;
 
 impl Replica {
+    /// Returns true if a savepoint cannot undo a panic, since commands have changed a saved state.
+    pub(crate) fn shares_state_with_clones(&self) -> bool {
+        self.sharing.is_shared()
+    }
+
     pub(crate) fn has_savepoint(&self) -> bool {
         self.savepoint.is_some()
     }
 
     /// Returns true if [`Self::save`] must precede this entry. `is_stale` requests that of one with commands.
     pub(crate) fn needs_savepoint(&mut self, next: &LogPayload, is_stale: bool) -> bool {
+        if self.sharing.is_shared() {
+            self.savepoint = None;
+            return false;
+        }
+
         let Some(machine) = self.machine.rewindable() else { return false };
         let Some(savepoint) = &self.savepoint else { return next.commands() > 0 };
         savepoint.is_full() || next.commands() > 0 && (is_stale || machine.is_shared())
     }
 
-    /// Clones the state for a new savepoint, and returns that of the previous one.
-    pub(crate) fn save(&mut self) -> Option<SavedState> {
+    /// Clones the state for a new savepoint, and returns the previous one.
+    pub(crate) fn save(&mut self) -> Option<Box<Savepoint>> {
         let index = self.index();
+        // In the machine's own format, which needs no conversion.
+        let probe = self.sharing.probe((*self.machine).freeze());
         let state = self.machine.rewindable()?.save(index);
-        self.panics = self.panics.split_off(&index);
-        let savepoint = Savepoint::new(self.status.clone(), state, self.refused);
-        self.savepoint.replace(Box::new(savepoint)).map(|previous| previous.state)
+
+        for _ in MAX_EARLIER_PANICS..self.panics.range(..index).count() {
+            self.panics.pop_first();
+        }
+        let savepoint = Savepoint::new(self.status.clone(), state, self.refused, probe);
+        self.savepoint.replace(Box::new(savepoint))
     }
 
     /// Like [`Self::rebuild`], from the savepoint, whose index it also returns. Passes each caller's command
-    /// that panics to `on_panic`, and the last half-changed state to `discard`.
+    /// that panics to `on_panic`, and the last half-changed state to `discard`. Returns `None` if it takes a rebuild.
     pub(crate) fn rewind(
         &mut self,
         mut panicked: MachinePanic,
         out: &mut Vec<ApplyOutcome>,
         mut on_panic: impl FnMut(SessionId, &[u8]),
         discard: impl FnOnce(SavedState),
-    ) -> Result<(Index, Vec<MachinePanic>), RestoreError> {
-        let mut skipped = Vec::new();
+    ) -> Result<Option<(Index, Vec<MachinePanic>)>, RestoreError> {
+        let mut skipped: Vec<MachinePanic> = Vec::new();
         let mut saved_at = self.index();
         loop {
+            if let Some(savepoint) = &mut self.savepoint {
+                savepoint.check_sharing();
+            }
+            if self.sharing.is_shared() {
+                // The rebuild meets and reports them again.
+                for panicked in skipped {
+                    self.panics.remove(&panicked.index);
+                }
+                return Ok(None);
+            }
+
             self.skip(&panicked)?;
             let savepoint = self.savepoint.take().zip(self.machine.rewindable());
             let (mut savepoint, machine) =
@@ -70,7 +98,7 @@ impl Replica {
             skipped.push(panicked);
             let Step::Rebuild(next) = self.apply(term, &last, out) else {
                 discard(torn);
-                return Ok((saved_at, skipped));
+                return Ok(Some((saved_at, skipped)));
             };
             panicked = next;
         }

@@ -1,29 +1,55 @@
 //! A recent copy of a replica, from which a panic is undone without decoding a snapshot.
 
-use crate::groups::{
-    replica::{
-        machine::SavedState,
-        state::{LogPayload, snapshot::ReplicaStatus},
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use crate::{
+    groups::{
+        replica::{
+            machine::{FrozenMachine, SavedState},
+            state::{LogPayload, snapshot::ReplicaStatus},
+        },
+        types::index::{Index, Term},
     },
-    types::index::{Index, Term},
+    id::Digest,
 };
 
 /// A savepoint is renewed after this many log entries, or bytes of them.
 const MAX_ENTRIES: usize = 20_000;
 const MAX_BYTES: usize = 64 << 20;
 
-pub(super) struct Savepoint {
+/// The largest state of which each savepoint is probed, and the largest of which the first one is. An
+/// encoding may take far longer than a clone.
+const MAX_PROBED_BYTES: usize = 64 << 10;
+const MAX_PROBED_ONCE_BYTES: usize = 32 << 20;
+
+pub(crate) struct Savepoint {
     pub(super) status: ReplicaStatus,
     pub(super) state: SavedState,
     pub(super) refused: Index,
     /// The log entries that were applied since.
     pub(super) entries: Vec<(Term, LogPayload)>,
     bytes: usize,
+    probe: Option<SharingProbe>,
 }
 
 impl Savepoint {
-    pub(super) fn new(status: ReplicaStatus, state: SavedState, refused: Index) -> Self {
-        Self { status, state, refused, entries: Vec::new(), bytes: 0 }
+    pub(super) fn new(
+        status: ReplicaStatus,
+        state: SavedState,
+        refused: Index,
+        probe: Option<SharingProbe>,
+    ) -> Self {
+        Self { status, state, refused, entries: Vec::new(), bytes: 0, probe }
+    }
+
+    /// Notifies the detector if commands have changed the saved state.
+    pub(crate) fn check_sharing(&mut self) {
+        if let Some(probe) = self.probe.take().filter(SharingProbe::has_changed) {
+            probe.is_shared.store(true, Relaxed);
+        }
     }
 
     pub(super) fn push(&mut self, term: Term, payload: &LogPayload) {
@@ -33,5 +59,58 @@ impl Savepoint {
 
     pub(super) fn is_full(&self) -> bool {
         self.entries.len() >= MAX_ENTRIES || self.bytes >= MAX_BYTES
+    }
+}
+
+/// Finds out if the clones of a state share what commands change, as through an `Arc<Mutex<_>>`.
+#[derive(Default)]
+pub(super) struct SharingDetector {
+    is_shared: Arc<AtomicBool>,
+    /// True if the state is too large for further probes.
+    is_large: bool,
+}
+
+/// A saved state, with the hash of its encoding at that time.
+pub(super) struct SharingProbe {
+    state: Box<dyn FrozenMachine>,
+    hash: Digest,
+    is_shared: Arc<AtomicBool>,
+}
+
+impl SharingDetector {
+    pub(super) fn is_shared(&self) -> bool {
+        self.is_shared.load(Relaxed)
+    }
+
+    pub(super) fn on_restored(&mut self, bytes: usize) {
+        self.is_large = bytes > MAX_PROBED_ONCE_BYTES;
+    }
+
+    pub(super) fn probe(&mut self, state: Box<dyn FrozenMachine>) -> Option<SharingProbe> {
+        if self.is_large {
+            return None;
+        }
+
+        let encoded = state.encode().ok();
+        self.is_large = encoded.as_ref().is_none_or(|bytes| bytes.len() > MAX_PROBED_BYTES);
+        Some(SharingProbe {
+            state,
+            hash: Digest::hash(&encoded?),
+            is_shared: self.is_shared.clone(),
+        })
+    }
+}
+
+impl SharingProbe {
+    fn has_changed(&self) -> bool {
+        // It could be encoded before, so a lock in it is poisoned.
+        let Ok(encoded) = self.state.encode() else { return true };
+        if Digest::hash(&encoded) == self.hash {
+            return false;
+        }
+
+        // An encoding through a new hash map varies by itself. With few entries it often repeats.
+        let repetitions = if encoded.len() > MAX_PROBED_BYTES { 1 } else { 32 };
+        (0..repetitions).all(|_| self.state.encode().is_ok_and(|again| again == encoded))
     }
 }
