@@ -95,9 +95,13 @@ fn stored() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("stored")
 }
 
-async fn open(disks: &DiskNodes) -> (Network, EveryKindWriter, StoredNotesHandle) {
+pub(super) async fn start(disks: &DiskNodes) -> Network {
     let builder = disks.simulation.builder().with_secret_key(SecretKey::from_bytes(&[7; 32]));
-    let node = builder.data_dir(disks.data_dir(0)).build().await.unwrap();
+    builder.data_dir(disks.data_dir(0)).build().await.unwrap()
+}
+
+async fn open(disks: &DiskNodes) -> (Network, EveryKindWriter, StoredNotesHandle) {
+    let node = start(disks).await;
     let (kinds, notes) = (EveryKind::writer(&node), StoredNotes::join(&node, key()));
     within(secs(10), "the struct", kinds.when().online()).await;
     within(secs(10), "the group", notes.when().online()).await;
@@ -239,6 +243,43 @@ fn directories_and_backups_of_every_format_open_whole() {
                 .unwrap();
             notes.restore(&fs::read(version.join("notes.backup")).unwrap()[..]).await.unwrap();
             assert_whole(&kinds, &notes);
+        });
+    }
+}
+
+/// 0.1.2 left the stored format as it was when a list became a set, so such a directory looks like this one.
+#[test]
+fn list_of_an_unchecked_directory_may_have_become_a_set() {
+    #[mosaik::group_state("tests.notes", quorum = 1, storage = "disk")]
+    #[derive(Clone, Default)]
+    struct StoredNotes(std::collections::BTreeSet<String>);
+
+    #[mosaik::group_state]
+    impl StoredNotes {
+        pub fn note(&mut self, text: String) {
+            self.0.insert(text);
+        }
+    }
+
+    for was_opened_as_list in [false, true] {
+        on_disks(0, async |disks| {
+            copy(&stored().join("5/groups"), &disks.store(0));
+            if was_opened_as_list {
+                open(disks).await.0.shutdown().await;
+            }
+
+            for count in 4..=5 {
+                let node = start(disks).await;
+                let notes = StoredNotes::join(&node, key());
+                if was_opened_as_list {
+                    return assert!(notes.failure().unwrap().to_string().contains("a set here"));
+                }
+
+                within(secs(10), "the group", notes.when().online()).await;
+                notes.note(count.to_string()).await.unwrap();
+                assert_eq!(notes.read(|notes| notes.0.len()), count);
+                node.shutdown().await;
+            }
         });
     }
 }

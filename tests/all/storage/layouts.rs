@@ -1,7 +1,9 @@
 //! Snapshots of the layouts 7, 8 and 9 must open in every later release. 0.1.3 has written those in
-//! `tests/stored/5/layouts/`, with the ignored test below.
+//! `tests/stored/5/layouts/`, with the ignored tests below.
 
 use std::{
+    collections::BTreeSet,
+    fmt::Display,
     fs,
     path::{Path, PathBuf},
     time::Duration,
@@ -9,13 +11,13 @@ use std::{
 
 use mosaik::{
     Network,
-    groups::{ApplyContext, ConsensusConfig, GroupKey, KeptResponses, OnceKey},
-    iroh::SecretKey,
+    collections::{CollectionConfig, Map},
+    groups::{ApplyContext, ConsensusConfig, GroupKey, KeptResponses, OnceKey, Storage},
     testing::Faults,
 };
 use tokio::time::{sleep, timeout};
 
-use super::{DiskNodes, copy, files, on_disks};
+use super::{DiskNodes, copy, files, formats::start, on_disks};
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -38,13 +40,12 @@ fn with_hashed_keys() -> ConsensusConfig {
     ConsensusConfig::builder().with_once_limit(1 << 30).build().unwrap()
 }
 
-fn stored(layout: u8) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("stored/5/layouts/{layout}"))
+fn stored(name: impl Display) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("stored/5/layouts/{name}"))
 }
 
 async fn open(disks: &DiskNodes) -> ([Network; 1], TillHandle) {
-    let builder = disks.simulation.builder().with_secret_key(SecretKey::from_bytes(&[7; 32]));
-    let node = builder.data_dir(disks.data_dir(0)).build().await.unwrap();
+    let node = start(disks).await;
     let till = Till::join(&node, GroupKey::from_secret("layouts"));
     timeout(MINUTE, till.when().online()).await.unwrap();
     ([node], till)
@@ -99,4 +100,42 @@ fn each_layout_keeps_its_state_its_keys_and_its_date() {
             assert!(now.abs_diff(paid_at) < 3600, "{paid_at} and {now}");
         });
     }
+}
+
+/// A map that has only a log, and one with a snapshot.
+fn list_maps() -> [(&'static str, CollectionConfig); 2] {
+    let config = || CollectionConfig::default().with_storage(Storage::Disk);
+    [("logged", config()), ("compacted", config().snapshot_every(20))]
+}
+
+#[test]
+#[ignore = "has written the files, and refuses to replace them"]
+fn write_the_lists() {
+    assert!(!stored("lists").exists());
+    on_disks(0, async |disks| {
+        let node = start(disks).await;
+        for (name, config) in list_maps() {
+            let lists = Map::<u8, Vec<u8>>::new_with_config(&node, name, config);
+            timeout(MINUTE, lists.when().online()).await.unwrap();
+            for key in 0..25 {
+                lists.insert(key, vec![3, 1, 3]).await.unwrap();
+            }
+            sleep(MINUTE).await;
+        }
+
+        node.leave().await;
+        copy(&disks.store(0), &stored("lists"));
+    });
+}
+
+#[test]
+fn lists_of_that_release_do_not_become_sets() {
+    on_disks(0, async |disks| {
+        copy(&stored("lists"), &disks.store(0));
+        let node = start(disks).await;
+        for (name, config) in list_maps() {
+            let sets = Map::<u8, BTreeSet<u8>>::new_with_config(&node, name, config);
+            assert!(sets.failure().expect(name).to_string().contains("a set here"));
+        }
+    });
 }

@@ -1,11 +1,13 @@
 //! What the nodes and files of other releases can read. Other code names a [`Feature`], and no release.
 
+mod directory;
 mod level;
 mod peers;
 mod refusals;
 mod snapshot;
 
 pub(crate) use self::{
+    directory::StoredSigns,
     level::{Feature, FeatureLevel},
     peers::PeerLevels,
     snapshot::{LayoutError, SnapshotLayout},

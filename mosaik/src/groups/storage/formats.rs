@@ -27,6 +27,14 @@ struct FormatFile {
     awaited_voters: u8,
     /// The member's latest formats, oldest first.
     formats: Vec<Format>,
+    /// True if the member has refused every program that reads a list of those as a set.
+    #[serde(skip)]
+    has_checked_sets: bool,
+}
+
+/// Precedes the formats in a file that `has_checked_sets`. No member names it, so older releases pass it.
+fn checked_marker() -> Format {
+    Format::new(MachineFormat::new(0, Digest::zero().derive("checked sets"), None), [])
 }
 
 /// Returns the number in the name of a member's file. It does not depend on the group's id, which
@@ -39,7 +47,14 @@ fn number(member: MemberId) -> u64 {
 fn read_all(folder: &StoreFolder, member: MemberId) -> FormatFile {
     let file = folder.disk.read(&folder.file(number(member), FORMAT)).unwrap_or_default();
     let sound = file.split_last_chunk::<32>().filter(|(body, hash)| blake3::hash(body) == **hash);
-    sound.and_then(|(body, _)| schema::decode(body).ok()).unwrap_or_default()
+    let mut file: FormatFile =
+        sound.and_then(|(body, _)| schema::decode(body).ok()).unwrap_or_default();
+
+    if file.formats.first() == Some(&checked_marker()) {
+        file.formats.remove(0);
+        file.has_checked_sets = true;
+    }
+    file
 }
 
 /// Returns the format that a stored member names. It blocks.
@@ -75,6 +90,11 @@ impl DiskStore {
         read_all(&self.folder, member).formats.pop().map(Arc::new)
     }
 
+    /// See [`FormatFile::has_checked_sets`]. It blocks.
+    pub(crate) fn has_checked_sets(&self, member: MemberId) -> bool {
+        read_all(&self.folder, member).has_checked_sets
+    }
+
     /// Returns the number of voters that the member's switch has waited for. It blocks.
     pub(crate) fn awaited_voters(&self, member: MemberId) -> u8 {
         read_all(&self.folder, member).awaited_voters
@@ -94,15 +114,26 @@ impl DiskStore {
         awaited_voters: u8,
     ) -> Result<(), StorageError> {
         let write = move |folder: StoreFolder| async move {
-            let FormatFile { awaited_voters: before, mut formats } = read_all(&folder, member);
+            let FormatFile { awaited_voters: before, mut formats, has_checked_sets } =
+                read_all(&folder, member);
             let is_needed = !format.parts.is_empty() || format.machine != named;
             if is_needed && formats.iter().all(|it| it.machine != format.machine) {
                 formats.retain(|it| it.machine == named);
                 formats.push(Arc::unwrap_or_clone(format));
+            } else if !has_checked_sets
+                && let Some(stored) =
+                    formats.iter_mut().find(|stored| stored.machine == format.machine)
+            {
+                *stored = Arc::unwrap_or_clone(format);
             } else if awaited_voters == before {
                 return Ok(());
             }
-            let body = schema::encode(&FormatFile { awaited_voters, formats }).unwrap_or_default();
+
+            if !formats.is_empty() {
+                formats.insert(0, checked_marker());
+            }
+            let body = schema::encode(&FormatFile { awaited_voters, formats, has_checked_sets })
+                .unwrap_or_default();
             let file = [&body[..], blake3::hash(&body).as_bytes()].concat();
             folder.replace(&folder.file(number(member), FORMAT), &file).await
         };

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     groups::types::{error::storage::StorageError, ids::MemberId},
+    id::GroupId,
     util::rope::RopeBuilder,
 };
 
@@ -55,6 +56,14 @@ impl StoredSnapshot {
 }
 
 impl DiskStore {
+    /// Returns true if a member has the mark of a stop, or the provenance of its snapshot. It blocks.
+    pub(crate) fn has_results(&self, group: &GroupId, member: MemberId) -> bool {
+        let snapshot = self.read(group, |stored| stored.snapshot.clone()).flatten();
+        let provenance = snapshot.map(|snapshot| snapshot.provenance_path(&self.folder));
+        let stopped = self.folder.file(member.session(), STOPPED);
+        provenance.into_iter().chain([stopped]).any(|path| self.folder.disk.open(&path).is_ok())
+    }
+
     pub(crate) async fn mark_stopped(&self, member: MemberId) -> Result<(), StorageError> {
         let path = self.folder.file(member.session(), STOPPED);
         self.write_file(0, |folder| async move { folder.replace(&path, &[]).await }).await

@@ -9,10 +9,11 @@ use crate::{
     groups::{
         MachineFormat, MemberState,
         commands::{notices::WorkerNotice, requests::encode},
+        compat::StoredSigns,
         consensus::{
             bonds::BondHandle,
             formation::{Formation, Input},
-            raft::{RaftNode, Timing, stored_voters},
+            raft::{RaftNode, Timing, stored_items, stored_voters},
         },
         replica::{config::GroupConfig, format::Format, state::logged_format},
         storage::{
@@ -153,6 +154,11 @@ impl Persistence {
             return Ok(None);
         };
         if let Some(base) = base {
+            let earlier = store.format_of(stored.member.id, stored.member.machine);
+            if earlier.is_some_and(|earlier| base.only_adds_sets_to(&earlier)) {
+                tracing::warn!(group = %cx.group(), "{} reads a stored list as a set, as the release that stored it allowed; duplicates and order are lost", cx.name());
+            }
+
             // Older releases have not stored it.
             self.store_format(cx, stored.member.id, base, stored.member.machine).await?;
         }
@@ -357,12 +363,32 @@ pub(crate) fn stored_format(
     if let Some(latest) = store.latest_format(member).filter(|it| it.machine != machine) {
         config.check_format(latest.machine, Some(latest), || None)?;
     }
-    let format = store.format_of(member, machine);
+
+    let mut format = store.format_of(member, machine);
+    if let (Some(stored), Some(own)) = (&mut format, config.formats.find(machine))
+        && own.only_adds_sets_to(stored)
+        && stored_signs(store, &config.id, member).may_hide_sets()
+    {
+        *stored = own.clone();
+    }
+
     let checked = config.check_format(machine, format, || store.types_of(&config.id, machine));
     // A member names the format of its snapshot only once it is online.
     let switched = || logged_format(&store.snapshot_of(&config.id)?);
     let held = |refusal| switched().filter(|it| config.formats.bind(it).is_ok()).ok_or(refusal);
     checked.or_else(held).map(Some)
+}
+
+fn stored_signs(store: &DiskStore, group: &GroupId, member: MemberId) -> StoredSigns {
+    let began_checked = |stored: &StoredMember| {
+        stored_items(stored).iter().find_map(|(_, item)| item.is_checked()) == Some(true)
+    };
+
+    StoredSigns {
+        has_marker: store.has_checked_sets(member),
+        has_results: store.has_results(group, member),
+        began_with_checked_command: store.read(group, began_checked) == Some(true),
+    }
 }
 
 #[cfg(test)]

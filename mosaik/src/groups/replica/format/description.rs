@@ -96,6 +96,11 @@ impl Format {
         new.map_or(Ok(()), |it| Err(RoleIncompatibility(role.into(), Box::new(it))))
     }
 
+    /// Returns true if this is `stored`, except that it has a set in place of a list.
+    pub(crate) fn only_adds_sets_to(&self, stored: &Self) -> bool {
+        self.id() == stored.id() && self.check_sets(stored).is_err()
+    }
+
     pub(crate) fn version(&self) -> u32 {
         self.machine.version
     }

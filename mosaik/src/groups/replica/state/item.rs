@@ -173,6 +173,12 @@ impl LogPayload {
             .nth(position)
     }
 
+    /// Returns whether the leader has checked its first run; `None` if it has no run.
+    pub(crate) fn is_checked(&self) -> Option<bool> {
+        let DecodedPayload::Commands(mut runs) = self.content()? else { return None };
+        Some(runs.next()?.traces.is_accepted())
+    }
+
     pub(crate) fn is_timer(&self) -> bool {
         self.0.first() == Some(&TIMER)
     }

@@ -105,6 +105,8 @@ impl VersionedMachine {
     }
 
     fn bind(&self, format: &Arc<Format>) -> Result<FormatBinding, RestoreError> {
+        // A logged format lacks the sets that the base was given when its directory was opened.
+        let format = if self.base.only_adds_sets_to(format) { &self.base } else { format };
         self.declared.bind_state(format).map_err(|it| RestoreError::Format(format.version(), it))
     }
 
