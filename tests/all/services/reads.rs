@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::{FutureExt, future::join_all};
 use mosaik::{
     Network,
     collections::{CollectionConfig, Map},
@@ -11,7 +11,7 @@ use mosaik::{
 };
 use tokio::time::Instant;
 
-use super::{Journal, journals, key, open, pass, position};
+use super::{Journal, journals, key, open, pass, position, within};
 
 async fn maps(nodes: &[Network]) -> Vec<Map<u8, String>> {
     let config = || CollectionConfig::default().with_quorum(Quorum::Strict(3));
@@ -174,4 +174,53 @@ async fn weak_read_of_a_map_has_its_version_also_in_a_new_incarnation(mut nodes:
             nodes.restart(node).await;
         }
     }
+}
+
+// On one thread, which neither the query nor the command behind it may block.
+#[tokio::test]
+async fn slow_query_runs_once_and_blocks_no_thread_of_the_runtime() {
+    use std::sync::{
+        Barrier,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    };
+
+    static RUNS: AtomicUsize = AtomicUsize::new(0);
+    static END: Barrier = Barrier::new(2);
+    const LIMIT: Duration = Duration::from_secs(6);
+
+    fn patient() -> mosaik::groups::ConsensusConfig {
+        mosaik::groups::ConsensusConfig::builder().with_query_timeout(LIMIT).build().unwrap()
+    }
+
+    #[mosaik::group_state("tests.reads.slow", quorum = 1, consensus = patient())]
+    #[derive(Clone, Default)]
+    struct Till(u64);
+
+    #[mosaik::group_state]
+    impl Till {
+        pub fn add(&mut self) {
+            self.0 += 1;
+        }
+
+        pub fn report(&self) -> u64 {
+            RUNS.fetch_add(1, Relaxed);
+            END.wait();
+            self.0
+        }
+    }
+
+    let nodes = mosaik_tests::nodes::<2>().await;
+    let (member, client) = (Till::join(&nodes[0], key()), Till::client(&nodes[1], key()));
+    within(client.online()).await;
+
+    let write = async {
+        let half_time = tokio::time::sleep(LIMIT * 11 / 20);
+        mosaik_tests::eventually(LIMIT, "the query", || RUNS.load(Relaxed) == 1).await;
+        assert!(member.add().now_or_never().is_none());
+        half_time.await;
+        END.wait();
+    };
+    let (report, ()) = tokio::join!(client.report(), write);
+    assert_eq!((report.unwrap(), RUNS.load(Relaxed)), (0, 1));
+    mosaik_tests::eventually(LIMIT, "the command", || member.read(|till| till.0) == 1).await;
 }

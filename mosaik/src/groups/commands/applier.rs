@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{RwLock, watch},
+    time::Instant,
+};
 
 use super::{reports::report_excess, savepoints::SavepointSchedule, tracker::ResultsTracker};
 use crate::{
@@ -15,6 +18,7 @@ use crate::{
         },
         member::{
             calls::{ClientOutcomes, PanicBreaker},
+            query_gate::QueryGate,
             results::ResultsState,
             shown::ShownIncarnation,
             state::{AppliedWriter, MemberState},
@@ -418,6 +422,10 @@ impl ReplicaApplier {
 }
 
 impl ReplicatedState for ReplicaApplier {
+    fn gate(&self) -> Arc<RwLock<()>> {
+        self.core.service::<QueryGate>().0.clone()
+    }
+
     fn prepare(&mut self, payload: &LogPayload) -> bool {
         if !self.replica.needs_savepoint(payload, self.savepoints.is_stale()) {
             return false;

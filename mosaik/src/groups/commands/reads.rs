@@ -36,7 +36,7 @@ impl ReadBarrier {
     }
 
     /// Returns true if the state at `index` may serve the read: it is recent enough, and the member
-    /// id is unchanged. Call it while the state cannot change; a member that restarts drops its
+    /// id is unchanged. Call it during or after the read; a member that restarts drops its
     /// Raft node before it replaces its state.
     pub(crate) fn covers(&self, core: &MemberState, index: Index) -> bool {
         index >= self.applied && core.node().is_some_and(|node| node.me() == self.member)

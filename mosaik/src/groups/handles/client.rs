@@ -147,7 +147,7 @@ impl<M: StateMachine> Client<M> {
             let core = &connection.core;
             let limit = core.config().consensus().query_timeout;
             let read =
-                timeout(limit, read_query(&connection, caller, &query, weak.as_ref(), limit / 2));
+                timeout(limit, read_query(&connection, caller, &query, weak.as_ref(), limit));
             match core.tasks().until_cancelled(read).await {
                 Some(Ok(Ok(result))) => Ok(result),
                 Some(Ok(Err(ReadError::Encoding(error)))) => {

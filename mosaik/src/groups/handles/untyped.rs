@@ -132,7 +132,7 @@ impl UntypedClient {
         let attempt = |member: Arc<MemberContact>, limit| async move {
             caller.call_encoded(member.peer, query.clone(), limit).await.map_err(ClientError::from)
         };
-        match timeout(self.limit, connection.read(self.limit / 2, attempt))
+        match timeout(self.limit, connection.read_within(self.limit, attempt))
             .await
             .or(Err(OFFLINE))?
         {

@@ -5,6 +5,7 @@ pub(crate) mod calls;
 pub(crate) mod committed;
 pub(crate) mod content;
 pub(crate) mod meter;
+pub(crate) mod query_gate;
 mod reader;
 pub(crate) mod results;
 pub(crate) mod served_readers;

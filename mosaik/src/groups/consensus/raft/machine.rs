@@ -4,6 +4,7 @@ use std::{
     future::poll_fn,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
     task::Poll,
     time::Duration,
 };
@@ -15,7 +16,7 @@ use openraft::{
 };
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
-    sync::{mpsc, watch},
+    sync::{OwnedRwLockWriteGuard, RwLock, mpsc, watch},
     time::Instant,
 };
 
@@ -52,6 +53,7 @@ const MAX_REWIND_TIME: Duration = Duration::from_secs(5);
 pub(super) struct Machine {
     /// `None` while a blocking thread replaces the state, and after a failed rebuild.
     replicated: Option<Box<dyn ReplicatedState>>,
+    gate: Arc<RwLock<()>>,
     last: Option<EntryId>,
     membership: StoredMembership,
     log: RaftLog,
@@ -118,6 +120,7 @@ impl Machine {
         outlets: ApplyChannels,
     ) -> Self {
         Self {
+            gate: replicated.gate(),
             replicated: Some(replicated),
             last: None,
             membership: StoredMembership::default(),
@@ -340,7 +343,9 @@ impl RaftStateMachine<Types> for Machine {
                         self.answer(&mut responders)?;
                         run_woken_task().await;
                     }
+                    let mut gate = self.lock_gate(&mut responders).await?;
                     if self.replicated()?.prepare(&logged.item) {
+                        drop(gate);
                         self.answer(&mut responders)?;
                         let save = |state: &mut dyn ReplicatedState| {
                             state.save();
@@ -352,9 +357,12 @@ impl RaftStateMachine<Types> for Machine {
                         if std::mem::take(&mut self.since.is_rewound) {
                             self.since.rewind_time += started.elapsed();
                         }
+                        gate = self.lock_gate(&mut responders).await?;
                     }
 
-                    if let Err(error) = self.apply_item(entry.log_id, &logged.item).await {
+                    let applied = self.apply_item(entry.log_id, &logged.item).await;
+                    drop(gate);
+                    if let Err(error) = applied {
                         self.answer(&mut responders)?;
                         return Err(error);
                     }
@@ -422,6 +430,18 @@ impl RaftStateMachine<Types> for Machine {
 }
 
 impl Machine {
+    /// Waits for the slow queries. The entries before them get their responses first.
+    async fn lock_gate(
+        &mut self,
+        responders: &mut Vec<ApplyResponder<Types>>,
+    ) -> io::Result<OwnedRwLockWriteGuard<()>> {
+        if let Ok(gate) = self.gate.clone().try_write_owned() {
+            return Ok(gate);
+        }
+        self.answer(responders)?;
+        Ok(self.gate.clone().write_owned().await)
+    }
+
     /// Publishes the applied entries, and only then completes their proposals.
     fn answer(&mut self, responders: &mut Vec<ApplyResponder<Types>>) -> io::Result<()> {
         let replicated = self.replicated()?;

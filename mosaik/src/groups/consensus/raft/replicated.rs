@@ -1,6 +1,9 @@
 //! The interface between a Raft node and the state that it replicates.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
+use tokio::sync::RwLock;
 
 use super::view::MembershipConfig;
 use crate::{
@@ -16,6 +19,11 @@ use crate::{
 
 /// The state that the log is applied to, in the order of the log, by one task.
 pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
+    /// Returns the lock that is held for writing while an item is applied.
+    fn gate(&self) -> Arc<RwLock<()>> {
+        Arc::default()
+    }
+
     /// Precedes [`Self::apply`]. Returns true if [`Self::save`] must run in between.
     fn prepare(&mut self, _item: &LogPayload) -> bool {
         false

@@ -302,9 +302,51 @@ impl ClientConnection {
         self.read(limit, attempt).await
     }
 
+    /// Like [`Self::read`], for a read that may take all of `limit`, to which the caller bounds it. It
+    /// goes to a second member only if the first seems to have failed, whose response still counts.
+    pub(crate) async fn read_within<T, Fut>(
+        &self,
+        limit: Duration,
+        attempt: impl Fn(Arc<MemberContact>, Duration) -> Fut,
+    ) -> Result<T, ReadError>
+    where
+        Fut: Future<Output = Result<T, ClientError>>,
+    {
+        let source = Mutex::new(None);
+        let first = self.read(limit, |member, limit| {
+            *source.lock() = Some(member.peer);
+            attempt(member, limit)
+        });
+        let second = async {
+            sleep(limit / 4).await;
+            Box::pin(self.wait_for_failure(&source, limit / 4)).await;
+            Box::pin(self.read(limit, &attempt)).await
+        };
+
+        tokio::select! {
+            biased;
+            result = first => result,
+            result = second => result,
+        }
+    }
+
+    /// Greets the member of a read until it is offline, or silent for `patience`. Then it is no longer the source.
+    async fn wait_for_failure(&self, source: &Mutex<Option<PeerId>>, patience: Duration) {
+        loop {
+            let member = *source.lock();
+            if let Some(member) = member
+                && !matches!(timeout(patience, self.greet(member)).await, Ok(Ok(contact)) if contact.status.can_read)
+            {
+                self.state.lock().source.take_if(|known| known.peer == member);
+                return;
+            }
+            sleep(patience / 2).await;
+        }
+    }
+
     /// Runs `attempt` at one member after the other, until one answers. Its first run has the time
     /// `limit`, which doubles whenever it does not suffice. The caller bounds the whole.
-    pub(crate) async fn read<T, Fut>(
+    async fn read<T, Fut>(
         &self,
         limit: Duration,
         attempt: impl Fn(Arc<MemberContact>, Duration) -> Fut,

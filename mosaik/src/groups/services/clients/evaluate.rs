@@ -11,7 +11,10 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::protocol::{ClientResponse, ReadBatch, ReadResult, ReadTypes};
+use super::{
+    protocol::{ClientResponse, ReadBatch, ReadResult, ReadTypes},
+    query_times::{QueryThread, QueryTimes, run_blocking},
+};
 use crate::{
     groups::{
         MemberState, StateMachine,
@@ -37,9 +40,9 @@ impl EncodedQueries {
     pub(super) fn serve<M: StateMachine>(member: &Arc<TypedMember<M>>) {
         let weak = Arc::downgrade(member);
         let zone = member.core().config().zone;
-        let evaluate = move |query: &Bytes| {
-            let result =
-                weak.upgrade()?.query(sealed::within(zone, || schema::decode(query)).ok()?);
+        let evaluate = move |encoded: &Bytes| {
+            let query = sealed::within(zone, || schema::decode(encoded)).ok()?;
+            let result = weak.upgrade()?.timed_query(kind_of(encoded), query);
             Some((
                 result.state_position(),
                 sealed::within(zone, || schema::encode_sent(&*result)).ok()?,
@@ -51,6 +54,11 @@ impl EncodedQueries {
             .0
             .get_or_init(|| (ReadTypes::of_queries::<M>(), Box::new(evaluate)));
     }
+}
+
+/// Returns the first byte of an encoded query, which names the method of a `#[group_state]`.
+fn kind_of(query: &Bytes) -> u64 {
+    query.first().copied().unwrap_or_default().into()
 }
 
 /// Returns the types in which this member takes encoded reads. An unconfirmed member takes none.
@@ -71,19 +79,47 @@ pub(super) async fn evaluate(
 ) -> Option<ClientResponse> {
     let barrier = match floor.and_then(|it| ReadBarrier::reached(core, it.incarnation, it.index)) {
         Some(barrier) => barrier,
-        None => timeout(core.config().consensus().query_timeout, catch_up(core)).await.ok()??,
+        // The other half of the time is for another member.
+        None => {
+            timeout(core.config().consensus().query_timeout / 2, catch_up(core)).await.ok()??
+        }
     };
-    let may_scan = core.collection().is_some_and(|it| !reads.iter().all(|read| it.is_lookup(read)));
+
+    let Some(content) = core.collection() else {
+        return evaluate_queries(core, barrier, types, reads).await;
+    };
     let is_converted = core.formats().log()?.binding.up.is_some();
-    if !(may_scan || is_converted && core.collection().is_some()) {
+    if !is_converted && reads.iter().all(|read| content.is_lookup(read)) {
         return evaluate_now(core, barrier, types, &reads);
     }
+
     let (member, permit) = (core.clone(), scans.clone().acquire_owned().await.ok()?);
     let scan = move || {
         let _permit = permit;
         evaluate_now(&member, barrier, types, &reads)
     };
     core.tasks().blocking("groups.read", scan).await?
+}
+
+async fn evaluate_queries(
+    core: &Arc<MemberState>,
+    barrier: ReadBarrier,
+    types: ReadTypes,
+    mut queries: Vec<Bytes>,
+) -> Option<ClientResponse> {
+    let times = core.service::<QueryTimes>();
+    if times.thread_for(queries.iter().map(kind_of)) == QueryThread::Task {
+        return evaluate_now(core, barrier, types, &queries);
+    }
+
+    // The client sends the rest one by one, so that none waits for another.
+    if queries.len() > 1
+        && let Some(slow) = queries.iter().position(|query| times.was_slow(kind_of(query)))
+    {
+        queries.truncate(slow);
+    }
+    let member = core.clone();
+    run_blocking(core, move || evaluate_now(&member, barrier, types, &queries)).await?
 }
 
 fn evaluate_now(
@@ -98,7 +134,8 @@ fn evaluate_now(
     let (incarnation, binding) = (core.node()?.incarnation(), core.formats().log()?.binding);
     let evaluate = |read: &Bytes| {
         let Some(content) = core.collection() else {
-            return core.service::<EncodedQueries>().0.get()?.1(read);
+            let (_, evaluate) = core.service::<EncodedQueries>().0.get()?;
+            return evaluate(read);
         };
         let up = binding.up.as_ref().map(|up| up.commands([read], Fidelity::Lossless));
         let own = up.map_or(Some(read.clone()), |own| own.ok()?.pop())?;

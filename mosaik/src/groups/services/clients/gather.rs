@@ -39,7 +39,10 @@ pub(super) struct ReadTarget {
 }
 
 type ReadWaiter = oneshot::Sender<Result<ReadResult, ClientError>>;
-type WaitingBatch = (ReadTarget, Vec<(Bytes, ReadWaiter)>);
+type ReadResponse = oneshot::Receiver<Result<ReadResult, ClientError>>;
+/// Each read that waits for the batch holds a clone.
+type BatchShare = Arc<()>;
+type WaitingBatch = (ReadTarget, Vec<(Bytes, ReadWaiter)>, BatchShare);
 
 pub(super) struct ReadGatherer {
     /// A task exists for each batch.
@@ -89,15 +92,27 @@ pub(super) async fn read(
 ) -> Result<ReadResult, ClientError> {
     // A shared request would be missing from a trace that is sampled.
     let is_traced = TraceContext::current().is_some_and(|it| it.is_sampled());
+    let alone = || async {
+        Ok(Box::pin(send(connection, target, vec![read.clone()])).await?.pop().flatten())
+    };
+    let shared = if may_be_slow || is_traced { None } else { enqueue(connection, target, &read) };
+    let Some((mut response, share)) = shared else { return alone().await };
+
     // A response that is cut short drops the waiters of the remaining reads.
-    if !may_be_slow
-        && !is_traced
-        && let Some(response) = enqueue(connection, target, &read)
-        && let Ok(result) = response.await
-    {
+    let in_time = match timeout(target.limit / 2, &mut response).await {
+        Err(_) if Arc::strong_count(&share) == 1 => (&mut response).await.ok(),
+        in_time => in_time.ok().and_then(Result::ok),
+    };
+    if let Some(result) = in_time {
         return result;
     }
-    Ok(Box::pin(send(connection, target, vec![read])).await?.pop().flatten())
+
+    // Another read of the request may be the slow one.
+    tokio::select! {
+        biased;
+        Ok(result) = &mut response, if !response.is_terminated() => result,
+        result = alone() => result,
+    }
 }
 
 /// Returns `None` if the read is to go alone.
@@ -105,22 +120,30 @@ fn enqueue(
     connection: &Arc<ClientConnection>,
     target: ReadTarget,
     read: &Bytes,
-) -> Option<oneshot::Receiver<Result<ReadResult, ClientError>>> {
+) -> Option<(ReadResponse, BatchShare)> {
     let ReadGatherer { waiting, under_way, .. } = &connection.reads;
     let mut waiting = waiting.lock();
     if read.len() > MAX_GATHERED_BYTES || waiting.is_empty() && under_way.is_empty() {
         return None;
     }
     let (waiter, response) = oneshot::channel();
-    match waiting.iter_mut().rfind(|(known, reads)| *known == target && reads.len() < MAX_READS) {
-        Some((_, reads)) => reads.push((read.clone(), waiter)),
+    let share = match waiting
+        .iter_mut()
+        .rfind(|(known, reads, _)| *known == target && reads.len() < MAX_READS)
+    {
+        Some((_, reads, share)) => {
+            reads.push((read.clone(), waiter));
+            share.clone()
+        }
         None => {
-            waiting.push_back((target, vec![(read.clone(), waiter)]));
+            let share = BatchShare::default();
+            waiting.push_back((target, vec![(read.clone(), waiter)], share.clone()));
             drop(waiting);
             connection.core.tasks().spawn("groups.reads", send_oldest(connection.clone()));
+            share
         }
-    }
-    Some(response)
+    };
+    Some((response, share))
 }
 
 async fn send_oldest(connection: Arc<ClientConnection>) {
@@ -128,7 +151,7 @@ async fn send_oldest(connection: Arc<ClientConnection>) {
     let _ = timeout(PATIENCE, under_way.wait()).await;
     // The callers that a response has just woken may add their next reads.
     yield_now().await;
-    let Some((target, batch)) = waiting.lock().pop_front() else { return };
+    let Some((target, batch, _)) = waiting.lock().pop_front() else { return };
     let (reads, mut waiters): (Vec<Bytes>, Vec<ReadWaiter>) = batch.into_iter().unzip();
     // Outlasts the waking of the callers. Otherwise the first would send its next read alone, and all others
     // would wait for that.

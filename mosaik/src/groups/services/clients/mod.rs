@@ -27,6 +27,7 @@ mod health;
 mod poll;
 pub(crate) mod protocol;
 pub(crate) mod query;
+mod query_times;
 mod read;
 mod relay;
 mod sender;

@@ -1,12 +1,22 @@
 //! Runs queries on a member, for its own handles and for clients.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    mem::discriminant,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    sync::Arc,
+    time::Duration,
+};
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{RelayError, call_leader, protocol::MEMBER_QUERIES};
+use super::{
+    RelayError, call_leader,
+    protocol::MEMBER_QUERIES,
+    query_times::{QueryThread, QueryTimes, run_blocking},
+};
 use crate::groups::{
-    commands::reads::{ReadBarrier, catch_up},
+    commands::reads::catch_up,
     member::{committed::QueryResultAt, typed::TypedMember},
     replica::machine::StateMachine,
 };
@@ -23,44 +33,66 @@ impl<M: StateMachine> TypedMember<M> {
         self.published().read(|state, index| QueryResultAt::new(state.query(query), index))
     }
 
-    fn query_after(&self, query: &M::Query, caught_up: &ReadBarrier) -> Option<QueryResultAt<M>> {
+    pub(super) fn timed_query(&self, kind: u64, query: M::Query) -> QueryResultAt<M> {
         self.published().read(|state, index| {
-            let covered = caught_up.covers(self.core(), index);
-            covered.then(|| QueryResultAt::new(state.query(query.clone()), index))
+            let started = Instant::now();
+            let result = QueryResultAt::new(state.query(query), index);
+            self.core().service::<QueryTimes>().record(kind, started);
+            result
         })
+    }
+
+    /// Returns `None` if the node has ended. A panic of the query is that of the caller.
+    async fn query_without_blocking(self: &Arc<Self>, query: M::Query) -> Option<QueryResultAt<M>> {
+        let kind = BuildHasherDefault::<DefaultHasher>::new().hash_one(discriminant(&query));
+        let thread = self.core().service::<QueryTimes>().thread_for([kind]);
+        if thread == QueryThread::Task {
+            return Some(self.timed_query(kind, query));
+        }
+
+        let member = self.clone();
+        let run = AssertUnwindSafe(move || member.timed_query(kind, query));
+        let result = run_blocking(self.core(), || catch_unwind(run)).await?;
+        Some(result.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 }
 
 /// Runs a query once the local state includes all previously acknowledged commands. Returns `None`
-/// if that takes longer than `query_timeout`.
+/// if it cannot begin within `query_timeout`.
 pub(crate) async fn strong<M: StateMachine>(
     shared: Arc<TypedMember<M>>,
     query: M::Query,
 ) -> Option<QueryResultAt<M>> {
-    let limit = shared.core().config().consensus().query_timeout;
-    let pending = async {
+    let core = shared.core();
+    let limit = core.config().consensus().query_timeout;
+    let started = Instant::now();
+    let time_left = || limit.checked_sub(started.elapsed());
+
+    let attempts = async {
         loop {
-            let caught_up = catch_up(shared.core()).await?;
-            let results = shared.core().results();
-            let is_confirmed = results.is_confirmed();
+            let caught_up = timeout(time_left()?, catch_up(core)).await.ok()??;
+            let is_confirmed = core.results().is_confirmed();
             if !is_confirmed {
-                match Box::pin(call_leader(shared.core(), MEMBER_QUERIES, query.clone(), limit))
-                    .await
-                {
+                let relayed = Box::pin(call_leader(core, MEMBER_QUERIES, query.clone(), limit));
+                match timeout(time_left()?, relayed).await.ok()? {
                     Ok((result, index)) => return Some(QueryResultAt::new(result, index)),
                     Err(RelayError::Unavailable) => continue,
                     Err(RelayError::Unanswerable) => {}
                 }
             }
-            if let Some(result) = shared.query_after(&query, &caught_up)
-                && results.is_confirmed() == is_confirmed
-            {
-                return Some(result);
+
+            // A query may panic on a state that lacks its caller's writes.
+            if caught_up.covers(core, shared.published().index()) {
+                let result = shared.query_without_blocking(query.clone()).await?;
+                if caught_up.covers(core, result.state_position())
+                    && core.results().is_confirmed() == is_confirmed
+                {
+                    return Some(result);
+                }
             }
             // The member's state was reset or became unconfirmed meanwhile.
             sleep(AGAIN).await;
         }
     };
-    let in_time = async { timeout(limit, pending).await.ok().flatten() };
-    shared.core().tasks().until_cancelled(in_time).await.flatten()
+    core.tasks().until_cancelled(attempts).await.flatten()
 }

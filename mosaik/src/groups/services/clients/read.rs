@@ -34,7 +34,7 @@ pub(crate) async fn read_collection(
     let attempt = |member: Arc<MemberContact>, limit| {
         try_read_collection(connection, member, &command, options, limit)
     };
-    match timeout(limit, connection.read(limit / 2, attempt)).await {
+    match timeout(limit, connection.read_within(limit, attempt)).await {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => {
             let group = connection.core.config().id.fmt_short();
@@ -78,22 +78,21 @@ pub(crate) async fn read_query<Req: Sent + Clone, Res: Sent>(
     (caller, types): &(PeerCaller<Req, Res, ()>, ReadTypes),
     query: &Req,
     weak: Option<&WeakReads>,
-    first_limit: Duration,
+    limit: Duration,
 ) -> Result<Res, ReadError> {
     let zone = connection.core.config().zone;
     let encoded = sealed::within(zone, || schema::encode_sent(query));
     let encoded = &encoded.map_err(ReadError::Encoding)?;
     let attempt = |member: Arc<MemberContact>, limit| async move {
         member.check_version()?;
-        // After a timeout, any query of the shared request may be the slow one.
-        let options = ReadOptions { weak, may_be_slow: limit > first_limit };
+        let options = ReadOptions { weak, may_be_slow: false };
         match read_gathered(connection, &member, *types, encoded, options, limit).await? {
             Some(result) => sealed::within(zone, || schema::decode(&result))
                 .map_err(|error| CallError::<()>::Decode(error).into()),
             None => Ok(Box::pin(caller.call(member.peer, query.clone(), limit)).await?),
         }
     };
-    connection.read(first_limit, attempt).await
+    connection.read_within(limit, attempt).await
 }
 
 async fn try_read_collection(
