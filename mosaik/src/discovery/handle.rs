@@ -432,6 +432,26 @@ impl Discovery {
         self.shared().want_tickets(peer);
     }
 
+    /// Returns the tickets of a peer that have arrived, and schedules a fetch of the others.
+    pub(crate) fn tickets_to_relay(&self, peer: PeerId) -> Vec<Ticket> {
+        let Some(record) = self.shared().read(|state| state.record(&peer)) else {
+            return Vec::new();
+        };
+        if record.lacks_tickets() {
+            self.want_tickets(peer);
+        }
+        record.tickets().values().cloned().collect()
+    }
+
+    /// Takes tickets of a peer from another node, as far as the peer's signed record names them.
+    pub(crate) fn add_relayed_tickets(&self, peer: &PeerId, mut tickets: Vec<Ticket>) {
+        let lacking = self.shared().lacking_tickets(peer);
+        tickets.retain(|ticket| lacking.contains(&ticket.id()));
+        if !tickets.is_empty() {
+            self.shared().attach_tickets(peer, tickets);
+        }
+    }
+
     /// Checks that the gate admits a peer now. Without a gate, all are admitted.
     pub(crate) fn admits(&self, peer: &PeerId) -> Result<(), Denial> {
         self.shared().admits(peer)

@@ -465,7 +465,7 @@ impl DiscoveryState {
     /// are counted as forged.
     pub(super) fn attach_tickets(&self, peer: &PeerId, tickets: Vec<Ticket>) {
         let attach = |is_admitted, tickets| {
-            // Only the peer itself is asked for the bodies of its tickets.
+            // They come from the peer itself, or from a fellow member that has met it.
             let claim = RetentionHints { is_met: true, is_admitted };
             self.change(|state, effects| state.attach_tickets(claim, peer, tickets, effects))
         };

@@ -4,6 +4,7 @@ mod bookmarks;
 mod clients;
 mod clocks;
 mod collections;
+mod detours;
 mod events;
 mod http;
 mod large;

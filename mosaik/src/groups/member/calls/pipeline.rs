@@ -75,7 +75,7 @@ pub(crate) trait BatchSender {
     ) -> Result<ControlFlow<()>, Self::Error>;
 
     /// Resolves when a response is no longer worth waiting for.
-    fn abandoned(&self) -> impl Future<Output = Self::Error> + Send {
+    fn abandoned(&self) -> impl Future<Output = Self::Error> + Send + use<Self> {
         std::future::pending()
     }
 }
@@ -94,6 +94,8 @@ pub(crate) async fn send_batches<S: BatchSender>(
     let mut spacing: Option<Duration> = None;
     // The time from which the next request may overlap with the last.
     let mut next_at: Option<Instant> = None;
+    // It outlasts the turns of the loop, which new calls cause too.
+    let mut abandoned = std::pin::pin!(sender.abandoned());
     loop {
         queue.gather_if_busy().await;
         let is_open = sender.is_open();
@@ -127,13 +129,14 @@ pub(crate) async fn send_batches<S: BatchSender>(
                 if sender.on_response(&batch, response)?.is_break() {
                     return Ok(());
                 }
+                abandoned.set(sender.abandoned());
                 spacing = Some(round_trip / MAX_FORWARDS);
                 bytes_under_way -= batch.run.bytes().len();
                 queue.on_round_trip(&batch, round_trip, limit);
             }
             () = queue.woken(), if !is_spaced => {}
             Some(()) = OptionFuture::from(overlaps_at.map(sleep_until)), if is_spaced => {}
-            error = sender.abandoned(), if !under_way.is_empty() => return Err(error),
+            error = &mut abandoned, if !under_way.is_empty() => return Err(error),
         }
     }
 }

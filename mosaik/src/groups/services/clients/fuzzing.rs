@@ -28,6 +28,7 @@ use crate::{
     },
     schema,
     test_hooks::decoder::Decoder,
+    tickets::Ticket,
     transport::decode_message,
 };
 
@@ -61,7 +62,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             last: 7,
         }),
         ClientRequest::Run { incarnation, nonce: 7, run: Bytes::from_static(&[7; 40]) },
-        ClientRequest::Forwarded { client: peer, request: Bytes::from_static(&[7; 40]) },
+        ClientRequest::Forwarded {
+            client: peer,
+            request: Bytes::from_static(&[7; 40]),
+            tickets: vec![Ticket::new("class".into(), Bytes::new())],
+        },
         ClientRequest::Read { format: id, command: Bytes::from_static(&[0, 7]) },
     ];
     let applied = ApplyOutcomeKind::Executed(MachineResponse::Applied(Reply::new(&[7; 30])));

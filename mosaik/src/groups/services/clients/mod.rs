@@ -30,6 +30,7 @@ pub(crate) mod query;
 mod query_times;
 mod read;
 mod relay;
+mod route;
 mod sender;
 mod server;
 

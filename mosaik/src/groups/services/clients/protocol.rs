@@ -20,6 +20,7 @@ use crate::{
     },
     id::{FunctionId, GroupId, PeerId},
     schema::{Fingerprint, checked_schema_of},
+    tickets::Ticket,
 };
 
 /// The names of the functions. The first two take and return these messages as bytes; the others have
@@ -97,7 +98,13 @@ pub(crate) enum ClientRequest {
     /// To a follower: passes an encoded `Open` or `Run` on to the leader.
     Forward(Bytes),
     /// From that follower to the leader.
-    Forwarded { client: PeerId, request: Bytes },
+    Forwarded {
+        client: PeerId,
+        request: Bytes,
+        /// The client's tickets, which the leader cannot fetch from it.
+        #[serde(deserialize_with = "crate::schema::or_default")]
+        tickets: Vec<Ticket>,
+    },
     /// To a member whose status has `read_types`.
     Reads(ReadBatch),
 }

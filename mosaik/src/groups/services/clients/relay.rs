@@ -93,6 +93,11 @@ pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientRespon
     let mut seen = core.leader_status().subscribe();
     let leader = node.current_view().leader?;
     core.bond_with(&leader).filter(|bond| bond.level().has(Feature::Forwarding))?;
+
+    // A new caller does not know the members yet, and would fail the first request that follows.
+    let id = function_id(&core.config().id, CALLS);
+    core.results().relay.caller::<Bytes, Bytes>(core.config(), core.discovery(), id);
+
     tokio::select! {
         biased;
         _ = seen.wait_for(|seen| seen.term != term) => None,
@@ -107,7 +112,8 @@ pub(super) async fn forward(
     request: Bytes,
 ) -> Result<ClientResponse, GroupRequestError> {
     let limit = core.limit().max(SLOW_COMMIT).saturating_add(transmission_limit(request.len()));
-    exchange(core, &ClientRequest::Forwarded { client, request }, limit).await
+    let tickets = core.discovery().tickets_to_relay(client);
+    exchange(core, &ClientRequest::Forwarded { client, request, tickets }, limit).await
 }
 
 async fn exchange(

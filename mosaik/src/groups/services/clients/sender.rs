@@ -12,6 +12,7 @@ use super::{
     format::ClientFormat,
     health::ClientHealth,
     protocol::{ClientRequest, ClientResponse, ReadFloor, session_id},
+    route,
 };
 use crate::{
     functions::Functions,
@@ -27,7 +28,7 @@ use crate::{
         types::{ids::IncarnationId, index::Index},
     },
     schema,
-    util::backoff::Backoff,
+    util::{backoff::Backoff, sync::Mutex},
 };
 
 /// After this time without a request, the client greets the leader before it sends a call. So a call
@@ -81,6 +82,7 @@ pub(crate) fn start(
     let sender = ClientSender {
         connection: connection.clone(),
         leader: None,
+        next_route: Arc::default(),
         contacted_at: None,
         searched_at: Instant::now(),
         session: None,
@@ -109,6 +111,8 @@ struct ClientSender {
     connection: Arc<ClientConnection>,
     /// The leader, or a follower that passes requests on to it.
     leader: Option<Arc<MemberContact>>,
+    /// The one that was found when requests to that were abandoned.
+    next_route: Arc<Mutex<Option<MemberContact>>>,
     searched_at: Instant,
     /// The time of the leader's last response; `None` if it must be greeted again.
     contacted_at: Option<Instant>,
@@ -209,7 +213,7 @@ impl ClientSender {
                     |it: &MemberContact| it.leads() || it.status.leader == known.status.leader;
                 let greeted = tokio::select! {
                     greeted = self.connection.greet(known.peer) => greeted,
-                    found = self.search_later() => found,
+                    error = self.abandon(known.clone()) => Err(error),
                 };
                 Arc::new(match greeted.ok().filter(is_unchanged) {
                     Some(contact) => contact,
@@ -222,30 +226,28 @@ impl ClientSender {
         Ok(self.leader.insert(found).clone())
     }
 
-    /// Finds the leader, or else a follower that reaches it.
     async fn search(&mut self) -> Result<MemberContact, ClientError> {
         self.searched_at = Instant::now();
-        let mut follower = None;
-        let leads = |contact: &MemberContact| follower.insert(contact.clone()).leads();
-        let found = self.connection.search(Vec::new(), leads).await;
-        let Some(follower) = follower.filter(|_| matches!(found, Err(ClientError::Offline))) else {
-            return found;
-        };
-        // Without this, calls would be in doubt although the leader is dead.
-        let probe = ClientRequest::Probe { term: follower.status.term };
-        match self.connection.request(follower.peer, &probe, self.connection.core.limit()).await {
-            Ok(ClientResponse::Reached) => Ok(follower),
-            _ => found,
+        let found = self.next_route.lock().take();
+        match found {
+            Some(contact) => Ok(contact),
+            None => route::find(&self.connection).await,
         }
     }
 
-    /// Searches once the known leader has had the time to respond.
-    async fn search_later(&self) -> Result<MemberContact, ClientError> {
-        sleep(self.connection.core.config().consensus().heartbeat_interval).await;
-        self.connection.search(Vec::new(), MemberContact::leads).await
+    /// Resolves once the next search has a better way than `current`.
+    fn abandon(&self, current: Arc<MemberContact>) -> impl Future<Output = ClientError> + use<> {
+        let connection = self.connection.clone();
+        let next_route = self.next_route.clone();
+        async move {
+            sleep(connection.core.config().consensus().heartbeat_interval).await;
+            let found = Box::pin(route::wait_for_better(&connection, &current)).await;
+            *next_route.lock() = Some(found);
+            ClientError::Offline
+        }
     }
 
-    async fn open_session(&mut self, leader: &MemberContact) -> Result<(), ClientError> {
+    async fn open_session(&mut self, leader: &Arc<MemberContact>) -> Result<(), ClientError> {
         let core = self.connection.core.clone();
         let incarnation = leader.status.incarnation;
         let nonce = u64::from_le_bytes(core.random().bytes());
@@ -253,7 +255,7 @@ impl ClientSender {
         let response = tokio::select! {
             biased;
             response = request(&self.connection, leader, open, 0) => response,
-            error = wait_for_successor(&self.connection, leader) => return Err(error),
+            error = self.abandon(leader.clone()) => return Err(error),
         };
         if let Err(ClientError::Request(refusal)) = response {
             self.refuse_all(&CallOutcome::Refused { index: Index::zero(), refusal });
@@ -425,8 +427,8 @@ impl<'a> BatchSender for SessionSender<'a> {
         }
     }
 
-    fn abandoned(&self) -> impl Future<Output = ClientError> + Send {
-        wait_for_successor(&self.client.connection, &self.leader)
+    fn abandoned(&self) -> impl Future<Output = ClientError> + Send + use<'a> {
+        self.client.abandon(self.leader.clone())
     }
 }
 
@@ -444,18 +446,4 @@ async fn request(
     // The response follows the commit, and a repetition would be no faster on a slow disk.
     let limit = connection.core.limit().max(SLOW_COMMIT).saturating_add(transmission_limit(bytes));
     connection.request(leader.peer, &request, limit).await
-}
-
-async fn wait_for_successor(connection: &ClientConnection, leader: &MemberContact) -> ClientError {
-    let succeeds = |it: &MemberContact| {
-        let is_later = it.status.term > leader.status.term
-            || it.status.incarnation != leader.status.incarnation;
-        it.leads() && is_later
-    };
-    loop {
-        sleep(connection.core.config().consensus().heartbeat_interval).await;
-        if Box::pin(connection.search(vec![leader.peer], succeeds)).await.is_ok() {
-            return ClientError::Offline;
-        }
-    }
 }

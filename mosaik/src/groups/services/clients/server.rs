@@ -288,8 +288,10 @@ async fn respond(
     const NOT_CURRENT: GroupRequestError =
         GroupRequestError::Unavailable("this member's state is not current");
     let (client, request) = match decode_message(request).or(Err(RequestRefusal::Malformed))? {
-        ClientRequest::Forwarded { client: origin, request } => {
-            (origin, forwarded(core, client, &request)?)
+        ClientRequest::Forwarded { client: origin, request, tickets } => {
+            let request = forwarded(core, client, &request)?;
+            core.discovery().add_relayed_tickets(&origin, tickets);
+            (origin, request)
         }
         request => (client, request),
     };
