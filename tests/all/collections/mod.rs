@@ -13,6 +13,7 @@ mod catch_up;
 mod cell;
 mod commands;
 mod common;
+mod contention;
 mod declared;
 mod founders;
 mod late;

@@ -38,7 +38,7 @@ pub(crate) fn renew<K: CollectionKind, T: Serialize + Clone + Send + Sync + 'sta
         Ok(()) => attempt(&port, key.clone(), &encoded, ttl, value_of),
         Err(error) => (false, Writing::ready(Err(Error::Encoding(key.clone(), error)))),
     };
-    update(store, Some(first), move || attempt(&port, key.clone(), &encoded, ttl, value_of))
+    update(store, None, Some(first), move || attempt(&port, key.clone(), &encoded, ttl, value_of))
 }
 
 /// Makes one attempt based on the local state. Returns whether the entry exists locally, and a write

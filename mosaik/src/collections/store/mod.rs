@@ -20,6 +20,7 @@ pub(crate) mod collection;
 pub(crate) mod config;
 mod conflict;
 mod content;
+mod contention;
 pub(crate) mod element;
 mod encoding;
 mod execute;

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     change_buffer::{ChangeBuffer, ChangeLookup},
+    contention::ReadId,
     kind::CollectionKind,
     member::Store,
     pending::{EncodedWrite, PendingCall, error_of, refused},
@@ -58,6 +59,11 @@ pub struct Port<K: CollectionKind> {
 }
 
 impl<K: CollectionKind> Port<K> {
+    /// Identifies the value that this command reads.
+    pub(crate) fn read_id(&self, read: &[u8]) -> ReadId {
+        ReadId::new(self.field, read)
+    }
+
     pub(crate) fn new(store: Arc<Store>, field: u32) -> Self {
         Self { store, field, key: None, weak: None, kind: PhantomData, shared: Arc::default() }
     }

@@ -10,7 +10,10 @@ use std::{
 
 use futures::FutureExt;
 
-use super::{ConflictBackoff, ConflictPause, Store};
+use super::{
+    ConflictBackoff, ConflictPause, Store,
+    contention::{QueuePosition, ReadId},
+};
 use crate::collections::types::{error::Error, version::Version};
 
 /// The outcome of a write and, after a timeout, the rest of the wait.
@@ -85,16 +88,19 @@ impl<R, T> UnwindSafe for Writing<R, T> {}
 impl<R, T> RefUnwindSafe for Writing<R, T> {}
 
 /// Repeats an exchange until it succeeds. `attempt` submits one, and returns the value that it
-/// writes; `first` is one that was submitted already. Like a [`Writing`], the future can be awaited
-/// again after a timeout.
+/// writes; `first` is one that was submitted already. `read` is the value, if exchanges change it.
+/// Like a [`Writing`], the future can be awaited again after a timeout.
 pub(crate) fn update<V, T>(
     store: Arc<Store>,
+    read: Option<ReadId>,
     first: Option<(V, Writing<Version, T>)>,
     attempt: impl Fn() -> (V, Writing<Version, T>),
 ) -> impl Future<Output = Result<(Version, V), Error<T>>> + Unpin {
     let mut sent = first;
     let mut backoff = None;
     let mut pause = None::<ConflictPause>;
+    let mut position = QueuePosition::default();
+
     // Boxed, so that it is `Unpin` whatever the closure holds.
     Box::pin(poll_fn(move |cx| {
         loop {
@@ -102,21 +108,37 @@ pub(crate) fn update<V, T>(
                 ready!(running.poll_unpin(cx));
                 pause = None;
             }
+            if let Some(read) = read.filter(|_| sent.is_none()) {
+                position.join(&store, [(read, backoff.is_some())]);
+                ready!(position.poll_ready(cx));
+            }
+
             let backoff = backoff.get_or_insert_with(ConflictBackoff::new);
             let (value, mut write) = sent.take().unwrap_or_else(&attempt);
-            let waiting = match write.poll_unpin(cx) {
-                Poll::Pending => Poll::Pending,
-                Poll::Ready(Err(error @ Error::Timeout(_))) => Poll::Ready(Err(error)),
-                Poll::Ready(Err(Error::Mismatch(key))) => {
-                    pause = Some(backoff.after_conflict(&store).ok_or(Error::Conflict(key))?);
-                    continue;
-                }
-                Poll::Ready(outcome) => {
-                    return Poll::Ready(outcome.map(|version| (version, value)));
-                }
+            let Poll::Ready(outcome) = write.poll_unpin(cx) else {
+                sent = Some((value, write));
+                return Poll::Pending;
             };
-            sent = Some((value, write));
-            return waiting;
+            if outcome.is_ok() {
+                position.on_commit();
+            }
+
+            let outcome = match outcome {
+                Err(Error::Mismatch(key)) => {
+                    pause = backoff.after_conflict(&store);
+                    if pause.is_some() {
+                        continue;
+                    }
+                    Err(Error::Conflict(key))
+                }
+                Err(error @ Error::Timeout(_)) => {
+                    sent = Some((value, write));
+                    Err(error)
+                }
+                outcome => outcome.map(|version| (version, value)),
+            };
+            position.leave();
+            return Poll::Ready(outcome);
         }
     }))
 }

@@ -128,7 +128,8 @@ impl<T: Value> Cell<T, true> {
         &self,
         change: impl Fn(Option<T>) -> Option<T>,
     ) -> impl Future<Output = Result<(Version, Option<T>), Error<()>>> + Unpin {
-        update(self.port.store().clone(), None, move || {
+        let read = self.port.read_id(&[super::command::op::GET]);
+        update(self.port.store().clone(), Some(read), None, move || {
             // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = self.port.read(CellState::keep).unzip();
             let after = change(before);

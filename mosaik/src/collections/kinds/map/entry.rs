@@ -1,13 +1,18 @@
 //! Read-modify-write of a map entry.
 
+use bytes::BytesMut;
+
 use super::{Map, command::put_exchange};
 use crate::{
     collections::{
         store::writing::update,
+        table::op,
         types::{
             error::Error,
+            scratch::with_encoded,
             value::{Key, Value},
             version::Version,
+            wire::put_bytes,
         },
     },
     schema::check_sent,
@@ -57,7 +62,13 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
         change: impl Fn(Option<V>) -> Option<V>,
     ) -> impl Future<Output = Result<(Version, Option<V>), Error<K>>> + Unpin {
         let Self { map, key } = self;
-        update(self.map.port.store().clone(), None, move || {
+        let read = with_encoded(&key, |key| {
+            let mut get = BytesMut::from(&[op::GET][..]);
+            put_bytes(&mut get, key);
+            map.port.read_id(&get)
+        });
+
+        update(map.port.store().clone(), read, None, move || {
             // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = map.port.read(|state| state.keep(&key)).unzip();
             let after = change(before);
