@@ -124,3 +124,50 @@ fn guide_lists_each_type() {
         assert_eq!(line.expect(ty).contains("| as JSON |"), *needs_json, "{ty}");
     }
 }
+
+#[test]
+fn hexadecimal_digits_may_have_a_prefix() {
+    let mut value = as_json();
+    value["bytes"] = json!("0x01ff");
+    let encoded = Row::schema().unwrap().encode(&serde_json::from_value(value).unwrap());
+    assert_eq!(encoded.unwrap(), row().encode().unwrap());
+}
+
+/// Refuses other lengths, as the signatures and filters of a blockchain do.
+#[mosaik::data]
+#[serde(try_from = "bytes::Bytes")]
+struct FixedBytes<const N: usize>(bytes::Bytes);
+
+impl<const N: usize> TryFrom<bytes::Bytes> for FixedBytes<N> {
+    type Error = &'static str;
+
+    fn try_from(bytes: bytes::Bytes) -> Result<Self, Self::Error> {
+        if bytes.len() == N { Ok(Self(bytes)) } else { Err("wrong length") }
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn struct_with_long_byte_strings_gains_a_field(nodes: [Network; 2]) {
+    #[mosaik::stream("tests.types.headers")]
+    struct Header {
+        signature: FixedBytes<65>,
+        bloom: FixedBytes<256>,
+    }
+
+    #[mosaik::stream("tests.types.headers")]
+    struct WithFee {
+        signature: FixedBytes<65>,
+        bloom: FixedBytes<256>,
+        fee: Option<u64>,
+    }
+
+    let (producer, mut consumer) = (Header::producer(&nodes[0]), WithFee::consumer(&nodes[1]));
+    let header = Header {
+        signature: FixedBytes(vec![1; 65].into()),
+        bloom: FixedBytes(vec![2; 256].into()),
+    };
+    assert!(soon(producer.send(header)).await.is_ok());
+
+    let header = soon(consumer.next()).await.unwrap();
+    assert_eq!((header.signature.0[64], header.bloom.0[255], header.fee), (1, 2, None));
+}

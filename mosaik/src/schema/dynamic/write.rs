@@ -278,13 +278,15 @@ fn parse<T: FromStr>(value: &DynamicValue) -> Option<T> {
     }
 }
 
-/// Reads hexadecimal text, or a list of numbers.
+/// Reads hexadecimal text with or without `0x`, or a list of numbers.
 fn bytes_of(value: &DynamicValue) -> Option<Vec<u8>> {
     match value {
         DynamicValue::List(items) => items.iter().map(parse).collect(),
         // The schemas of older releases do not mark a UUID.
-        DynamicValue::Text(text) if text.len() == 36 => from_hex(&text.replace('-', "")),
-        DynamicValue::Text(text) => from_hex(text),
+        DynamicValue::Text(text) if text.len() == 36 && text.contains('-') => {
+            from_hex(&text.replace('-', ""))
+        }
+        DynamicValue::Text(text) => from_hex(text.strip_prefix("0x").unwrap_or(text)),
         _ => None,
     }
 }

@@ -380,7 +380,7 @@ impl<'a> Planner<'a> {
                 "give it a default that is always the same, and that no `#[serde(from)]` computes"
             }
             FieldDefault::Untraced => {
-                "its default is unknown, since a type beside it refuses all sample values"
+                "this field is not at fault: its default is unknown, since a type beside it refuses all sample values"
             }
         };
         let path = self.path_of(&field.names[0]);

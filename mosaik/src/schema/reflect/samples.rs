@@ -7,6 +7,7 @@ use crate::schema::shape::Leaf;
 pub(super) fn count_for_schema(leaf: Leaf, all: usize) -> usize {
     match leaf {
         Leaf::Str => 15,
+        Leaf::Bytes => 13,
         Leaf::I8 | Leaf::I16 | Leaf::I32 | Leaf::I64 | Leaf::I128 => 5,
         Leaf::U8 | Leaf::U16 | Leaf::U32 | Leaf::U64 | Leaf::U128 => 5,
         _ => all,
@@ -62,8 +63,12 @@ pub(super) const TEXTS: &[&str] = &[
     "1970-01-01T00:00:00+00:00[+00:00]",
 ];
 
-/// Lengths of byte strings: empty, ids, keys, hashes, signatures.
-pub(super) const BYTE_STRINGS: &[usize] = &[0, 16, 32, 1, 2, 4, 8, 12, 20, 24, 33, 48, 64];
+/// Lengths of byte strings: empty, ids, keys, hashes, signatures, filters. Those after the first 13 are
+/// used only to build values.
+pub(super) const BYTE_STRINGS: &[usize] = &[
+    0, 16, 32, 1, 2, 4, 8, 12, 20, 24, 33, 48, 64, 65, 96, 256, 128, 3, 5, 6, 10, 28, 36, 40, 49,
+    56, 57, 66, 72, 80, 97, 114, 144, 192, 384, 512, 1024,
+];
 
 /// Sample integers. Those after the first five, such as a port and a year, are used only to build
 /// values, not for schemas.
