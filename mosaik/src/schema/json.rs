@@ -15,19 +15,26 @@
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 
+mod exact;
 mod unique_keys;
 
-use std::ops::{Deref, DerefMut};
+use std::{
+    any::type_name,
+    ops::{Deref, DerefMut},
+    sync::Once,
+};
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{self, DeserializeOwned},
 };
 
-use self::unique_keys::UniqueKeys;
+pub(super) use self::exact::ROUNDED_DECIMAL;
+use self::{exact::ExactJson, unique_keys::UniqueKeys};
 use super::{
     codec::explained,
     reflect::{is_tracer, json_sample},
+    symmetry::ShapeChecker,
 };
 
 /// The only field of [`JsonText`], by which schemas and layouts identify it.
@@ -48,7 +55,7 @@ struct JsonText {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Json<T>(pub T);
 
-/// Writes a value as JSON text with sorted keys. A format for people gets the value itself.
+/// Writes a value as JSON text with sorted keys and hash sets. A format for people gets the value itself.
 ///
 /// # Errors
 /// If [`serde_json::to_value`] refuses the value, or an object in it has a key twice.
@@ -59,10 +66,23 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
     if out.is_human_readable() {
         return value.serialize(out);
     }
-    let refuse = |error| {
-        explained(format!("a `{}` cannot be carried as JSON: {error}", std::any::type_name::<T>()))
-    };
-    JsonText { mosaik_json: canonical_text(value).map_err(refuse)? }.serialize(out)
+    let refuse =
+        |error| explained(format!("a `{}` cannot be carried as JSON: {error}", type_name::<T>()));
+    let text = canonical_text(value);
+
+    if exact::take_rounding() {
+        if type_name::<S>() == type_name::<ShapeChecker<'_>>() {
+            return Err(serde::ser::Error::custom(ROUNDED_DECIMAL));
+        }
+        log_rounding(type_name::<T>());
+    }
+    JsonText { mosaik_json: text.map_err(refuse)? }.serialize(out)
+}
+
+/// No sample may have shown it. An error would then end the snapshots of a group that goes on.
+fn log_rounding(name: &str) {
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| tracing::error!("in a `{name}`, {ROUNDED_DECIMAL}"));
 }
 
 /// Reads what [`serialize`] has written.
@@ -103,7 +123,7 @@ where
 
 pub(super) fn canonical_text<T: Serialize + ?Sized>(value: &T) -> serde_json::Result<String> {
     serde_json::from_str::<UniqueKeys>(&serde_json::to_string(value)?)?;
-    let mut value = serde_json::to_value(value)?;
+    let mut value = serde_json::to_value(ExactJson(value))?;
     // Any crate of the program may turn on `preserve_order`.
     value.sort_all_objects();
     serde_json::to_string(&value)

@@ -30,7 +30,7 @@ impl<T: Serialize> ErasedValue for T {
     }
 
     fn check(&self, checker: ShapeChecker<'_>) -> bool {
-        self.serialize(checker).is_ok()
+        checker.check(self).is_ok()
     }
 }
 

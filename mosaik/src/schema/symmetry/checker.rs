@@ -14,6 +14,7 @@ use super::{
 };
 use crate::schema::{
     difference::name,
+    json::ROUNDED_DECIMAL,
     shape::{Leaf, Parts, Shape},
     type_code::ErasedValue,
 };
@@ -76,6 +77,18 @@ impl<'a> ShapeChecker<'a> {
         let is_written = value.check(outside.at(Some(&parts.root), location));
         // A value that fails to serialize is never sent.
         is_written.then(|| found.into_inner())
+    }
+
+    /// Checks the value at this location.
+    pub(in crate::schema) fn check<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
+        self.note_rounding(value.serialize(self))
+    }
+
+    fn note_rounding(self, written: Result<()>) -> Result<()> {
+        let Err(SerializeFailure { is_rounded: true }) = written else { return written };
+        let text = format!("in {}, {ROUNDED_DECIMAL}", self.location);
+        self.found.borrow_mut().add(AsymmetryKind::Rounded, text);
+        Ok(())
     }
 
     /// Records that `written` is not the shape that is read here.
@@ -399,7 +412,7 @@ macro_rules! inside {
             type Error = SerializeFailure;
 
             fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-                value.serialize(self.next(None))
+                self.next(None).check(value)
             }
 
             fn end(self) -> Result<()> {
@@ -444,7 +457,7 @@ macro_rules! inside_structs {
                 name: &'static str,
                 value: &T,
             ) -> Result<()> {
-                value.serialize(self.next(Some(name)))
+                self.next(Some(name)).check(value)
             }
 
             fn end(self) -> Result<()> {
@@ -459,7 +472,9 @@ inside_structs! { SerializeStruct SerializeStructVariant }
 
 /// The value's `Serialize` returned an error.
 #[derive(Debug)]
-pub(in crate::schema) struct SerializeFailure;
+pub(in crate::schema) struct SerializeFailure {
+    is_rounded: bool,
+}
 
 impl Display for SerializeFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -470,7 +485,7 @@ impl Display for SerializeFailure {
 impl std::error::Error for SerializeFailure {}
 
 impl ser::Error for SerializeFailure {
-    fn custom<T: Display>(_: T) -> Self {
-        Self
+    fn custom<T: Display>(message: T) -> Self {
+        Self { is_rounded: message.to_string().ends_with(ROUNDED_DECIMAL) }
     }
 }

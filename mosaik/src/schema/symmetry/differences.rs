@@ -12,6 +12,8 @@ pub(super) enum AsymmetryKind {
     /// Variants or fields are written at other positions than they are read from.
     Shifted,
     SelfDescribing,
+    /// JSON rounds the value.
+    Rounded,
 }
 
 /// Keeps the first mismatch of the most informative kind.

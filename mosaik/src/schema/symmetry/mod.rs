@@ -141,8 +141,13 @@ fn fault_of(code: TypeCode, parts: &Parts) -> Result<(), SymmetryFailure> {
 
 fn examine(code: TypeCode, value: &dyn ErasedValue, parts: &Parts) -> Option<String> {
     let (kind, difference) = ShapeChecker::examine(value, parts)?;
-    // That may be in a variant which the program never writes.
-    (kind != AsymmetryKind::SelfDescribing && !round_trips(code, value)).then_some(difference)
+    let is_fault = match kind {
+        // That may be in a variant which the program never writes.
+        AsymmetryKind::SelfDescribing => false,
+        AsymmetryKind::Rounded => true,
+        _ => !round_trips(code, value),
+    };
+    is_fault.then_some(difference)
 }
 
 /// Returns true if the value and its mutations round-trip. A value that cannot be encoded passes,

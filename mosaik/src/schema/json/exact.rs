@@ -1,0 +1,172 @@
+//! Sorts the hash sets in JSON, and finds a decimal that becomes a float.
+//!
+//! Serde shows neither, so each part of the value is recognized by the name of its type.
+
+use std::{any::type_name, cell::Cell};
+
+use serde::ser::{self, Error, Serialize, Serializer};
+use serde_json::Value;
+
+use crate::schema::canonical::own_name;
+
+pub(in crate::schema) const ROUNDED_DECIMAL: &str = "a `Decimal` loses digits as a float; turn off \
+    rust_decimal's feature `serde-float` (`cargo tree -e features -i rust_decimal` shows who turns it on), \
+    and use `serde-with-float` for the types of your API";
+
+thread_local! {
+    /// Set when a decimal is written as a float. Serde has no way back for that but an error.
+    static IS_ROUNDED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns true if [`ExactJson`] has rounded a decimal on this thread since the last call.
+pub(super) fn take_rounding() -> bool {
+    IS_ROUNDED.take()
+}
+
+pub(super) struct ExactJson<'a, T: ?Sized>(pub(super) &'a T);
+
+impl<T: Serialize + ?Sized> Serialize for ExactJson<'_, T> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let name = type_name::<T>();
+        if !has_random_order(name) {
+            return self.0.serialize(ExactSerializer { out, name });
+        }
+
+        let set = self.0.serialize(ExactSerializer { out: serde_json::value::Serializer, name });
+        sorted(set.map_err(S::Error::custom)?).serialize(out)
+    }
+}
+
+/// A set with a fixed hasher is left as it is, since stored digests have its order.
+fn has_random_order(name: &str) -> bool {
+    name.contains("HashSet<")
+        && matches!(own_name(name), "HashSet" | "AHashSet" | "GenericHashSet")
+        && !["BuildHasher", "FixedState"].iter().any(|fixed| name.contains(fixed))
+}
+
+fn sorted(mut set: Value) -> Value {
+    set.sort_all_objects();
+    if let Value::Array(elements) = &mut set {
+        elements.sort_by_cached_key(Value::to_string);
+    }
+    set
+}
+
+/// Wraps the parts of a value whose type has this name in [`ExactJson`].
+struct ExactSerializer<S> {
+    out: S,
+    name: &'static str,
+}
+
+struct ExactCompound<C>(C);
+
+macro_rules! forward_leaves {
+    ($($method:ident($($argument:ident: $ty:ty),*);)*) => {$(
+        fn $method(self, $($argument: $ty),*) -> Result<S::Ok, S::Error> {
+            self.out.$method($($argument),*)
+        }
+    )*};
+}
+
+macro_rules! forward_wrappers {
+    ($($method:ident($($argument:ident: $ty:ty),*);)*) => {$(
+        fn $method<T: Serialize + ?Sized>(self, $($argument: $ty,)* value: &T) -> Result<S::Ok, S::Error> {
+            self.out.$method($($argument,)* &ExactJson(value))
+        }
+    )*};
+}
+
+macro_rules! forward_compounds {
+    ($($kind:ident: $method:ident($($argument:ident: $ty:ty),*);)*) => {$(
+        type $kind = ExactCompound<S::$kind>;
+
+        fn $method(self, $($argument: $ty),*) -> Result<Self::$kind, S::Error> {
+            self.out.$method($($argument),*).map(ExactCompound)
+        }
+    )*};
+}
+
+impl<S: Serializer> Serializer for ExactSerializer<S> {
+    type Ok = S::Ok;
+    type Error = S::Error;
+
+    fn serialize_f64(self, value: f64) -> Result<S::Ok, S::Error> {
+        if self.name.contains("rust_decimal::")
+            && own_name(self.name).trim_end_matches('>') == "Decimal"
+        {
+            IS_ROUNDED.set(true);
+        }
+        self.out.serialize_f64(value)
+    }
+
+    forward_leaves! {
+        serialize_bool(value: bool);
+        serialize_i8(value: i8);
+        serialize_i16(value: i16);
+        serialize_i32(value: i32);
+        serialize_i64(value: i64);
+        serialize_i128(value: i128);
+        serialize_u8(value: u8);
+        serialize_u16(value: u16);
+        serialize_u32(value: u32);
+        serialize_u64(value: u64);
+        serialize_u128(value: u128);
+        serialize_f32(value: f32);
+        serialize_char(value: char);
+        serialize_str(value: &str);
+        serialize_bytes(value: &[u8]);
+        serialize_none();
+        serialize_unit();
+        serialize_unit_struct(name: &'static str);
+        serialize_unit_variant(name: &'static str, index: u32, variant: &'static str);
+    }
+
+    forward_wrappers! {
+        serialize_some();
+        serialize_newtype_struct(name: &'static str);
+        serialize_newtype_variant(name: &'static str, index: u32, variant: &'static str);
+    }
+
+    forward_compounds! {
+        SerializeSeq: serialize_seq(len: Option<usize>);
+        SerializeTuple: serialize_tuple(len: usize);
+        SerializeTupleStruct: serialize_tuple_struct(name: &'static str, len: usize);
+        SerializeTupleVariant:
+            serialize_tuple_variant(name: &'static str, index: u32, variant: &'static str, len: usize);
+        SerializeMap: serialize_map(len: Option<usize>);
+        SerializeStruct: serialize_struct(name: &'static str, len: usize);
+        SerializeStructVariant:
+            serialize_struct_variant(name: &'static str, index: u32, variant: &'static str, len: usize);
+    }
+}
+
+macro_rules! forward_parts {
+    ($($kind:ident: $($method:ident($($key:ident)?)),+;)*) => {$(
+        impl<C: ser::$kind> ser::$kind for ExactCompound<C> {
+            type Ok = C::Ok;
+            type Error = C::Error;
+
+            $(fn $method<T: Serialize + ?Sized>(
+                &mut self,
+                $($key: &'static str,)?
+                value: &T,
+            ) -> Result<(), C::Error> {
+                self.0.$method($($key,)? &ExactJson(value))
+            })+
+
+            fn end(self) -> Result<C::Ok, C::Error> {
+                self.0.end()
+            }
+        }
+    )*};
+}
+
+forward_parts! {
+    SerializeSeq: serialize_element();
+    SerializeTuple: serialize_element();
+    SerializeTupleStruct: serialize_field();
+    SerializeTupleVariant: serialize_field();
+    SerializeMap: serialize_key(), serialize_value();
+    SerializeStruct: serialize_field(key);
+    SerializeStructVariant: serialize_field(key);
+}
