@@ -168,7 +168,14 @@ impl<T: StateMachineMessage> EventStream<T> {
             });
             if let Err(interruption) = outcome {
                 texts.push(match interruption {
-                    Interruption::Gap => event("reset", Some(&NO_POSITION), "null"),
+                    Interruption::Gap if self.has_state => {
+                        event("reset", Some(&NO_POSITION), "null")
+                    }
+                    // The page reloads its view at this event, and must get all that follows.
+                    Interruption::Gap => match cache.outbox.end().await {
+                        Ok(end) => event("reset", Some(&end), "null"),
+                        Err(error) => problem_event(error.into()),
+                    },
                     Interruption::Failed(error) => problem_event(error.into()),
                 });
                 return Some(texts);
@@ -212,7 +219,7 @@ fn problem_event(problem: Problem) -> Bytes {
     event("problem", None, &problem.report().to_string())
 }
 
-/// Returns the text that sets a browser's last event id without an event.
+/// Returns the event that only sets a browser's last event id. Firefox ignores an id without a line of data.
 fn position_only(position: Offset) -> Bytes {
-    format!("id: {position}\n\n").into()
+    format!("event: position\nid: {position}\ndata:null\n\n").into()
 }

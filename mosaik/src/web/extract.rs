@@ -13,7 +13,7 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 const LAST_EVENT_ID: &str = "last-event-id";
 /// The longest `Idempotency-Key`, in bytes. A longer one gets status 400.
 const MAX_KEY_BYTES: usize = 255;
-/// The id of a `reset` event. An empty id would let a parameter in the URL count again.
+/// The id of a `reset` that a new state follows. An empty id would let a parameter in the URL count again.
 pub(super) const NO_POSITION: &str = "none";
 
 /// The `Idempotency-Key` header, with which an HTTP client marks the attempts of one request.

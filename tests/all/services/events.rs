@@ -35,7 +35,9 @@ impl Browser {
         let rest = self.text.split_off(self.text.find("\n\n").unwrap() + 2);
         let block = std::mem::replace(&mut self.text, rest);
         let field = |name: &str| block.lines().find_map(|line| line.strip_prefix(name));
-        self.last = field("id: ").map_or(self.last, |id| LastEventId(id.parse().ok()));
+        // As in Firefox, an id counts only with data.
+        self.last =
+            field("data:").and(field("id: ")).map_or(self.last, |id| LastEventId(id.parse().ok()));
         Some(
             field("event: ")
                 .zip(field("data: "))
@@ -60,7 +62,7 @@ impl Browser {
 
     async fn expect_reset(&mut self) {
         assert_eq!(self.event().await.unwrap(), "reset null");
-        assert_eq!((self.event().await, self.last), (None, NEW));
+        assert_eq!(self.event().await, None);
     }
 }
 
@@ -145,7 +147,12 @@ async fn trimmed_or_unknown_position_gets_a_reset(nodes: [Network; 4]) {
     pass(5).await;
     let feed = feed(&nodes[3]);
     for id in ["0-0", "18446744073709551615-18446744073709551615"] {
-        Browser::new(feed.stream(LastEventId(id.parse().ok())).await).expect_reset().await;
+        let mut browser = Browser::new(feed.stream(LastEventId(id.parse().ok())).await);
+        browser.expect_reset().await;
+
+        // An item between the reset and the reconnection is not missed.
+        write(&members[0], 7..8).await;
+        Browser::new(feed.stream(browser.last).await).expect([7]).await;
     }
 }
 
@@ -210,6 +217,7 @@ async fn topic_is_filtered_and_a_bad_item_does_not_end_the_feed(nodes: [Network;
     let mut unaffected = Browser::new(feed.stream(NEW).await.filter(|text| text != "bad"));
     writers[0].extend(["bad".into(), "next".into()]).await.unwrap();
     with_state.expect_reset().await;
+    assert_eq!(with_state.last, NEW);
     assert_eq!(browser.event().await.unwrap(), "reset null");
     for browser in [&mut browser, &mut unaffected] {
         assert_eq!(browser.event().await.unwrap(), r#"message "next""#);
