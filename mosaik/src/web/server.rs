@@ -39,7 +39,6 @@ use crate::{
     network::Network,
     system::http::{self, HttpStream},
     telemetry::{EXPOSITION, ExporterGuard},
-    util::sync::Mutex,
 };
 
 /// The time for which a connection may lack a whole request head, or the next part of a body. It exceeds
@@ -51,8 +50,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 const MAX_CONNECTIONS: usize = 65_536;
 /// The time that a drain gives a connection which has no request, or an event stream.
 const CLOSING: Duration = Duration::from_millis(250);
-const TOO_MANY_STREAMS: &str =
-    "too many event streams are open; add API nodes, or raise the hard limit on open files";
+const TOO_MANY_STREAMS: &str = "too many event streams and WebSockets are open; add API nodes, or raise the hard limit on open files";
 
 /// Serves HTTP/1.1 until the node [drains](Network::drain). It then closes the listener, ends the event
 /// streams, and returns when the other requests are finished. The node's groups work until then.
@@ -65,6 +63,15 @@ pub fn serve(
     listener: TcpListener,
     routes: Router,
 ) -> impl Future<Output = ()> + Send + 'static + use<> {
+    serve_at_most(network, listener, routes, MAX_CONNECTIONS.min(raise_file_limit() / 4 * 3))
+}
+
+fn serve_at_most(
+    network: &Network,
+    listener: TcpListener,
+    routes: Router,
+    limit: usize,
+) -> impl Future<Output = ()> + Send + 'static + use<> {
     let drain = network.drain_guard();
     let tasks = network.tasks().clone();
     async move {
@@ -74,8 +81,7 @@ pub fn serve(
         // Otherwise axum builds the handlers' services for each request.
         let routes = routes.with_state(());
         let open = TaskTracker::new();
-        let limit = MAX_CONNECTIONS.min(raise_file_limit() / 4 * 3);
-        // Event streams never end, and must leave connections for probes and other requests.
+        // Event streams and WebSockets never end, and must leave connections for probes and other requests.
         let streams = Arc::new(Semaphore::new(limit / 10 * 9));
         let serve = |stream| {
             open.track_future(serve_client(stream, routes.clone(), streams.clone(), drain.clone()))
@@ -97,22 +103,26 @@ async fn serve_client(
     drain: DrainGuard,
 ) {
     // This fails only if the connection is closed already.
-    let Ok(address) = configure(stream.inner()) else { return };
+    let Ok(address) = configure(&stream.inner().socket) else { return };
     let routes = TowerToHyperService::new(routes);
     let is_awaited = AtomicBool::new(false);
-    let stream_permit = Mutex::new(None);
+    let stream_permit = stream.inner().permit.clone();
     let service = service_fn(|mut request: Request<Incoming>| {
         is_awaited.store(true, Ordering::Relaxed);
         request.extensions_mut().insert(ConnectInfo(address));
         routes.call(request.map(with_timeout)).map(|Ok(response)| {
-            let ends = response.headers().get(CONTENT_TYPE).is_none_or(|it| it != EVENT_STREAM);
+            let ends = response.headers().get(CONTENT_TYPE).is_none_or(|it| it != EVENT_STREAM)
+                && response.status() != StatusCode::SWITCHING_PROTOCOLS;
             is_awaited.store(ends, Ordering::Relaxed);
             // An error closes the connection. Unlike after an error status, a browser then tries again.
-            let permit = (!ends).then(|| streams.try_acquire()).transpose().inspect_err(|_| {
-                Problem::new(StatusCode::SERVICE_UNAVAILABLE, "")
-                    .with_cause(TOO_MANY_STREAMS)
-                    .report();
-            });
+            let permit = (!ends)
+                .then(|| streams.clone().try_acquire_owned())
+                .transpose()
+                .inspect_err(|_| {
+                    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "")
+                        .with_cause(TOO_MANY_STREAMS)
+                        .report();
+                });
             permit.map(|permit| {
                 *stream_permit.lock() = permit;
                 response
@@ -200,4 +210,49 @@ pub fn metrics_route<S: Clone + Send + Sync + 'static>() -> Router<S> {
     let exporter = Arc::new(ExporterGuard::begin());
     let render = move || async move { ([(CONTENT_TYPE, EXPOSITION)], exporter.render()) };
     Router::new().route("/metrics", get(render))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        sync::mpsc,
+    };
+
+    use super::*;
+
+    /// Returns the connection if the request gets a response.
+    async fn request(address: SocketAddr, path: &str) -> Option<TcpStream> {
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        let head =
+            format!("GET {path} HTTP/1.1\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n");
+        socket.write_all(head.as_bytes()).await.ok()?;
+        socket.read_u8().await.ok().map(|_| socket)
+    }
+
+    #[tokio::test]
+    async fn upgraded_connections_count_and_leave_some_for_probes() {
+        let (sender, mut upgrades) = mpsc::unbounded_channel();
+        let upgrade = async move |request: Request<Body>| {
+            sender.send(hyper::upgrade::on(request)).unwrap();
+            StatusCode::SWITCHING_PROTOCOLS
+        };
+        let network = Network::builder("web.upgrades").offline().build().await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let routes = health_routes(&network).route("/socket", get(upgrade));
+        tokio::spawn(serve_at_most(&network, listener, routes, 10));
+
+        let mut open = Vec::new();
+        for _ in 0..9 {
+            let client = request(address, "/socket").await.unwrap();
+            open.push((client, upgrades.recv().await.unwrap().await.unwrap()));
+        }
+        assert!(request(address, "/socket").await.is_none());
+        let _last = request(address, "/healthz").await.unwrap();
+        assert!(request(address, "/healthz").await.is_none());
+
+        open.pop();
+        assert!(request(address, "/socket").await.is_some());
+    }
 }
