@@ -51,8 +51,8 @@ spec:
       labels:
         app: my-app
     spec:
-      # Longer than MOSAIK_SHUTDOWN_TIMEOUT.
-      terminationGracePeriodSeconds: 30
+      # Longer than MOSAIK_SHUTDOWN_DELAY and MOSAIK_SHUTDOWN_TIMEOUT together.
+      terminationGracePeriodSeconds: 35
       # Kubernetes would set MOSAIK_* variables for a Service whose name begins with `mosaik`.
       enableServiceLinks: false
       securityContext:
@@ -99,6 +99,9 @@ spec:
               value: /data
             - name: MOSAIK_STORAGE
               value: disk
+            # Services and ingresses learn of the stop meanwhile.
+            - name: MOSAIK_SHUTDOWN_DELAY
+              value: 5s
             - name: MOSAIK_SHUTDOWN_TIMEOUT
               value: 25s
           ports:

@@ -1,17 +1,21 @@
 //! A node's shutdown: the work that a drain waits for, and the share of each step in the time limit.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::{
     sync::CancellationToken,
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
 use super::Readiness;
+use crate::system::tasks::Tasks;
 
 /// The most time that is kept for notifying peers and closing connections.
 const CLOSING: Duration = Duration::from_secs(1);
@@ -26,6 +30,8 @@ pub(crate) struct Shutdown(Arc<ShutdownState>);
 #[derive(Debug)]
 struct ShutdownState {
     limit: Duration,
+    delay: Duration,
+    is_announced: AtomicBool,
     started_at: OnceLock<Instant>,
     leaves_at: OnceLock<Instant>,
     started: CancellationToken,
@@ -42,9 +48,11 @@ impl Shutdown {
     pub(crate) const DEFAULT_LIMIT: Duration = Duration::from_secs(9);
     const LONGEST_LIMIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-    pub(crate) fn new(limit: Duration, readiness: &Readiness) -> Self {
+    pub(crate) fn new(limit: Duration, delay: Duration, readiness: &Readiness) -> Self {
         Self(Arc::new(ShutdownState {
             limit: limit.min(Self::LONGEST_LIMIT),
+            delay: delay.min(Self::LONGEST_LIMIT),
+            is_announced: AtomicBool::new(false),
             started_at: OnceLock::new(),
             leaves_at: OnceLock::new(),
             started: CancellationToken::new(),
@@ -54,6 +62,31 @@ impl Shutdown {
             last_work: TaskTracker::new(),
             readiness: readiness.clone(),
         }))
+    }
+
+    /// Makes the node unready, and [starts](Self::start) after the delay, in which load balancers notice that.
+    pub(crate) fn announce(&self, tasks: &Tasks) {
+        if self.0.delay.is_zero() {
+            return self.start();
+        }
+
+        self.0.is_announced.store(true, Relaxed);
+        self.0.readiness.leave();
+        let shutdown = self.clone();
+        tasks.spawn("shutdown.delay", async move {
+            sleep(shutdown.0.delay).await;
+            shutdown.start();
+        });
+    }
+
+    #[cfg(all(feature = "main", unix))]
+    pub(crate) fn is_announced(&self) -> bool {
+        self.0.is_announced.load(Relaxed) || self.has_started()
+    }
+
+    #[cfg(feature = "main")]
+    pub(crate) fn delay(&self) -> Duration {
+        self.0.delay
     }
 
     /// Makes the node unready, and refuses new work. The time limit counts from the first call.

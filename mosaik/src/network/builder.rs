@@ -240,6 +240,13 @@ impl NetworkBuilder {
         self
     }
 
+    /// Makes a [drain](Network::drain) begin with this time, in which the node is unready and works as
+    /// before, so that load balancers stop sending it requests. It adds to the shutdown timeout. Default 0.
+    pub fn with_shutdown_delay(mut self, delay: Duration) -> Self {
+        self.config.shutdown_delay = delay;
+        self
+    }
+
     /// Serves metrics for Prometheus at this address, by HTTP: `/metrics`, and beside it `/healthz`
     /// and `/readyz`. Default: nowhere.
     ///

@@ -69,6 +69,8 @@ pub struct NetworkConfig {
     pub prometheus_addr: Option<SocketAddr>,
     /// The longest time that draining and leaving take together. Default 9 s.
     pub shutdown_timeout: Duration,
+    /// The time for which the node is unready before it drains. Default 0.
+    pub shutdown_delay: Duration,
     /// The timeouts and limits of connections.
     pub transport: transport::Config,
 }
@@ -99,6 +101,7 @@ impl Default for NetworkConfig {
             #[cfg(feature = "prometheus")]
             prometheus_addr: None,
             shutdown_timeout: Shutdown::DEFAULT_LIMIT,
+            shutdown_delay: Duration::ZERO,
             transport: transport::Config::default(),
         }
     }

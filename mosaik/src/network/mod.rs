@@ -197,6 +197,7 @@ impl Network {
     /// Begins the shutdown: the node turns unready, and takes no new calls or jobs. Returns when
     /// those in progress have finished and all [drain guards](Network::drain_guard) are dropped, or
     /// with a warning after two thirds of the [shutdown timeout](NetworkBuilder::with_shutdown_timeout).
+    /// With a [delay](NetworkBuilder::with_shutdown_delay), all but the first step wait for that.
     ///
     /// Call [`Network::shutdown`] next; it gets the rest of the timeout, and at least a third.
     /// `#[mosaik::main]` does both at SIGTERM and Ctrl-C.
@@ -206,7 +207,7 @@ impl Network {
         let shutdown = self.shutdown.clone();
         let tasks = self.tasks.clone();
         async move {
-            tasks.entered(async { shutdown.start() }).await;
+            tasks.entered(async { shutdown.announce(&tasks) }).await;
             tasks.token().run_until_cancelled(shutdown.drained()).await;
         }
     }

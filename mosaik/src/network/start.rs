@@ -99,7 +99,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     });
     let store = OptionFuture::from(store).await.transpose()?;
     let readiness = Readiness::starting();
-    let shutdown = Shutdown::new(config.shutdown_timeout, &readiness);
+    let shutdown = Shutdown::new(config.shutdown_timeout, config.shutdown_delay, &readiness);
     #[cfg(feature = "prometheus")]
     let exporter = exporter(&config, &network_id, &readiness)?;
     let (mut sampler, telemetry) = Sampler::new(&network_id);

@@ -225,6 +225,11 @@ pub(crate) struct MosaikFlags {
     #[arg(long, id = "mosaik-shutdown-timeout", value_name = "TIME", value_parser = span)]
     pub(crate) shutdown_timeout: Option<Duration>,
 
+    /// Time after SIGTERM for which the node is unready and still works, for load balancers [env:
+    /// MOSAIK_SHUTDOWN_DELAY]
+    #[arg(long, id = "mosaik-shutdown-delay", value_name = "TIME", value_parser = span)]
+    pub(crate) shutdown_delay: Option<Duration>,
+
     /// Let admitted peers see what this node declares and does; `--inspection=false` refuses that
     /// [env: MOSAIK_INSPECTION=false]
     #[arg(

@@ -42,12 +42,12 @@ pub(super) async fn start(mut settings: ProgramSettings) -> Result<Vec<Network>,
 }
 
 /// Drains all networks at once. It begins when the future is first polled, and ends within the
-/// shutdown timeout even if their runtime is blocked.
+/// shutdown delay and timeout even if their runtime is blocked.
 pub(super) fn drain(networks: &[Network]) -> impl Future<Output = ()> + use<> {
     let drained = networks.iter().map(|network| {
         let drained = network.drain();
         let shutdown = network.shutdown_state().clone();
-        async move { timeout_at(shutdown.end(), drained).await }
+        async move { timeout_at(shutdown.end() + shutdown.delay(), drained).await }
     });
     join_all(drained).map(drop)
 }

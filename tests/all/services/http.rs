@@ -167,3 +167,20 @@ async fn body_that_stops_arriving_fails() {
     client.read_to_string(&mut response).await.unwrap();
     assert!(response.ends_with("deadline has elapsed"), "{response}");
 }
+
+#[test]
+fn shutdown_delay_makes_the_node_unready_before_it_drains() {
+    mosaik::testing::simulate(1, async |simulation| {
+        let delay = std::time::Duration::from_secs(5);
+        let node = simulation.builder().with_shutdown_delay(delay).build().await.unwrap();
+        node.readiness().wait().await.unwrap();
+        let server = node.drain_guard();
+
+        let signalled_at = tokio::time::Instant::now();
+        assert!(tokio::time::timeout(delay / 5, node.drain()).await.is_err());
+        assert_eq!(node.readiness().reasons(), ["the node is leaving"]);
+
+        server.started().await;
+        assert_eq!(signalled_at.elapsed().as_secs(), 5);
+    });
+}

@@ -66,6 +66,7 @@ pub(crate) struct ProgramSettings {
     pub(crate) prometheus_addr: Option<SocketAddr>,
     inspection: bool,
     shutdown_timeout: Duration,
+    shutdown_delay: Duration,
     #[cfg(feature = "console")]
     pub(crate) console: Option<crate::console::Config>,
     /// The log filter, in the syntax of tracing's `EnvFilter`.
@@ -177,6 +178,12 @@ impl ProgramSettings {
                 Some(inspection) => inspection,
                 None => env.flag("MOSAIK_INSPECTION")?.unwrap_or(true),
             },
+            shutdown_delay: match flags.shutdown_delay {
+                Some(delay) => delay,
+                None => env
+                    .value("MOSAIK_SHUTDOWN_DELAY", "time such as `5s`", span)?
+                    .unwrap_or_default(),
+            },
             shutdown_timeout: match flags.shutdown_timeout {
                 Some(limit) => limit,
                 None => env
@@ -214,6 +221,7 @@ impl ProgramSettings {
             .with_groups(groups::Config::builder().with_upgrade(self.upgrade))
             .with_inspection(self.inspection)
             .with_shutdown_timeout(self.shutdown_timeout)
+            .with_shutdown_delay(self.shutdown_delay)
             .with_relay_mode(self.relays.clone())
             .with_address_services(self.address_services);
         for server in &self.address_servers {
