@@ -210,3 +210,15 @@ async fn reader_type_opens_readers(nodes: [Network; 2]) {
     reach(reader.when(), version).await;
     eventually(secs(5), "the entry", || reader.contains_key(&"a".into())).await;
 }
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn write_outlasts_its_future_and_the_last_handle(nodes: [Network; 3]) {
+    let stays = Scores::new(&nodes[0], "dropped");
+    online(stays.when()).await;
+
+    drop(Scores::new(&nodes[1], "dropped").insert("member".into(), 1));
+    eventually(secs(5), "the member's write", || stays.len() == 1).await;
+
+    drop(Scores::client(&nodes[2], "dropped").insert("client".into(), 2));
+    eventually(secs(5), "the client's write", || stays.len() == 2).await;
+}

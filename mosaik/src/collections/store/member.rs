@@ -15,15 +15,19 @@ use tokio_util::sync::DropGuard;
 use super::{root::PublishedStore, translator::StoreTranslator, when::When};
 use crate::{
     collections::types::events::CollectionEvents,
-    groups::{GroupCaller, Keep, MemberState, services::clients::ClientHandle},
+    groups::{
+        GroupCaller, Keep, MemberState,
+        services::clients::{ClientHandle, flush},
+    },
     id::GroupId,
     schema::sealed,
     util::sync::Mutex,
 };
 
-/// Ends a store's member or client when it is dropped.
+/// Ends a store's member or client when its last clone is dropped.
+#[derive(Clone)]
 pub(super) enum StoreOwner {
-    Member { member: Arc<MemberState>, _leave: DropGuard },
+    Member { member: Arc<MemberState>, _leave: Arc<DropGuard> },
     Client(Arc<ClientHandle>),
 }
 
@@ -138,6 +142,22 @@ impl Store {
 
     pub(crate) fn id(&self) -> &GroupId {
         self.core.config().group_id()
+    }
+}
+
+/// A write whose future was dropped is still applied, so the member or client stays for those.
+impl Drop for Store {
+    fn drop(&mut self) {
+        if self.core.queue().is_empty() || self.core.queue().is_closed() {
+            return;
+        }
+
+        let guards = (self.owner.clone(), self.core.shutdown().last_work());
+        let flushed = flush(self.core.clone());
+        self.core.tasks().spawn("collections.flush", async move {
+            flushed.await;
+            drop(guards);
+        });
     }
 }
 

@@ -250,7 +250,7 @@ impl Store {
             options,
             life,
             core.caller(),
-            StoreOwner::Member { member: core.clone(), _leave: leave },
+            StoreOwner::Member { member: core.clone(), _leave: Arc::new(leave) },
         );
         let kinds = spec.field_kinds();
         let published = store.published.clone();

@@ -523,8 +523,11 @@ impl Registry {
             let core = self.new_caller(config, tasks);
             let health = ClientHealth::new(core.clone(), readiness);
             self.telemetry.add(health.meter());
-            let flush =
-                self.members.track_future(clients::flush(core.clone(), self.leaving.clone()));
+            let (leaving, flush) = (self.leaving.clone(), clients::flush(core.clone()));
+            let flush = self.members.track_future(async move {
+                leaving.cancelled().await;
+                flush.await;
+            });
             core.tasks().spawn("groups.flush", flush);
             let client = Arc::new(clients::start(core, &self.functions, key, health));
             clients.insert(id, Arc::downgrade(&client));

@@ -5,7 +5,6 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
 
 use super::{
     connection::{ClientConnection, ClientError, MemberContact, RETRY_PAUSE, malformed},
@@ -54,15 +53,14 @@ impl Drop for ClientHandle {
     }
 }
 
-/// Once the node leaves: waits for the outstanding calls, as long as one call would at most.
-pub(crate) async fn flush(core: Arc<GroupCaller>, leaving: CancellationToken) {
-    leaving.cancelled().await;
+/// Waits for the outstanding calls, as long as one call would at most.
+pub(crate) async fn flush(core: Arc<GroupCaller>) {
     let deadline = Instant::now() + core.limit();
     while let (_, calls @ 1..) = core.queue().counts() {
         let deadline = core.queue().extend_deadline(deadline, core.limit());
         if Instant::now() >= deadline.min(core.shutdown().leave_by()) {
             let config = core.config();
-            tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this client's last commands, which may be lost", config.title.name);
+            tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this node's last commands, which may be lost", config.title.name);
             return;
         }
         sleep(RETRY_PAUSE).await;
