@@ -224,3 +224,47 @@ async fn slow_query_runs_once_and_blocks_no_thread_of_the_runtime() {
     assert_eq!((report.unwrap(), RUNS.load(Relaxed)), (0, 1));
     mosaik_tests::eventually(LIMIT, "the command", || member.read(|till| till.0) == 1).await;
 }
+
+#[tokio::test]
+async fn waiting_query_that_is_no_longer_polled_holds_no_command_back() {
+    use std::sync::{
+        OnceLock,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    };
+
+    static RUNS: AtomicUsize = AtomicUsize::new(0);
+    static END: OnceLock<()> = OnceLock::new();
+    const MAX_SLOW_QUERIES: usize = 16;
+
+    #[mosaik::group_state("tests.reads.unpolled", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Till(u64);
+
+    #[mosaik::group_state]
+    impl Till {
+        pub fn add(&mut self) -> u64 {
+            self.0 += 1;
+            self.0
+        }
+
+        pub fn report(&self) -> u64 {
+            RUNS.fetch_add(1, Relaxed);
+            END.wait();
+            self.0
+        }
+    }
+
+    let nodes = mosaik_tests::nodes::<1>().await;
+    let member = Till::join(&nodes[0], key());
+    within(member.when().online()).await;
+
+    let mut reports = join_all((0..=MAX_SLOW_QUERIES).map(|_| member.report()));
+    let are_running = || RUNS.load(Relaxed) == MAX_SLOW_QUERIES;
+    tokio::select! {
+        _ = &mut reports => panic!("the queries have ended early"),
+        _ = mosaik_tests::eventually(Duration::from_secs(30), "the queries", are_running) => {}
+    }
+    END.set(()).unwrap();
+
+    assert_eq!(within(member.add()).await.unwrap(), 1);
+}

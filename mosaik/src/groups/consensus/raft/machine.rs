@@ -4,7 +4,7 @@ use std::{
     future::poll_fn,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{Arc, Weak},
     task::Poll,
     time::Duration,
 };
@@ -17,7 +17,7 @@ use openraft::{
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::{OwnedRwLockWriteGuard, RwLock, mpsc, watch},
-    time::Instant,
+    time::{Instant, sleep},
 };
 
 use super::{
@@ -47,6 +47,9 @@ const COMMANDS_AT_ONCE: u64 = 4096;
 const BYTES_AT_ONCE: usize = 1024 * 1024;
 const TIME_AT_ONCE: Duration = Duration::from_millis(10);
 
+/// The longest time for which the gate stays locked after a wait for slow queries.
+const MAX_GATE_HOLD: Duration = Duration::from_millis(100);
+
 /// A snapshot is due when panics have taken this long since the last.
 const MAX_REWIND_TIME: Duration = Duration::from_secs(5);
 
@@ -54,6 +57,7 @@ pub(super) struct Machine {
     /// `None` while a blocking thread replaces the state, and after a failed rebuild.
     replicated: Option<Box<dyn ReplicatedState>>,
     gate: Arc<RwLock<()>>,
+    held_gate: Weak<OwnedRwLockWriteGuard<()>>,
     last: Option<EntryId>,
     membership: StoredMembership,
     log: RaftLog,
@@ -121,6 +125,7 @@ impl Machine {
     ) -> Self {
         Self {
             gate: replicated.gate(),
+            held_gate: Weak::new(),
             replicated: Some(replicated),
             last: None,
             membership: StoredMembership::default(),
@@ -343,9 +348,8 @@ impl RaftStateMachine<Types> for Machine {
                         self.answer(&mut responders)?;
                         run_woken_task().await;
                     }
-                    let mut gate = self.lock_gate(&mut responders).await?;
+                    let gate = self.lock_gate(&mut responders).await?;
                     if self.replicated()?.prepare(&logged.item) {
-                        drop(gate);
                         self.answer(&mut responders)?;
                         let save = |state: &mut dyn ReplicatedState| {
                             state.save();
@@ -357,7 +361,6 @@ impl RaftStateMachine<Types> for Machine {
                         if std::mem::take(&mut self.since.is_rewound) {
                             self.since.rewind_time += started.elapsed();
                         }
-                        gate = self.lock_gate(&mut responders).await?;
                     }
 
                     let applied = self.apply_item(entry.log_id, &logged.item).await;
@@ -434,12 +437,27 @@ impl Machine {
     async fn lock_gate(
         &mut self,
         responders: &mut Vec<ApplyResponder<Types>>,
-    ) -> io::Result<OwnedRwLockWriteGuard<()>> {
-        if let Ok(gate) = self.gate.clone().try_write_owned() {
+    ) -> io::Result<Arc<OwnedRwLockWriteGuard<()>>> {
+        if let Some(gate) = self.held_gate.upgrade() {
             return Ok(gate);
         }
+        if let Ok(gate) = self.gate.clone().try_write_owned() {
+            return Ok(Arc::new(gate));
+        }
+
         self.answer(responders)?;
-        Ok(self.gate.clone().write_owned().await)
+        let started = Instant::now();
+        let gate = Arc::new(self.gate.clone().write_owned().await);
+
+        // The lock is fair, so a steady load of slow queries would admit only one entry between two of them.
+        let hold = MAX_GATE_HOLD.min(started.elapsed() / 4);
+        let held = gate.clone();
+        self.held_gate = Arc::downgrade(&gate);
+        self.tasks.spawn("raft-gate", async move {
+            sleep(hold).await;
+            drop(held);
+        });
+        Ok(gate)
     }
 
     /// Publishes the applied entries, and only then completes their proposals.

@@ -119,7 +119,8 @@ async fn evaluate_queries(
         queries.truncate(slow);
     }
     let member = core.clone();
-    run_blocking(core, move || evaluate_now(&member, barrier, types, &queries)).await?
+    let limit = core.config().consensus().query_timeout;
+    run_blocking(core, limit, move || evaluate_now(&member, barrier, types, &queries)).await?
 }
 
 fn evaluate_now(

@@ -42,8 +42,12 @@ impl<M: StateMachine> TypedMember<M> {
         })
     }
 
-    /// Returns `None` if the node has ended. A panic of the query is that of the caller.
-    async fn query_without_blocking(self: &Arc<Self>, query: M::Query) -> Option<QueryResultAt<M>> {
+    /// Returns `None` if it cannot begin within `limit`. A panic of the query is that of the caller.
+    async fn query_without_blocking(
+        self: &Arc<Self>,
+        query: M::Query,
+        limit: Duration,
+    ) -> Option<QueryResultAt<M>> {
         let kind = BuildHasherDefault::<DefaultHasher>::new().hash_one(discriminant(&query));
         let thread = self.core().service::<QueryTimes>().thread_for([kind]);
         if thread == QueryThread::Task {
@@ -52,7 +56,7 @@ impl<M: StateMachine> TypedMember<M> {
 
         let member = self.clone();
         let run = AssertUnwindSafe(move || member.timed_query(kind, query));
-        let result = run_blocking(self.core(), || catch_unwind(run)).await?;
+        let result = run_blocking(self.core(), limit, || catch_unwind(run)).await?;
         Some(result.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 }
@@ -83,7 +87,7 @@ pub(crate) async fn strong<M: StateMachine>(
 
             // A query may panic on a state that lacks its caller's writes.
             if caught_up.covers(core, shared.published().index()) {
-                let result = shared.query_without_blocking(query.clone()).await?;
+                let result = shared.query_without_blocking(query.clone(), time_left()?).await?;
                 if caught_up.covers(core, result.state_position())
                     && core.results().is_confirmed() == is_confirmed
                 {

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tokio::time::Instant;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 
 use crate::{
     groups::{MemberState, member::query_gate::QueryGate},
@@ -45,17 +48,32 @@ impl QueryTimes {
     }
 }
 
-/// Runs queries on a blocking thread. Returns `None` if the node has ended.
+/// Runs queries on a blocking thread. Returns `None` if they cannot begin within `limit`, or the node has ended.
 pub(super) async fn run_blocking<T: Send + 'static>(
     core: &MemberState,
+    limit: Duration,
     queries: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    let gate = core.service::<QueryGate>().0.clone().read_owned().await;
-    let run = move || {
-        let _gate = gate;
-        queries()
-    };
-    core.tasks().blocking("groups.query", run).await
+    let gate = core.service::<QueryGate>().0.clone();
+    let tasks = core.tasks().clone();
+    let (mut sender, result) = oneshot::channel();
+
+    // A caller that stopped polling while it waited for the gate would hold it, and stop the applier.
+    core.tasks().spawn("groups.query", async move {
+        let acquired = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            acquired = timeout(limit, gate.read_owned()) => acquired,
+        };
+        let Ok(guard) = acquired else { return };
+        let run = move || {
+            let output = queries();
+            drop(guard);
+            sender.send(output).ok();
+        };
+        tasks.blocking("groups.query", run).await;
+    });
+    result.await.ok()
 }
 
 #[cfg(test)]
