@@ -77,7 +77,7 @@ impl From<SharedTotal> for u64 {
     }
 }
 
-#[mosaik::group_state("tests.large.shared", quorum = 3)]
+#[mosaik::group_state("tests.large.shared", quorum = 3, snapshot_every = 20)]
 #[derive(Clone, Default)]
 struct SharedBank(SharedTotal);
 
@@ -105,6 +105,31 @@ async fn panic_repeats_no_command_in_a_state_that_clones_share(nodes: [Network; 
     pass(20).await;
     for member in &members {
         assert_eq!(member.read(|bank| u64::from(bank.0.clone())), 5);
+    }
+}
+
+// On real threads, where commands run while a snapshot is written.
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_of_a_state_that_clones_share_has_no_later_command() {
+    let nodes = mosaik_tests::nodes::<3>().await;
+    let members = nodes.each_ref().map(|node| SharedBank::join(node, key()));
+    within(members[0].when().online()).await;
+    members[0].deposit(1).await.unwrap();
+    members[0].deposit(0).await.unwrap_err();
+
+    for _ in 0..3 {
+        let writers = members.iter().map(|member| async move {
+            for _ in 0..50 {
+                member.deposit(1).await.unwrap();
+            }
+        });
+        join_all(writers).await;
+        members[0].deposit(0).await.unwrap_err();
+    }
+
+    for (member, total) in members.iter().zip(452..) {
+        member.deposit(1).await.unwrap();
+        assert_eq!(member.read(|bank| u64::from(bank.0.clone())), total);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Applies the log to the replica, and delivers the outcomes to the waiting calls.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{
     sync::{RwLock, watch},
@@ -421,6 +421,11 @@ impl ReplicaApplier {
     }
 }
 
+fn charge_panic(core: &MemberState, session: SessionId, command: &[u8], cost: Duration) {
+    let source = (session, command.first().copied().unwrap_or_default());
+    core.service::<PanicBreaker>().on_panic(source, cost, Instant::now());
+}
+
 impl ReplicatedState for ReplicaApplier {
     fn gate(&self) -> Arc<RwLock<()>> {
         self.core.service::<QueryGate>().0.clone()
@@ -462,12 +467,7 @@ impl ReplicatedState for ReplicaApplier {
             return Ok(false);
         }
         let on_panic = |session, command: &[u8]| {
-            let source = (session, command.first().copied().unwrap_or_default());
-            self.core.service::<PanicBreaker>().on_panic(
-                source,
-                self.savepoints.clone_time(),
-                Instant::now(),
-            );
+            charge_panic(&self.core, session, command, self.savepoints.clone_time());
         };
         let discard = |torn| self.core.tasks().drop_elsewhere(torn);
         let rewound = self.replica.rewind(panicked.clone(), &mut self.out, on_panic, discard);
@@ -503,12 +503,19 @@ impl ReplicatedState for ReplicaApplier {
         #[cfg(any(test, feature = "faults"))]
         if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsSessions)
         {
-            return Box::new(ReplicaSnapshotEncoder(
-                self.replica.freeze().without_sessions(),
-                self.core.clone(),
-            ));
+            return Box::new(ReplicaSnapshotEncoder {
+                replica: self.replica.freeze().without_sessions(),
+                encoded: None,
+                core: self.core.clone(),
+            });
         }
-        Box::new(ReplicaSnapshotEncoder(self.replica.freeze(), self.core.clone()))
+
+        let is_shared = self.replica.shares_state_with_clones();
+        Box::new(ReplicaSnapshotEncoder {
+            replica: self.replica.freeze(),
+            encoded: is_shared.then(|| encode_measured(self.replica.freeze())),
+            core: self.core.clone(),
+        })
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
@@ -541,8 +548,18 @@ impl ReplicatedState for ReplicaApplier {
         entries: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         self.log_sharing();
+        let started = Instant::now();
         let rebuilt = self.replica.rebuild(panicked, snapshot, entries, &mut self.out);
         let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
+        if let Some((_, last)) = entries.last() {
+            let first = self.replica.index().next().0.saturating_sub(last.indices());
+            let positions = skipped.iter().map(|it| it.index.0.saturating_sub(first) as usize);
+            for (session, command) in positions.filter_map(|position| last.command(position)) {
+                let cost = started.elapsed() / skipped.len() as u32;
+                charge_panic(&self.core, session, command, cost);
+            }
+        }
+
         let count: u64 = entries.iter().map(|(_, payload)| payload.indices()).sum();
         self.on_rebuilt(Index(self.replica.index().0.saturating_sub(count)), skipped);
         Ok(())
@@ -600,19 +617,28 @@ impl ReplicatedState for ReplicaApplier {
     }
 }
 
-struct ReplicaSnapshotEncoder(state::FrozenReplica, Arc<MemberState>);
+struct ReplicaSnapshotEncoder {
+    replica: state::FrozenReplica,
+    /// Present if later commands would change the frozen state too.
+    encoded: Option<Result<(Rope, usize), StateError>>,
+    core: Arc<MemberState>,
+}
+
+fn encode_measured(replica: state::FrozenReplica) -> Result<(Rope, usize), StateError> {
+    replica.encode_measured().map_err(|error| StateError(error.to_string()))
+}
 
 impl SnapshotSource for ReplicaSnapshotEncoder {
     fn encode(self: Box<Self>) -> Result<Rope, StateError> {
-        let (snapshot, bytes) =
-            self.0.encode_measured().map_err(|error| StateError(error.to_string()))?;
-        self.1.service::<StateSize>().set_bytes(self.1.config(), bytes as u64);
+        let Self { replica, encoded, core } = *self;
+        let (snapshot, bytes) = encoded.unwrap_or_else(|| encode_measured(replica))?;
+        core.service::<StateSize>().set_bytes(core.config(), bytes as u64);
         Ok(snapshot)
     }
 
     fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
-        let core = self.1.clone();
-        let format = self.0.format().clone();
+        let core = self.core.clone();
+        let format = self.replica.format().clone();
         // A collection keeps the bytes that it has decoded.
         let factory = core.replica_factory.get().filter(|_| !core.config().is_collection());
         let snapshot = self.encode().and_then(|snapshot| {

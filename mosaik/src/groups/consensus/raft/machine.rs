@@ -190,7 +190,9 @@ impl Machine {
         self.replace_blocking("raft-rebuild", move |state| {
             state.rebuild(panicked, bytes.map(|it| it.to_bytes()).as_deref(), &items)
         })
-        .await
+        .await?;
+        self.since.rewind_time += started.elapsed();
+        Ok(())
     }
 
     /// Reports a fatal failure, and returns the error that stops openraft.
