@@ -20,8 +20,8 @@ mod unique_keys;
 
 use std::{
     any::type_name,
+    collections::BTreeSet,
     ops::{Deref, DerefMut},
-    sync::Once,
 };
 
 use serde::{
@@ -36,6 +36,7 @@ use super::{
     reflect::{is_tracer, json_sample},
     symmetry::ShapeChecker,
 };
+use crate::util::sync::Mutex;
 
 /// The only field of [`JsonText`], by which schemas and layouts identify it.
 pub(super) const TEXT_FIELD: &str = "mosaik_json";
@@ -80,9 +81,12 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
 }
 
 /// No sample may have shown it. An error would then end the snapshots of a group that goes on.
-fn log_rounding(name: &str) {
-    static LOGGED: Once = Once::new();
-    LOGGED.call_once(|| tracing::error!("in a `{name}`, {ROUNDED_DECIMAL}"));
+fn log_rounding(name: &'static str) {
+    static LOGGED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let is_new = LOGGED.lock().insert(name);
+    if is_new {
+        tracing::error!("in a `{name}`, {ROUNDED_DECIMAL}");
+    }
 }
 
 /// Reads what [`serialize`] has written.
