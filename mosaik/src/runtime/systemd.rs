@@ -43,7 +43,7 @@ impl Notifier {
             let mut changes: Vec<_> = all.iter().map(|it| it.0.changes()).collect();
             loop {
                 // A node that was superseded stops alone, and the others go on.
-                let running = all.iter().filter(|it| !it.1.is_announced());
+                let running = all.iter().filter(|node| !node.1.is_announced());
                 let running: Vec<_> = running.map(|it| &it.0).collect();
                 if let Err(error) = self.0.send(message(&running).as_bytes()) {
                     tracing::warn!(%error, "systemd cannot be notified");

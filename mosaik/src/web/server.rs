@@ -111,7 +111,10 @@ async fn serve_client(
         is_awaited.store(true, Ordering::Relaxed);
         request.extensions_mut().insert(ConnectInfo(address));
         routes.call(request.map(with_timeout)).map(|Ok(response)| {
-            let ends = response.headers().get(CONTENT_TYPE).is_none_or(|it| it != EVENT_STREAM)
+            let ends = response
+                .headers()
+                .get(CONTENT_TYPE)
+                .is_none_or(|media_type| media_type != EVENT_STREAM)
                 && response.status() != StatusCode::SWITCHING_PROTOCOLS;
             is_awaited.store(ends, Ordering::Relaxed);
             // An error closes the connection. Unlike after an error status, a browser then tries again.

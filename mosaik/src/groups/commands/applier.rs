@@ -553,7 +553,8 @@ impl ReplicatedState for ReplicaApplier {
         let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
         if let Some((_, last)) = entries.last() {
             let first = self.replica.index().next().0.saturating_sub(last.indices());
-            let positions = skipped.iter().map(|it| it.index.0.saturating_sub(first) as usize);
+            let positions =
+                skipped.iter().map(|panic| panic.index.0.saturating_sub(first) as usize);
             for (session, command) in positions.filter_map(|position| last.command(position)) {
                 let cost = started.elapsed() / skipped.len() as u32;
                 charge_panic(&self.core, session, command, cost);

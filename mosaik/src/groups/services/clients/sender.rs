@@ -109,7 +109,7 @@ struct ClientSender {
     connection: Arc<ClientConnection>,
     /// The leader, or a follower that passes requests on to it.
     leader: Option<Arc<MemberContact>>,
-    /// The one that was found when requests to that were abandoned.
+    /// The member that was found while `leader` was silent. The next search returns it.
     next_route: Arc<Mutex<Option<MemberContact>>>,
     searched_at: Instant,
     /// The time of the leader's last response; `None` if it must be greeted again.
