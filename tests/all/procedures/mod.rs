@@ -3,4 +3,5 @@
 mod bank;
 mod guide;
 mod identify;
+mod membership;
 mod simulated;

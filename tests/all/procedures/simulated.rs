@@ -18,7 +18,7 @@ fn key() -> GroupKey {
     GroupKey::from_secret(KEY)
 }
 
-async fn join(nodes: &[Network]) -> Vec<Group<Ledger>> {
+pub(super) async fn join(nodes: &[Network]) -> Vec<Group<Ledger>> {
     let members = Vec::from_iter(nodes.iter().map(|it| LedgerSettings::FIRST.builder(it).join()));
     for member in &members {
         within(secs(60), "the ledger", member.when().online()).await;

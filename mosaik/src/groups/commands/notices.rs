@@ -10,6 +10,7 @@ use crate::{
     groups::{
         MemberState,
         consensus::formation::{self, FormationStatus},
+        member::membership::MembershipNotes,
         member::results::{CheckpointId, ReplicaDigest, ResultsClaim, ResultsState},
         replica::format::FormatClaim,
         storage::{DiskMark, StartHistory},
@@ -75,6 +76,8 @@ pub(crate) enum WorkerNotice {
     Load { incarnation: IncarnationId, nonce: Option<u64> },
     /// To an observer, at the start of a bond: the marks of the sender's disk.
     History(StartHistory),
+    /// At the start of a bond, and after each change.
+    Membership(MembershipNotes),
 }
 
 /// Returns true if the notice is on its way.

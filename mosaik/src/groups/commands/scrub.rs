@@ -19,12 +19,14 @@ use super::{
 };
 use crate::{
     groups::{
+        member::membership::MembershipNotes,
         member::{
             state::MemberState,
             upkeep::{MemberUpkeep, ScrubProgress},
         },
         replica::state::operator_marks,
         storage::DiskStore,
+        types::ids::MemberId,
         types::{config::Storage, error::OperateError},
     },
     id::PeerId,
@@ -56,7 +58,7 @@ pub enum KeptResponses {
 pub struct ScrubReport {
     /// The members whose files hold nothing older than the scrub.
     pub scrubbed: Vec<PeerId>,
-    /// The others, each with the reason. They scrub by themselves once that is gone.
+    /// The others and former members, each with the reason. They scrub by themselves once that is gone.
     pub pending: BTreeMap<PeerId, String>,
 }
 
@@ -64,23 +66,65 @@ pub(crate) async fn scrub(
     core: &MemberState,
     responses: KeptResponses,
 ) -> Result<ScrubReport, OperateError> {
+    // The side that has kept its majority wins a merge after its scrub, and replays this one's commands.
+    if core.config().replays()
+        && core.formats().claim().awaited_voters > 0
+        && let Some(lost) = former_members(core).first()
+    {
+        return Err(OperateError::Split(*lost));
+    }
+
     let forgets_keys = responses == KeptResponses::Forget;
     let marks = upkeep::request(core, UpkeepRequest::Scrub { forgets_keys }).await?;
-    let members = core.node().ok_or(OperateError::Timeout)?.current_view().members.clone();
-    let mut peers = BTreeSet::from_iter(members.iter().filter_map(|it| core.peer_of(it)));
-    // A learner that has just died is no member any more.
-    let catalog = core.discovery().catalog();
-    peers.extend(
-        catalog.peers().filter(|it| it.groups().contains(&core.config().id)).map(|it| *it.id()),
-    );
-    let outcomes = join_all(
-        peers
-            .iter()
-            .map(|peer| timeout(SCRUB_TIMEOUT, await_member(core, *peer, marks.scrubbed_us))),
-    );
-    let outcomes =
-        core.tasks().until_cancelled(outcomes).await.ok_or(OperateError::GroupTerminated)?;
+
+    // A node that joins during the first round may get a snapshot from before the scrub.
     let mut report = ScrubReport::default();
+    for _ in 0..2 {
+        let round = await_members(core, marks.scrubbed_us, report.pending);
+        report =
+            core.tasks().until_cancelled(round).await.ok_or(OperateError::GroupTerminated)??;
+    }
+
+    if core.config().storage == Storage::Disk {
+        for peer in former_members(core).into_iter().filter(|peer| !report.scrubbed.contains(peer))
+        {
+            let reason = format!(
+                "it is no member any more, and may have files; start it, or erase its disk and evict {peer}"
+            );
+            report.pending.insert(peer, reason);
+        }
+    }
+    Ok(report)
+}
+
+fn members(core: &MemberState) -> Option<BTreeSet<PeerId>> {
+    let members = core.node()?.current_view().members.clone();
+    Some(members.iter().filter_map(|member| core.peer_of(member)).collect())
+}
+
+fn former_members(core: &MemberState) -> BTreeSet<PeerId> {
+    let former = MembershipNotes::of(core).former.with_copy();
+    &former - &members(core).unwrap_or_default()
+}
+
+/// Waits for all members but those that are known to be `pending`.
+async fn await_members(
+    core: &MemberState,
+    scrubbed_us: u64,
+    pending: BTreeMap<PeerId, String>,
+) -> Result<ScrubReport, OperateError> {
+    let mut peers = members(core).ok_or(OperateError::Timeout)?;
+    // A node that is about to join is no member yet.
+    let catalog = core.discovery().catalog();
+    let announced = catalog.peers().filter(|record| record.groups().contains(&core.config().id));
+    peers.extend(announced.map(|record| *record.id()));
+    peers.retain(|peer| !pending.contains_key(peer));
+
+    let waits =
+        peers.iter().map(|peer| timeout(SCRUB_TIMEOUT, await_member(core, *peer, scrubbed_us)));
+    let outcomes = join_all(waits).await;
+
+    let mut report = ScrubReport { scrubbed: Vec::new(), pending };
     for (peer, outcome) in peers.into_iter().zip(outcomes) {
         match outcome.unwrap_or_else(|_| Err("it has not finished in five minutes".into())) {
             Ok(()) => report.scrubbed.push(peer),
@@ -112,7 +156,7 @@ async fn await_member(core: &MemberState, peer: PeerId, scrubbed_us: u64) -> Res
 
 async fn progress_of(core: &MemberState, peer: PeerId) -> Result<ScrubProgress, String> {
     if peer == core.local() {
-        return Ok(core.service::<MemberUpkeep>().scrub_progress());
+        return Ok(ScrubProgress::of(core));
     }
     let bond =
         core.bonds().borrow().iter().find(|it| it.bond.peer() == peer).map(|it| it.bond.clone());
@@ -131,13 +175,19 @@ pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Ou
     async move {
         let upkeep = core.service::<MemberUpkeep>();
         let mut marks = upkeep.marks.subscribe();
-        let mut progress = ScrubProgress::default();
-        while let Ok(due_us) = marks
-            .wait_for(|it| it.scrubbed_us > progress.scrubbed_us)
-            .await
-            .map(|it| it.scrubbed_us)
-        {
-            let error = Box::pin(scrub_files(&core, &store, due_us)).await.err();
+        let mut status = core.leader_status().subscribe();
+        loop {
+            let mut progress = ScrubProgress::of(&core);
+            let due_us = marks.borrow_and_update().scrubbed_us;
+            let Some(member) = progress.member.filter(|_| due_us > progress.scrubbed_us) else {
+                // `core` holds both senders. The status changes when this node joins again.
+                tokio::select! {
+                    _ = marks.changed() => continue,
+                    _ = status.changed(), if due_us > 0 => continue,
+                }
+            };
+
+            let error = Box::pin(scrub_files(&core, &store, member, due_us)).await.err();
             match &error {
                 None => progress.scrubbed_us = due_us,
                 Some(_) if error == progress.error => {}
@@ -157,6 +207,7 @@ pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Ou
 async fn scrub_files(
     core: &MemberState,
     store: &DiskStore,
+    member: MemberId,
     scrubbed_us: u64,
 ) -> Result<(), String> {
     let group = core.config().id;
@@ -179,5 +230,7 @@ async fn scrub_files(
         }
         sleep(pauses.pause()).await;
     }
-    store.scrub(group, scrubbed_us).await.map_err(|error| error.to_string())
+
+    // Under a new member id this node may have stored the past again.
+    store.scrub(group, scrubbed_us ^ member.session()).await.map_err(|error| error.to_string())
 }

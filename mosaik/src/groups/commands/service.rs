@@ -17,7 +17,7 @@ use crate::groups::{
     member::{
         calls::{MAX_BATCH_CALLS, RequestRefusal},
         state::MemberState,
-        upkeep::MemberUpkeep,
+        upkeep::{MemberUpkeep, ScrubProgress},
     },
     replica::{
         encoding::{
@@ -148,7 +148,7 @@ impl MemberService {
                 ));
             }
             MemberRequest::ScrubProgress => {
-                return Ok(encode(&self.core.service::<MemberUpkeep>().scrub_progress()));
+                return Ok(encode(&ScrubProgress::of(&self.core)));
             }
             MemberRequest::History => {
                 let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());

@@ -4,6 +4,7 @@ pub(crate) mod caller;
 pub(crate) mod calls;
 pub(crate) mod committed;
 pub(crate) mod content;
+pub(crate) mod membership;
 pub(crate) mod meter;
 pub(crate) mod query_gate;
 mod reader;

@@ -8,7 +8,11 @@ use std::sync::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::{groups::replica::state::OperatorMarks, util::sync::Mutex};
+use super::state::MemberState;
+use crate::{
+    groups::{replica::state::OperatorMarks, types::ids::MemberId},
+    util::sync::Mutex,
+};
 
 #[derive(Default)]
 pub(crate) struct MemberUpkeep {
@@ -27,6 +31,8 @@ pub(crate) struct ScrubProgress {
     pub(crate) scrubbed_us: u64,
     /// The reason why it cannot complete a later one.
     pub(crate) error: Option<String>,
+    #[serde(skip)]
+    pub(crate) member: Option<MemberId>,
 }
 
 impl MemberUpkeep {
@@ -42,9 +48,17 @@ impl MemberUpkeep {
     pub(crate) fn awaits_restore(&self) -> bool {
         self.awaits_restore.load(Ordering::Relaxed)
     }
+}
 
-    pub(crate) fn scrub_progress(&self) -> ScrubProgress {
-        let scrubbed_us = self.marks.borrow().scrubbed_us;
-        self.files.lock().clone().unwrap_or(ScrubProgress { scrubbed_us, error: None })
+impl ScrubProgress {
+    /// Returns the progress of this node under its present member id.
+    pub(crate) fn of(core: &MemberState) -> Self {
+        let upkeep = core.service::<MemberUpkeep>();
+        let member = core.node().map(|node| node.me());
+        match upkeep.files.lock().clone() {
+            Some(progress) if progress.member == member => progress,
+            Some(_) => Self { member, ..Self::default() },
+            None => Self { scrubbed_us: upkeep.marks.borrow().scrubbed_us, error: None, member },
+        }
     }
 }

@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
+
 use crate::{groups::types::error::storage::StorageError, id::GroupId, system::disk::Disk};
 
 /// The name of the store's folder in the data directory.
@@ -54,6 +56,28 @@ impl StoreFolder {
     /// Writes a file atomically.
     pub(super) async fn replace(&self, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
         self.disk.replace(path, bytes, || Ok(())).await.map_err(StorageError::io(path))
+    }
+
+    /// Like [`Self::replace`], with a hash after the bytes.
+    pub(super) async fn replace_hashed(
+        &self,
+        path: &Path,
+        body: &[u8],
+    ) -> Result<(), StorageError> {
+        self.replace(path, &[body, blake3::hash(body).as_bytes()].concat()).await
+    }
+
+    /// Reads what [`Self::replace_hashed`] has written; no bytes if there is no file. It blocks.
+    pub(super) fn read_hashed(&self, path: &Path) -> Result<Bytes, StorageError> {
+        let file = match self.disk.read(path) {
+            Err(error) if is_absent(&error) => return Ok(Bytes::new()),
+            file => file.map_err(StorageError::io(path))?,
+        };
+
+        match file.split_last_chunk::<32>() {
+            Some((body, hash)) if blake3::hash(body) == *hash => Ok(Bytes::copy_from_slice(body)),
+            _ => Err(StorageError::damaged(path, "its checksum is wrong")),
+        }
     }
 
     pub(super) async fn sync(&self) -> Result<(), StorageError> {

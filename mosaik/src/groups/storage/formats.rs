@@ -45,10 +45,8 @@ fn number(member: MemberId) -> u64 {
 
 /// A file that is missing or damaged counts as empty.
 fn read_all(folder: &StoreFolder, member: MemberId) -> FormatFile {
-    let file = folder.disk.read(&folder.file(number(member), FORMAT)).unwrap_or_default();
-    let sound = file.split_last_chunk::<32>().filter(|(body, hash)| blake3::hash(body) == **hash);
-    let mut file: FormatFile =
-        sound.and_then(|(body, _)| schema::decode(body).ok()).unwrap_or_default();
+    let body = folder.read_hashed(&folder.file(number(member), FORMAT)).unwrap_or_default();
+    let mut file: FormatFile = schema::decode(&body).unwrap_or_default();
 
     if file.formats.first() == Some(&checked_marker()) {
         file.formats.remove(0);
@@ -134,8 +132,7 @@ impl DiskStore {
             }
             let body = schema::encode(&FormatFile { awaited_voters, formats, has_checked_sets })
                 .unwrap_or_default();
-            let file = [&body[..], blake3::hash(&body).as_bytes()].concat();
-            folder.replace(&folder.file(number(member), FORMAT), &file).await
+            folder.replace_hashed(&folder.file(number(member), FORMAT), &body).await
         };
         self.write_file(0, write).await
     }

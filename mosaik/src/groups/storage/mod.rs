@@ -12,6 +12,7 @@ mod formats;
 pub(super) mod fuzzing;
 mod history;
 mod member;
+mod membership;
 mod monitor;
 mod names;
 mod parallel;

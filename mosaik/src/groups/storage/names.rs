@@ -9,6 +9,7 @@ use super::{
     DiskStore,
     change::StoredMembers,
     folder::{StoreFolder, number_of},
+    membership::MEMBERSHIP,
 };
 use crate::{
     groups::{replica::format::description::MachineFormat, types::error::storage::StorageError},
@@ -42,7 +43,12 @@ pub(super) fn leftovers(
     members: &StoredMembers,
 ) -> Result<Vec<PathBuf>, StorageError> {
     let is_stored = |number| members.0.keys().any(|group| number_of(group) == number);
-    Ok([folder.unused(NAME, &is_stored)?, folder.unused(TYPES, &is_stored)?].concat())
+    Ok([
+        folder.unused(NAME, &is_stored)?,
+        folder.unused(TYPES, &is_stored)?,
+        folder.unused(MEMBERSHIP, &is_stored)?,
+    ]
+    .concat())
 }
 
 impl DiskStore {

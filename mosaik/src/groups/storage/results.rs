@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{
     DiskStore,
     change::{StoredMembers, StoredSnapshot},
-    folder::{StoreFolder, is_absent},
+    folder::StoreFolder,
 };
 use crate::{
     groups::types::{error::storage::StorageError, ids::MemberId},
@@ -35,23 +35,12 @@ impl StoredSnapshot {
         if body.is_empty() {
             return Ok(());
         }
-        folder
-            .replace(&self.provenance_path(folder), &[body, blake3::hash(body).as_bytes()].concat())
-            .await
+        folder.replace_hashed(&self.provenance_path(folder), body).await
     }
 
     /// Returns no bytes if the snapshot has no provenance. It blocks.
     pub(super) fn read_provenance(&self, folder: &StoreFolder) -> Result<Bytes, StorageError> {
-        let path = self.provenance_path(folder);
-        let file = match folder.disk.read(&path) {
-            Err(error) if is_absent(&error) => return Ok(Bytes::new()),
-            file => file.map_err(StorageError::io(&path))?,
-        };
-        let sound =
-            file.split_last_chunk::<32>().filter(|(body, hash)| blake3::hash(body) == **hash);
-        let (body, _) =
-            sound.ok_or_else(|| StorageError::damaged(&path, "its checksum is wrong"))?;
-        Ok(Bytes::copy_from_slice(body))
+        folder.read_hashed(&self.provenance_path(folder))
     }
 }
 

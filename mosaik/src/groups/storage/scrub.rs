@@ -13,14 +13,14 @@ use super::{
 };
 use crate::{groups::types::error::storage::StorageError, id::GroupId};
 
-/// The extension of the file with the time of a group's last scrub, and a further byte until it is complete.
+/// The extension of the file with the number of a group's last scrub, and a further byte until it is complete.
 const SCRUBBED: &str = "scrubbed";
 
 impl DiskStore {
-    /// Does nothing if this scrub was completed before.
-    pub(crate) async fn scrub(&self, group: GroupId, scrubbed_us: u64) -> Result<(), StorageError> {
+    /// Does nothing if the scrub of this number was completed before.
+    pub(crate) async fn scrub(&self, group: GroupId, number: u64) -> Result<(), StorageError> {
         let path = self.folder.file(number_of(&group), SCRUBBED);
-        let mark = scrubbed_us.to_le_bytes();
+        let mark = number.to_le_bytes();
         let read = path.clone();
         let stored = self.in_folder(|folder| async move {
             let is_empty =

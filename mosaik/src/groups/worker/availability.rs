@@ -14,6 +14,7 @@ use crate::{
             outage::Outage,
             status::Unready,
         },
+        member::membership::MembershipNotes,
         member::{
             caller::LeaderStatus,
             results::{CLOSED, ResultsState},
@@ -204,8 +205,16 @@ impl Availability<'_> {
     fn missing_voters(&self, view: &RaftView) -> Option<Outage> {
         let needed = spec::strict(self.cx.config())
             .filter(|_| self.has_log_on_disk && !self.peers.has_other_quorum())?;
-        // A group that was recovered by hand serves with the voters that it has.
-        self.active.filter(|it| it.flags().lineage.root().is_none())?;
+
+        // A group that was recovered by hand serves with the voters that it has, until its quorum is raised.
+        let active = self.active?;
+        let reformed_with = MembershipNotes::of(&self.cx.core).reformed_with;
+        let is_raised =
+            reformed_with.is_some_and(|(id, quorum)| id == active.id() && quorum < needed);
+        if active.flags().lineage.root().is_some() && !is_raised {
+            return None;
+        }
+
         let founders = view.members.configs.iter().map(|voters| voters.len()).min().unwrap_or(0);
         (founders < needed).then_some(Outage::TooFewFounders { founders, needed })
     }

@@ -166,6 +166,7 @@ impl Worker {
             return Some(self.discard(DiscardReason::Failed).await);
         };
         self.upgrades.on_reformed(&self.cx);
+        self.notes.on_reformed(&self.cx, incarnation);
         if let Some(after) = self.cx.core.results().read(|it| it.confirmation.exact_until()) {
             report_recomputed(
                 &self.cx.core,
@@ -230,6 +231,9 @@ impl Worker {
                 if let Some(active) = self.raft.active_mut() {
                     active.on_resumed(&self.cx);
                 }
+                if let Some(store) = self.persistence.store() {
+                    self.notes.load(&self.cx, store, &mut self.evictions);
+                }
             }
             Err(error) => {
                 self.persistence.on_resume_error(&self.cx, error)?;
@@ -288,7 +292,10 @@ impl Worker {
         tracing::debug!(group = %self.cx.group(), ?reason, "leaving an incarnation");
         let has_entered = self.raft.active().is_some_and(ActiveIncarnation::has_entered);
         let node = self.cx.core.node().filter(|_| retain != LogRetention::Nothing);
-        self.raft.active().into_iter().for_each(|active| self.upgrades.on_left(active));
+        if let Some(active) = self.raft.active() {
+            self.upgrades.on_left(active);
+            self.notes.on_left(active);
+        }
         self.stop_node().await;
         if let Some(node) = node {
             let log = node.retain(retain == LogRetention::All);

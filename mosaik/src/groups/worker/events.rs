@@ -9,7 +9,7 @@ use super::{
     dead_peers::{self, PROBE_INTERVAL},
     handover::{HandoverEffect, HandoverResult, report_merge},
     incarnation::ActiveIncarnation,
-    spec,
+    notes, spec,
 };
 use crate::{
     discovery::{Catalog, PeerDelta, SignedPeerEntry},
@@ -81,6 +81,7 @@ impl Worker {
             }
         }
         self.dead_peers.send_to(&bond);
+        self.notes.send_to(&bond);
 
         // The history comes first, because the mark replaces the one that it is compared with.
         let status = self.record_status(peer, bond.status());
@@ -174,6 +175,9 @@ impl Worker {
                 if self.cx.core.is_observer() && self.persistence.has_seen_beyond(from, &history) {
                     self.on_writer_rollback(from).await;
                 }
+            }
+            WorkerNotice::Membership(theirs) => {
+                notes::merge(&self.cx, theirs, self.raft.active(), &mut self.evictions);
             }
             WorkerNotice::Died { lives } => self.on_dead_peers(lives).await,
             WorkerNotice::Refused { incarnation, index } => {

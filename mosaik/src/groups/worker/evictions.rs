@@ -68,6 +68,15 @@ impl Evictions {
         self.requested.contains(member)
     }
 
+    pub(super) fn requested(&self) -> &BTreeSet<MemberId> {
+        &self.requested
+    }
+
+    /// Continues evictions that were requested before a restart.
+    pub(super) fn resume(&mut self, members: impl Iterator<Item = MemberId>) {
+        self.requested.extend(members);
+    }
+
     pub(super) fn has_callers(&self) -> bool {
         !self.callers.is_empty()
     }

@@ -38,6 +38,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .sample(encode(&WorkerNotice::Digest { incarnation, mark, digest }))
         .sample(encode(&WorkerNotice::Compare { incarnation }))
         .sample(encode(&WorkerNotice::History(Default::default())))
+        .sample(encode(&WorkerNotice::Membership(Default::default())))
         .sample(encode(&WorkerNotice::Load { incarnation, nonce: Some(7) }))
         .sample(encode(&WorkerNotice::Unwanted {
             incarnation,

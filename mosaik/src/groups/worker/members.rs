@@ -31,6 +31,7 @@ use crate::{
             event::{GroupEvent, MembershipReason},
             redundancy::BlockedVoters,
         },
+        member::membership::MembershipNotes,
         types::{error::Error, ids::MemberId},
     },
     id::{PeerId, UniqueId},
@@ -43,6 +44,13 @@ impl Worker {
     pub(super) fn reset_members(&mut self) {
         self.evictions.reset(self.formation.me());
         self.changes.reset();
+    }
+
+    pub(super) async fn publish_notes(&mut self) {
+        // Without a Raft node the evictions are reset, and the stored ones must stay.
+        if self.raft.active().is_some() {
+            self.notes.publish(&self.cx, self.persistence.store(), &self.evictions).await;
+        }
     }
 
     /// At the leader: starts the autopilot's next membership change.
@@ -104,6 +112,14 @@ impl Worker {
                 MemberRoleChange::VoterRemoved => GroupEvent::VoterRemoved(peer, reason),
                 MemberRoleChange::MemberRemoved => GroupEvent::MemberRemoved(peer, reason),
             });
+
+            // A node that has restarted may be a member under another id.
+            let has_copy = change == MemberRoleChange::MemberRemoved
+                && reason != MembershipReason::Left
+                && self.persistence.is_on_disk()
+                && !active.view().members.iter().any(|other| other.is_of(&peer));
+            MembershipNotes::of(&self.cx.core).former.set_copy(peer, has_copy);
+
             if change == MemberRoleChange::MemberRemoved {
                 self.evictions.on_removed(&member);
                 match reason {
@@ -196,13 +212,17 @@ impl Worker {
     ) {
         let member = node.current_view().members.iter().find(|it| it.is_of(&peer)).copied();
         let Some(member) = member else {
+            let was_former = MembershipNotes::of(&self.cx.core).former.set_copy(peer, false);
+            self.publish_notes().await;
             // The caller may have stopped waiting.
-            let _ = done.send(Err(Error::Unsuitable(peer, "it is no member")));
+            let _ = done
+                .send(was_former.then_some(()).ok_or(Error::Unsuitable(peer, "it is no member")));
             return;
         };
         let until = Instant::now() + self.cx.config().consensus().forward_timeout;
         self.evictions.request(peer, member, until, done);
         self.announce_evictions();
+        self.publish_notes().await;
         self.manage_members().await;
         // The member may be blocked already.
         self.resolve_evictions();

@@ -30,6 +30,7 @@ mod incarnation;
 mod lag;
 mod members;
 mod node;
+mod notes;
 mod opening;
 mod operations;
 mod peers;
@@ -67,6 +68,7 @@ use self::{
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
     node::LocalRaft,
+    notes::NotesKeeper,
     peers::KnownPeers,
     persistence::Persistence,
     results::{HashedCheckpoint, ResultsInputs, ResultsKeeper},
@@ -120,6 +122,7 @@ struct Worker {
     startup: StartupWait,
     changes: MembershipChanges,
     evictions: Evictions,
+    notes: NotesKeeper,
     tickets: TicketTracker,
     results: ResultsKeeper,
     outages: OutageReporter,
@@ -189,6 +192,7 @@ impl Worker {
             dead_peers: DeadPeerTracker::default(),
             startup: StartupWait::default(),
             evictions: Evictions::default(),
+            notes: NotesKeeper::default(),
             tickets: TicketTracker::default(),
             results: ResultsKeeper::default(),
             outages: OutageReporter::default(),
@@ -238,6 +242,7 @@ impl Worker {
                             }
                         }
             Box::pin(self.keep_results()).await;
+            self.publish_notes().await;
             if let Some(departure) = &self.departure {
                 // A renewed bond is reported as down, then up: in between, its peer seems gone.
                 if inputs.events.is_empty() || departure.is_overdue(Instant::now()) {

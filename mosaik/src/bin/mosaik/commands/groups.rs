@@ -160,7 +160,9 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
         }
         Evict { peer, .. } => {
             let members = group.members.iter().map(|member| member.peer);
-            let peer = select::member_among(observer, &survey, "member", peer, members)?;
+            // Only the leader knows the former members.
+            let peer = select::member_among(observer, &survey, "member", peer, members)
+                .or_else(|unknown| peer.parse().or(Err(unknown)))?;
             let text = members::evict(observer, group, &keys, peer).await?;
             (json!({ "group": group.id, "evicted": peer }), text)
         }

@@ -47,6 +47,10 @@ pub enum OperateError {
     /// [`Group::storage_error`](crate::groups::Group::storage_error).
     #[error("the member is offline until it can store its log again")]
     StorageFailed,
+    /// An elastic group has gone on without this member, and a scrub would erase the commands that their
+    /// merge replays. Nothing was erased.
+    #[error("the group may be split; wait for {0}, or evict that id if it is gone for good")]
+    Split(crate::id::PeerId),
 }
 
 /// [`OperateError`] under the name that mosaik 0.4 has for a group's errors.
