@@ -4,9 +4,12 @@ use mosaik::{
     Network,
     collections::Map,
     groups::{Group, KeptResponses, OperateError},
+    network::RotatedKeys,
+    testing::reconfigure,
 };
 use mosaik_tests::{
     ledger::{Ledger, LedgerSettings},
+    node_log::NodeLog,
     secs, within,
 };
 use tokio::time::{sleep, timeout};
@@ -94,4 +97,49 @@ async fn recovered_group_waits_only_for_a_raised_quorum(mut nodes: [Network; 3])
         let member = with_quorum(&nodes[0], quorum);
         assert_eq!(timeout(secs(60), member.when().online()).await.is_ok(), serves, "{quorum}");
     }
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn stored_group_does_not_yield_to_the_longer_log_of_an_empty_node(mut nodes: [Network; 2]) {
+    let stored = with_quorum(&nodes[0], 1);
+    within(secs(60), "the ledger", stored.when().online()).await;
+    stored.once(7).pay(7).await.unwrap();
+    nodes[0].leave().await;
+
+    let founded = with_quorum(&nodes[1], 1);
+    within(secs(60), "another ledger", founded.when().online()).await;
+    for id in 0..5 {
+        founded.once(id).pay(id).await.unwrap();
+    }
+
+    let log = NodeLog::listen();
+    nodes.restart(0).await;
+    let stored = with_quorum(&nodes[0], 1);
+    sleep(secs(60)).await;
+    assert_eq!([stored, founded].map(|side| side.read(|ledger| ledger.payments.len())), [1, 5]);
+    assert_eq!(log.count("runs twice"), 1);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn writers_without_the_rotated_key_neither_reform_nor_found(mut nodes: [Network; 4]) {
+    let open = |node: &Network| Map::<u8, u8>::new(node, "bank.rates");
+    let mut maps = Vec::from_iter(nodes[..3].iter().map(open));
+    for keys in [RotatedKeys::new("new").with_previous("bank.rates"), RotatedKeys::new("new")] {
+        for (node, map) in maps[..2].iter_mut().enumerate() {
+            sleep(secs(10)).await;
+            reconfigure(&mut nodes, node, |builder| builder.with_rotated_keys("bank.rates", keys))
+                .await;
+            *map = open(&nodes[node]);
+        }
+    }
+
+    sleep(secs(60)).await;
+    maps[0].insert(1, 1).await.unwrap();
+    assert!(maps[2].insert(2, 2).await.is_err());
+    nodes[2].leave().await;
+
+    let late = open(&nodes[3]);
+    sleep(secs(60)).await;
+    assert!(late.insert(2, 2).await.is_err());
+    assert!(nodes[3].readiness().reasons().concat().contains("rotated keys differ"));
 }

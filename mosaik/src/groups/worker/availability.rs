@@ -177,6 +177,22 @@ impl Availability<'_> {
         }))
     }
 
+    /// Returns true if a collection refuses this node, whose key is only its name, and so the oldest. With any
+    /// other key or a ticket, the peer that refuses may be the outsider, and must hold nothing up.
+    pub(super) fn is_shut_out(&self) -> bool {
+        let config = self.cx.config();
+        let is_refusing = |peer: &PeerId| {
+            !self.peers.statuses().contains_key(peer) && self.cx.bonds.was_refused_by(peer)
+        };
+
+        config.is_collection()
+            && !config.keyring.is_rotated()
+            && config.auth().is_empty()
+            && !self.cx.core.is_observer()
+            && !self.cx.is_online()
+            && self.peers.candidates().iter().any(is_refusing)
+    }
+
     /// Returns true if this member's incarnation was founded beside an older one that refuses it.
     fn is_twin(&self, active: &ActiveIncarnation) -> bool {
         let is_reformed = || active.flags().lineage.root().is_some();

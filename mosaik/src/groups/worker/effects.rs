@@ -47,7 +47,7 @@ impl Worker {
             self.peers.refusals().veto(self.peers.candidates(), self.formation.incarnation());
         veto.own_state = self.raft.active().is_some() && awaits_other_state(&self.cx);
         self.startup.update(&self.cx, &self.peers);
-        veto.expects_members = self.startup.is_waiting();
+        veto.expects_members = self.startup.is_waiting() || self.availability().is_shut_out();
         if veto.expects_members {
             // That wait can end without an event.
             self.ticks.within(TICK);
@@ -394,6 +394,10 @@ impl Worker {
             }
             FormationEvent::Merged { kept, dropped, .. } => {
                 report_merge(&self.cx.core, self.peers.commands_of(kept), dropped);
+            }
+            FormationEvent::YieldRefused { winner } => {
+                tracing::error!(group = %group.fmt_short(), %winner, "{} runs twice, and a merge would discard this side's \
+                    data; stop the members of the wrong side, and empty their data directories", self.cx.name());
             }
             FormationEvent::Entered { incarnation } => {
                 tracing::debug!(group = %group.fmt_short(), %incarnation, "joined an incarnation");

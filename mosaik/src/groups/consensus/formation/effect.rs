@@ -139,6 +139,10 @@ pub(crate) enum FormationEvent {
         dead: usize,
         voters: usize,
     },
+    /// This incarnation has lost a contest, and keeps its state until an operator decides.
+    YieldRefused {
+        winner: IncarnationId,
+    },
     /// Another incarnation is alive, and one of the two must yield.
     RivalFound {
         ours: IncarnationId,

@@ -68,7 +68,7 @@ pub(crate) struct Veto {
     pub(crate) reforming: bool,
     /// True if the group goes on from this member's state only by hand.
     pub(crate) own_state: bool,
-    /// True while a starting node expects members that it has not met.
+    /// True while a starting node expects members that it has not met, or while they shut this node out.
     pub(crate) expects_members: bool,
 }
 

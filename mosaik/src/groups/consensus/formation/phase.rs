@@ -62,6 +62,8 @@ pub(super) struct MemberPhase {
     pub(super) opening: bool,
     pub(super) challenge: Option<Challenge>,
     pub(super) reported_rivals: BTreeSet<IncarnationId>,
+    /// The last winner that was reported with `YieldRefused`.
+    pub(super) refused_winner: Option<IncarnationId>,
     /// The time at which `Removed` was last sent to each removed member.
     pub(super) removal_sent_at: BTreeMap<MemberId, Instant>,
     /// The start of the wait for the winner to which this incarnation has yielded.
@@ -95,6 +97,7 @@ impl MemberPhase {
             opening: false,
             challenge: None,
             reported_rivals: BTreeSet::new(),
+            refused_winner: None,
             removal_sent_at: BTreeMap::new(),
             winner_wait_since: None,
             reported_winner: None,

@@ -20,6 +20,9 @@ use crate::{
 /// The most rivals reported with `RivalFound` per incarnation. Further ones are not reported.
 const MAX_REPORTED_RIVALS: usize = 64;
 
+/// Two foundings within this many milliseconds are those of nodes that have started together.
+const FOUNDING_RACE_MS: u64 = 60_000;
+
 /// The end of a chain of yields.
 enum Winner {
     /// An open incarnation whose leader is bonded.
@@ -158,7 +161,7 @@ impl Formation {
             None => challenger.beats(&winner),
         };
         if has_lost {
-            if !self.keeps_restore(view, challenger.incarnation) {
+            if !self.keeps_state(state, view, challenger.incarnation) {
                 self.propose_once(
                     state,
                     FormationProposal::Yield { winner: challenger.incarnation },
@@ -187,20 +190,36 @@ impl Formation {
         if is_expected
             && able
             && !self.is_yielding(state)
-            && !self.keeps_restore(view, winner.incarnation)
+            && !self.keeps_state(state, view, winner.incarnation)
         {
             state.challenge = None;
             self.propose_once(state, FormationProposal::Yield { winner: winner.incarnation });
         }
     }
 
-    /// Returns true if this incarnation must not yield, since the winner may be the group that its restore has
-    /// replaced. The restore may as well be a stray test, so an operator stops one side.
-    fn keeps_restore(&self, view: &FormationView, winner: IncarnationId) -> bool {
-        let their_root = self.peers.leader_of(winner).and_then(|(_, status)| status.lineage.root());
-        view.is_restored
-            && self.config.strict.is_some()
-            && view.lineage.root().unwrap_or(view.incarnation) != their_root.unwrap_or(winner)
+    /// Returns true if this incarnation must not yield to an unrelated winner. That may be the group which a
+    /// restore has replaced, or one that an empty node has founded. It may as well be the one in use, so an
+    /// operator stops one side.
+    fn keeps_state(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+        winner: IncarnationId,
+    ) -> bool {
+        let ours = view.lineage.root().unwrap_or(view.incarnation);
+        let theirs = self.peers.leader_of(winner).and_then(|(_, status)| status.lineage.root());
+        let theirs = theirs.unwrap_or(winner);
+
+        let is_restored = view.is_restored && self.config.strict.is_some() && ours != theirs;
+        let is_established = ours.founded_ms() < self.config.date_us / 1000
+            || ours.founded_ms().saturating_add(FOUNDING_RACE_MS) < theirs.founded_ms();
+        let would_lose_data = self.config.is_on_disk && !self.config.replays && view.logged > 0;
+        let is_kept = is_restored || would_lose_data && is_established && ours < theirs;
+
+        if is_kept && state.refused_winner.replace(winner) != Some(winner) {
+            self.event(FormationEvent::YieldRefused { winner });
+        }
+        is_kept
     }
 
     /// Keeps the log after a yield until a winner is seen alive, then leaves. The leader withdraws
