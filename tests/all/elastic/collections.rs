@@ -191,6 +191,20 @@ async fn job_is_not_mistaken_for_a_later_one_with_the_same_value(nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+async fn job_is_not_mistaken_for_an_equal_one_with_the_same_id(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    split(&nodes).await;
+    let id = many.jobs().push(1).await.unwrap();
+    let held = many.jobs().take().await.unwrap();
+    assert_eq!(few.jobs().push(1).await.unwrap(), id);
+    few.jobs().remove(id).await.unwrap();
+
+    heal(&nodes, &few, &["jobs.push"]).await;
+    assert!(held.done().await.unwrap());
+    assert!(many.jobs().is_empty());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
 async fn transaction_is_replayed_whole_or_listed(nodes: [Network; 3]) {
     let [few, many, _third] = open(&nodes).await;
     split(&nodes).await;

@@ -433,6 +433,23 @@ fn map_query() -> EntryQuery {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+async fn reformed_half_does_not_take_a_new_field_for_empty(mut nodes: [Network; 3]) {
+    let _olds = found(&nodes).await;
+    let few = replace!(nodes[0], new);
+    let copy_count = || {
+        few.transaction(|tx| {
+            tx.set().insert(tx.audit().len() as u8);
+            Ok(())
+        })
+    };
+    copy_count().await.unwrap();
+
+    nodes.partition(&[&[0], &[1, 2]]);
+    sleep(Duration::from_secs(60)).await;
+    assert!(matches!(copy_count().await, Err(mosaik::collections::TxError::NotYet(_))));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
 async fn writes_of_an_old_half_are_replayed_across_the_switch(mut nodes: [Network; 3]) {
     let olds = found(&nodes).await;
     fill!(olds[0], old);

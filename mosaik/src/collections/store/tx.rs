@@ -148,6 +148,8 @@ pub struct TxCore {
     zone: Option<&'static ZoneLabel>,
     /// The way to the agreed format, in which the members compare responses.
     down: Option<Arc<StoreTranslator>>,
+    /// True if another side may have switched, and filled the fields that the agreed format lacks.
+    may_be_split: bool,
 }
 
 impl TxCore {
@@ -167,6 +169,7 @@ impl TxCore {
             life,
             zone,
             down: None,
+            may_be_split: false,
         }
     }
 
@@ -200,7 +203,9 @@ impl TxCore {
             return None;
         }
         let seen = is_read.then(|| match &self.down {
-            Some(down) => down.digest(field, &command, &response, copy.len() == 0),
+            Some(down) => {
+                down.digest(field, &command, &response, copy.len() == 0 && !self.may_be_split)
+            }
             None => transaction::digest(&response),
         });
         self.steps.borrow_mut().push(RecordedStep { field, command, seen });
@@ -360,7 +365,12 @@ impl Store {
             caller: self.core.local(),
         };
         let tx = TxCore::new(root, at, self.life, self.core.config().zone);
-        let tx = TxCore { down: self.agreed_translator(), ..tx };
+        let down = self.agreed_translator();
+        let may_be_split = down.is_some()
+            && self.core.config().replays()
+            && self.core.formats().claim().awaited_voters > 0;
+        let tx = TxCore { down, may_be_split, ..tx };
+
         let result = run(&tx);
         match tx.failed.take() {
             Some(error) => Err(error),

@@ -7,7 +7,11 @@ use super::upkeep::UpkeepRequest;
 use crate::{
     groups::{
         RequestRefusal,
-        replica::{encoding::session_id::SessionId, replay::ReplayBatch, state::LogTime},
+        replica::{
+            encoding::session_id::SessionId,
+            replay::{HistorySummary, ReplayBatch},
+            state::LogTime,
+        },
         types::index::Index,
     },
     schema,
@@ -40,6 +44,8 @@ pub(crate) enum MemberRequest {
     Upkeep(UpkeepRequest),
     /// To any member. The response is its `ScrubProgress`.
     ScrubProgress,
+    /// Like `History`, with what the journal adds for the state of this summary.
+    HistoryFor(Box<HistorySummary>),
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -154,6 +154,12 @@ impl MemberService {
                 let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());
                 return Ok(encode(&Box::pin(summary).await.ok_or(GroupRequestError::STOPPED)?));
             }
+            MemberRequest::HistoryFor(theirs) => {
+                let summary = node.inspect(move |applier: &ReplicaApplier| {
+                    applier.replica().summary_for(&theirs)
+                });
+                return Ok(encode(&Box::pin(summary).await.ok_or(GroupRequestError::STOPPED)?));
+            }
             MemberRequest::Replay(batch) => {
                 return Ok(encode(&Box::pin(self.replay(&node, from, batch, 0)).await?));
             }

@@ -24,6 +24,8 @@ pub(crate) enum Feature {
     Refusals,
     /// A leader that takes a client's requests from a follower.
     Forwarding,
+    /// A leader that looks up forgotten sessions in its journal for a merge.
+    RecalledSessions,
 }
 
 impl Feature {
@@ -36,12 +38,16 @@ impl Feature {
             | Self::TimeReset
             | Self::Refusals
             | Self::Forwarding => FeatureLevel(3),
+            Self::RecalledSessions => FeatureLevel(4),
         }
     }
 
     /// Returns false if a tailing reader that lacks it still gets the right state.
     pub(super) const fn concerns_readers(self) -> bool {
-        !matches!(self, Self::GroupTime | Self::Refusals | Self::Forwarding)
+        !matches!(
+            self,
+            Self::GroupTime | Self::Refusals | Self::Forwarding | Self::RecalledSessions
+        )
     }
 }
 

@@ -17,6 +17,7 @@ use crate::{
             applier::ReplicaApplier,
             requests::{MemberRequest, decode, encode},
         },
+        compat::Feature,
         consensus::{
             bonds::BondHandle,
             formation::{DiscardReason, HandoverOutcome, Input},
@@ -281,7 +282,14 @@ impl RetainedState {
             let limit = core.limit().saturating_add(transmission_limit(request.len()));
             leader.request(request, limit).await.ok()
         };
-        let theirs: HistorySummary = decode(&request(MemberRequest::History).await?)?;
+        let history = match leader.level().has(Feature::RecalledSessions) {
+            true => {
+                MemberRequest::HistoryFor(state.history().summary(state.applied().index()).into())
+            }
+            false => MemberRequest::History,
+        };
+        let theirs: HistorySummary = decode(&request(history).await?)?;
+
         // Without a replay, a state that lacks an answered call also lacks all calls in flight.
         let continues = terms.replays || theirs.next(core.session()) >= core.queue().lowest();
         terms.session = (continues && core.queue().is_under_way()).then(|| core.session());
@@ -302,6 +310,11 @@ impl RetainedState {
         let Some(mut attempt) = core.tasks().blocking("groups.handover", plan).await? else {
             return Some(HandoverOutcome::Refused);
         };
+        if attempt.batches.iter().skip(1).any(|(batch, _)| batch.ends_rebuild()) {
+            let config = core.config();
+            tracing::warn!(group = %config.id.fmt_short(), "{} merges a large state in several steps; if it splits again before the last, check for duplicates", config.title.name);
+        }
+
         let mut is_logged = true;
         loop {
             match attempt.step(is_logged) {

@@ -25,6 +25,9 @@ use crate::collections::{
 /// An id that no job has.
 const NO_JOB: u64 = u64::MAX;
 
+/// Ends the note of a push whose replay takes its identity from an equal job. Logs without it keep their results.
+const TAKES_IDENTITY: u8 = 1;
+
 /// Passes the job's identity in the agreed format to `is_it`, and then that in each earlier one, until it
 /// returns true.
 fn any_identity<T>(job: &JobEntry<T>, mut is_it: impl FnMut(u64) -> bool) -> bool {
@@ -65,6 +68,7 @@ impl<T: Value> WorkState<T> {
     pub(super) fn note(&self, command: CommandReader<'_>, at: &CommandOrigin, note: &mut BytesMut) {
         if let [op::PUSH | op::EXTEND, ..] = command.0 {
             put_number(note, self.next);
+            note.put_u8(TAKES_IDENTITY);
         } else if let Some((id, job)) = self.target(command, at) {
             put_number(note, id);
             any_identity(job, |identity| {
@@ -118,11 +122,32 @@ impl<T: Value> WorkState<T> {
                     let Some(job) = self.jobs.get_mut(&id) else { continue };
                     job.first_id = first_id.wrapping_add(id - start);
                     search.jobs.iter_mut().for_each(|index| add_identities(index, id, job));
+                    if note.0 == [TAKES_IDENTITY] {
+                        self.rename_twin(id, search);
+                    }
                 }
                 Ok(())
             }
             _ => self.step(CommandContext { input, at, response, events }),
         }
+    }
+
+    /// Gives another identity to the job that this half has pushed with the same id and value as a replayed one.
+    fn rename_twin(&mut self, replayed: u64, search: &mut ElementSearch) {
+        let Some(job) = self.jobs.get(&replayed).cloned() else { return };
+        let id = job.first_id;
+        let Some(twin) = self.jobs.get_mut(&id) else { return };
+        if id == replayed || twin.first_id != id || twin.value.encoded() != job.value.encoded() {
+            return;
+        }
+
+        if let Some(index) = &mut search.jobs {
+            any_identity(twin, |identity| {
+                index.remove(&(identity, id));
+                false
+            });
+        }
+        twin.first_id = NO_JOB - id;
     }
 
     /// Returns the id of a job with this identity whose phase fits; `id` if that job does.

@@ -17,6 +17,8 @@ use crate::{
 
 /// The most bytes of calls in a batch. A larger call gets a batch of its own.
 const BATCH_BYTES: usize = if cfg!(test) { 200 } else { 1024 * 1024 };
+/// The same for a rebuilt state. An interrupted rebuild may be repeated, so it takes as few as possible.
+const REBUILD_BYTES: usize = if cfg!(test) { BATCH_BYTES } else { MAX_COMMAND_BYTES };
 /// The largest call, with its responses, that fits into a request. A larger one is dropped.
 const MAX_RECORD_BYTES: usize = MAX_COMMAND_BYTES + 512 * 1024;
 /// The most sessions, and the most gaps, in a batch. A correct sender has no more.
@@ -27,7 +29,7 @@ const MAX_BATCH_SESSIONS: usize = 2 * super::history::MAX_MERGED_MARKS;
 pub(crate) struct CallGap {
     pub(crate) session: SessionId,
     pub(crate) sequences: Range<u64>,
-    /// True if earlier batches have restated the state that they led to.
+    /// True if this batch and earlier ones restate the state that they led to.
     pub(crate) is_rebuilt: bool,
 }
 
@@ -59,6 +61,10 @@ impl ReplayBatch {
         self.unconfirmed.get(&call.session).is_none_or(|first| call.sequence < *first)
     }
 
+    pub(crate) fn ends_rebuild(&self) -> bool {
+        self.gaps.iter().any(|gap| gap.is_rebuilt)
+    }
+
     /// Validates the batch, and returns the number of its commands.
     pub(crate) fn count_commands(&self) -> Option<u32> {
         let is_range =
@@ -82,6 +88,7 @@ pub(super) struct BatchBuilder {
     full: Vec<ReplayBatch>,
     open: ReplayBatch,
     calls: Vec<u8>,
+    max_bytes: usize,
 }
 
 impl BatchBuilder {
@@ -89,7 +96,11 @@ impl BatchBuilder {
         let callers = resumed.into_iter().collect();
         let resumed = resumed.map(|(session, _)| session);
         let open = ReplayBatch { floor, callers, resumed, ..ReplayBatch::default() };
-        Self { full: Vec::new(), open, calls: Vec::new() }
+        Self { full: Vec::new(), open, calls: Vec::new(), max_bytes: BATCH_BYTES }
+    }
+
+    pub(super) fn for_rebuild(self) -> Self {
+        Self { max_bytes: REBUILD_BYTES, ..self }
     }
 
     /// Encodes a call for [`Self::push`]; `None` if it is too large.
@@ -100,7 +111,7 @@ impl BatchBuilder {
     }
 
     pub(super) fn push(&mut self, session: SessionId, caller: PeerId, encoded: &[u8]) {
-        if self.calls.len() + encoded.len() > BATCH_BYTES {
+        if self.calls.len() + encoded.len() > self.max_bytes {
             self.flush();
         }
         self.open.callers.insert(session, caller);
@@ -121,8 +132,8 @@ impl BatchBuilder {
         if gap.sequences.is_empty() {
             return;
         }
-        // Gaps are applied first, and must not overtake the calls that they follow.
-        if gap.is_rebuilt || self.open.callers.contains_key(&gap.session) {
+        // Gaps are applied first, and must not overtake the calls of their session. A rebuild has its own.
+        if !gap.is_rebuilt && self.open.callers.contains_key(&gap.session) {
             self.flush();
         }
         self.open.callers.insert(gap.session, caller);

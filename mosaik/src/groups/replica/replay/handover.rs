@@ -153,7 +153,7 @@ impl HandoverPlanner<'_> {
 
     /// Returns the commands of the machine's `rebuild`, followed by a gap for all missing calls.
     fn rebuild(&self) -> Option<BatchBuilder> {
-        let mut batches = self.builder(self.ours.index);
+        let mut batches = self.builder(self.ours.index).for_rebuild();
         self.restate(&mut batches, None, self.state.machine.rebuild()?)?;
         for (session, due) in self.ours.missing_in(self.theirs) {
             let gap = CallGap { session, sequences: due.sequences, is_rebuilt: true };

@@ -208,6 +208,29 @@ impl CallHistory {
         HistorySummary { index, lineage: self.lineage, marks, forgotten: self.forgotten }
     }
 
+    /// Like [`Self::summary`], with the marks of `other`'s sessions that only the journal still knows. If that
+    /// begins in their common past, no later call counts as forgotten.
+    pub(crate) fn summary_for(&self, index: Index, other: &HistorySummary) -> HistorySummary {
+        let mut summary = self.summary(index);
+        let Some(oldest) = self.journal.calls().next() else { return summary };
+        let is_common = oldest.sequence < other.next(oldest.session)
+            || other.forgotten.may_include(oldest.time_us);
+        if self.forgotten.count == 0 || !is_common {
+            return summary;
+        }
+
+        summary.forgotten.until_us = self.forgotten.until_us.min(oldest.time_us);
+        for call in self.journal.calls().filter(|call| !self.marks.contains_key(&call.session)) {
+            if let Some(theirs) = other.marks.get(&call.session) {
+                let next = call.sequence + 1;
+                let mark =
+                    SessionMark { next, unconfirmed_from: next, used_us: call.time_us, ..*theirs };
+                summary.marks.insert(call.session, mark);
+            }
+        }
+        summary
+    }
+
     /// Appends the fields, and then the journal.
     pub(crate) fn encode(&self, out: &mut BytesMut) -> Result<(), EncodeError> {
         schema::encode_into(self, out)?;

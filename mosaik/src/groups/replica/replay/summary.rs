@@ -89,8 +89,8 @@ impl HistorySummary {
             if sequences.is_empty() || is_old && is_forgotten_common {
                 continue;
             }
-            let recorded_from = if is_old { mark.next } else { mark.recorded_from };
-            let unrecorded = recorded_from.saturating_sub(sequences.start);
+            // An old session counts as replayable, since the other's journal may know it.
+            let unrecorded = mark.recorded_from.saturating_sub(sequences.start);
             let commands = mark.commands.saturating_sub(theirs.map_or(0, |theirs| theirs.commands));
             let commands = commands.max(sequences.end - sequences.start);
             missing.insert(*session, MissingCalls { sequences, commands, unrecorded });

@@ -106,6 +106,9 @@ fn calls_of_forgotten_sessions_are_never_applied_again() {
 
     // Nothing proves any more that the winner has these calls.
     (7000..7000 + most).for_each(|session| winner.push(session, [session]));
+    winner.limit = TIGHT;
+    let mut winner = winner.reformed(4);
+    winner.push(7000, [0]);
     let before = winner.numbers();
     assert_eq!(winner.absorb(&late).dropped.iter().map(|it| it.calls).sum::<u64>(), most + 5);
     assert_eq!(winner.numbers(), before);
@@ -119,4 +122,35 @@ fn a_full_journal_shrinks_an_hour_after_the_reforming() {
     half.log(LogPayload::control(3_700_000_000, &Control::Open));
     half.push(1, 0..5);
     assert!(half.replica.history().journal.bytes() <= TIGHT / 32);
+}
+
+#[test]
+fn half_with_many_processes_wins_and_replays_the_other_once() {
+    let mut busy = Half::founded(1, LARGE_LIMIT);
+    busy.push(1, [1]);
+    let mut quiet = busy.reformed(2);
+    quiet.push(1, [2]);
+    quiet.push(2, 3..1000);
+
+    for (processes, replayed) in [(1000..1600, 998), (2000..2600, 0)] {
+        processes.for_each(|session| busy.push(session, [session]));
+        let [ours, theirs] = [&busy, &quiet].map(|half| half.replica.summary());
+        assert!(ours.loss_against(&theirs) > theirs.loss_against(&ours));
+
+        let report = busy.absorb(&quiet);
+        assert_eq!((report.same, report.dropped), (replayed, Vec::new()));
+    }
+    assert!(busy.numbers().into_iter().filter(|number| *number < 1000).eq(1..1000));
+}
+
+#[test]
+fn split_during_a_rebuild_duplicates_nothing() {
+    let (mut winner, mut loser) = (Half::founded(1, TIGHT), Half::founded(2, TIGHT));
+    loser.push(2, [REBUILDS, 1, 2, 3, 4, 5]);
+    winner.commit(&winner.batches(&loser)[0]);
+
+    let mut loser = loser.reformed(3);
+    loser.push(2, [6]);
+    winner.absorb(&loser);
+    assert_eq!(winner.numbers(), Vec::from_iter(1..=6));
 }

@@ -173,7 +173,8 @@ impl Half {
             shares_commands: true,
         };
         change(&mut terms);
-        Handover::plan(loser.state().retained(), &self.replica.summary(), terms)
+        let ours = self.replica.summary_for(&loser.replica.summary());
+        Handover::plan(loser.state().retained(), &ours, terms)
     }
 
     fn batches(&self, loser: &Self) -> Vec<ReplayBatch> {

@@ -28,6 +28,10 @@ impl Replica {
         self.history().summary(self.index())
     }
 
+    pub(crate) fn summary_for(&self, other: &HistorySummary) -> HistorySummary {
+        self.history().summary_for(self.index(), other)
+    }
+
     /// Returns true if the history may have gained a report since the last call.
     pub(crate) fn take_report_signal(&mut self) -> bool {
         std::mem::take(&mut self.has_new_report)
