@@ -1,5 +1,7 @@
 //! Derives whether a member can serve, and why not, and publishes that to the application.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use super::{context::WorkerContext, incarnation::ActiveIncarnation, peers::KnownPeers, spec};
@@ -23,6 +25,9 @@ use crate::{
     id::PeerId,
     lifecycle::STARTUP_LIMIT,
 };
+
+/// A peer that this node has refused dials again within this time.
+const REDIAL_LIMIT: Duration = Duration::from_secs(15);
 
 /// A read-only view of the worker's parts that decide whether the member can serve.
 pub(super) struct Availability<'a> {
@@ -184,8 +189,11 @@ impl Availability<'_> {
         let is_refusing = |peer: &PeerId| {
             !self.peers.statuses().contains_key(peer) && self.cx.bonds.was_refused_by(peer)
         };
+        // A member that waits for its disk refuses too, but does not dial.
+        let quiet_for = self.cx.bonds.other_key_age().unwrap_or(self.cx.core.health().age());
 
         config.is_collection()
+            && quiet_for < REDIAL_LIMIT
             && !config.keyring.is_rotated()
             && config.auth().is_empty()
             && !self.cx.core.is_observer()

@@ -297,8 +297,10 @@ impl BondHandshake {
                 .chain(claim.newer_proof)
                 .any(|it| proofs(key).verify(HandshakeSide::Opener, it))
         };
-        let proofs =
-            proofs(group.keyring.verify(peer, is_proved).ok_or(CloseReason::GroupRefused)?);
+        let Some(proofs) = group.keyring.verify(peer, is_proved).map(proofs) else {
+            *group.other_key_at.lock() = Some(Instant::now());
+            return Err(CloseReason::GroupRefused);
+        };
         if group.prefers_own(&peer) {
             return Err(CloseReason::AlreadyBonded);
         }
