@@ -7,7 +7,7 @@ use mosaik::{
     groups::{ApplyContext, Outbox, TimeReport},
     testing::{Faults, assert_no_divergence},
 };
-use mosaik_tests::secs;
+use mosaik_tests::{node_log::NodeLog, secs};
 use tokio::time::Instant;
 
 use super::{found, key, open, pass, position, within};
@@ -271,4 +271,46 @@ async fn lease_in_a_backup_whose_time_is_ahead_ends(nodes: [Network; 3]) {
     }
     assert_eq!(ahead, 2, "only an operator decides that the clocks are right");
     assert!(restored[1].reset_time().await.unwrap() > secs(YEAR as u64 - 60));
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn lease_lasts_through_a_restart_while_the_time_lags(mut nodes: [Network; 4]) {
+    let locks = |node: &Network| Locks::<u8>::new(node, "lagging");
+    let _members = open(&nodes, locks, Locks::when).await;
+    let client = Locks::<u8>::client(&nodes[3], "lagging");
+    drop(within(client.lock(0)).await);
+    (0..4).for_each(|node| set_clock(&nodes, node, 40));
+    pass(10).await;
+
+    let guard = within(client.lock(1)).await.unwrap();
+    (0..3).for_each(|node| nodes.cut_power(node));
+    for node in 0..3 {
+        nodes.restart(node).await;
+        set_clock(&nodes, node, 40);
+    }
+    nodes.partition(&[&[0, 1, 2], &[3]]);
+
+    let members = Vec::from_iter(nodes[..3].iter().map(locks));
+    within(members[0].when().online()).await;
+    assert!(guard.is_held());
+    let _next = within(members[0].lock(1)).await.unwrap();
+    assert!(!guard.is_held());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn holder_reports_tokens_that_have_gone_back(mut nodes: [Network; 4]) {
+    let locks = |node: &Network| Locks::<u8>::new(node, "ahead");
+    let members = open(&nodes, locks, Locks::when).await;
+    let client = Locks::<u8>::client(&nodes[3], "ahead");
+    drop(within(client.lock(0)).await);
+    go_ahead(&nodes, async || drop(members[0].lock(1).await)).await;
+    drop(within(client.lock(2)).await);
+
+    let log = NodeLog::listen();
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let _members = open(&nodes, locks, Locks::when).await;
+    drop(within(client.lock(3)).await);
+    assert_eq!(log.count("lower fencing tokens"), 1);
 }

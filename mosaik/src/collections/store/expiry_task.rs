@@ -3,7 +3,11 @@
 //! Entries are removed by a logged command, so all members agree on which and when. The leader only
 //! submits that command when it is due.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::BytesMut;
 use tokio::time::Instant;
@@ -41,10 +45,21 @@ pub(super) struct ExpiryTask {
     pub(super) member_timeout: Duration,
     /// The time at which this leader last knew each owner to be alive.
     pub(super) last_seen: HashMap<Owner, Instant>,
+    /// `None` before the first run.
+    pub(super) inherited: Option<InheritedLeases>,
+}
+
+/// The leases that a leader has found after its start, when the time may have jumped.
+#[derive(Clone)]
+pub(super) struct InheritedLeases {
+    deadlines: BTreeSet<u64>,
+    /// The time by which they may seem older than they are.
+    lag_us: u64,
 }
 
 impl Schedule for ExpiryTask {
     async fn run_due(&mut self) -> Option<Duration> {
+        self.inherit_leases();
         let (deadline, owners) = {
             let root = self.published.load();
             // `EXPIRE` frees hidden entries.
@@ -58,6 +73,9 @@ impl Schedule for ExpiryTask {
         }
         let due = deadline.map(|at| Duration::from_micros(at.saturating_sub(self.core.now_us())));
         if due.is_some_and(|due| due.is_zero()) {
+            if let Some(left) = self.inherited_lease_left() {
+                return Some(left.min(LIVENESS_INTERVAL));
+            }
             return Some(self.command(EXPIRE, |_| {}).await);
         }
         due.into_iter().chain((!owners.is_empty()).then_some(LIVENESS_INTERVAL)).min()
@@ -69,6 +87,32 @@ impl Schedule for ExpiryTask {
 }
 
 impl ExpiryTask {
+    fn leases(&self) -> BTreeSet<u64> {
+        self.published.load().fields.iter().flat_map(|field| field.leases()).collect()
+    }
+
+    fn inherit_leases(&mut self) {
+        if self.inherited.is_none() {
+            // A leader's first reading of the time makes the jump.
+            self.core.now_us();
+            let lag_us = self.core.clock().skipped_lag_us();
+            self.inherited = Some(InheritedLeases { deadlines: self.leases(), lag_us });
+        }
+    }
+
+    /// Returns the time that an inherited lease may still last, if `EXPIRE` would end it.
+    fn inherited_lease_left(&self) -> Option<Duration> {
+        let InheritedLeases { deadlines, lag_us } = self.inherited.as_ref()?;
+        let now_us = self.core.now_us();
+        let earliest_us = now_us.saturating_sub(*lag_us);
+        let mut doubtful = deadlines.range(earliest_us..=now_us).peekable();
+        doubtful.peek()?;
+
+        let held = self.leases();
+        let last_us = doubtful.rfind(|deadline| held.contains(deadline))?;
+        Some(Duration::from_micros(last_us - earliest_us + 1))
+    }
+
     fn first_gone(&mut self, owners: &[Owner]) -> Option<Owner> {
         self.last_seen.retain(|owner, _| owners.contains(owner));
         if owners.is_empty() {

@@ -49,6 +49,7 @@ pub(super) trait FieldState: Send + Sync {
     fn rows(&self, row: RowSink<'_>);
     fn expiries(&self) -> Option<&ExpiryIndex>;
     fn jobs(&self) -> Option<WorkCounts>;
+    fn leases(&self) -> Vec<u64>;
     /// Returns a copy to try commands on. Its changes reach no listener.
     fn trial(&self) -> Box<dyn WorkingField>;
 
@@ -116,6 +117,10 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
 
     fn jobs(&self) -> Option<WorkCounts> {
         K::jobs(&self.0)
+    }
+
+    fn leases(&self) -> Vec<u64> {
+        K::leases(&self.0)
     }
 
     fn trial(&self) -> Box<dyn WorkingField> {

@@ -165,6 +165,11 @@ pub trait CollectionKind: Sized + 'static {
         None
     }
 
+    /// Returns the deadlines that must not pass early, since a holder relies on them.
+    fn leases(_: &Self::State) -> Vec<u64> {
+        Vec::new()
+    }
+
     /// Returns the index of expiring entries, if the kind has one.
     fn expiries(_: &Self::State) -> Option<&ExpiryIndex> {
         None

@@ -268,6 +268,7 @@ impl Store {
             fields: spec.fields.len() as u64,
             member_timeout: options.member_timeout,
             last_seen: HashMap::new(),
+            inherited: None,
         };
         run_on_leader(&core, "collections.keeper", move || expiry_task.clone());
         let group = *core.config().group_id();

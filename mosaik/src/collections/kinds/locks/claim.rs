@@ -21,6 +21,7 @@ use crate::{
         },
     },
     functions::ErrorText,
+    groups::GroupCaller,
     groups::services::clients::{Poller, ReadError},
     lifecycle::{DrainGuard, WorkGuard},
     schema::{self, check_sent},
@@ -152,6 +153,8 @@ impl<K: Key> Claim<K> {
         let store = self.id.port.store().clone();
         let lease = store.member_timeout();
         let core = store.core();
+        self.id.port.shared::<HighestToken>().check(core, token);
+
         let (extend, valid_until) = watch::channel(sent_at + lease.mul_f64(VALID_FOR));
         core.tasks()
             .spawn("collections.lease", renew(self.id.clone(), token, sent_at, lease, extend));
@@ -204,6 +207,27 @@ async fn renew<K: Key>(
         () = valid_until.closed() => {}
         _ = claim.port.store().core().shutdown().leaving() => {}
         () = renewals => {}
+    }
+}
+
+/// The highest fencing token that this node has got.
+#[derive(Default)]
+struct HighestToken(Mutex<u64>);
+
+impl HighestToken {
+    /// Tokens of different keys arrive in any order, but not a minute's worth apart.
+    const TOLERANCE: u64 = 60_000_000;
+
+    fn check(&self, core: &GroupCaller, token: u64) {
+        let mut highest = self.0.lock();
+        let has_gone_back = highest.saturating_sub(token) > Self::TOLERANCE;
+        if has_gone_back {
+            let config = core.config();
+            tracing::error!(group = %config.id.fmt_short(), token, highest = *highest, "{} gives out lower fencing tokens than before; restore a later backup, or reset the systems that compare them", config.title.name);
+        }
+        if has_gone_back || token > *highest {
+            *highest = token;
+        }
     }
 }
 

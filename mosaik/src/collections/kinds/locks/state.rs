@@ -439,6 +439,10 @@ impl<K: Key> CollectionKind for LockKind<K> {
         }
     }
 
+    fn leases(state: &Self::State) -> Vec<u64> {
+        state.locks.values().map(|lock| lock.deadline_us).collect()
+    }
+
     fn start(field: FieldServices<'_>, current: CurrentState<Self::State>) {
         dismissal::start(&field, current.clone());
         let core = Arc::downgrade(field.core);

@@ -188,6 +188,15 @@ impl<T: Value> CollectionKind for WorkKind<T> {
         }
     }
 
+    fn leases(state: &WorkState<T>) -> Vec<u64> {
+        let held = state.expiries.owners().flat_map(|owner| state.held_by(owner.peer));
+        held.filter_map(|(id, _)| match state.jobs.get(&id)?.phase {
+            JobPhase::Taken(assignment) => assignment.until,
+            _ => None,
+        })
+        .collect()
+    }
+
     fn jobs(state: &WorkState<T>) -> Option<WorkCounts> {
         Some(state.counts())
     }

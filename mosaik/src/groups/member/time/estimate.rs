@@ -57,6 +57,8 @@ pub(super) struct TimeEstimate {
     anchor: Option<(Duration, Instant)>,
     /// The term of the last other leader whose time was taken.
     followed: Term,
+    /// The jump from the log's time with which this member has begun to lead, and its moment.
+    first_jump: Option<(Duration, Instant)>,
 }
 
 impl TimeEstimate {
@@ -93,9 +95,20 @@ impl TimeEstimate {
     pub(super) fn advance(&mut self, clocks: &MemberClocks, now: Instant) -> Duration {
         let time = self.read(clocks, now);
         if self.anchor.is_some() || clocks.known.len() >= clocks.majority {
+            if self.anchor.is_none() {
+                self.first_jump = Some((time.saturating_sub(self.logged), now));
+            }
             self.anchor = Some((time, now));
         }
         time
+    }
+
+    /// Returns the part of a recent first jump that may be no elapsed time, but the log's lag behind the clocks.
+    pub(super) fn skipped_lag(&self, now: Instant) -> Duration {
+        match self.first_jump {
+            Some((jump, at)) if now - at < MAX_SLEWED => jump.min(MAX_SLEWED),
+            _ => Duration::ZERO,
+        }
     }
 
     pub(super) fn read(&self, clocks: &MemberClocks, now: Instant) -> Duration {

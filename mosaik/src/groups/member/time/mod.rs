@@ -113,6 +113,11 @@ impl GroupClock {
         self.ahead_us.load(Relaxed)
     }
 
+    /// See [`TimeEstimate::skipped_lag`].
+    pub(crate) fn skipped_lag_us(&self) -> u64 {
+        micros(self.estimate.lock().skipped_lag(Instant::now()))
+    }
+
     pub(crate) fn now_us(&self, core: &MemberState) -> u64 {
         let (time, clocks) = self.read(core);
         if let Some(report) = clocks.and_then(|clocks| TimeReport::new(&clocks, time)) {

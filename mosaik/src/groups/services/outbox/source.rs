@@ -19,6 +19,7 @@ use crate::{
     groups::{
         MemberState, StateMachineMessage, Term,
         member::meter::ServiceMeters,
+        member::time::{estimate::MAX_SLEWED, micros},
         replica::{
             format::MAX_FORMAT_BYTES,
             outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},
@@ -359,6 +360,9 @@ impl<S: OutboxItem> OutboxSource<S> {
             if claim(&(self.current)()) == Some(ClaimStatus::Unclaimed) {
                 wait_until_current(&core).await?;
             }
+            if after > (self.current)().end() {
+                warn_of_future_offset(&core, after);
+            }
             let has_news = || {
                 let outbox = (self.current)();
                 outbox.end() > after || claim(&outbox).is_some_and(|it| it != ClaimStatus::Held)
@@ -391,6 +395,14 @@ impl<S: OutboxItem> OutboxSource<S> {
             items: items.map(|(offset, item)| (offset, item.value())).collect(),
             claim: claim(&outbox),
         })
+    }
+}
+
+fn warn_of_future_offset(core: &MemberState, offset: Offset) {
+    let is_ahead = offset.time_us.saturating_sub(core.now_us()) > micros(MAX_SLEWED);
+    if is_ahead && core.health().should_log_rejection("offset") {
+        let config = core.config();
+        tracing::warn!(group = %config.id.fmt_short(), %offset, "{} has a subscriber whose offset is ahead of its time, and which gets no items; start it from a current offset", config.title.name);
     }
 }
 
