@@ -91,11 +91,15 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectResponse::Types(DeclaredTypes::of(&report, id)),
         InspectResponse::ExtendedReport(report.into(), extension.into()),
         InspectResponse::Working(Some((1, 2))),
-        InspectResponse::Cursors(vec![CursorReport {
-            name: "mailer".into(),
-            done: Default::default(),
-            lag: 7,
-        }]),
+        InspectResponse::Cursors(
+            vec![CursorReport {
+                name: "mailer".into(),
+                done: Default::default(),
+                lag: 7,
+                skipped: Vec::new(),
+            }],
+            vec![vec![Default::default()]],
+        ),
         InspectResponse::Backup { index: 7, bytes: 4 },
         InspectResponse::State("{}".into()),
         InspectResponse::Chunk(cell.clone()),

@@ -172,7 +172,8 @@ pub(super) enum InspectResponse {
     CallTypes(Box<CallTypes>),
     /// It comes every few seconds, also without items.
     OutboxItems(OutboxBatch<Bytes>),
-    Cursors(Vec<CursorReport>),
+    /// The cursors, and then the skipped items of each.
+    Cursors(Vec<CursorReport>, #[serde(deserialize_with = "schema::or_default")] Vec<Vec<Offset>>),
     Scrubbed(ScrubReport),
     /// A part of a state, as JSON.
     State(String),

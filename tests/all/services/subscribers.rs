@@ -8,7 +8,7 @@ use std::{
 use chrono::{DateTime, Utc};
 use futures::StreamExt;
 use mosaik::{
-    Network,
+    GroupKey, Network,
     collections::{CollectionConfig, Topic},
     groups::{ApplyContext, Connect, Keep, Outbox, OutboxError, Subscription},
 };
@@ -221,4 +221,54 @@ async fn name_that_is_released_around_a_change_of_leader_is_free(nodes: [Network
         sleep(secs(1) / 10).await;
         members[position(&nodes, members[0].leader())].step_down().await.unwrap();
     }
+}
+
+/// Reads until the subscription is idle. Returns the items, and the number of undecodable ones.
+async fn read_all<T>(mut subscription: Subscription<T>) -> (Vec<T>, usize) {
+    let (mut items, mut errors) = (Vec::new(), 0);
+    while let Ok(next) = timeout(secs(5), subscription.next()).await {
+        match next.unwrap() {
+            Err(OutboxError::Undecodable { .. }) => errors += 1,
+            item => items.push(item.unwrap().done().await.unwrap()),
+        }
+    }
+    (items, errors)
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn skipped_items_wait_for_a_subscriber_that_can_decode_them(nodes: [Network; 4]) {
+    let topics = sales(&nodes, 1).await;
+    topics[0].extend([300, 1, 70_000, 2]).await.unwrap();
+    let narrow = Topic::<u8>::client(&nodes[3], "sales");
+    assert_eq!(read_all(narrow.subscribe("mailer")).await, (vec![0, 1, 2], 2));
+    assert_eq!(read_all(narrow.subscribe("mailer")).await, (vec![], 0));
+
+    let (member, key) = (nodes[0].local().id(), GroupKey::new(mosaik::UniqueId::from("sales")));
+    let cursors =
+        nodes[0].inspector().cursors(member, *topics[0].group_id(), &key, "", None).await.unwrap();
+    let skipped = Vec::from_iter(cursors[0].skipped.iter().map(|offset| offset.sequence()));
+    assert_eq!((cursors.len(), skipped), (1, vec![2, 4]));
+
+    topics[0].push(3).await.unwrap();
+    drop(narrow);
+    pass(1).await;
+    let wider = Topic::<u16>::client(&nodes[3], "sales");
+    assert_eq!(read_all(wider.subscribe_or_wait("mailer")).await, (vec![300, 3], 0));
+    assert_eq!(read_all(topics[1].subscribe("mailer")).await, (vec![70_000], 0));
+    assert_eq!(read_all(topics[1].subscribe("mailer")).await, (vec![], 0));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn skipped_items_beyond_the_limit_or_the_retention_are_logged(nodes: [Network; 4]) {
+    let topics = sales(&nodes, 856).await;
+    let log = NodeLog::listen();
+    let narrow = Topic::<u8>::client(&nodes[3], "sales");
+    assert_eq!(read_all(narrow.subscribe("mailer")).await.1, 600);
+    assert_eq!(log.count("keeps no more undecodable items"), 1);
+
+    topics[0].extend([0; 900]).await.unwrap();
+    pass(30).await;
+    assert!(log.count("has trimmed items that a subscriber could not decode") > 0);
+    let (items, _) = read_all(topics[0].subscribe("mailer")).await;
+    assert!(items.into_iter().eq((756..767).chain([0; 900])));
 }

@@ -1,6 +1,7 @@
 //! The outbox as a value: items with offsets, and the cursors of named subscribers.
 
 pub(crate) mod command;
+pub(crate) mod skipped;
 
 use std::{cmp::Ordering, fmt, str::FromStr, time::Duration};
 
@@ -9,6 +10,7 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use self::command::{OutboxOperation, OutboxResponse};
+use self::skipped::{MAX_NAMES_WITH_MARKS, PREFIX, SkipMark};
 
 /// The most named subscribers of an outbox. A further name is refused.
 pub(crate) const MAX_SUBSCRIBERS: usize = 1024;
@@ -36,6 +38,11 @@ impl Offset {
     #[must_use]
     pub const fn sequence(self) -> u64 {
         self.sequence
+    }
+
+    /// Returns a position from which this item is the next.
+    pub(crate) const fn before(self) -> Self {
+        Self { sequence: self.sequence.saturating_sub(1), ..self }
     }
 
     /// Returns the group's time at the item's command. Since offsets only grow, it stays ahead after
@@ -154,7 +161,8 @@ impl<T: Clone> Outbox<T> {
 
     /// Returns each named subscriber with the number of items that it has not marked done.
     pub fn lags(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.subscribers.iter().map(|(name, cursor)| {
+        let cursors = self.subscribers.iter().filter(|(name, _)| SkipMark::parse(name).is_none());
+        cursors.map(|(name, cursor)| {
             let kept = self.len() - self.count_until(cursor.done);
             (&name[..], kept as u64 + self.lost_after(cursor.done))
         })
@@ -224,6 +232,22 @@ impl<T: Clone> Outbox<T> {
     /// Returns the offset up to which a named subscriber is done.
     pub(crate) fn cursor(&self, name: &str) -> Option<Offset> {
         self.subscribers.get(name).map(|cursor| cursor.done)
+    }
+
+    pub(crate) fn skip_marks(&self) -> impl Iterator<Item = SkipMark> {
+        self.subscribers.range(PREFIX.to_owned()..).filter_map(|(name, _)| SkipMark::parse(name))
+    }
+
+    pub(crate) fn takes_skip_marks(&self) -> bool {
+        self.subscribers.len() < MAX_NAMES_WITH_MARKS
+    }
+
+    /// Returns the items that a subscriber could not decode, oldest first.
+    pub(crate) fn skipped_by(&self, name: &str) -> Vec<Offset> {
+        let marks = self.skip_marks().filter(|mark| *mark == SkipMark::new(name, mark.offset));
+        let mut offsets = Vec::from_iter(marks.map(|mark| mark.offset));
+        offsets.sort_unstable();
+        offsets
     }
 
     /// Returns the number of the latest claim to a name.

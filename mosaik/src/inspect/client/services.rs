@@ -160,7 +160,12 @@ impl Inspector {
         let change = change.map(|(name, change)| (name.into(), change));
         let request = InspectRequest::Cursors { group, proof, outbox: outbox.into(), change };
         match self.request(member.into(), request).await? {
-            (InspectResponse::Cursors(cursors), _) => Ok(cursors),
+            (InspectResponse::Cursors(mut cursors, skipped), _) => {
+                for (cursor, skipped) in cursors.iter_mut().zip(skipped) {
+                    cursor.skipped = skipped;
+                }
+                Ok(cursors)
+            }
             _ => Err(InspectError::malformed()),
         }
     }

@@ -143,7 +143,10 @@ pub(super) async fn cursors(
         .into_iter()
         .find(|it| it.name() == outbox)
         .ok_or(InspectRefusal::NotFound)?;
-    outbox.cursors(member, change).await.map(InspectResponse::Cursors).map_err(failed)
+
+    let cursors = outbox.cursors(member, change).await.map_err(failed)?;
+    let skipped = cursors.iter().map(|cursor| cursor.skipped.clone()).collect();
+    Ok(InspectResponse::Cursors(cursors, skipped))
 }
 
 async fn reset_time(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {

@@ -1,7 +1,10 @@
 //! `cursors`.
 
 use anyhow::Context;
-use mosaik::{GroupKey, inspect::CursorChange};
+use mosaik::{
+    GroupKey,
+    inspect::{CursorChange, CursorReport},
+};
 use serde_json::json;
 
 use crate::{
@@ -53,13 +56,33 @@ pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow
         }
         cursors.retain(|it| args.remove || it.name == name);
     }
-    let values = cursors
-        .iter()
-        .map(|it| json!({ "name": it.name, "done": it.done.to_string(), "lag": it.lag }));
-    let rows = cursors.iter().map(|it| {
-        vec![Tone::Bold.of(&it.name), it.done.to_string().into(), it.lag.to_string().into()]
+
+    let values = Vec::from_iter(cursors.iter().map(to_json));
+    let rows = cursors.iter().map(|cursor| {
+        vec![
+            Tone::Bold.of(&cursor.name),
+            cursor.done.to_string().into(),
+            cursor.lag.to_string().into(),
+        ]
     });
-    Ok(out.either(&Vec::from_iter(values), || {
-        out.table(&["subscriber", "done up to", "behind"], rows.collect())
-    })?)
+    out.either(&values, || {
+        out.table(&["subscriber", "done up to", "behind"], rows.collect())?;
+        for CursorReport { name, skipped, .. } in &cursors {
+            if let Some(first) = skipped.first() {
+                let count = skipped.len();
+                out.line(format_args!("{name:?} could not decode {count} of its items, from {first}; it gets them once it runs types that can"))?;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(())
+}
+
+fn to_json(cursor: &CursorReport) -> serde_json::Value {
+    let mut value =
+        json!({ "name": cursor.name, "done": cursor.done.to_string(), "lag": cursor.lag });
+    if !cursor.skipped.is_empty() {
+        value["skipped"] = cursor.skipped.iter().map(ToString::to_string).collect();
+    }
+    value
 }

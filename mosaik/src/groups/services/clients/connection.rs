@@ -1,6 +1,14 @@
 //! A client's side: finds a member that has proved the key, and repeats reads until one answers.
 
-use std::{collections::BTreeSet, fmt::Debug, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fmt::Debug,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -286,6 +294,27 @@ impl ClientConnection {
                 Ok(None) | Err(_) => return Err(error.unwrap_or(ClientError::NoMembers)),
             }
         }
+    }
+
+    /// Like [`Self::call`], but returns the default instead of searching all members for the function.
+    pub(super) async fn call_or_default<Req: Sent + Clone, Res: Sent + Default>(
+        &self,
+        caller: &PeerCaller<Req, Res, ()>,
+        request: &Req,
+        limit: Duration,
+    ) -> Result<Res, ReadError> {
+        // A member that stops or starts lacks it too, but does not greet again.
+        let was_missing = &AtomicBool::new(false);
+        let attempt = |member: Arc<MemberContact>, limit| async move {
+            match caller.call(member.peer, request.clone(), limit).await.map_err(ClientError::from)
+            {
+                Err(ClientError::NotServed) if was_missing.swap(true, Relaxed) => {
+                    Ok(Res::default())
+                }
+                response => response,
+            }
+        };
+        self.read(limit, attempt).await
     }
 
     /// Calls a function that the members serve, at any that can answer. See [`Self::read`].

@@ -100,6 +100,25 @@ impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
         Self { core, poll: Box::new(poll), _owner: client }
     }
 
+    /// Like [`Self::remote`], with the default as the response of a member that lacks the function.
+    pub(crate) fn remote_or_default(client: Arc<ClientHandle>, function: &str) -> Self
+    where
+        Req: Sent,
+        Res: Sent + Default,
+    {
+        let connection = client.connection.clone();
+        let core = client.connection.core.clone();
+        let caller = Arc::new(connection.caller(function));
+        let limit = poll_limit(&core);
+
+        let poll = move |request: Req| {
+            let connection = connection.clone();
+            let caller = caller.clone();
+            async move { connection.call_or_default(&caller, &request, limit).await }.boxed()
+        };
+        Self { core, poll: Box::new(poll), _owner: client }
+    }
+
     /// Waits for as long as the group is offline. Returns `None` if it has ended on this node.
     pub(crate) async fn poll(&self, request: Req) -> Option<Result<Res, ReadError>> {
         self.core.tasks().until_cancelled((self.poll)(request)).await

@@ -7,6 +7,7 @@
 //! | `trimming.rs` | the leader's task that enforces `keep` |
 //! | `subscription.rs` | the handles of members and clients |
 //! | `cursor.rs` | tracks and writes the progress of a named subscription |
+//! | `skipped.rs` | keeps undecodable items for the next subscription |
 //! | `lease.rs` | lets replicas of a subscriber wait for each other |
 //! | `operate.rs` | an operator's changes to cursors |
 
@@ -14,6 +15,7 @@ mod cursor;
 pub(crate) mod field;
 mod lease;
 mod operate;
+mod skipped;
 mod source;
 mod subscription;
 mod trimming;

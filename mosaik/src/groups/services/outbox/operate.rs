@@ -27,6 +27,9 @@ pub struct CursorReport {
     pub done: Offset,
     /// The number of items after that.
     pub lag: u64,
+    /// The items that it could not decode, and that its next subscription is offered again.
+    #[serde(skip)]
+    pub skipped: Vec<Offset>,
 }
 
 /// A change of a cursor. A move ends the subscription that holds it with [`OutboxError::Displaced`].
@@ -81,7 +84,12 @@ pub(super) async fn cursors<S: OutboxItem>(
     }
     let outbox = (source.current)();
     let report = |(name, lag): (&str, u64)| {
-        Some(CursorReport { name: name.into(), done: outbox.cursor(name)?, lag })
+        Some(CursorReport {
+            name: name.into(),
+            done: outbox.cursor(name)?,
+            lag,
+            skipped: outbox.skipped_by(name),
+        })
     };
     Ok(outbox.lags().filter_map(report).collect())
 }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::{
     lease::{self, EndedClaim, LeaseRequest, LeaseTable},
     operate::{CursorChange, CursorError, CursorReport, cursors},
+    skipped::{self, SkippedList},
     trimming::{OutboxRetention, Trimmer},
 };
 use crate::{
@@ -265,6 +266,10 @@ impl<S: OutboxItem> OutboxSource<S> {
                 std::future::ready(source.on_ended_claim(claim, sender))
             });
             let source = self.clone();
+            access.serve(&skipped::function_name(name), move |name, _| {
+                source.clone().skipped_by(name)
+            });
+            let source = self.clone();
             let zone = core.config().zone;
             access.serve(&encoded_function_name(name), move |request, _| {
                 source
@@ -319,6 +324,16 @@ impl<S: OutboxItem> OutboxSource<S> {
             // The leader's program keeps no such leases.
             Err(RelayError::Unanswerable) => Some(true),
         }
+    }
+
+    /// Returns `None` while the member is not current.
+    pub(super) async fn skipped_by(self, subscriber: String) -> Option<SkippedList> {
+        wait_until_current(&self.core.upgrade()?).await?;
+        let outbox = (self.current)();
+        Some(SkippedList {
+            offsets: outbox.skipped_by(&subscriber),
+            takes_more: outbox.takes_skip_marks(),
+        })
     }
 
     async fn serve(self, request: OutboxRead) -> Option<OutboxBatch<S::Value>> {

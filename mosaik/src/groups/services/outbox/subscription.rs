@@ -26,6 +26,7 @@ use super::{
         CursorMarks, CursorTracker, CursorWriter, ItemGuard, NO_HOLDER, WRITE_INTERVAL, execute,
     },
     lease::{self, LeaseRequest, SubscriberLease},
+    skipped::{self, SkippedGuard, SkippedItems, SkippedList},
     source::{
         DecodedItem, EncodedBatch, OutboxBatch, OutboxRead, encoded_function_name, function_name,
     },
@@ -62,8 +63,8 @@ pub enum OutboxError {
         /// Their number.
         lost: u64,
     },
-    /// This program's type cannot hold one item, such as a new variant. Polling again passes it, and
-    /// marks it as done. A subscriber that ends here gets it again.
+    /// This program's type cannot hold one item, such as a new variant. Polling again skips it, and the next
+    /// subscription of this name that can decode it gets it first. A subscriber that ends here gets it again.
     #[error(
         "the item {offset} cannot be read: {reason}; run types that hold it, or poll again to pass it"
     )]
@@ -110,11 +111,12 @@ impl From<OutboxError> for ErrorText {
 #[derive(Clone, derive_more::Debug)]
 #[debug("OutboxHandle({:?})", reads.core)]
 pub struct OutboxHandle<T> {
-    address: OutboxAddress,
+    pub(super) address: OutboxAddress,
     reads: Arc<Poller<OutboxRead, OutboxBatch<T>>>,
     /// On a client: for the batches that it cannot decode whole.
     encoded_reads: Option<Arc<Poller<OutboxRead, EncodedBatch>>>,
     leases: Arc<Poller<LeaseRequest, bool>>,
+    skipped: Arc<Poller<String, SkippedList>>,
 }
 
 impl<T: StateMachineMessage> OutboxHandle<T> {
@@ -128,6 +130,10 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         let leased = source.clone();
         let lease = move |request| leased.clone().lease(request);
         let leases = Arc::new(Poller::local(core.clone(), owner.clone(), lease));
+        let listed = source.clone();
+        let list = move |name| listed.clone().skipped_by(name);
+        let skipped = Arc::new(Poller::local(core.clone(), owner.clone(), list));
+
         let read = move |request| {
             let source = source.clone();
             async move { source.read(request).await }
@@ -136,6 +142,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             address,
             reads: Arc::new(Poller::local(core, owner, read)),
             encoded_reads: None,
+            skipped,
             leases,
         }
     }
@@ -148,6 +155,10 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             Arc::new(Poller::remote_within(client.clone(), &lease::function_name(name), limit));
         Self {
             address,
+            skipped: Arc::new(Poller::remote_or_default(
+                client.clone(),
+                &skipped::function_name(name),
+            )),
             reads: Arc::new(Poller::remote(client, &function_name(name))),
             encoded_reads,
             leases,
@@ -202,6 +213,13 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         })
     }
 
+    pub(super) async fn skipped_by(&self, subscriber: &str) -> Result<SkippedList, OutboxError> {
+        let list =
+            self.skipped.poll(subscriber.into()).await.ok_or(OutboxError::GroupTerminated)?;
+        // The read of the items reports members that cannot answer.
+        Ok(list.unwrap_or_default())
+    }
+
     /// Like [`Self::read`], with a result for each item. `None` if no member offers that.
     async fn read_each(&self, request: OutboxRead) -> Option<OutboxBatch<DecodedItem<T>>> {
         let batch = self.encoded_reads.as_ref()?.poll(request).await?.ok()?;
@@ -209,7 +227,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     }
 
     /// Reads a batch whole, or else item by item. `reads_each` remembers which to try first.
-    async fn read_items(
+    pub(super) async fn read_items(
         &self,
         request: OutboxRead,
         reads_each: &mut bool,
@@ -234,8 +252,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         self.read_items(OutboxRead { after: Some(offset), holder: None }, &mut false).await
     }
 
-    #[cfg(feature = "axum")]
-    pub(crate) fn core(&self) -> &GroupCaller {
+    pub(crate) fn core(&self) -> &Arc<GroupCaller> {
         &self.reads.core
     }
 
@@ -244,7 +261,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     }
 
     /// Repeats an operation while the group is offline, or has not switched to a format with the outbox.
-    async fn execute_until_applied(
+    pub(super) async fn execute_until_applied(
         &self,
         operation: OutboxOperation,
     ) -> Result<OutboxResponse, OutboxError> {
@@ -265,6 +282,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             items: VecDeque::new(),
             reads_each: false,
             undecodable: None,
+            skipped: None,
         };
         let items = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;
@@ -389,17 +407,36 @@ struct OutboxReader<T> {
     /// True once a batch has had an item that this program cannot hold.
     reads_each: bool,
     /// Such an item, if it was the last one that was reported.
-    undecodable: Option<ItemGuard>,
+    undecodable: Option<(Offset, ItemGuard)>,
+    /// Set by the claim of a name.
+    skipped: Option<SkippedItems<T>>,
 }
 
 impl<T: StateMachineMessage> OutboxReader<T> {
     async fn next(&mut self) -> Result<Delivery<T>, OutboxError> {
-        self.undecodable.take().map(ItemGuard::finish).transpose()?;
+        if let (Some((offset, guard)), Some(skipped)) = (self.undecodable.take(), &mut self.skipped)
+        {
+            Box::pin(skipped.add(offset)).await?;
+            guard.finish()?;
+        }
+
         loop {
             let core = &self.outbox.reads.core;
             if let Some(named) = &mut self.named {
                 if named.holder.is_none() {
                     self.position = named.claim(&self.outbox).await?;
+                    let skipped = SkippedItems::load(&self.outbox, &named.name, self.position);
+                    self.skipped = Some(Box::pin(skipped).await?);
+                }
+                if let Some(skipped) = &mut self.skipped
+                    && let Some((offset, item)) = skipped.next().await?
+                {
+                    let guard = Box::new(skipped.guard(offset, named.admit(core).await?));
+                    return Ok(Delivery {
+                        offset,
+                        item,
+                        guard: Some(DeliveryGuard::Skipped(guard)),
+                    });
                 }
                 if named.should_retry(core) {
                     sleep(RETRY_PAUSE).await;
@@ -420,9 +457,9 @@ impl<T: StateMachineMessage> OutboxReader<T> {
                 }
             }
             return match item {
-                Ok(item) => Ok(Delivery { offset, item, guard }),
+                Ok(item) => Ok(Delivery { offset, item, guard: guard.map(DeliveryGuard::InOrder) }),
                 Err(reason) => {
-                    self.undecodable = guard;
+                    self.undecodable = guard.map(|guard| (offset, guard));
                     Err(OutboxError::Undecodable { offset, reason })
                 }
             };
@@ -499,7 +536,13 @@ impl<T> Stream for Subscription<T> {
 pub struct Delivery<T> {
     offset: Offset,
     item: T,
-    guard: Option<ItemGuard>,
+    guard: Option<DeliveryGuard>,
+}
+
+#[derive(Debug)]
+enum DeliveryGuard {
+    InOrder(ItemGuard),
+    Skipped(Box<SkippedGuard>),
 }
 
 impl<T> Delivery<T> {
@@ -519,7 +562,11 @@ impl<T> Delivery<T> {
     pub async fn done(self) -> Result<T, OutboxError> {
         // A subscriber with a backlog never waits otherwise, and its cursor would not be written.
         tokio::task::consume_budget().await;
-        self.guard.map(ItemGuard::finish).transpose()?;
+        match self.guard {
+            Some(DeliveryGuard::InOrder(guard)) => guard.finish()?,
+            Some(DeliveryGuard::Skipped(guard)) => Box::pin(guard.finish()).await?,
+            None => {}
+        }
         Ok(self.item)
     }
 }

@@ -8,6 +8,7 @@ use tokio::{sync::watch, time::sleep};
 use super::{OutboxItem, OutboxSource};
 use crate::groups::{
     MemberState,
+    replica::outbox::skipped::SkipMark,
     replica::outbox::{Keep, Offset, Outbox, command::OutboxOperation},
     services::timers::{Schedule, log_timer},
     types::log_end::LogEndTracker,
@@ -115,6 +116,21 @@ impl<T: Clone> Trimmer<T> {
         let applied = core.applied_watch().subscribe();
         Self { core, applied, source, retention }
     }
+
+    /// Removes the mark of a trimmed item. Returns the pause before the next check.
+    async fn remove_mark(&self, mark: SkipMark) -> Duration {
+        let command =
+            self.source.address.command(&OutboxOperation::Remove { name: mark.to_string() });
+        if let Err(pause) = log_timer(&self.core, &command, None).await {
+            return pause;
+        }
+
+        if self.core.health().should_log_rejection("skipped") {
+            let config = self.core.config();
+            tracing::warn!(group = %config.id.fmt_short(), offset = %mark.offset, "{} has trimmed items that a subscriber could not decode", config.title.name);
+        }
+        Duration::ZERO
+    }
 }
 
 impl<T: OutboxItem> Schedule for Trimmer<T> {
@@ -124,6 +140,12 @@ impl<T: OutboxItem> Schedule for Trimmer<T> {
         while !self.retention.measure(&outbox) {
             tokio::task::yield_now().await;
         }
+
+        let lost = outbox.skip_marks().find(|mark| mark.offset <= outbox.trimmed());
+        if let Some(mark) = lost {
+            return Some(self.remove_mark(mark).await);
+        }
+
         let now_us = self.core.now_us();
         let (until, next_us) = self.retention.due(&outbox, now_us);
         if until == outbox.trimmed() {
