@@ -36,7 +36,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let responses = Decoder::new("functions/response", |bytes| {
         match CallResponseKind::split(&bytes.to_vec().into()) {
             Some((CallResponseKind::OtherTypes, theirs)) => HandlerTypes::decode(theirs)
-                .map(|theirs| CallConversions::plan(&profile(), theirs))
+                .map(|theirs| {
+                    CallConversions::plan(
+                        &profile(),
+                        theirs,
+                        crate::schema::evolution::Fidelity::Lossless,
+                    )
+                })
                 .is_some(),
             other => other.is_some(),
         }

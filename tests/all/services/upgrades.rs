@@ -387,3 +387,48 @@ async fn old_subscriber_passes_an_item_that_it_cannot_hold(nodes: [Network; 4]) 
         Earlier::Ok(201)
     );
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn changed_queries_fail_alone(nodes: [Network; 2]) {
+    macro_rules! shelf {
+        ($name:ident, $label:ty, $renamed:ident) => {
+            #[mosaik::group_state("tests.services.shelf", quorum = 1)]
+            #[derive(Clone, Default)]
+            struct $name;
+
+            #[mosaik::group_state]
+            impl $name {
+                pub fn label(&self) -> $label {
+                    Default::default()
+                }
+
+                pub fn find(&self, _label: $label) {}
+
+                pub fn $renamed(&self) {}
+
+                pub fn count(&self) -> u8 {
+                    7
+                }
+            }
+        };
+    }
+    shelf!(Numbered, u32, width);
+    shelf!(Named, String, length);
+
+    let member = Numbered::join(&nodes[0], key());
+    within(member.when().online()).await;
+    let client = Named::client(&nodes[1], key());
+    assert_eq!(within(client.count()).await.unwrap(), 7);
+
+    let errors = [
+        ("Label", client.label().await.unwrap_err()),
+        ("Find", client.find("a".into()).await.unwrap_err()),
+        ("Length", client.length().await.unwrap_err()),
+    ];
+    for (query, error) in errors {
+        assert!(
+            matches!(&error, QueryError::Unanswerable(_, why) if why.contains(query)),
+            "{error:?}"
+        );
+    }
+}

@@ -290,8 +290,8 @@ fn verdict_names_what_clients_would_lose() {
     till!(Narrow [] u32 { pub fn total(&self) -> u32 { 0 } });
     till!(Text [] u32 { pub fn total(&self) -> String { String::new() } });
     till!(Silent [] u32 {});
-    let broken = "All queries of clients with the other version fail: in the answer";
-    assert_change(&list!([Narrow]), &list!([Text]), Rolls(broken));
+    let broken = "a query fails for clients with the other version: in the answer";
+    assert_change(&list!([Narrow]), &list!([Text]), Refused(broken));
     assert_change(&list!([Narrow]), &list!([Silent]), Rolls("For old clients, new nodes lack"));
     let first = Rolls("Replace its clients and readers before that, since they lack the field");
     assert_change(&plain()[5..6], &noted()[5..6], first);

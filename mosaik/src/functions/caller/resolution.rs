@@ -91,7 +91,7 @@ impl CallerState {
         let conversions = match HandlerTypes::decode(encoded) {
             Some(theirs) if theirs.layout_id == self.layout_id => None,
             Some(theirs) if self.schema.is_some() => {
-                Some(CallConversions::plan(&self.profile, theirs).map(Arc::new))
+                Some(CallConversions::plan(&self.profile, theirs, self.fidelity).map(Arc::new))
             }
             _ => Some(Err(SAME_VERSION.to_owned())),
         };
@@ -132,10 +132,12 @@ impl CallerState {
 }
 
 impl CallConversions {
-    /// Plans the conversions between a caller and a handler, or describes the first incompatibility.
+    /// Plans the conversions between a caller and a handler, or describes the first incompatibility. Only
+    /// the calls of groups are lossless, and their variants are methods.
     pub(in crate::functions) fn plan(
         ours: &FunctionProfile,
         theirs: HandlerTypes,
+        fidelity: Fidelity,
     ) -> Result<Self, String> {
         let role = (ours.schemas)()[1].0;
         let at = "at the handler";
@@ -158,9 +160,16 @@ impl CallConversions {
         let written = |it| format!("in the request, {}", cut(it).for_writer(at));
         let read = |role, it| format!("in the {role}, {}", cut(it).for_reader(at));
         let theirs = theirs.map(Arc::new);
+        let mut to_handler = theirs[0].can_read_parameters(&request);
+        let mut to_caller = response.can_read(&theirs[1]);
+        if fidelity == Fidelity::Lossless {
+            to_handler = to_handler.or_else(|_| theirs[0].can_read_methods(&request));
+            to_caller = to_caller.or_else(|_| response.can_read_methods(&theirs[1]));
+        }
+
         Ok(Self {
-            request: theirs[0].can_read_parameters(&request).map_err(written)?,
-            response: response.can_read(&theirs[1]).map_err(|it| read(role, it))?,
+            request: to_handler.map_err(written)?,
+            response: to_caller.map_err(|it| read(role, it))?,
             error: error.can_read(&theirs[2]).map_err(|it| read("error", it))?,
         })
     }

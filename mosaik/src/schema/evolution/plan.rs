@@ -35,6 +35,11 @@ impl Layout {
         Planner::new(self, writer).into_conversion(writer)
     }
 
+    /// Like [`Self::can_read`], for an enum with a variant for each method. One that has changed is only a limit.
+    pub(crate) fn can_read_methods(&self, writer: &Arc<Self>) -> Verdict<Conversion> {
+        Planner { has_methods: true, ..Planner::new(self, writer) }.into_conversion(writer)
+    }
+
     /// Returns a sequence of `writer` that this type reads as a set. Ids and bytes do not show that.
     pub(crate) fn new_set(&self, writer: &Self) -> Option<Incompatibility> {
         let mut planner = (self != writer && self.has_set()).then(|| Planner::new(self, writer))?;
@@ -91,23 +96,30 @@ struct Planner<'a> {
     keys: Vec<(StepId, String)>,
     limits: Vec<ReadLimit>,
     work_left: usize,
+    /// True if the variants of the outermost enum are independent of each other.
+    has_methods: bool,
 }
 
 impl<'a> Planner<'a> {
     fn new(reader: &'a Layout, writer: &'a Layout) -> Self {
         let root =
             NodePair { reader: reader.root, writer: writer.root, path: reader.root_name().into() };
+        Self::at(reader, writer, root)
+    }
+
+    fn at(reader: &'a Layout, writer: &'a Layout, root: NodePair) -> Self {
         Self {
             reader,
             writer,
+            ids: HashMap::from([((root.reader, root.writer), 0)]),
             pairs: vec![root],
-            ids: HashMap::from([((reader.root, writer.root), 0)]),
             current: 0,
             users: vec![Vec::new()],
             changing: Vec::new(),
             keys: Vec::new(),
             limits: Vec::new(),
             work_left: MAX_WORK,
+            has_methods: false,
         }
     }
 
@@ -264,6 +276,11 @@ impl<'a> Planner<'a> {
             (Node::Struct { fields, denies_unknown, .. }, Node::Struct { fields: theirs, .. }) => {
                 self.fields(fields, theirs, *denies_unknown)?
             }
+            (Node::Enum { variants, .. }, Node::Enum { variants: theirs, .. })
+                if self.has_methods && self.current == 0 =>
+            {
+                self.methods(variants, theirs)?
+            }
             (
                 Node::Enum { variants, other, .. },
                 Node::Enum { variants: theirs, other: their_other, .. },
@@ -386,6 +403,33 @@ impl<'a> Planner<'a> {
         let path = self.path_of(&field.names[0]);
         let ours = self.reader.describe(field.node);
         Err(refusal(&path, ours, "no field".into(), advice))
+    }
+
+    fn methods(&mut self, ours: &[Member], theirs: &[Member]) -> Verdict<Step> {
+        self.changing.push(self.current);
+        let mut steps = Vec::new();
+        for (method, target) in theirs.iter().zip(self.match_names(ours, theirs)?) {
+            let name = method.names.join("/");
+            steps.push(match target {
+                Some(at) if self.is_readable(ours[at].node, method.node) => VariantStep::Convert {
+                    index: at as u32,
+                    content: self.part(&name, ours[at].node, method.node),
+                },
+                _ => {
+                    let limit = self.limit(
+                        &name,
+                        target.map_or(ReadLimitKind::Variant, |_| ReadLimitKind::Changed),
+                    );
+                    VariantStep::Unknown { content: method.node, other: None, limit }
+                }
+            });
+        }
+        Ok(Step::Enum(steps))
+    }
+
+    fn is_readable(&self, reader: NodeId, writer: NodeId) -> bool {
+        let root = NodePair { reader, writer, path: String::new() };
+        Planner::at(self.reader, self.writer, root).plan().is_ok()
     }
 
     /// Each enum comes with the number of its `#[serde(other)]` variant.

@@ -56,6 +56,8 @@ pub(crate) enum ReadLimitKind {
     Parameter,
     /// The reader fails on a value that needs JSON.
     Json,
+    /// The reader fails on this method, whose types are incompatible.
+    Changed,
 }
 
 impl fmt::Display for ReadLimit {
@@ -66,6 +68,7 @@ impl fmt::Display for ReadLimit {
             ReadLimitKind::Range => "the range of",
             ReadLimitKind::Parameter => "the parameter",
             ReadLimitKind::Json => "JSON for",
+            ReadLimitKind::Changed => "the other types of",
         };
         write!(f, "{what} {}", self.path)
     }

@@ -227,6 +227,10 @@ fn too_large_layouts_are_left_out_and_the_refusal_says_so() {
     let size = schema::encode(&theirs).unwrap().len();
     theirs.reports[2].role = "x".repeat(192 * 1024 - size);
     let theirs = HandlerTypes::decode(&theirs.into_response()[1..]).unwrap();
-    let refusal = CallConversions::plan(&FunctionProfile::of::<New, New, New>(None, None), theirs);
+    let refusal = CallConversions::plan(
+        &FunctionProfile::of::<New, New, New>(None, None),
+        theirs,
+        super::Fidelity::Lossy,
+    );
     assert!(refusal.is_err_and(|text| text.contains("too large")));
 }

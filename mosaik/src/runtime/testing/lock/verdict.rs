@@ -75,12 +75,15 @@ fn compare_formats(old: &LockEntry, new: &LockEntry, formats: &DeclaredFormats) 
             ". Replace its clients and readers before that, since they lack {limit} in the {role}"
         );
     }
-    // Only a program with clients depends on the queries, and the file does not know of those.
+
     let queries = |entry| layouts(entry).filter(|(role, _)| QUERY_ROLES.contains(&&**role));
     let check = |members_are_new| check_order(queries(old), queries(new), members_are_new);
     match (check(true), check(false)) {
         (Err(reason), _) | (_, Err(reason)) => {
-            verdict += &format!(". All queries of clients with the other version fail: {reason}");
+            return Err(format!(
+                "a query fails for clients with the other version: {reason}. Add the new form under \
+                 another name, unless the group has no clients"
+            ));
         }
         (Ok(Some(limits)), _) => verdict += &format!(". For old clients, {limits}"),
         (Ok(None), Ok(_)) => {}
