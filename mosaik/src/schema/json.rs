@@ -16,6 +16,7 @@
 //! ```
 
 mod exact;
+pub(super) mod features;
 mod unique_keys;
 
 use std::{
@@ -30,7 +31,10 @@ use serde::{
 };
 
 pub(super) use self::exact::ROUNDED_DECIMAL;
-use self::{exact::ExactJson, unique_keys::UniqueKeys};
+use self::{
+    exact::{ExactJson, JsonLoss},
+    unique_keys::UniqueKeys,
+};
 use super::{
     codec::explained,
     reflect::{is_tracer, json_sample},
@@ -40,6 +44,8 @@ use crate::util::sync::Mutex;
 
 /// The only field of [`JsonText`], by which schemas and layouts identify it.
 pub(super) const TEXT_FIELD: &str = "mosaik_json";
+
+const BECOMES_NULL: &str = "a `NaN`, an infinity or a `Some` of nothing becomes `null`, and is read back as `None` or not at all; keep it out of JSON";
 
 /// The advice on a type that the binary format cannot carry.
 pub(super) const CURE: &str = "carry it as JSON: put `#[serde(with = \"mosaik::primitives::json\")]` \
@@ -71,21 +77,24 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
         |error| explained(format!("a `{}` cannot be carried as JSON: {error}", type_name::<T>()));
     let text = canonical_text(value);
 
-    if exact::take_rounding() {
-        if type_name::<S>() == type_name::<ShapeChecker<'_>>() {
+    let is_sample = type_name::<S>() == type_name::<ShapeChecker<'_>>();
+    match exact::take_loss() {
+        Some(JsonLoss::Digits) if is_sample => {
             return Err(serde::ser::Error::custom(ROUNDED_DECIMAL));
         }
-        log_rounding(type_name::<T>());
+        Some(JsonLoss::Digits) => log_loss(type_name::<T>(), ROUNDED_DECIMAL),
+        Some(JsonLoss::Null) => log_loss(type_name::<T>(), BECOMES_NULL),
+        None => {}
     }
     JsonText { mosaik_json: text.map_err(refuse)? }.serialize(out)
 }
 
 /// No sample may have shown it. An error would then end the snapshots of a group that goes on.
-fn log_rounding(name: &'static str) {
-    static LOGGED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-    let is_new = LOGGED.lock().insert(name);
+fn log_loss(name: &'static str, loss: &'static str) {
+    static LOGGED: Mutex<BTreeSet<(&str, &str)>> = Mutex::new(BTreeSet::new());
+    let is_new = LOGGED.lock().insert((name, loss));
     if is_new {
-        tracing::error!("in a `{name}`, {ROUNDED_DECIMAL}");
+        tracing::error!("in a `{name}`, {loss}");
     }
 }
 
@@ -102,7 +111,7 @@ pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
     let text = JsonText::deserialize(input)?.mosaik_json;
     match is_tracer::<D>() {
         true => json_sample().ok_or_else(|| de::Error::custom("the type refuses all samples")),
-        false => serde_json::from_str(&text).map_err(de::Error::custom),
+        false => features::read(&text).map_err(de::Error::custom),
     }
 }
 
@@ -130,7 +139,7 @@ pub(super) fn canonical_text<T: Serialize + ?Sized>(value: &T) -> serde_json::Re
     let mut value = serde_json::to_value(ExactJson(value))?;
     // Any crate of the program may turn on `preserve_order`.
     value.sort_all_objects();
-    serde_json::to_string(&value)
+    features::write(&value)
 }
 
 impl<T: Serialize> Serialize for Json<T> {

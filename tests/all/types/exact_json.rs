@@ -5,9 +5,13 @@ use std::collections::HashSet;
 use mosaik::{
     Network,
     collections::Cell,
-    primitives::{encoding::encode, json::Json},
+    primitives::{
+        encoding::{decode, encode},
+        json::Json,
+    },
 };
 use mosaik_tests::node_log::NodeLog;
+use serde_json::{json, value::RawValue};
 
 /// Stands for that crate with `serde-float`, which would hold for all tests.
 mod rust_decimal {
@@ -42,4 +46,31 @@ fn equal_hash_sets_have_equal_json() {
     let sets = || Json((vec![2, 1], Some(HashSet::<u8>::from_iter(0..10))));
     let lists = Json((vec![2, 1], Vec::from_iter(0..10)));
     assert_eq!(encode(&sets()), encode(&lists));
+}
+
+#[test]
+fn raw_values_keep_their_text() {
+    let texts =
+        [r#"{"b": 0.1000000000000000055, "a": "\"\u00e9"}"#, "123456789012345678901234567890"];
+    let sent = Json(texts.map(|text| RawValue::from_string(text.into()).unwrap()));
+    let read: Json<[Box<RawValue>; 2]> = decode(&encode(&sent).unwrap()).unwrap();
+    assert_eq!(read.each_ref().map(|raw| raw.get()), texts);
+}
+
+#[test]
+fn object_that_would_be_read_as_a_raw_value_is_refused() {
+    let reserved = "$serde_json::private::RawValue";
+    assert!(encode(&Json(json!({ reserved: "1" }))).is_err());
+    assert!(encode(&Json(json!({ "text": reserved }))).is_ok());
+}
+
+#[test]
+fn values_that_become_null_are_logged() {
+    let log = NodeLog::listen();
+    encode(&Json((None::<u8>, Some("null"), 1.5))).unwrap();
+    assert_eq!(log.count("becomes `null`"), 0);
+
+    encode(&Json([Some(None::<u8>)])).unwrap();
+    encode(&Json([f32::NAN])).unwrap();
+    assert_eq!(log.count("becomes `null`"), 2);
 }

@@ -14,6 +14,8 @@ use serde::{
     de::{MapAccess, SeqAccess, Visitor},
 };
 
+use crate::schema::json::features::{HAS_ARBITRARY_PRECISION, NUMBER_FIELD};
+
 pub(crate) use self::read::ValueBudget;
 pub use self::write::ShapeError;
 pub(super) use self::{
@@ -184,6 +186,14 @@ impl<'de> Visitor<'de> for DynamicValueVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<DynamicValue, A::Error> {
         let fields = std::iter::from_fn(|| access.next_entry().transpose());
-        fields.collect::<Result<_, _>>().map(DynamicValue::Object)
+        let fields: Vec<(String, DynamicValue)> = fields.collect::<Result<_, _>>()?;
+
+        if let [(name, DynamicValue::Text(digits))] = &fields[..]
+            && name == NUMBER_FIELD
+            && *HAS_ARBITRARY_PRECISION
+        {
+            return self.visit_f64(digits.parse().map_err(serde::de::Error::custom)?);
+        }
+        Ok(DynamicValue::Object(fields))
     }
 }

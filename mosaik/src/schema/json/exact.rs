@@ -1,26 +1,47 @@
-//! Sorts the hash sets in JSON, and finds a decimal that becomes a float.
+//! Sorts the hash sets in JSON, and finds the values that it would change.
 //!
-//! Serde shows neither, so each part of the value is recognized by the name of its type.
+//! Serde shows neither a set nor a decimal, so those are recognized by the names of their types.
 
 use std::{any::type_name, cell::Cell};
 
 use serde::ser::{self, Error, Serialize, Serializer};
 use serde_json::Value;
 
+use super::features::{RAW_FIELD, hide_raw};
 use crate::schema::canonical::own_name;
 
 pub(in crate::schema) const ROUNDED_DECIMAL: &str = "a `Decimal` loses digits as a float; turn off \
     rust_decimal's feature `serde-float` (`cargo tree -e features -i rust_decimal` shows who turns it on), \
     and use `serde-with-float` for the types of your API";
 
-thread_local! {
-    /// Set when a decimal is written as a float. Serde has no way back for that but an error.
-    static IS_ROUNDED: Cell<bool> = const { Cell::new(false) };
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum JsonLoss {
+    /// A value is written as `null`, which stands for another.
+    Null,
+    /// A decimal is written as a float.
+    Digits,
 }
 
-/// Returns true if [`ExactJson`] has rounded a decimal on this thread since the last call.
-pub(super) fn take_rounding() -> bool {
-    IS_ROUNDED.take()
+thread_local! {
+    /// Serde has no way back for it but an error.
+    static LOSS: Cell<Option<JsonLoss>> = const { Cell::new(None) };
+}
+
+/// Returns the worst loss that [`ExactJson`] has met on this thread since the last call.
+pub(super) fn take_loss() -> Option<JsonLoss> {
+    LOSS.take()
+}
+
+fn record_if(is_lost: bool, loss: JsonLoss) {
+    if is_lost {
+        LOSS.set(LOSS.get().max(Some(loss)));
+    }
+}
+
+/// It stops after four bytes.
+fn is_null(value: &(impl Serialize + ?Sized)) -> bool {
+    let mut start = [0; 4];
+    serde_json::to_writer(&mut start[..], value).is_ok() && start == *b"null"
 }
 
 pub(super) struct ExactJson<'a, T: ?Sized>(pub(super) &'a T);
@@ -91,12 +112,21 @@ impl<S: Serializer> Serializer for ExactSerializer<S> {
     type Error = S::Error;
 
     fn serialize_f64(self, value: f64) -> Result<S::Ok, S::Error> {
-        if self.name.contains("rust_decimal::")
-            && own_name(self.name).trim_end_matches('>') == "Decimal"
-        {
-            IS_ROUNDED.set(true);
-        }
+        let is_decimal = self.name.contains("rust_decimal::")
+            && own_name(self.name).trim_end_matches('>') == "Decimal";
+        record_if(is_decimal, JsonLoss::Digits);
+        record_if(!value.is_finite(), JsonLoss::Null);
         self.out.serialize_f64(value)
+    }
+
+    fn serialize_f32(self, value: f32) -> Result<S::Ok, S::Error> {
+        record_if(!value.is_finite(), JsonLoss::Null);
+        self.out.serialize_f32(value)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
+        record_if(is_null(value), JsonLoss::Null);
+        self.out.serialize_some(&ExactJson(value))
     }
 
     forward_leaves! {
@@ -111,7 +141,6 @@ impl<S: Serializer> Serializer for ExactSerializer<S> {
         serialize_u32(value: u32);
         serialize_u64(value: u64);
         serialize_u128(value: u128);
-        serialize_f32(value: f32);
         serialize_char(value: char);
         serialize_str(value: &str);
         serialize_bytes(value: &[u8]);
@@ -122,7 +151,6 @@ impl<S: Serializer> Serializer for ExactSerializer<S> {
     }
 
     forward_wrappers! {
-        serialize_some();
         serialize_newtype_struct(name: &'static str);
         serialize_newtype_variant(name: &'static str, index: u32, variant: &'static str);
     }
@@ -167,6 +195,25 @@ forward_parts! {
     SerializeTupleStruct: serialize_field();
     SerializeTupleVariant: serialize_field();
     SerializeMap: serialize_key(), serialize_value();
-    SerializeStruct: serialize_field(key);
     SerializeStructVariant: serialize_field(key);
+}
+
+impl<C: ser::SerializeStruct> ser::SerializeStruct for ExactCompound<C> {
+    type Ok = C::Ok;
+    type Error = C::Error;
+
+    fn serialize_field<T: Serialize + ?Sized>(
+        &mut self,
+        key: &'static str,
+        value: &T,
+    ) -> Result<(), C::Error> {
+        match key {
+            RAW_FIELD => self.0.serialize_field(key, &hide_raw(value).map_err(C::Error::custom)?),
+            _ => self.0.serialize_field(key, &ExactJson(value)),
+        }
+    }
+
+    fn end(self) -> Result<C::Ok, C::Error> {
+        self.0.end()
+    }
 }
