@@ -2,7 +2,7 @@
 
 use proc_macro2::TokenStream;
 use quote::quote;
-use syn::{Generics, parse_quote};
+use syn::{Generics, Ident, parse_quote};
 
 /// The parameters with all bounds that impls need: those that travel must be named and carried
 /// like the type itself.
@@ -30,5 +30,25 @@ pub(crate) fn folded(generics: &Generics, private: &TokenStream, id: TokenStream
             #(<#types as #private::Identity>::TYPE_ID,)*
             #(#private::const_id(#consts as #private::u128),)*
         ])
+    }
+}
+
+/// Lets a type be a parameter of a generic stream or state.
+pub(crate) fn identity_impl(
+    name: &Ident,
+    generics: &Generics,
+    private: &TokenStream,
+    id: TokenStream,
+) -> TokenStream {
+    let id = folded(generics, private, id);
+    let generics = travelling(generics, private);
+    let (impl_generics, type_generics, bounds) = generics.split_for_impl();
+    quote! {
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl #impl_generics #private::Identity for #name #type_generics #bounds {
+            #[allow(clippy::cast_lossless, clippy::cast_sign_loss)]
+            const TYPE_ID: #private::UniqueId = #id;
+        }
     }
 }

@@ -52,7 +52,7 @@ use proc_macro::TokenStream;
 /// The string is the stream's *intent*: its id is the intent's blake3 hash (64 hex digits are the
 /// id itself). Without one it is `"<package>::<Type>"`. Goes on structs and enums, generic ones
 /// too; stands above the derives, and adds serde's where they are missing, so that no dependency
-/// on serde is needed. Type parameters must be streams or types of std.
+/// on serde is needed. Type parameters must be streams, types of std, or have `#[mosaik::data("name")]`.
 ///
 /// | Option | Meaning |
 /// |---|---|
@@ -234,6 +234,9 @@ pub fn replicated(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// #[derive(Debug, Clone)]
 /// pub struct Position { pub x: f32, pub y: f32 }
 /// ```
+///
+/// With a name, as in `#[mosaik::data("game.position")]`, the type can be a parameter of a generic
+/// stream or state, whose id then includes that name.
 ///
 /// With `json`, the type travels as JSON text. Without it, what the binary format cannot carry is
 /// refused: `skip_serializing_if`, `flatten`, `untagged` and `tag`. `crate = ::path` names a renamed

@@ -1,6 +1,7 @@
 //! Reads `#[data(…)]` and its item.
 
 use proc_macro2::TokenStream;
+use syn::LitStr;
 
 use crate::{
     crate_path::CratePath,
@@ -10,12 +11,13 @@ use crate::{
 };
 
 const SPEC: Spec =
-    Spec { attribute: "mosaik::data", intent: false, keys: &[Key::flag("json"), Key::CRATE] };
+    Spec { attribute: "mosaik::data", intent: true, keys: &[Key::flag("json"), Key::CRATE] };
 
 pub(super) struct Input {
     pub(super) krate: CratePath,
     pub(super) item: TypeItem,
     pub(super) is_json: bool,
+    pub(super) intent: Option<LitStr>,
 }
 
 pub(super) fn parse(
@@ -27,6 +29,7 @@ pub(super) fn parse(
     let krate = CratePath::new(options.crate_path());
     Some(Input {
         krate,
+        intent: options.intent.clone(),
         is_json: options.key("json").is_some(),
         item: TypeItem::read(item, SPEC.attribute, errors)?,
     })

@@ -6,7 +6,7 @@ use quote::quote;
 use super::model::Model;
 use crate::{
     channel::{Channel, ChannelId},
-    generics::folded,
+    generics::identity_impl,
     intent::Intent,
 };
 
@@ -34,7 +34,7 @@ fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
     let text = intent.text_tokens(&channel.krate);
     let id = intent.id_tokens(&channel.krate);
-    let id = folded(&channel.generics, &private, id);
+    let identity = identity_impl(name, &channel.generics, &private, id);
     let options = channel.datum_options();
     let of_producer = channel.producer.iter().filter_map(|end| end.zone.as_ref());
     let zone =
@@ -54,13 +54,7 @@ fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
     let zone = zone.into_iter();
     quote! {
         #registration
-
-        #[automatically_derived]
-        #[allow(deprecated)]
-        impl #impl_generics #private::Identity for #name #type_generics #bounds {
-            #[allow(clippy::cast_lossless, clippy::cast_sign_loss)]
-            const TYPE_ID: #private::UniqueId = #id;
-        }
+        #identity
 
         #[automatically_derived]
         #[allow(deprecated)]

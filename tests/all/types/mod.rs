@@ -1,6 +1,7 @@
 //! The types that users have: self-describing ones, those of other crates, and changes that no schema shows.
 
 mod exact_json;
+mod generic;
 mod json;
 mod stricter;
 mod third_party;

@@ -1,4 +1,0 @@
-#[mosaik::data("a")]
-pub struct A;
-
-fn main() {}
