@@ -62,6 +62,8 @@ against_today() {
         -e "s|^mosaik = .*|mosaik = { path = \"$root/mosaik\", default-features = false }|" \
         "$folder/Cargo.toml"
     sed -i "s|\"../mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$folder/$1/tests/Cargo.toml"
+    # It turns on features of a crate that iroh uses too.
+    sed -i "/^\[dev-dependencies\]/a $(grep '^alloy-primitives' tests/Cargo.toml)" "$folder/$1/tests/Cargo.toml"
     # This test reads the manifest of the crate, which is today's.
     local platforms=$folder/$1/tests/all/network/platforms.rs
     [ ! -f "$platforms" ] || sed -i "s|env!(\"CARGO_MANIFEST_DIR\")|\"$root\"|" "$platforms"

@@ -1,7 +1,7 @@
 //! Types of `#[mosaik::data]` as parameters.
 
 use futures::StreamExt;
-use mosaik::{Network, primitives::Identity};
+use mosaik::{Network, primitives::datum::Identity};
 
 use super::{key, soon};
 

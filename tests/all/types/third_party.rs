@@ -1,5 +1,6 @@
 //! The guide's table of types.
 
+use alloy_primitives::{Address, B256, Bloom, FixedBytes, Signature, U256};
 use chrono::Utc;
 use futures::StreamExt;
 use mosaik::{Datum, Network, collections::Cell, primitives::bytes};
@@ -133,41 +134,44 @@ fn hexadecimal_digits_may_have_a_prefix() {
     assert_eq!(encoded.unwrap(), row().encode().unwrap());
 }
 
-/// Refuses other lengths, as the signatures and filters of a blockchain do.
-#[mosaik::data]
-#[serde(try_from = "bytes::Bytes")]
-struct FixedBytes<const N: usize>(bytes::Bytes);
-
-impl<const N: usize> TryFrom<bytes::Bytes> for FixedBytes<N> {
-    type Error = &'static str;
-
-    fn try_from(bytes: bytes::Bytes) -> Result<Self, Self::Error> {
-        if bytes.len() == N { Ok(Self(bytes)) } else { Err("wrong length") }
-    }
-}
-
 #[mosaik::network_test(sim, seed = 1)]
 async fn struct_with_long_byte_strings_gains_a_field(nodes: [Network; 2]) {
     #[mosaik::stream("tests.types.headers")]
     struct Header {
         signature: FixedBytes<65>,
-        bloom: FixedBytes<256>,
+        bloom: Bloom,
+        payment: (Address, B256, U256, alloy_primitives::Bytes, Signature),
     }
 
     #[mosaik::stream("tests.types.headers")]
     struct WithFee {
         signature: FixedBytes<65>,
-        bloom: FixedBytes<256>,
+        bloom: Bloom,
+        payment: (Address, B256, U256, alloy_primitives::Bytes, Signature),
         fee: Option<u64>,
     }
 
     let (producer, mut consumer) = (Header::producer(&nodes[0]), WithFee::consumer(&nodes[1]));
+    let payment =
+        (Address::ZERO, B256::ZERO, U256::from(7), vec![3].into(), Signature::test_signature());
     let header = Header {
-        signature: FixedBytes(vec![1; 65].into()),
-        bloom: FixedBytes(vec![2; 256].into()),
+        payment: payment.clone(),
+        signature: FixedBytes([1; 65]),
+        bloom: Bloom::repeat_byte(2),
     };
     assert!(soon(producer.send(header)).await.is_ok());
 
     let header = soon(consumer.next()).await.unwrap();
     assert_eq!((header.signature.0[64], header.bloom.0[255], header.fee), (1, 2, None));
+    assert_eq!(header.payment, payment);
+}
+
+#[test]
+fn alloy_types_are_read_from_their_json() {
+    #[mosaik::stream("tests.types.payments")]
+    struct Payment(Address, B256, U256, alloy_primitives::Bytes);
+
+    let payment = Payment(Address::repeat_byte(1), B256::repeat_byte(2), U256::MAX, vec![3].into());
+    let json = serde_json::from_value(serde_json::to_value(&payment).unwrap()).unwrap();
+    assert_eq!(Payment::schema().unwrap().encode(&json).unwrap(), payment.encode().unwrap());
 }
