@@ -15,6 +15,7 @@ use mosaik_tests::{Counter, execute_with_retry, private_dir, secs, trace, within
 use tempfile::TempDir;
 
 mod backups;
+mod changes;
 mod failing;
 mod formats;
 mod layouts;
