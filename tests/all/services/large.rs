@@ -108,6 +108,39 @@ async fn panic_repeats_no_command_in_a_state_that_clones_share(nodes: [Network; 
     }
 }
 
+#[mosaik::group_state("tests.large.grown", quorum = 3)]
+#[derive(Clone, Default)]
+struct GrownBank(SharedBank, String);
+
+#[mosaik::group_state]
+impl GrownBank {
+    pub fn grow(&mut self) {
+        self.1 = "x".repeat(100_000);
+    }
+
+    pub fn deposit(&mut self, amount: u64) {
+        self.0.deposit(amount);
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn panic_repeats_no_command_if_a_large_state_first_shows_its_sharing(nodes: [Network; 3]) {
+    for panicking in [0, 100] {
+        let key = mosaik::GroupKey::from_secret(format!("bank {panicking}").as_str());
+        let members = found(&nodes, |node| GrownBank::join(node, key)).await;
+        // Each checkpoint renews the clone.
+        for _ in 0..3 {
+            members[0].grow().await.unwrap();
+            pass(15).await;
+        }
+
+        for amount in [1, 1, 1, panicking, 1] {
+            assert_eq!(members[0].deposit(amount).await.is_ok(), amount == 1);
+        }
+        assert_eq!(members[0].read(|bank| u64::from(bank.0.0.clone())), 4);
+    }
+}
+
 // On real threads, where commands run while a snapshot is written.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_of_a_state_that_clones_share_has_no_later_command() {

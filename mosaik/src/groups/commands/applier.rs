@@ -470,7 +470,9 @@ impl ReplicatedState for ReplicaApplier {
             charge_panic(&self.core, session, command, self.savepoints.clone_time());
         };
         let discard = |torn| self.core.tasks().drop_elsewhere(torn);
-        let rewound = self.replica.rewind(panicked.clone(), &mut self.out, on_panic, discard);
+        let bytes = self.core.service::<StateSize>().bytes();
+        let rewound =
+            self.replica.rewind(panicked.clone(), &mut self.out, bytes, on_panic, discard);
         let Some((after, skipped)) = rewound.map_err(|error| StateError(error.to_string()))? else {
             return Ok(false);
         };

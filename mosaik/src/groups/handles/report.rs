@@ -13,7 +13,7 @@ use crate::{
             content::{CollectionContent, FieldReport},
             meter::state_report,
             state::{MemberState, Operation},
-            upkeep::MemberUpkeep,
+            upkeep::{MemberUpkeep, ScrubProgress},
         },
         services::{
             outbox::{OutboxReport, Outboxes},
@@ -191,7 +191,7 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         .option("version", agreed.machine_version)
         .option("schema", agreed.schema.fmt_short())
         .options("frozen", upkeep.is_frozen().then_some("by a final backup"))
-        .options("unscrubbed", upkeep.scrub_progress().error)
+        .options("unscrubbed", ScrubProgress::of(core).error)
         .options("held_back_by", core.formats().levels.holders().into_iter().take(MAX_HOLDERS))
         .option("max_voters", config.max_voters)
         .option("snapshot_every", config.snapshot_every);

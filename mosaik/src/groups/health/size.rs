@@ -68,6 +68,10 @@ pub(crate) struct StateSize {
 }
 
 impl StateSize {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+
     pub(crate) fn set_bytes(&self, config: &GroupConfig, bytes: u64) {
         self.bytes.store(bytes, Relaxed);
         let limit = config.consensus().state_limit;

@@ -1,14 +1,17 @@
 //! What members remember of their membership beside the log. They send it to each other, and store it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::MutexGuard,
+};
 
-use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::state::MemberState;
 use crate::{
     groups::types::ids::{IncarnationId, MemberId},
     id::PeerId,
+    util::sync::Mutex,
 };
 
 /// The most former members that are remembered. Beyond it, those without a copy are forgotten first.

@@ -15,7 +15,7 @@ use crate::{
             skipped::SkipMark,
         },
     },
-    lifecycle::shutdown::WorkGuard,
+    lifecycle::WorkGuard,
 };
 
 /// The time for which a subscription marks no item after the outbox has refused one.

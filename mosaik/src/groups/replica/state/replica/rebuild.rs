@@ -57,6 +57,7 @@ impl Replica {
         &mut self,
         mut panicked: MachinePanic,
         out: &mut Vec<ApplyOutcome>,
+        state_bytes: u64,
         mut on_panic: impl FnMut(SessionId, &[u8]),
         discard: impl FnOnce(SavedState),
     ) -> Result<Option<(Index, Vec<MachinePanic>)>, RestoreError> {
@@ -83,10 +84,12 @@ impl Replica {
             self.status = savepoint.status;
             self.refused = savepoint.refused;
             saved_at = saved_at.min(self.index());
-            // A backup may have begun to arrive before the savepoint.
-            let assembly = std::mem::take(&mut self.assembly);
-            self.reapply(&savepoint.entries)?;
-            self.assembly = assembly;
+            self.reapply_unless_shared(&savepoint.entries, state_bytes)?;
+            if self.sharing.is_shared() {
+                skipped.push(panicked.clone());
+                continue;
+            }
+
             let position = panicked.index.0.saturating_sub(self.index().next().0);
             if let Some((session, command)) = last.command(position as usize) {
                 on_panic(session, command);
@@ -140,6 +143,28 @@ impl Replica {
             Some(_) => Err(RestoreError::PanicsAgain(panicked.index)),
             None => Ok(()),
         }
+    }
+
+    /// Applies the entries after a savepoint again, and checks that this leaves the saved state as it was.
+    fn reapply_unless_shared(
+        &mut self,
+        entries: &[(Term, LogPayload)],
+        state_bytes: u64,
+    ) -> Result<(), RestoreError> {
+        let probe = self.sharing.probe_at_panic((*self.machine).freeze(), state_bytes);
+        if self.sharing.is_shared() {
+            return Ok(());
+        }
+
+        // A backup may have begun to arrive before the savepoint.
+        let assembly = std::mem::take(&mut self.assembly);
+        self.reapply(entries)?;
+        self.assembly = assembly;
+
+        if let Some(probe) = probe {
+            probe.check();
+        }
+        Ok(())
     }
 
     /// Applies entries that have had their responses and their spans.

@@ -47,8 +47,8 @@ impl Savepoint {
 
     /// Notifies the detector if commands have changed the saved state.
     pub(crate) fn check_sharing(&mut self) {
-        if let Some(probe) = self.probe.take().filter(SharingProbe::has_changed) {
-            probe.is_shared.store(true, Relaxed);
+        if let Some(probe) = self.probe.take() {
+            probe.check();
         }
     }
 
@@ -68,6 +68,8 @@ pub(super) struct SharingDetector {
     is_shared: Arc<AtomicBool>,
     /// True if the state is too large for further probes.
     is_large: bool,
+    /// The number of panics in a large state.
+    panics: u64,
 }
 
 /// A saved state, with the hash of its encoding at that time.
@@ -99,9 +101,43 @@ impl SharingDetector {
             is_shared: self.is_shared.clone(),
         })
     }
+
+    /// Probes a large state before the commands after it are applied again. Only the first, second, fourth
+    /// panic and so on pay for that.
+    pub(super) fn probe_at_panic(
+        &mut self,
+        state: Box<dyn FrozenMachine>,
+        bytes: u64,
+    ) -> Option<SharingProbe> {
+        if !self.is_large || bytes > MAX_PROBED_ONCE_BYTES as u64 {
+            return None;
+        }
+        self.panics += 1;
+        if !self.panics.is_power_of_two() {
+            return None;
+        }
+
+        let Ok(encoded) = state.encode() else {
+            // The panic may have poisoned a lock in it.
+            self.is_shared.store(true, Relaxed);
+            return None;
+        };
+        Some(SharingProbe {
+            state,
+            hash: Digest::hash(&encoded),
+            is_shared: self.is_shared.clone(),
+        })
+    }
 }
 
 impl SharingProbe {
+    /// Notifies the detector if the state has changed.
+    pub(super) fn check(self) {
+        if self.has_changed() {
+            self.is_shared.store(true, Relaxed);
+        }
+    }
+
     fn has_changed(&self) -> bool {
         // It could be encoded before, so a lock in it is poisoned.
         let Ok(encoded) = self.state.encode() else { return true };
