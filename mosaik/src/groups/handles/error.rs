@@ -80,7 +80,7 @@ pub enum CommandError<M: StateMachine> {
     NoCommands,
     /// The group has ended on this node: its last handle was dropped, or the network has shut down.
     /// Commands already sent may or may not be applied.
-    #[error("the group has ended on this node; if it has failed, the log says why")]
+    #[error("the group has ended on this node; if it has failed, `failure()` and the log say why")]
     GroupTerminated,
     /// A command could not be encoded. Nothing was sent.
     #[error("a command could not be encoded: {1}")]
@@ -135,7 +135,7 @@ pub enum QueryError<M: StateMachine> {
     Offline(M::Query),
     /// The group was never joined, or has ended on this node: its last handle was dropped, the
     /// member has left, or the network has shut down.
-    #[error("the group has ended on this node; if it has failed, the log says why")]
+    #[error("the group has ended on this node; if it has failed, `failure()` and the log say why")]
     GroupTerminated,
     /// A [client](crate::groups::Client) could not encode the query.
     #[error("the query could not be encoded: {1}")]

@@ -91,7 +91,7 @@ pub enum OutboxError {
     #[error("the outbox cannot be read: {0}")]
     Unreadable(String),
     /// The group or its client has ended on this node.
-    #[error("the group has ended on this node")]
+    #[error("the group has ended on this node; if it has failed, `failure()` and the log say why")]
     GroupTerminated,
     /// This client lacks the ticket that the group requires for cursors. Nothing was changed.
     #[error(

@@ -13,7 +13,7 @@ pub enum BackupError {
     #[error("the group has no leader that answers; wait until it is online")]
     Offline,
     /// The group has ended on this node, or was never joined.
-    #[error("the group has ended on this node")]
+    #[error("the group has ended on this node; if it has failed, `failure()` and the log say why")]
     GroupTerminated,
     /// The group is in a trust zone, whose sealed values must not reach a file.
     #[error("a group in a trust zone has no backups, since they are not encrypted")]

@@ -32,7 +32,7 @@ pub enum OnceError {
 #[non_exhaustive]
 pub enum OperateError {
     /// The group has ended on this node, or was never joined.
-    #[error("the group has ended on this node")]
+    #[error("the group has ended on this node; if it has failed, `failure()` and the log say why")]
     GroupTerminated,
     /// This node is not the leader. Make the request on the leader.
     #[error("this node does not lead the group")]

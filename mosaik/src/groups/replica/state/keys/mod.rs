@@ -39,6 +39,9 @@ const REMOVED_AT_ONCE: usize = 1024;
 const HASH_FROM_KEYS: usize = 100_000;
 const HASH_FROM_BYTES: usize = 1024 * 1024;
 
+/// The memory that a key takes at most beyond the size that it counts as.
+const UNCOUNTED_BYTES: u64 = 300;
+
 /// A call with a key, as it is applied.
 pub(super) struct KeyedCall<'a> {
     pub(super) key: CallKey,
@@ -198,6 +201,13 @@ pub(crate) struct KeyUsage {
 impl KeyUsage {
     pub(crate) fn limits(&self) -> Option<KeyLimits> {
         self.hashed.as_ref().map(|(limits, _)| *limits)
+    }
+
+    /// Returns about the most memory that hashed keys take, with their copies for snapshots.
+    pub(crate) fn peak_bytes(&self) -> u64 {
+        self.hashed
+            .as_ref()
+            .map_or(0, |(_, totals)| totals.bytes + UNCOUNTED_BYTES * self.count as u64)
     }
 
     /// Returns true if hashes save enough to refuse the nodes that lack them.
