@@ -69,6 +69,8 @@ impl<M: StateMachine> Group<M> {
     /// member is offline and the group tolerates one failure fewer. If the others lose their
     /// leader, they ask for its vote again.
     ///
+    /// Evicting a former member makes the group forget it, so that a [scrub](Self::scrub) passes over it.
+    ///
     /// A new leader continues the eviction. Dropping the future does not cancel the request, and it
     /// may still complete after [`OperateError::Timeout`].
     ///
@@ -152,7 +154,8 @@ impl<M: StateMachine> Group<M> {
     /// so. Call it on any member that is no observer. Dropping the future may not cancel it.
     ///
     /// # Errors
-    /// [`OperateError::Unsuitable`] names a node whose release lacks this. [`OperateError::Timeout`] if the
+    /// [`OperateError::Unsuitable`] names a node whose release lacks this, and [`OperateError::Split`] a
+    /// lost member. [`OperateError::Timeout`] if the
     /// group has no leader; repeating it is safe. [`OperateError::GroupTerminated`] if the group has ended
     /// on this node.
     pub async fn scrub(&self, responses: KeptResponses) -> Result<ScrubReport, OperateError> {
