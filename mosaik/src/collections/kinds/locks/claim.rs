@@ -153,7 +153,7 @@ impl<K: Key> Claim<K> {
         let store = self.id.port.store().clone();
         let lease = store.member_timeout();
         let core = store.core();
-        self.id.port.shared::<HighestToken>().check(core, token);
+        self.id.port.shared::<LocalClaims>().highest_token.check(core, token);
 
         let (extend, valid_until) = watch::channel(sent_at + lease.mul_f64(VALID_FOR));
         core.tasks()
@@ -231,14 +231,18 @@ impl HighestToken {
     }
 }
 
-/// The last waiter of this node for each key. Only the first watches the lock; each other one waits for
-/// the one before it.
+/// The state that this node's claims share.
 #[derive(Default)]
-struct LocalWaiters(Mutex<HashMap<Bytes, (u64, CancellationToken)>>);
+struct LocalClaims {
+    /// The last waiter for each key. Only the first watches the lock; each other one waits for the one
+    /// before it.
+    last: Mutex<HashMap<Bytes, (u64, CancellationToken)>>,
+    highest_token: HighestToken,
+}
 
-/// A position among the [`LocalWaiters`].
+/// A position among this node's waiters for a key.
 struct LocalWaiter {
-    waiters: Arc<LocalWaiters>,
+    waiters: Arc<LocalClaims>,
     key: Bytes,
     number: u64,
     _ended: DropGuard,
@@ -246,7 +250,7 @@ struct LocalWaiter {
 
 impl Drop for LocalWaiter {
     fn drop(&mut self) {
-        let mut last = self.waiters.0.lock();
+        let mut last = self.waiters.last.lock();
         if last.get(&self.key).is_some_and(|(number, _)| *number == self.number) {
             last.remove(&self.key);
         }
@@ -333,11 +337,11 @@ async fn wait_in_queue<K: Key>(claim: &Claim<K>) -> Result<(LockStatus, Instant)
 fn enqueue<K: Key>(
     id: ClaimId<K>,
 ) -> impl Future<Output = Result<Option<(LockStatus, Instant)>, Error<()>>> {
-    let waiters = id.port.shared::<LocalWaiters>();
+    let waiters = id.port.shared::<LocalClaims>();
     let ended = CancellationToken::new();
     // Under the lock, so that the waiters of this node are in the order of the log.
     let (sent, before) = {
-        let mut last = waiters.0.lock();
+        let mut last = waiters.last.lock();
         (id.send(op::LOCK), last.insert(id.key.clone(), (id.number, ended.clone())))
     };
     let key = id.key.clone();
