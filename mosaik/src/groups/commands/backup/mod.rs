@@ -181,6 +181,19 @@ fn convert(
     Ok((StartState::of_backup((index, state, services), to.agreed.version(), *generation), time))
 }
 
+/// A backup names a list even if the program that made it has read that as a set, and shows no sign of it.
+fn format_of_file(core: &MemberState, file: &BackupFile) -> Option<Arc<Format>> {
+    let config = core.config();
+    let named = file.format.as_ref()?;
+    match config.formats.find(file.machine) {
+        Some(own) if own.only_adds_sets_to(named) => {
+            tracing::warn!(group = %config.id.fmt_short(), "{} reads a stored list as a set; only the backup keeps its duplicates and order", config.title.name);
+            Some(own.clone())
+        }
+        _ => Some(named.clone()),
+    }
+}
+
 /// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
 pub(crate) async fn restore(
     core: &Arc<MemberState>,
@@ -188,7 +201,7 @@ pub(crate) async fn restore(
     progress: impl Fn(usize, usize),
 ) -> Result<(), BackupError> {
     let file = BackupFile::read(reader, core.config().consensus().transfer_limit()).await?;
-    let format = core.config().check_format(file.machine, file.format.clone(), || None)?;
+    let format = core.config().check_format(file.machine, format_of_file(core, &file), || None)?;
     let node = core.tasks().until_cancelled(node_with(core, Consistency::Strong)).await;
     let node = node.ok_or(BackupError::GroupTerminated)??;
     let log = core.formats().log().ok_or(BackupError::Offline)?;
