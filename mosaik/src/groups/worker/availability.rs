@@ -1,10 +1,13 @@
 //! Derives whether a member can serve, and why not, and publishes that to the application.
 
-use std::time::Duration;
-
 use tokio::time::Instant;
 
-use super::{context::WorkerContext, incarnation::ActiveIncarnation, peers::KnownPeers, spec};
+use super::{
+    context::WorkerContext,
+    incarnation::ActiveIncarnation,
+    peers::{KnownPeers, REDIAL_LIMIT},
+    spec,
+};
 use crate::{
     groups::{
         consensus::{
@@ -25,9 +28,6 @@ use crate::{
     id::PeerId,
     lifecycle::STARTUP_LIMIT,
 };
-
-/// A peer that this node has refused dials again within this time.
-const REDIAL_LIMIT: Duration = Duration::from_secs(15);
 
 /// A read-only view of the worker's parts that decide whether the member can serve.
 pub(super) struct Availability<'a> {
@@ -61,6 +61,7 @@ impl Availability<'_> {
         let allowed = flags.takes_commands()
             && !self.tickets_expired
             && !is_twin
+            && !self.is_outnumbered()
             && !view.is_stalled
             && active.is_current()
             && !self.cx.core.results().read(ResultsState::is_closed)
@@ -182,23 +183,34 @@ impl Availability<'_> {
         }))
     }
 
-    /// Returns true if a collection refuses this node, whose key is only its name, and so the oldest. With any
-    /// other key or a ticket, the peer that refuses may be the outsider, and must hold nothing up.
-    pub(super) fn is_shut_out(&self) -> bool {
+    /// Returns true for a writer of an elastic collection whose key is still its name. With any other key or a
+    /// ticket, the peer that differs may be the outsider, and must hold nothing up.
+    fn has_oldest_key(&self) -> bool {
         let config = self.cx.config();
-        let is_refusing = |peer: &PeerId| {
-            !self.peers.statuses().contains_key(peer) && self.cx.bonds.was_refused_by(peer)
-        };
-        // A member that waits for its disk refuses too, but does not dial.
-        let quiet_for = self.cx.bonds.other_key_age().unwrap_or(self.cx.core.health().age());
-
         config.is_collection()
-            && quiet_for < REDIAL_LIMIT
+            && spec::strict(config).is_none()
             && !config.keyring.is_rotated()
             && config.auth().is_empty()
             && !self.cx.core.is_observer()
-            && !self.cx.is_online()
-            && self.peers.candidates().iter().any(is_refusing)
+    }
+
+    /// Returns true if this node must neither found nor reform, since peers have a later key.
+    pub(super) fn is_shut_out(&self) -> bool {
+        if self.cx.is_online() || !self.has_oldest_key() {
+            return false;
+        }
+
+        // A refusal comes sooner than the peer's dial, but also from a member that waits for its disk.
+        let is_new = self.peers.statuses().is_empty() && self.cx.core.health().age() < REDIAL_LIMIT;
+        let is_refused =
+            self.peers.candidates().iter().any(|peer| self.cx.bonds.was_refused_by(peer));
+        is_new && is_refused || self.peers.other_keys(Instant::now()) > 0
+    }
+
+    /// Returns true if most nodes have left for a later key, so that this one has a quorum without them.
+    fn is_outnumbered(&self) -> bool {
+        self.peers.other_keys(Instant::now()) > self.peers.statuses().len() + 1
+            && self.has_oldest_key()
     }
 
     /// Returns true if this member's incarnation was founded beside an older one that refuses it.

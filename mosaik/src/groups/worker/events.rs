@@ -58,6 +58,12 @@ impl Worker {
                 self.peers.on_no_capacity(peer, Instant::now());
                 self.drive(Input::NoCapacity).await;
             }
+            BondEvent::OtherKey(peer) => {
+                if self.peers.on_other_key(peer, Instant::now()) {
+                    tracing::warn!(group = %self.cx.group(), peer = %peer.fmt_short(), "{} runs under another key at a peer, and shares no writes with it; give both the same --rotated-keys", self.cx.name());
+                    self.publish_status();
+                }
+            }
             BondEvent::Mismatch { peer, mismatch, status } => {
                 self.on_mismatch(peer, *mismatch, status.and_then(|it| decode(&it))).await;
             }

@@ -1,6 +1,9 @@
 //! Tracks the group's other nodes. Nothing here does I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -20,6 +23,9 @@ use crate::{
     id::PeerId,
 };
 
+/// A peer that this node has refused dials again within this time.
+pub(super) const REDIAL_LIMIT: Duration = Duration::from_secs(15);
+
 /// The peers of the group, as discovery and the bonds report them.
 #[derive(Debug, Default)]
 pub(super) struct KnownPeers {
@@ -33,6 +39,8 @@ pub(super) struct KnownPeers {
     results: BTreeMap<PeerId, ResultsClaim>,
     /// The peers that had another quorum when they were last bonded.
     other_quorums: BTreeSet<PeerId>,
+    /// The last time that each peer has dialled with a key which this node lacks.
+    other_keys: BTreeMap<PeerId, Instant>,
     refusals: PeerRefusals,
     /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
     no_capacity: Option<(PeerId, Instant)>,
@@ -68,6 +76,18 @@ impl KnownPeers {
     /// Returns true during the rollout of another quorum.
     pub(super) fn has_other_quorum(&self) -> bool {
         !self.other_quorums.is_empty()
+    }
+
+    /// Returns true if that is news of a candidate.
+    pub(super) fn on_other_key(&mut self, peer: PeerId, now: Instant) -> bool {
+        self.other_keys.retain(|_, at| now - *at < REDIAL_LIMIT);
+        self.candidates.contains(&peer) && self.other_keys.insert(peer, now).is_none()
+    }
+
+    /// Returns the number of peers that run the group under another key.
+    pub(super) fn other_keys(&self, now: Instant) -> usize {
+        let recent = self.other_keys.iter().filter(|(_, at)| now - **at < REDIAL_LIMIT);
+        recent.filter(|(peer, _)| !self.statuses.contains_key(*peer)).count()
     }
 
     pub(super) fn on_results(&mut self, peer: PeerId, claim: Option<ResultsClaim>) {

@@ -44,6 +44,8 @@ pub(crate) enum BondEvent {
     Mismatch { peer: PeerId, mismatch: Box<Mismatch>, status: Option<Bytes> },
     /// A peer has refused a bond, because it has as many as it may. Repeated with each attempt.
     NoCapacity(PeerId),
+    /// A peer has dialled with a key that this node lacks. Repeated with each attempt.
+    OtherKey(PeerId),
 }
 
 /// The reason why a message was not queued; the peer does not receive it.

@@ -298,7 +298,8 @@ impl BondHandshake {
                 .any(|it| proofs(key).verify(HandshakeSide::Opener, it))
         };
         let Some(proofs) = group.keyring.verify(peer, is_proved).map(proofs) else {
-            *group.other_key_at.lock() = Some(Instant::now());
+            // If the worker is busy, it learns of the next attempt.
+            let _ = group.events.try_send(BondEvent::OtherKey(peer));
             return Err(CloseReason::GroupRefused);
         };
         if group.prefers_own(&peer) {

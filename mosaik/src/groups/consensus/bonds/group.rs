@@ -128,8 +128,6 @@ pub(super) struct BondGroup {
     bonds: Mutex<BTreeMap<PeerId, BondHandle>>,
     changes: watch::Sender<()>,
     me: Mutex<LocalMemberIdentity>,
-    /// The last time that a peer has dialled with a key which this node lacks.
-    pub(super) other_key_at: Mutex<Option<tokio::time::Instant>>,
     serving: ArcSwapOption<ServedNode>,
     /// The peers with an outgoing handshake in progress.
     opening: Mutex<BTreeSet<PeerId>>,
@@ -162,7 +160,6 @@ impl BondGroup {
             events,
             bonds: Mutex::default(),
             changes: watch::Sender::default(),
-            other_key_at: Mutex::default(),
             me: Mutex::new(LocalMemberIdentity { session, observer, status, version: 0 }),
             serving: ArcSwapOption::empty(),
             opening: Mutex::default(),

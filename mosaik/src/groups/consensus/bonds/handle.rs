@@ -60,11 +60,6 @@ impl GroupBonds {
         self.last_end(peer) == Some(CloseReason::GroupRefused)
     }
 
-    /// Returns the time since a peer has last dialled with a key which this node lacks.
-    pub(crate) fn other_key_age(&self) -> Option<std::time::Duration> {
-        self.group.other_key_at.lock().map(|at| at.elapsed())
-    }
-
     /// Returns the reason why the last attempt to bond with a peer, or its bond, has ended.
     pub(crate) fn last_end(&self, peer: &PeerId) -> Option<CloseReason> {
         self.dialers.lock().get(peer)?.last_end()
