@@ -138,6 +138,7 @@ async fn writers_without_the_rotated_key_neither_reform_nor_found(mut nodes: [Ne
     assert!(maps[2].insert(2, 2).await.is_err());
     nodes[2].leave().await;
 
+    nodes.restart(3).await;
     let late = open(&nodes[3]);
     sleep(secs(60)).await;
     assert!(late.insert(2, 2).await.is_err());

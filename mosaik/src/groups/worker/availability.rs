@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     groups::{
+        GroupKey,
         consensus::{
             formation::{Formation, wanted_voters},
             raft::{RaftView, Role},
@@ -183,11 +184,13 @@ impl Availability<'_> {
         }))
     }
 
-    /// Returns true for a writer of an elastic collection whose key is still its name. With any other key or a
+    /// Returns true for a writer of an elastic collection whose key is still its public name. With any other key or a
     /// ticket, the peer that differs may be the outsider, and must hold nothing up.
     fn has_oldest_key(&self) -> bool {
         let config = self.cx.config();
+        let is_key = |name: &str| GroupKey::from_secret(name) == config.profile.operator_key;
         config.is_collection()
+            && config.title.intent.as_deref().is_some_and(is_key)
             && spec::strict(config).is_none()
             && !config.keyring.is_rotated()
             && config.auth().is_empty()

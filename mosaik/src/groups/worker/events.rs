@@ -183,7 +183,7 @@ impl Worker {
                 }
             }
             WorkerNotice::Membership(theirs) => {
-                notes::merge(&self.cx, theirs, self.raft.active(), &mut self.evictions);
+                notes::merge(&self.cx, from, theirs, self.raft.active(), &mut self.evictions);
             }
             WorkerNotice::Died { lives } => self.on_dead_peers(lives).await,
             WorkerNotice::Refused { incarnation, index } => {

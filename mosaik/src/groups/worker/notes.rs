@@ -92,15 +92,22 @@ impl NotesKeeper {
     }
 }
 
-/// Adds a peer's notes to those of this member.
+/// Adds a peer's notes to those of this member. A reader's do not count.
 pub(super) fn merge(
     cx: &WorkerContext,
+    from: MemberId,
     theirs: MembershipNotes,
     active: Option<&ActiveIncarnation>,
     evictions: &mut Evictions,
 ) {
+    if cx.bonds.member(&from).is_none_or(|bond| bond.is_observer()) {
+        return;
+    }
+
     let members = active.map(ActiveIncarnation::members).unwrap_or_default();
-    evictions.resume(theirs.evictions.into_iter().filter(|member| members.contains(member)));
+    if members.voters.contains(&from) {
+        evictions.resume(theirs.evictions.into_iter().filter(|member| members.contains(member)));
+    }
 
     let mut notes = MembershipNotes::of(&cx.core);
     notes.former.merge(theirs.former);

@@ -51,15 +51,20 @@ async fn missing_key_group_or_ticket_get_the_same_refusal() {
         spec_of("another group", 2),
         GroupSpec { check_tickets: refusing, ..spec(2) },
     ];
-    for other in others {
+    for (other, has_same_key) in others.into_iter().zip([false, true, true]) {
         let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(other));
         let link = nodes[0].link(&nodes[1]).await;
         let refused = super::super::establish::open(a.bonds.group(), link).await;
         assert_eq!(refused.err(), Some(CloseReason::GroupRefused));
         a.set_peers(&[b.id]);
         b.set_peers(&[a.id]);
-        a.stays_silent(Duration::from_secs(20)).await;
-        b.stays_silent(Duration::ZERO).await;
+
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        for side in [&mut a, &mut b] {
+            let events = Vec::from_iter(std::iter::from_fn(|| side.events.try_recv().ok()));
+            assert!(events.iter().all(|event| matches!(event, BondEvent::OtherKey(_))));
+            assert_eq!(events.is_empty(), has_same_key);
+        }
     }
 }
 
