@@ -14,6 +14,7 @@ use super::{
     expiry::{ExpiryIndex, ExpiryTrigger, Owner},
     field_formats::FieldFormats,
     jobs::WorkCounts,
+    kind::ReplayEntry,
     kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch, KeyWrite, OwnedEntry},
     refusal::WriteRefusal,
     rows::RowSink,
@@ -176,7 +177,7 @@ pub(super) trait WorkingField: Send + Sync {
         command: CommandReader<'_>,
         at: &CommandOrigin,
         response: &mut BytesMut,
-        replay: (&[u8], u64),
+        replay: (&[u8], ReplayEntry),
     ) -> Result<WriteEffect, WriteRefusal>;
 
     /// See [`CollectionKind::adopt`].
@@ -365,7 +366,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         command: CommandReader<'_>,
         at: &CommandOrigin,
         response: &mut BytesMut,
-        (note, entry): (&[u8], u64),
+        (note, entry): (&[u8], ReplayEntry),
     ) -> Result<WriteEffect, WriteRefusal> {
         let before = self.changes.len();
         let mut search =

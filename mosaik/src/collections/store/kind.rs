@@ -231,13 +231,20 @@ pub(crate) type Redo<S, E> = fn(&mut S, &[E]);
 /// all members, whichever snapshot they started from.
 #[derive(Debug, Default)]
 pub struct ElementSearch {
-    pub(super) entry: u64,
+    pub(crate) entry: ReplayEntry,
     /// The distance from its first position to the last element that was found.
     pub(crate) shift: isize,
     /// The hashes of all values, and of some that are gone. Built when a search first fails.
     pub(crate) present: Option<HashSet<u64>>,
     /// The identity and id of each job, and of some that are gone. Built by the first search.
     pub(crate) jobs: Option<BTreeSet<(u64, u64)>>,
+}
+
+/// The log entry that replays a write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ReplayEntry {
+    pub(super) last_index: u64,
+    pub(crate) has_distinct_jobs: bool,
 }
 
 /// An entry of `insert_while_member`.

@@ -13,6 +13,7 @@ use super::{
     expiry::{ExpiryTrigger, take_owner},
     field::{WorkingFields, is_much_more},
     kind::CommandOrigin,
+    kind::ReplayEntry,
     refusal::WriteRefusal,
     replay::Execution,
     root::{PublishedStore, Root},
@@ -165,7 +166,10 @@ impl StoreMachine {
         }
         // Deadlines stay where they were.
         at.time_us = first.time_us;
-        let entry = ctx.log_position().index().0;
+        let entry = ReplayEntry {
+            last_index: ctx.log_position().index().0,
+            has_distinct_jobs: first.has_distinct_jobs,
+        };
         let mut overwrites = false;
         let replay = Execution::Replay { note: &first.note, entry, overwrites: &mut overwrites };
         self.apply_command(command, &at, Some(replay))?;

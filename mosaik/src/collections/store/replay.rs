@@ -9,6 +9,7 @@ use bytes::{BufMut, BytesMut};
 use super::{
     field::{WorkingField, WriteEffect},
     kind::CommandOrigin,
+    kind::ReplayEntry,
     refusal::WriteRefusal,
 };
 use crate::collections::types::wire::{CommandReader, put_number};
@@ -22,9 +23,9 @@ const NO_OVERWRITE: u8 = 2;
 pub(super) enum Execution<'a> {
     /// The first, which appends its note.
     First(&'a mut BytesMut),
-    /// A replay with that note, in the log entry whose last index is `entry`. It sets `overwrites` if it
+    /// A replay with that note. It sets `overwrites` if it
     /// overwrites a value, though the first run did not.
-    Replay { note: &'a [u8], entry: u64, overwrites: &'a mut bool },
+    Replay { note: &'a [u8], entry: ReplayEntry, overwrites: &'a mut bool },
 }
 
 /// Returns true if a note has more than the byte that marks a change.

@@ -13,6 +13,7 @@ use super::{
     time_reset::reset_as_leader,
 };
 use crate::groups::{
+    compat::Feature,
     consensus::{bonds::RequestHandler, raft::RaftNode},
     member::{
         calls::{MAX_BATCH_CALLS, RequestRefusal},
@@ -207,7 +208,7 @@ impl MemberService {
         &self,
         node: &RaftNode,
         from: MemberId,
-        batch: ReplayBatch,
+        mut batch: ReplayBatch,
         generation: u8,
     ) -> Result<bool, GroupRequestError> {
         let permit =
@@ -217,6 +218,10 @@ impl MemberService {
         }
         if !self.is_admissible(from, &batch) {
             return Err(RequestRefusal::ForeignCaller.into());
+        }
+
+        if self.core.formats().levels.check(Feature::DistinctJobs).is_ok() {
+            batch.set_distinct_jobs();
         }
         let payload =
             LogPayload::replay(self.core.now_us(), &batch, node.last().index(), generation)

@@ -26,6 +26,10 @@ pub(crate) enum Feature {
     Forwarding,
     /// A leader that looks up forgotten sessions in its journal for a merge.
     RecalledSessions,
+    /// A replay that tells equal jobs with one id apart.
+    DistinctJobs,
+    /// Cursors that stand for undecodable items, and for no subscriber.
+    SkipMarks,
 }
 
 impl Feature {
@@ -38,7 +42,7 @@ impl Feature {
             | Self::TimeReset
             | Self::Refusals
             | Self::Forwarding => FeatureLevel(3),
-            Self::RecalledSessions => FeatureLevel(4),
+            Self::RecalledSessions | Self::DistinctJobs | Self::SkipMarks => FeatureLevel(4),
         }
     }
 

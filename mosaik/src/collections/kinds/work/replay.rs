@@ -25,9 +25,6 @@ use crate::collections::{
 /// An id that no job has.
 const NO_JOB: u64 = u64::MAX;
 
-/// Ends the note of a push whose replay takes its identity from an equal job. Logs without it keep their results.
-const TAKES_IDENTITY: u8 = 1;
-
 /// Passes the job's identity in the agreed format to `is_it`, and then that in each earlier one, until it
 /// returns true.
 fn any_identity<T>(job: &JobEntry<T>, mut is_it: impl FnMut(u64) -> bool) -> bool {
@@ -68,7 +65,6 @@ impl<T: Value> WorkState<T> {
     pub(super) fn note(&self, command: CommandReader<'_>, at: &CommandOrigin, note: &mut BytesMut) {
         if let [op::PUSH | op::EXTEND, ..] = command.0 {
             put_number(note, self.next);
-            note.put_u8(TAKES_IDENTITY);
         } else if let Some((id, job)) = self.target(command, at) {
             put_number(note, id);
             any_identity(job, |identity| {
@@ -122,7 +118,7 @@ impl<T: Value> WorkState<T> {
                     let Some(job) = self.jobs.get_mut(&id) else { continue };
                     job.first_id = first_id.wrapping_add(id - start);
                     search.jobs.iter_mut().for_each(|index| add_identities(index, id, job));
-                    if note.0 == [TAKES_IDENTITY] {
+                    if search.entry.has_distinct_jobs {
                         self.rename_twin(id, search);
                     }
                 }

@@ -63,6 +63,8 @@ pub(crate) struct FirstExecution {
     /// The note that the machine made.
     #[debug(skip)]
     pub(crate) note: Bytes,
+    /// The flag of its batch.
+    pub(crate) has_distinct_jobs: bool,
     pub(crate) zone: Option<&'static ZoneLabel>,
 }
 
@@ -296,6 +298,7 @@ impl ApplyContext {
     pub fn with_replayed<R: Serialize>(mut self, response: &R) -> Self {
         let responses = schema::encode(response).into_iter().collect();
         let first = FirstExecution {
+            has_distinct_jobs: false,
             start: self.index,
             index: self.index,
             time_us: self.time_us(),

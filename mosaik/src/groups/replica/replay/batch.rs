@@ -24,6 +24,9 @@ const MAX_RECORD_BYTES: usize = MAX_COMMAND_BYTES + 512 * 1024;
 /// The most sessions, and the most gaps, in a batch. A correct sender has no more.
 const MAX_BATCH_SESSIONS: usize = 2 * super::history::MAX_MERGED_MARKS;
 
+/// A flag among the compared sessions. It covers no call, so a node without the feature still reads the log.
+const DISTINCT_JOBS: SessionId = SessionId(u64::from_le_bytes(*b"distinct"));
+
 /// Calls that cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CallGap {
@@ -59,6 +62,15 @@ impl ReplayBatch {
     /// Returns true if the caller is known to have the response that the batch records for a call.
     pub(crate) fn confirms(&self, call: &RecordedCall<'_>) -> bool {
         self.unconfirmed.get(&call.session).is_none_or(|first| call.sequence < *first)
+    }
+
+    /// Set by a leader whose members all have that feature.
+    pub(crate) fn set_distinct_jobs(&mut self) {
+        self.compared.insert(DISTINCT_JOBS, 0);
+    }
+
+    pub(crate) fn has_distinct_jobs(&self) -> bool {
+        self.compared.contains_key(&DISTINCT_JOBS)
     }
 
     pub(crate) fn ends_rebuild(&self) -> bool {

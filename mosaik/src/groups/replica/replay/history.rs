@@ -48,12 +48,19 @@ pub(crate) struct CallHistory {
     reports: VecDeque<ReplayReport>,
     #[serde(skip)]
     pub(super) journal: CallJournal,
+    /// The journal holds every call after this time. Replays keep it from being in the order of time.
+    #[serde(skip)]
+    unrecorded_until_us: u64,
 }
 
 impl CallHistory {
     /// Creates the history of a state whose snapshot has none.
     pub(crate) fn unknown(index: Index, time_us: u64) -> Self {
-        Self { forgotten: ForgottenCalls { count: index.0, until_us: time_us }, ..Self::default() }
+        Self {
+            forgotten: ForgottenCalls { count: index.0, until_us: time_us },
+            unrecorded_until_us: time_us,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn lineage(&self) -> Lineage {
@@ -121,6 +128,7 @@ impl CallHistory {
         now_us: u64,
     ) {
         self.include(owner, sequences, 0, now_us);
+        self.unrecorded_until_us = self.unrecorded_until_us.max(now_us);
         if let Some((_, mark)) = self.marks.get_mut(&owner.0) {
             (mark.recorded_from, mark.unconfirmed_from) = (mark.next, mark.next);
         }
@@ -174,8 +182,9 @@ impl CallHistory {
 
     pub(crate) fn shrink_journal(&mut self, bytes: usize) {
         while self.journal.bytes() > bytes
-            && let Some((session, sequence)) = self.journal.pop()
+            && let Some((session, sequence, time_us)) = self.journal.pop()
         {
+            self.unrecorded_until_us = self.unrecorded_until_us.max(time_us);
             if let Some((_, mark)) = self.marks.get_mut(&session) {
                 mark.recorded_from = mark.recorded_from.max(sequence.saturating_add(1));
             }
@@ -185,7 +194,9 @@ impl CallHistory {
     /// Converts the journal to another format. A call that would lose something is left out.
     pub(crate) fn translate_journal(&mut self, translation: &Translation) {
         for call in std::mem::take(&mut self.journal).calls() {
-            let _ = call.translate(translation, |call| self.journal.push(call));
+            if call.translate(translation, |call| self.journal.push(call)).is_err() {
+                self.unrecorded_until_us = self.unrecorded_until_us.max(call.time_us);
+            }
         }
     }
 
@@ -219,7 +230,7 @@ impl CallHistory {
             return summary;
         }
 
-        summary.forgotten.until_us = self.forgotten.until_us.min(oldest.time_us);
+        summary.forgotten.until_us = self.forgotten.until_us.min(self.unrecorded_until_us);
         for call in self.journal.calls().filter(|call| !self.marks.contains_key(&call.session)) {
             if let Some(theirs) = other.marks.get(&call.session) {
                 let next = call.sequence + 1;
@@ -242,6 +253,14 @@ impl CallHistory {
         let (history, journal): (Self, _) = schema::take(bytes).ok()?;
         let is_valid = history.marks.len() <= MAX_MERGED_MARKS
             && history.marks.values().all(|(_, mark)| (1..u64::MAX / 2).contains(&mark.next));
-        is_valid.then_some(Self { journal: CallJournal::decode(journal)?, ..history })
+
+        // A snapshot does not say which calls its journal has dropped.
+        let times = history.marks.values().map(|(_, mark)| mark.used_us);
+        let unrecorded_until_us = times.fold(history.forgotten.until_us, u64::max);
+        is_valid.then_some(Self {
+            journal: CallJournal::decode(journal)?,
+            unrecorded_until_us,
+            ..history
+        })
     }
 }

@@ -187,21 +187,21 @@ impl CallJournal {
         self.frozen.push_back(std::mem::take(&mut self.open).into_boxed_slice().into());
     }
 
-    /// Removes the oldest call, and returns its session and sequence number.
-    pub(super) fn pop(&mut self) -> Option<(SessionId, u64)> {
+    /// Removes the oldest call, and returns its session, sequence number and time.
+    pub(super) fn pop(&mut self) -> Option<(SessionId, u64, u64)> {
         if self.frozen.is_empty() && !self.open.is_empty() {
             self.freeze();
         }
         let chunk = self.frozen.front_mut()?;
         let mut rest = &chunk[..];
-        let RecordedCall { session, sequence, .. } = RecordedCall::take(&mut rest)?;
+        let RecordedCall { session, sequence, time_us, .. } = RecordedCall::take(&mut rest)?;
         let size = chunk.len() - rest.len();
         chunk.advance(size);
         self.frozen_bytes -= size;
         if chunk.is_empty() {
             self.frozen.pop_front();
         }
-        Some((session, sequence))
+        Some((session, sequence, time_us))
     }
 
     fn chunks(&self) -> impl Iterator<Item = &[u8]> {

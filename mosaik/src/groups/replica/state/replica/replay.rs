@@ -99,7 +99,7 @@ impl Replica {
                         if self.status.services.is_some() { Default::default() } else { now };
                     self.status.sessions.adopt(call.session, caller, call.sequence, used);
                 }
-                let response = self.replay_call(&call, commands, caller)?;
+                let response = self.replay_call(batch, &call, commands, caller)?;
                 report.same += self.compare(&call, caller, &response, &mut report);
                 Some(response)
             } else {
@@ -135,6 +135,7 @@ impl Replica {
 
     fn replay_call(
         &mut self,
+        batch: &ReplayBatch,
         call: &RecordedCall<'_>,
         commands: CallsReader<'_>,
         caller: PeerId,
@@ -152,9 +153,9 @@ impl Replica {
             self.ctx.set_caller(caller);
             let first = match self.machine.binding().machine_translations() {
                 Some((up, _)) => {
-                    call.translate(up, |own| self.first_execution(own, count)).ok().flatten()
+                    call.translate(up, |own| self.first_execution(batch, own, count)).ok().flatten()
                 }
-                None => self.first_execution(call, count),
+                None => self.first_execution(batch, call, count),
             };
             self.ctx.set_first_execution(first);
             self.machine.apply(commands, &mut self.ctx, &mut |_, applied, _| response = applied)?;
@@ -176,7 +177,12 @@ impl Replica {
         Ok(response)
     }
 
-    fn first_execution(&self, call: &RecordedCall<'_>, count: u32) -> Option<FirstExecution> {
+    fn first_execution(
+        &self,
+        batch: &ReplayBatch,
+        call: &RecordedCall<'_>,
+        count: u32,
+    ) -> Option<FirstExecution> {
         (call.first != RecordedResponse::Unrequested).then(|| FirstExecution {
             start: self.ctx.index(),
             index: call.index,
@@ -186,6 +192,7 @@ impl Replica {
                 .map(|it| self.reportable(it))
                 .collect(),
             note: Bytes::copy_from_slice(call.note),
+            has_distinct_jobs: batch.has_distinct_jobs(),
             zone: self.zone,
         })
     }
