@@ -243,7 +243,7 @@ async fn skipped_items_wait_for_a_subscriber_that_can_decode_them(nodes: [Networ
     assert_eq!(read_all(narrow.subscribe("mailer")).await, (vec![0, 1, 2], 2));
     assert_eq!(read_all(narrow.subscribe("mailer")).await, (vec![], 0));
 
-    let (member, key) = (nodes[0].local().id(), GroupKey::new(mosaik::UniqueId::from("sales")));
+    let (member, key) = (nodes[0].local().id(), GroupKey::from_secret("sales"));
     let cursors =
         nodes[0].inspector().cursors(member, *topics[0].group_id(), &key, "", None).await.unwrap();
     let skipped = Vec::from_iter(cursors[0].skipped.iter().map(|offset| offset.sequence()));
@@ -271,4 +271,15 @@ async fn skipped_items_beyond_the_limit_or_the_retention_are_logged(nodes: [Netw
     assert!(log.count("has trimmed items that a subscriber could not decode") > 0);
     let (items, _) = read_all(topics[0].subscribe("mailer")).await;
     assert!(items.into_iter().eq((756..767).chain([0; 900])));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn moving_a_cursor_forward_gives_up_its_skipped_items(nodes: [Network; 4]) {
+    let topics = sales(&nodes, 258).await;
+    assert_eq!(read_all(Topic::<u8>::client(&nodes[3], "sales").subscribe("mailer")).await.1, 2);
+
+    let (member, key) = (nodes[0].local().id(), GroupKey::from_secret("sales"));
+    let change = Some(("mailer", mosaik::inspect::CursorChange::MoveToEnd));
+    nodes[0].inspector().cursors(member, *topics[0].group_id(), &key, "", change).await.unwrap();
+    assert_eq!(read_all(topics[0].subscribe("mailer")).await, (vec![], 0));
 }

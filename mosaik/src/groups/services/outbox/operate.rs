@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{OutboxError, OutboxItem, OutboxSource, cursor::execute};
+use super::{OutboxError, OutboxItem, OutboxSource, cursor::execute, skipped};
 use crate::groups::{
     MemberState,
     replica::outbox::{
@@ -65,7 +65,7 @@ pub(super) async fn cursors<S: OutboxItem>(
     if let Some((name, change)) = change {
         wait_until_current(&core).await.ok_or(CursorError::Offline)?;
         let outbox = (source.current)();
-        outbox.cursor(&name).ok_or(CursorError::UnknownName)?;
+        let done = outbox.cursor(&name).ok_or(CursorError::UnknownName)?;
         let address = &source.address;
         match change {
             CursorChange::MoveTo(to)
@@ -78,8 +78,12 @@ pub(super) async fn cursors<S: OutboxItem>(
             }
             CursorChange::MoveToEnd => move_to(&core, address, &name, outbox.end()).await?,
             CursorChange::Remove => {
-                _ = execute(&core, address, OutboxOperation::Remove { name }).await?
+                _ = execute(&core, address, OutboxOperation::Remove { name: name.clone() }).await?
             }
+        }
+
+        if !matches!(change, CursorChange::MoveTo(to) if to < done) {
+            skipped::forget(&core, address, &name, outbox.skipped_by(&name)).await?;
         }
     }
     let outbox = (source.current)();

@@ -2,15 +2,20 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{OutboxError, OutboxHandle, cursor::execute, source::OutboxRead};
+use super::{
+    OutboxError, OutboxHandle,
+    cursor::execute,
+    source::{OutboxBatch, OutboxRead},
+};
 use crate::{
     groups::{
         GroupCaller, StateMachineMessage,
         replica::outbox::{
-            Offset,
+            ClaimStatus, Offset,
             command::{OutboxAddress, OutboxOperation, OutboxResponse},
             skipped::SkipMark,
         },
@@ -88,12 +93,23 @@ impl<T: StateMachineMessage> SkippedItems<T> {
     }
 
     /// Returns the next one that this program can decode. The others stay marked, and are not reported again.
-    pub(super) async fn next(&mut self) -> Result<Option<(Offset, T)>, OutboxError> {
+    pub(super) async fn next(
+        &mut self,
+        holder: Option<u64>,
+    ) -> Result<Option<(Offset, T)>, OutboxError> {
         while self.decoded.is_empty()
             && let Some(&first) = self.unread.front()
         {
-            let request = OutboxRead { after: Some(first.before()), holder: None };
-            let items = Box::pin(self.outbox.read_items(request, &mut true)).await?.items;
+            let holder = holder.map(|holder| (self.subscriber.clone(), holder));
+            let request = OutboxRead { after: Some(first.before()), holder };
+            let OutboxBatch { items, claim, .. } =
+                Box::pin(self.outbox.read_items(request, &mut true)).await?;
+            if claim != Some(ClaimStatus::Held) {
+                // The subscription's next read handles the lost name.
+                self.unread.clear();
+                break;
+            }
+
             let end = items.last().map_or(first, |(last, _)| first.max(*last));
 
             for (offset, item) in items {
@@ -114,6 +130,19 @@ impl<T: StateMachineMessage> SkippedItems<T> {
             _work: work,
         }
     }
+}
+
+/// Removes a subscriber's marks of these items.
+pub(super) async fn forget(
+    core: &GroupCaller,
+    address: &OutboxAddress,
+    subscriber: &str,
+    offsets: Vec<Offset>,
+) -> Result<(), OutboxError> {
+    let names = offsets.into_iter().map(|offset| SkipMark::new(subscriber, offset).to_string());
+    try_join_all(names.map(|name| execute(core, address, OutboxOperation::Remove { name })))
+        .await?;
+    Ok(())
 }
 
 /// A skipped item in work, for which a drain waits.

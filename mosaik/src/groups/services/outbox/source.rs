@@ -19,6 +19,7 @@ use super::{
 use crate::{
     groups::{
         MemberState, StateMachineMessage, Term,
+        compat::Feature,
         member::meter::ServiceMeters,
         member::time::{estimate::MAX_SLEWED, micros},
         replica::{
@@ -328,11 +329,14 @@ impl<S: OutboxItem> OutboxSource<S> {
 
     /// Returns `None` while the member is not current.
     pub(super) async fn skipped_by(self, subscriber: String) -> Option<SkippedList> {
-        wait_until_current(&self.core.upgrade()?).await?;
+        let core = self.core.upgrade()?;
+        wait_until_current(&core).await?;
+
         let outbox = (self.current)();
         Some(SkippedList {
             offsets: outbox.skipped_by(&subscriber),
-            takes_more: outbox.takes_skip_marks(),
+            takes_more: outbox.takes_skip_marks()
+                && core.formats().levels.check(Feature::SkipMarks).is_ok(),
         })
     }
 

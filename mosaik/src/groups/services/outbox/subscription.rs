@@ -202,7 +202,12 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     /// # Errors
     /// [`OutboxError::Offline`] after `forward_timeout`; it may still be removed.
     pub async fn unsubscribe(&self, name: impl Into<String>) -> Result<(), OutboxError> {
-        self.execute(OutboxOperation::Remove { name: name.into() }).await.map(drop)
+        let name: String = name.into();
+        self.execute(OutboxOperation::Remove { name: name.clone() }).await?;
+
+        let list = timeout(self.core().limit(), self.skipped_by(&name)).await;
+        let offsets = list.or(Err(OutboxError::Offline))??.offsets;
+        skipped::forget(self.core(), &self.address, &name, offsets).await
     }
 
     async fn read(&self, request: OutboxRead) -> Result<OutboxBatch<T>, OutboxError> {
@@ -429,7 +434,7 @@ impl<T: StateMachineMessage> OutboxReader<T> {
                     self.skipped = Some(Box::pin(skipped).await?);
                 }
                 if let Some(skipped) = &mut self.skipped
-                    && let Some((offset, item)) = skipped.next().await?
+                    && let Some((offset, item)) = skipped.next(named.holder).await?
                 {
                     let guard = Box::new(skipped.guard(offset, named.admit(core).await?));
                     return Ok(Delivery {
@@ -496,7 +501,8 @@ impl<T: StateMachineMessage> OutboxReader<T> {
 }
 
 /// The items of an outbox, in order and each once, also across the loss of a leader or a member. Only
-/// [`OutboxHandle::subscribe_or_wait`] repeats one, if that is dropped.
+/// [`OutboxHandle::subscribe_or_wait`] repeats one, if that is dropped. Items that an earlier subscription
+/// of its name could not decode come first.
 ///
 /// It reads only as fast as it is polled, and waits while the group is offline. It ends after any error
 /// but [`OutboxError::Trimmed`] and [`OutboxError::Undecodable`]. Polling it is cancel safe.
