@@ -57,7 +57,7 @@ pub(super) struct TimeEstimate {
     anchor: Option<(Duration, Instant)>,
     /// The term of the last other leader whose time was taken.
     followed: Term,
-    /// The jump from the log's time with which this member has begun to lead, and its moment.
+    /// The jump with which a leader has resumed the log's time, and its moment.
     first_jump: Option<(Duration, Instant)>,
 }
 
@@ -96,11 +96,26 @@ impl TimeEstimate {
         let time = self.read(clocks, now);
         if self.anchor.is_some() || clocks.known.len() >= clocks.majority {
             if self.anchor.is_none() {
-                self.first_jump = Some((time.saturating_sub(self.logged), now));
+                self.record_jump(time, now);
             }
             self.anchor = Some((time, now));
         }
         time
+    }
+
+    /// Precedes [`Self::follow`] for a recent entry, since this member may lead next.
+    pub(super) fn watch_jump(&mut self, term: Term, time: Duration, now: Instant) {
+        if time > self.logged && term != self.followed {
+            self.record_jump(time, now);
+        }
+    }
+
+    fn record_jump(&mut self, time: Duration, now: Instant) {
+        let jump = time.saturating_sub(self.running(now).unwrap_or(self.logged));
+        // An empty log has no leases.
+        if !self.logged.is_zero() && jump > self.skipped_lag(now) {
+            self.first_jump = Some((jump, now));
+        }
     }
 
     /// Returns the part of a recent first jump that may be no elapsed time, but the log's lag behind the clocks.

@@ -103,6 +103,9 @@ impl GroupClock {
         let time = Duration::from_micros(time_us);
         let now = Instant::now();
         if let Some(term) = followed {
+            if is_recent {
+                estimate.watch_jump(term, time, now);
+            }
             estimate.follow(term, time, now);
         }
         estimate.on_applied(time, is_recent, now);

@@ -77,3 +77,14 @@ fn member_continues_the_earlier_time_of_a_leader_that_has_restarted() {
         assert_eq!(estimate.advance(&clocks(&[0, 0, 0], 0), now), date(YEAR + 1));
     }
 }
+
+#[test]
+fn follower_knows_the_jump_of_a_restarted_leader_for_a_minute() {
+    let (mut estimate, start) = (TimeEstimate::default(), Instant::now());
+    estimate.watch_jump(Term(1), date(0), start);
+    estimate.on_applied(date(0), true, start);
+    estimate.watch_jump(Term(2), date(43), start + secs(3));
+
+    let lags = [10, 70].map(|elapsed| estimate.skipped_lag(start + secs(elapsed)));
+    assert_eq!(lags, [secs(40), secs(0)]);
+}

@@ -151,7 +151,8 @@ impl Replica {
         entries: &[(Term, LogPayload)],
         state_bytes: u64,
     ) -> Result<(), RestoreError> {
-        let probe = self.sharing.probe_at_panic((*self.machine).freeze(), state_bytes);
+        let probe =
+            self.sharing.probe_at_panic((*self.machine).freeze(), state_bytes, self.status.time_us);
         if self.sharing.is_shared() {
             return Ok(());
         }

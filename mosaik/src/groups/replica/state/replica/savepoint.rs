@@ -24,6 +24,7 @@ const MAX_BYTES: usize = 64 << 20;
 /// encoding may take far longer than a clone.
 const MAX_PROBED_BYTES: usize = 64 << 10;
 const MAX_PROBED_ONCE_BYTES: usize = 32 << 20;
+const MAX_PROBE_DEBT_US: u64 = 100_000_000;
 
 pub(crate) struct Savepoint {
     pub(super) status: ReplicaStatus,
@@ -68,8 +69,8 @@ pub(super) struct SharingDetector {
     is_shared: Arc<AtomicBool>,
     /// True if the state is too large for further probes.
     is_large: bool,
-    /// The number of panics in a large state.
-    panics: u64,
+    /// The group's time until which probes at panics are paid for, at a microsecond for each byte.
+    paid_until_us: u64,
 }
 
 /// A saved state, with the hash of its encoding at that time.
@@ -102,18 +103,17 @@ impl SharingDetector {
         })
     }
 
-    /// Probes a large state before the commands after it are applied again. Only the first, second, fourth
-    /// panic and so on pay for that.
+    /// Probes a large state before the commands after it are applied again. A flood of panics is not probed.
     pub(super) fn probe_at_panic(
         &mut self,
         state: Box<dyn FrozenMachine>,
         bytes: u64,
+        now_us: u64,
     ) -> Option<SharingProbe> {
         if !self.is_large || bytes > MAX_PROBED_ONCE_BYTES as u64 {
             return None;
         }
-        self.panics += 1;
-        if !self.panics.is_power_of_two() {
+        if self.paid_until_us.saturating_sub(now_us) > MAX_PROBE_DEBT_US {
             return None;
         }
 
@@ -122,6 +122,7 @@ impl SharingDetector {
             self.is_shared.store(true, Relaxed);
             return None;
         };
+        self.paid_until_us = self.paid_until_us.max(now_us).saturating_add(encoded.len() as u64);
         Some(SharingProbe {
             state,
             hash: Digest::hash(&encoded),
