@@ -45,8 +45,6 @@ use crate::util::sync::Mutex;
 /// The only field of [`JsonText`], by which schemas and layouts identify it.
 pub(super) const TEXT_FIELD: &str = "mosaik_json";
 
-const BECOMES_NULL: &str = "a `NaN`, an infinity or a `Some` of nothing becomes `null`, and is read back as `None` or not at all; keep it out of JSON";
-
 /// The advice on a type that the binary format cannot carry.
 pub(super) const CURE: &str = "carry it as JSON: put `#[serde(with = \"mosaik::primitives::json\")]` \
     on the field or `#[mosaik::data(json)]` on its type, or wrap it in `mosaik::primitives::json::Json`";
@@ -82,8 +80,7 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
         Some(JsonLoss::Digits) if is_sample => {
             return Err(serde::ser::Error::custom(ROUNDED_DECIMAL));
         }
-        Some(JsonLoss::Digits) => log_loss(type_name::<T>(), ROUNDED_DECIMAL),
-        Some(JsonLoss::Null) => log_loss(type_name::<T>(), BECOMES_NULL),
+        Some(loss) => log_loss(type_name::<T>(), loss.message()),
         None => {}
     }
     JsonText { mosaik_json: text.map_err(refuse)? }.serialize(out)

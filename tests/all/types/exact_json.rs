@@ -5,10 +5,7 @@ use std::collections::HashSet;
 use mosaik::{
     Network,
     collections::Cell,
-    primitives::{
-        encoding::{decode, encode},
-        json::Json,
-    },
+    primitives::{encoding::encode, json::Json},
 };
 use mosaik_tests::node_log::NodeLog;
 use serde_json::{json, value::RawValue};
@@ -49,12 +46,30 @@ fn equal_hash_sets_have_equal_json() {
 }
 
 #[test]
-fn raw_values_keep_their_text() {
-    let texts =
-        [r#"{"b": 0.1000000000000000055, "a": "\"\u00e9"}"#, "123456789012345678901234567890"];
-    let sent = Json(texts.map(|text| RawValue::from_string(text.into()).unwrap()));
-    let read: Json<[Box<RawValue>; 2]> = decode(&encode(&sent).unwrap()).unwrap();
-    assert_eq!(read.each_ref().map(|raw| raw.get()), texts);
+fn raw_value_whose_text_changes_is_logged() {
+    let log = NodeLog::listen();
+    for (text, errors) in [(r#"{"a":0.1}"#, 0), (r#"{"a":0.1000000000000000055}"#, 1)] {
+        encode(&Json(RawValue::from_string(text.into()).unwrap())).unwrap();
+        assert_eq!(log.count("a `RawValue` loses"), errors);
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn decimal_in_a_transparent_wrapper_is_logged_when_it_is_opened([node]: [Network; 1]) {
+    #[derive(Clone, serde::Deserialize)]
+    #[serde(transparent)]
+    struct Money(::rust_decimal::Decimal);
+
+    /// As the derive does with `serde-float`.
+    impl serde::Serialize for Money {
+        fn serialize<S: serde::Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+            out.serialize_f64(self.0.try_into().unwrap())
+        }
+    }
+
+    let log = NodeLog::listen();
+    let _total = Cell::<Json<Money>>::new(&node, "total");
+    assert_eq!(log.count("Money`, a `Decimal` loses digits"), 1);
 }
 
 #[test]

@@ -2,12 +2,12 @@
 //!
 //! Serde shows neither a set nor a decimal, so those are recognized by the names of their types.
 
-use std::{any::type_name, cell::Cell};
+use std::{alloc::Layout, any::type_name, cell::Cell};
 
 use serde::ser::{self, Error, Serialize, Serializer};
 use serde_json::Value;
 
-use super::features::{RAW_FIELD, hide_raw};
+use super::features::{RAW_FIELD, is_raw_changed};
 use crate::schema::canonical::own_name;
 
 pub(in crate::schema) const ROUNDED_DECIMAL: &str = "a `Decimal` loses digits as a float; turn off \
@@ -18,8 +18,26 @@ pub(in crate::schema) const ROUNDED_DECIMAL: &str = "a `Decimal` loses digits as
 pub(super) enum JsonLoss {
     /// A value is written as `null`, which stands for another.
     Null,
+    RawText,
+    /// A type with the layout of a decimal is written as a float, as a transparent wrapper of one is.
+    WrappedDigits,
     /// A decimal is written as a float.
     Digits,
+}
+
+impl JsonLoss {
+    pub(super) const fn message(self) -> &'static str {
+        match self {
+            Self::Null => {
+                "a `NaN`, an infinity or a `Some` of nothing becomes `null`, and is read back as \
+                `None` or not at all; keep it out of JSON"
+            }
+            Self::RawText => {
+                "a `RawValue` loses its spaces, its order of keys or digits; carry it as a `String`"
+            }
+            Self::WrappedDigits | Self::Digits => ROUNDED_DECIMAL,
+        }
+    }
 }
 
 thread_local! {
@@ -49,11 +67,13 @@ pub(super) struct ExactJson<'a, T: ?Sized>(pub(super) &'a T);
 impl<T: Serialize + ?Sized> Serialize for ExactJson<'_, T> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         let name = type_name::<T>();
+        let layout = Layout::for_value(self.0);
         if !has_random_order(name) {
-            return self.0.serialize(ExactSerializer { out, name });
+            return self.0.serialize(ExactSerializer { out, name, layout });
         }
 
-        let set = self.0.serialize(ExactSerializer { out: serde_json::value::Serializer, name });
+        let set =
+            self.0.serialize(ExactSerializer { out: serde_json::value::Serializer, name, layout });
         sorted(set.map_err(S::Error::custom)?).serialize(out)
     }
 }
@@ -77,6 +97,7 @@ fn sorted(mut set: Value) -> Value {
 struct ExactSerializer<S> {
     out: S,
     name: &'static str,
+    layout: Layout,
 }
 
 struct ExactCompound<C>(C);
@@ -115,6 +136,7 @@ impl<S: Serializer> Serializer for ExactSerializer<S> {
         let is_decimal = self.name.contains("rust_decimal::")
             && own_name(self.name).trim_end_matches('>') == "Decimal";
         record_if(is_decimal, JsonLoss::Digits);
+        record_if(self.layout == Layout::new::<[u32; 4]>(), JsonLoss::WrappedDigits);
         record_if(!value.is_finite(), JsonLoss::Null);
         self.out.serialize_f64(value)
     }
@@ -207,10 +229,8 @@ impl<C: ser::SerializeStruct> ser::SerializeStruct for ExactCompound<C> {
         key: &'static str,
         value: &T,
     ) -> Result<(), C::Error> {
-        match key {
-            RAW_FIELD => self.0.serialize_field(key, &hide_raw(value).map_err(C::Error::custom)?),
-            _ => self.0.serialize_field(key, &ExactJson(value)),
-        }
+        record_if(key == RAW_FIELD && is_raw_changed(value), JsonLoss::RawText);
+        self.0.serialize_field(key, &ExactJson(value))
     }
 
     fn end(self) -> Result<C::Ok, C::Error> {

@@ -1,32 +1,26 @@
-//! Keeps values intact under serde_json's features `raw_value` and `arbitrary_precision`, which any crate of
+//! Handles serde_json's features `raw_value` and `arbitrary_precision`, which any crate of
 //! the program may turn on.
 
-use std::{
-    hash::{BuildHasher, RandomState},
-    sync::LazyLock,
-};
+use std::sync::LazyLock;
 
-use serde::{Deserialize, Serialize, de::DeserializeOwned, ser::Error};
-use serde_json::{Deserializer, Number, Result, Value};
+use serde::{Serialize, de::DeserializeOwned, ser::Error};
+use serde_json::{Number, Result, Value};
 
 /// The only fields of the structs as which serde sees a `RawValue`, and a number of arbitrary precision.
 pub(super) const RAW_FIELD: &str = "$serde_json::private::RawValue";
 pub(in crate::schema) const NUMBER_FIELD: &str = "$serde_json::private::Number";
 
-/// Begins a string that stands for a raw value. It never leaves the process, so no input can hold it.
-static RAW_MARK: LazyLock<String> =
-    LazyLock::new(|| format!("raw {:x}", RandomState::new().hash_one(RAW_FIELD)));
-
 pub(in crate::schema) static HAS_ARBITRARY_PRECISION: LazyLock<bool> =
     LazyLock::new(|| "0.10".parse::<Number>().is_ok_and(|number| number.to_string() == "0.10"));
 
-/// Returns JSON that carries the text of a raw value through a [`Value`], which would sort and round it.
-pub(super) fn hide_raw(text: &(impl Serialize + ?Sized)) -> Result<String> {
-    let text = String::deserialize(serde_json::to_value(text)?)?;
-    serde_json::to_string(&format!("{}{text}", *RAW_MARK))
+/// Returns true if the text of a raw value differs from the sorted and rounded one that is written.
+pub(super) fn is_raw_changed(text: &(impl Serialize + ?Sized)) -> bool {
+    let Ok(Value::String(text)) = serde_json::to_value(text) else { return false };
+    let Ok(mut value) = text.parse::<Value>() else { return false };
+    value.sort_all_objects();
+    write(&value).is_ok_and(|written| written != text)
 }
 
-/// Writes a value, with each hidden raw value as it was.
 pub(super) fn write(value: &Value) -> Result<String> {
     let text = serde_json::to_string(value)?;
     let has_reserved_name = text.contains(RAW_FIELD) || text.contains(NUMBER_FIELD);
@@ -35,19 +29,7 @@ pub(super) fn write(value: &Value) -> Result<String> {
             "serde_json reserves the keys that begin with `$serde_json::private`",
         ));
     }
-    if !text.contains(&*RAW_MARK) {
-        return Ok(text);
-    }
-
-    let start = format!("\"{}", *RAW_MARK);
-    let (mut restored, mut rest) = (String::new(), &text[..]);
-    while let Some(at) = rest.find(&start) {
-        let mut strings = Deserializer::from_str(&rest[at..]).into_iter::<String>();
-        let Some(hidden) = strings.next().transpose()? else { break };
-        restored.extend([&rest[..at], &hidden[RAW_MARK.len()..]]);
-        rest = &rest[at + strings.byte_offset()..];
-    }
-    Ok(restored + rest)
+    Ok(text)
 }
 
 pub(super) fn read<T: DeserializeOwned>(text: &str) -> Result<T> {
