@@ -26,7 +26,6 @@ use crate::{
         },
         replica::state::operator_marks,
         storage::DiskStore,
-        types::ids::MemberId,
         types::{config::Storage, error::OperateError},
     },
     id::PeerId,
@@ -179,15 +178,15 @@ pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Ou
         loop {
             let mut progress = ScrubProgress::of(&core);
             let due_us = marks.borrow_and_update().scrubbed_us;
-            let Some(member) = progress.member.filter(|_| due_us > progress.scrubbed_us) else {
+            if progress.member.is_none() || due_us <= progress.scrubbed_us {
                 // `core` holds both senders. The status changes when this node joins again.
                 tokio::select! {
                     _ = marks.changed() => continue,
                     _ = status.changed(), if due_us > 0 => continue,
                 }
-            };
+            }
 
-            let error = Box::pin(scrub_files(&core, &store, member, due_us)).await.err();
+            let error = Box::pin(scrub_files(&core, &store, due_us)).await.err();
             match &error {
                 None => progress.scrubbed_us = due_us,
                 Some(_) if error == progress.error => {}
@@ -207,7 +206,6 @@ pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Ou
 async fn scrub_files(
     core: &MemberState,
     store: &DiskStore,
-    member: MemberId,
     scrubbed_us: u64,
 ) -> Result<(), String> {
     let group = core.config().id;
@@ -231,6 +229,5 @@ async fn scrub_files(
         sleep(pauses.pause()).await;
     }
 
-    // Under a new member id this node may have stored the past again.
-    store.scrub(group, scrubbed_us ^ member.session()).await.map_err(|error| error.to_string())
+    store.scrub(group, scrubbed_us).await.map_err(|error| error.to_string())
 }

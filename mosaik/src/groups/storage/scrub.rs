@@ -13,35 +13,45 @@ use super::{
 };
 use crate::{groups::types::error::storage::StorageError, id::GroupId};
 
-/// The extension of the file with the number of a group's last scrub, and a further byte until it is complete.
+/// The extension of the file with the time of a group's last scrub, and a further byte until it is complete.
 const SCRUBBED: &str = "scrubbed";
 
+/// The extension of the file that names the member for which the log was last rewritten.
+const REWRITTEN: &str = "rewritten";
+
 impl DiskStore {
-    /// Does nothing if the scrub of this number was completed before.
-    pub(crate) async fn scrub(&self, group: GroupId, number: u64) -> Result<(), StorageError> {
-        let path = self.folder.file(number_of(&group), SCRUBBED);
-        let mark = number.to_le_bytes();
-        let read = path.clone();
+    /// Does nothing if this scrub was completed for the stored member.
+    pub(crate) async fn scrub(&self, group: GroupId, scrubbed_us: u64) -> Result<(), StorageError> {
+        let [path, rewritten] =
+            [SCRUBBED, REWRITTEN].map(|end| self.folder.file(number_of(&group), end));
+        let files = [path.clone(), rewritten.clone()];
         let stored = self.in_folder(|folder| async move {
             let is_empty =
                 folder.numbers(SEGMENT)?.is_empty() && folder.numbers(DAMAGED)?.is_empty();
-            Ok(if is_empty { mark.into() } else { folder.disk.read(&read).unwrap_or_default() })
+            Ok((!is_empty).then(|| files.map(|file| folder.disk.read(&file).unwrap_or_default())))
         });
-        match stored.await?.strip_prefix(&mark) {
-            Some([]) => return Ok(()),
-            Some(_) => {}
-            None => self.rewrite_log().await?,
+        let Some([stored_mark, stored_member]) = stored.await? else { return Ok(()) };
+
+        // Under a new member id this node may have got a snapshot from before the scrub.
+        let mark = scrubbed_us.to_le_bytes();
+        let member = self.read(&group, |stored| stored.id.session()).unwrap_or(0).to_le_bytes();
+        if !stored_mark.starts_with(&mark) || stored_member[..] != member {
+            self.rewrite_log().await?;
+            self.delete_unused_snapshots().await?;
+            self.in_folder(|folder| async move { folder.replace(&rewritten, &member).await })
+                .await?;
         }
+        // Backups and damaged logs from after a complete scrub must stay.
+        if stored_mark[..] == mark {
+            return Ok(());
+        }
+
         let others = Vec::from_iter(
             self.groups()
                 .into_iter()
                 .filter(|it| *it != group)
                 .filter_map(|it| self.read(&it, |it| it.id.session())),
         );
-        let unused = self.garbage.unused_snapshots();
-        // A writer that has ended has dropped its changes, though they may be on disk.
-        self.write(GroupId::zero(), Vec::new()).await.ok_or_else(|| self.interrupted())?;
-        self.garbage.add(unused);
         let garbage = self.garbage.clone();
         self.in_folder(|folder| async move {
             garbage.add(folder.unused(BACKUP, &|session| others.contains(&session))?);
@@ -50,6 +60,20 @@ impl DiskStore {
             let deleted = delete_damaged(&folder).await;
             let content = Vec::from_iter(mark.into_iter().chain(deleted.is_err().then_some(0)));
             folder.replace(&path, &content).await.and(deleted)
+        })
+        .await
+    }
+
+    async fn delete_unused_snapshots(&self) -> Result<(), StorageError> {
+        let unused = self.garbage.unused_snapshots();
+        // A writer that has ended has dropped its changes, though they may be on disk.
+        self.write(GroupId::zero(), Vec::new()).await.ok_or_else(|| self.interrupted())?;
+        self.garbage.add(unused);
+
+        let garbage = self.garbage.clone();
+        self.in_folder(|folder| async move {
+            garbage.delete(&folder.disk)?;
+            folder.sync().await
         })
         .await
     }

@@ -330,4 +330,12 @@ async fn scrub_deletes_only_the_snapshots_that_no_change_can_name() {
         store.scrub(group, time_us).await.unwrap();
     }
     assert_eq!(paths.map(|it| it.exists()), [true, true, false]);
+
+    // For another member the same scrub deletes snapshots again, and keeps a later backup.
+    let backup = store.keep_backup(Default::default(), Default::default()).await.unwrap();
+    let snapshot = write().await.path(&store.folder);
+    let rewritten = store.folder.file(super::folder::number_of(&group), "rewritten");
+    std::fs::write(rewritten, u64::MAX.to_le_bytes()).unwrap();
+    store.scrub(group, 2).await.unwrap();
+    assert_eq!((snapshot.exists(), backup.exists()), (false, true));
 }
