@@ -366,9 +366,7 @@ impl Store {
         };
         let tx = TxCore::new(root, at, self.life, self.core.config().zone);
         let down = self.agreed_translator();
-        let may_be_split = down.is_some()
-            && self.core.config().replays()
-            && self.core.formats().claim().awaited_voters > 0;
+        let may_be_split = down.is_some() && self.core.may_be_split();
         let tx = TxCore { down, may_be_split, ..tx };
 
         let result = run(&tx);

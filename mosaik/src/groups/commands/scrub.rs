@@ -66,8 +66,7 @@ pub(crate) async fn scrub(
     responses: KeptResponses,
 ) -> Result<ScrubReport, OperateError> {
     // The side that has kept its majority wins a merge after its scrub, and replays this one's commands.
-    if core.config().replays()
-        && core.formats().claim().awaited_voters > 0
+    if core.may_be_split()
         && let Some(lost) = former_members(core).first()
     {
         return Err(OperateError::Split(*lost));

@@ -105,6 +105,11 @@ impl GroupCaller {
         &self.config
     }
 
+    /// Returns true if the group has gone on without its majority, which may later replay its commands.
+    pub(crate) fn may_be_split(&self) -> bool {
+        self.config().replays() && self.formats.claim().awaited_voters > 0
+    }
+
     pub(crate) fn formats(&self) -> &Arc<MemberFormats> {
         &self.formats
     }
