@@ -396,8 +396,8 @@ impl Worker {
                 report_merge(&self.cx.core, self.peers.commands_of(kept), dropped);
             }
             FormationEvent::YieldRefused { winner } => {
-                tracing::error!(group = %group.fmt_short(), %winner, "{} runs twice, and a merge would discard this side's \
-                    data; stop the members of the wrong side, and empty their data directories", self.cx.name());
+                tracing::error!(group = %group.fmt_short(), other_incarnation = %winner, "{} runs twice, and a merge would discard this side's \
+                    data, which is older or was restored; back up both, stop the members of the wrong side, and empty their data directories", self.cx.name());
             }
             FormationEvent::Entered { incarnation } => {
                 tracing::debug!(group = %group.fmt_short(), %incarnation, "joined an incarnation");

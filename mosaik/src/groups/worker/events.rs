@@ -60,7 +60,7 @@ impl Worker {
             }
             BondEvent::OtherKey(peer) => {
                 if self.peers.on_other_key(peer, Instant::now()) {
-                    tracing::warn!(group = %self.cx.group(), peer = %peer.fmt_short(), "{} runs under another key at a peer, and shares no writes with it; give both the same --rotated-keys", self.cx.name());
+                    tracing::warn!(group = %self.cx.group(), peer = %peer.fmt_short(), "{} runs under another key at a peer, and shares no writes with it; either may hold the only copy, so back both up before you give them the same --rotated-keys", self.cx.name());
                     self.publish_status();
                 }
             }

@@ -45,7 +45,7 @@ pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow
                 CursorChange::MoveTo(to) if to < cursor.done => {
                     "moves it back, and items come again; stop the subscriber first"
                 }
-                _ => "moves it forward, and items are skipped",
+                _ => "moves it forward, and items are skipped, also those that it could not decode",
             };
             out.confirm(format_args!(
                 "the cursor of `{name}` is at {}; this {effect}",

@@ -163,7 +163,10 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             // Only the leader knows the former members.
             let peer = select::member_among(observer, &survey, "member", peer, members)
                 .or_else(|unknown| peer.parse().or(Err(unknown)))?;
-            let text = members::evict(observer, group, &keys, peer).await?;
+            let mut text = members::evict(observer, group, &keys, peer).await?;
+            if group.members.iter().all(|member| member.peer != peer) {
+                text += ". It was a former member, which scrubs no longer name: erase its disk";
+            }
             (json!({ "group": group.id, "evicted": peer }), text)
         }
         Recover(_) => {

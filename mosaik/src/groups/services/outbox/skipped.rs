@@ -74,8 +74,8 @@ impl<T: StateMachineMessage> SkippedItems<T> {
         })
     }
 
-    /// Marks an item before the cursor passes it.
-    pub(super) async fn add(&mut self, offset: Offset) -> Result<(), OutboxError> {
+    /// Marks an item before the cursor, which is at `done`, passes it.
+    pub(super) async fn add(&mut self, offset: Offset, done: Offset) -> Result<(), OutboxError> {
         if self.refused_at.is_some_and(|at| at.elapsed() < REFUSAL_PAUSE) {
             return Ok(());
         }
@@ -87,7 +87,7 @@ impl<T: StateMachineMessage> SkippedItems<T> {
         if !is_marked {
             self.refused_at = Some(Instant::now());
             let config = self.outbox.core().config();
-            tracing::error!(group = %config.id.fmt_short(), subscriber = self.subscriber, %offset, "{} keeps no more undecodable items for this subscriber; to get this one and later ones, move its cursor back", config.title.name);
+            tracing::error!(group = %config.id.fmt_short(), subscriber = self.subscriber, %offset, "{} keeps no more undecodable items for this subscriber, since it has too many or a node lacks that feature; to get this one and later ones, move its cursor to {done}", config.title.name);
         }
         Ok(())
     }

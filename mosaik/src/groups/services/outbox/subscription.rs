@@ -419,9 +419,10 @@ struct OutboxReader<T> {
 
 impl<T: StateMachineMessage> OutboxReader<T> {
     async fn next(&mut self) -> Result<Delivery<T>, OutboxError> {
-        if let (Some((offset, guard)), Some(skipped)) = (self.undecodable.take(), &mut self.skipped)
+        if let Some((offset, guard)) = self.undecodable.take()
+            && let (Some(named), Some(skipped)) = (&self.named, &mut self.skipped)
         {
-            Box::pin(skipped.add(offset)).await?;
+            Box::pin(skipped.add(offset, named.cursor.position())).await?;
             guard.finish()?;
         }
 
@@ -560,7 +561,8 @@ impl<T> Delivery<T> {
 
     /// Marks the item as done, and returns it. The name's cursor passes it once all earlier items are
     /// done too. The cursor is written in the background, so after a crash the items of the last moments
-    /// come again; [`Subscription::flush`] waits for it.
+    /// come again; [`Subscription::flush`] waits for it. For an item that an earlier subscription has skipped,
+    /// this waits for the group.
     ///
     /// # Errors
     /// [`OutboxError::Displaced`] if the subscription knows that it has lost its name, and
