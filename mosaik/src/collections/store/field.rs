@@ -14,8 +14,10 @@ use super::{
     expiry::{ExpiryIndex, ExpiryTrigger, Owner},
     field_formats::FieldFormats,
     jobs::WorkCounts,
-    kind::ReplayEntry,
-    kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch, KeyWrite, OwnedEntry},
+    kind::{
+        CollectionKind, CommandContext, CommandOrigin, ElementSearch, KeyWrite, OwnedEntry,
+        ReplayEntry,
+    },
     refusal::WriteRefusal,
     rows::RowSink,
     state_writer::StateWriter,

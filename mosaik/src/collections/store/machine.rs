@@ -12,8 +12,7 @@ use serde::de::Error as _;
 use super::{
     expiry::{ExpiryTrigger, take_owner},
     field::{WorkingFields, is_much_more},
-    kind::CommandOrigin,
-    kind::ReplayEntry,
+    kind::{CommandOrigin, ReplayEntry},
     refusal::WriteRefusal,
     replay::Execution,
     root::{PublishedStore, Root},

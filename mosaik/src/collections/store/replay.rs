@@ -8,8 +8,7 @@ use bytes::{BufMut, BytesMut};
 
 use super::{
     field::{WorkingField, WriteEffect},
-    kind::CommandOrigin,
-    kind::ReplayEntry,
+    kind::{CommandOrigin, ReplayEntry},
     refusal::WriteRefusal,
 };
 use crate::collections::types::wire::{CommandReader, put_number};

@@ -10,8 +10,10 @@ use crate::{
     groups::{
         MemberState,
         consensus::formation::{self, FormationStatus},
-        member::membership::MembershipNotes,
-        member::results::{CheckpointId, ReplicaDigest, ResultsClaim, ResultsState},
+        member::{
+            membership::MembershipNotes,
+            results::{CheckpointId, ReplicaDigest, ResultsClaim, ResultsState},
+        },
         replica::format::FormatClaim,
         storage::{DiskMark, StartHistory},
         types::{

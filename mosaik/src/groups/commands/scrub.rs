@@ -19,8 +19,8 @@ use super::{
 };
 use crate::{
     groups::{
-        member::membership::MembershipNotes,
         member::{
+            membership::MembershipNotes,
             state::MemberState,
             upkeep::{MemberUpkeep, ScrubProgress},
         },

@@ -9,8 +9,10 @@ use chrono::{DateTime, Utc};
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
-use self::command::{OutboxOperation, OutboxResponse};
-use self::skipped::{MAX_NAMES_WITH_MARKS, PREFIX, SkipMark};
+use self::{
+    command::{OutboxOperation, OutboxResponse},
+    skipped::{MAX_NAMES_WITH_MARKS, PREFIX, SkipMark},
+};
 
 /// The most named subscribers of an outbox. A further name is refused.
 pub(crate) const MAX_SUBSCRIBERS: usize = 1024;

@@ -20,9 +20,9 @@ use crate::{
             outage::Outage,
             status::Unready,
         },
-        member::membership::MembershipNotes,
         member::{
             caller::LeaderStatus,
+            membership::MembershipNotes,
             results::{CLOSED, ResultsState},
         },
     },

@@ -416,10 +416,12 @@ impl<'a> Planner<'a> {
                     content: self.part(&name, ours[at].node, method.node),
                 },
                 _ => {
-                    let limit = self.limit(
-                        &name,
-                        target.map_or(ReadLimitKind::Variant, |_| ReadLimitKind::Changed),
-                    );
+                    let kind = if target.is_some() {
+                        ReadLimitKind::Changed
+                    } else {
+                        ReadLimitKind::Variant
+                    };
+                    let limit = self.limit(&name, kind);
                     VariantStep::Unknown { content: method.node, other: None, limit }
                 }
             });

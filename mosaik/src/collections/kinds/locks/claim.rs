@@ -21,8 +21,10 @@ use crate::{
         },
     },
     functions::ErrorText,
-    groups::GroupCaller,
-    groups::services::clients::{Poller, ReadError},
+    groups::{
+        GroupCaller,
+        services::clients::{Poller, ReadError},
+    },
     lifecycle::{DrainGuard, WorkGuard},
     schema::{self, check_sent},
     util::sync::Mutex,

@@ -1,6 +1,6 @@
 //! Marks the items that a subscriber has skipped because it could not decode them.
 //!
-//! A mark is a cursor with a reserved name, so that all members store it, whatever their feature level.
+//! A mark is a cursor with a reserved name, so that the state's format stays the same.
 
 use std::fmt;
 

@@ -20,8 +20,10 @@ mod source;
 mod subscription;
 mod trimming;
 
-pub(crate) use self::field::start;
-pub(crate) use self::source::{OutboxBatch, OutboxItem, OutboxSource, Outboxes};
+pub(crate) use self::{
+    field::start,
+    source::{OutboxBatch, OutboxItem, OutboxSource, Outboxes},
+};
 pub use self::{
     operate::{CursorChange, CursorReport},
     source::OutboxReport,

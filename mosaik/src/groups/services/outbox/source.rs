@@ -20,8 +20,10 @@ use crate::{
     groups::{
         MemberState, StateMachineMessage, Term,
         compat::Feature,
-        member::meter::ServiceMeters,
-        member::time::{estimate::MAX_SLEWED, micros},
+        member::{
+            meter::ServiceMeters,
+            time::{estimate::MAX_SLEWED, micros},
+        },
         replica::{
             format::MAX_FORMAT_BYTES,
             outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},

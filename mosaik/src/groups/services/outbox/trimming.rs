@@ -8,8 +8,7 @@ use tokio::{sync::watch, time::sleep};
 use super::{OutboxItem, OutboxSource};
 use crate::groups::{
     MemberState,
-    replica::outbox::skipped::SkipMark,
-    replica::outbox::{Keep, Offset, Outbox, command::OutboxOperation},
+    replica::outbox::{Keep, Offset, Outbox, command::OutboxOperation, skipped::SkipMark},
     services::timers::{Schedule, log_timer},
     types::log_end::LogEndTracker,
 };

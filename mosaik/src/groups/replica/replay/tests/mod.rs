@@ -7,14 +7,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::groups::replica::state::retained::RetainedLog;
 use crate::{
     groups::{
         ApplyContext, StateMachine, decode_state, encode_state,
         replica::{
             encoding::{run::RunBuilder, session_id::SessionId},
             machine::MachineHost,
-            state::{Control, FrozenReplica, LogPayload, Replica, Step},
+            state::{Control, FrozenReplica, LogPayload, Replica, Step, retained::RetainedLog},
         },
         types::{
             ids::IncarnationId,

@@ -24,6 +24,7 @@ const MAX_BYTES: usize = 64 << 20;
 /// encoding may take far longer than a clone.
 const MAX_PROBED_BYTES: usize = 64 << 10;
 const MAX_PROBED_ONCE_BYTES: usize = 32 << 20;
+/// The debt beyond which a panic is not probed: that of 100 MB.
 const MAX_PROBE_DEBT_US: u64 = 100_000_000;
 
 pub(crate) struct Savepoint {
