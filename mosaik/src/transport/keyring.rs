@@ -129,6 +129,10 @@ impl Keyring {
         self.0.is_some()
     }
 
+    pub(crate) fn current(&self) -> AccessKey {
+        self.0.as_ref().map_or(AccessKey::Original, |(keys, _)| keys.current)
+    }
+
     pub(crate) fn previous(&self) -> Option<AccessKey> {
         self.0.as_ref()?.0.previous
     }

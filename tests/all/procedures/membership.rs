@@ -2,7 +2,7 @@
 
 use mosaik::{
     Network,
-    collections::Map,
+    collections::{Map, StoreId},
     groups::{Group, KeptResponses, OperateError},
     network::RotatedKeys,
     testing::reconfigure,
@@ -120,27 +120,51 @@ async fn stored_group_does_not_yield_to_the_longer_log_of_an_empty_node(mut node
     assert_eq!(log.count("runs twice"), 1);
 }
 
-#[mosaik::network_test(sim, seed = 1)]
-async fn writers_without_the_rotated_key_neither_reform_nor_found(mut nodes: [Network; 4]) {
-    let open = |node: &Network| Map::<u8, u8>::new(node, "bank.rates");
-    let mut maps = Vec::from_iter(nodes[..3].iter().map(open));
-    for keys in [RotatedKeys::new("new").with_previous("bank.rates"), RotatedKeys::new("new")] {
-        for (node, map) in maps[..2].iter_mut().enumerate() {
-            sleep(secs(10)).await;
-            reconfigure(&mut nodes, node, |builder| builder.with_rotated_keys("bank.rates", keys))
-                .await;
-            *map = open(&nodes[node]);
+/// Rotates a map's key on all members but the leader, and then starts the last node with the old key.
+async fn check_missed_rotation(nodes: &mut [Network; 5], id: StoreId, both_keys: RotatedKeys) {
+    let open = |node: &Network| Map::<u8, u8>::new(node, id);
+    let mut maps = Vec::from_iter(nodes[..4].iter().map(open));
+    sleep(secs(10)).await;
+    maps[0].insert(0, 0).await.unwrap();
+    let report = nodes[0].inspector().status(nodes[0].local().id()).await.unwrap();
+    let leader = report.members[0].leader.unwrap();
+    let forgotten = nodes.iter().position(|node| node.local().id() == leader).unwrap();
+    let name = maps[0].group_id().fmt_short().to_string();
+
+    for keys in [both_keys, RotatedKeys::new("new")] {
+        for node in (0..4).filter(|node| *node != forgotten) {
+            reconfigure(nodes, node, |builder| builder.with_rotated_keys(&name, keys)).await;
+            maps[node] = open(&nodes[node]);
+            sleep(secs(15)).await;
         }
     }
 
     sleep(secs(60)).await;
-    maps[0].insert(1, 1).await.unwrap();
-    assert!(maps[2].insert(2, 2).await.is_err());
-    nodes[2].leave().await;
+    for (node, map) in maps.iter().enumerate() {
+        assert_eq!(map.insert(1, 1).await.is_err(), node == forgotten, "node {node}");
+        assert_eq!(map.get(&0), Some(0), "node {node}");
+    }
+    nodes[forgotten].leave().await;
 
-    nodes.restart(3).await;
-    let late = open(&nodes[3]);
-    sleep(secs(60)).await;
-    assert!(late.insert(2, 2).await.is_err());
-    assert!(nodes[3].readiness().reasons().concat().contains("rotated keys differ"));
+    nodes.restart(4).await;
+    let late = open(&nodes[4]);
+    assert!(timeout(secs(60), late.when().online()).await.is_err());
+    assert!(nodes[4].readiness().reasons().concat().contains("runs it under another key"));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn writers_with_the_original_key_neither_lead_nor_fork(mut nodes: [Network; 5]) {
+    let secret_id = StoreId::from_bytes([7; 32]);
+    check_missed_rotation(&mut nodes, secret_id, RotatedKeys::new("new").with_original()).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn writers_with_an_earlier_rotated_key_neither_lead_nor_fork(mut nodes: [Network; 5]) {
+    let id = StoreId::from("bank.rates");
+    let name = Map::<u8, u8>::new(&nodes[0], id).group_id().fmt_short().to_string();
+    for node in 0..5 {
+        let keys = RotatedKeys::new("old");
+        reconfigure(&mut nodes, node, |builder| builder.with_rotated_keys(&name, keys)).await;
+    }
+    check_missed_rotation(&mut nodes, id, RotatedKeys::new("new").with_previous("old")).await;
 }

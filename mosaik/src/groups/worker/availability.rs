@@ -3,14 +3,11 @@
 use tokio::time::Instant;
 
 use super::{
-    context::WorkerContext,
-    incarnation::ActiveIncarnation,
-    peers::{KnownPeers, REDIAL_LIMIT},
-    spec,
+    context::WorkerContext, incarnation::ActiveIncarnation, other_keys::KeyConflict,
+    peers::KnownPeers, spec,
 };
 use crate::{
     groups::{
-        GroupKey,
         consensus::{
             formation::{Formation, wanted_voters},
             raft::{RaftView, Role},
@@ -83,13 +80,23 @@ impl Availability<'_> {
         let name = self.cx.name();
         let is_awaited = health.is_awaited();
         let is_new = health.age() < STARTUP_LIMIT;
-        health.set(match self.active {
+        let mut unready = match self.active {
             Some(active) if is_online && is_awaited => self
                 .waiting_reason(active, is_new)
                 .map(|it| Unready::Waiting(format!("{name} {it}"))),
             _ if is_online => None,
             _ => self.offline_reason(outage),
-        });
+        };
+        if let Some(Unready::Waiting(reason)) = &mut unready
+            && let Some(conflict) = self.peers.key_conflict(Instant::now())
+        {
+            let peer = conflict.peer.fmt_short();
+            *reason += &format!(
+                " ({peer} runs it under another key; `mosaik doctor` names the outdated node)"
+            );
+        }
+        health.set(unready);
+
         is_awaited && is_new && self.cx.core.unready().is_some()
     }
 
@@ -184,36 +191,10 @@ impl Availability<'_> {
         }))
     }
 
-    /// Returns true for a writer of an elastic collection whose key is still its public name. With any other key or a
-    /// ticket, the peer that differs may be the outsider, and must hold nothing up.
-    fn has_oldest_key(&self) -> bool {
-        let config = self.cx.config();
-        let is_key = |name: &str| GroupKey::from_secret(name) == config.profile.operator_key;
-        config.is_collection()
-            && config.title.intent.as_deref().is_some_and(is_key)
-            && spec::strict(config).is_none()
-            && !config.keyring.is_rotated()
-            && config.auth().is_empty()
-            && !self.cx.core.is_observer()
-    }
-
-    /// Returns true if this node must neither found nor reform, since peers have a later key.
-    pub(super) fn is_shut_out(&self) -> bool {
-        if self.cx.is_online() || !self.has_oldest_key() {
-            return false;
-        }
-
-        // A refusal comes sooner than the peer's dial, but also from a member that waits for its disk.
-        let is_new = self.peers.statuses().is_empty() && self.cx.core.health().age() < REDIAL_LIMIT;
-        let is_refused =
-            self.peers.candidates().iter().any(|peer| self.cx.bonds.was_refused_by(peer));
-        is_new && is_refused || self.peers.other_keys(Instant::now()) > 0
-    }
-
-    /// Returns true if most nodes have left for a later key, so that this one has a quorum without them.
+    /// Returns true if most writers have left for a later key, so that this one has a quorum without them.
     fn is_outnumbered(&self) -> bool {
-        self.peers.other_keys(Instant::now()) > self.peers.statuses().len() + 1
-            && self.has_oldest_key()
+        self.peers.key_conflict(Instant::now()).is_some_and(KeyConflict::is_outnumbered)
+            && spec::strict(self.cx.config()).is_none()
     }
 
     /// Returns true if this member's incarnation was founded beside an older one that refuses it.

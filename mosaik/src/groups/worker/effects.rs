@@ -13,6 +13,7 @@ use super::{
     handover::{contest_summary, initial_snapshot, report_merge, spawn_handover},
     incarnation::ActiveIncarnation,
     node::{LogStart, NodeStart},
+    other_keys::KeyConflict,
     results::{ResultsKeeper, awaits_other_state, report_recomputed},
     spec,
     ticks::TICK,
@@ -43,11 +44,18 @@ impl Worker {
         self.formation.set_spread(pacing::spread(self.cx.bonds.group_count()));
         let history = contest_summary(&self.cx, self.raft.active(), &self.peers).await;
         self.formation.set_history(history);
+
+        // A leader with an outdated key would keep the state from the members that have only the new one.
+        let keys = self.peers.key_conflict(Instant::now());
+        let is_left_behind = keys.is_some_and(KeyConflict::is_left_behind);
+        self.formation.set_reluctant(spec::is_reluctant(self.cx.config()) || is_left_behind);
+
         let mut veto =
             self.peers.refusals().veto(self.peers.candidates(), self.formation.incarnation());
         veto.own_state = self.raft.active().is_some() && awaits_other_state(&self.cx);
         self.startup.update(&self.cx, &self.peers);
-        veto.expects_members = self.startup.is_waiting() || self.availability().is_shut_out();
+        veto.expects_members =
+            self.startup.is_waiting() || keys.is_some_and(KeyConflict::is_shut_out);
         if veto.expects_members {
             // That wait can end without an event.
             self.ticks.within(TICK);

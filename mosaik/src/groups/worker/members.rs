@@ -77,6 +77,9 @@ impl Worker {
             Some(Action::Transfer { to, .. }) if needs_handover(&self.cx, &self.peers, &to) => {
                 self.results.hand_over(to)
             }
+            // Openraft would refuse these, and log an error at each tick.
+            Some(Action::RemoveLearners { .. } | Action::FinishJoint { .. })
+                if !node.is_in_touch() => {}
             Some(action) => self.changes.start(&self.cx, node, action),
             None => {}
         }

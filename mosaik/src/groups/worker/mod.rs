@@ -33,6 +33,7 @@ mod node;
 mod notes;
 mod opening;
 mod operations;
+mod other_keys;
 mod peers;
 mod persistence;
 mod refusals;

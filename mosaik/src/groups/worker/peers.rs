@@ -1,13 +1,13 @@
 //! Tracks the group's other nodes. Nothing here does I/O.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::refusals::PeerRefusals;
+use super::{
+    other_keys::{KeyConflict, OtherKeys},
+    refusals::PeerRefusals,
+};
 use crate::{
     groups::{
         consensus::{
@@ -23,9 +23,6 @@ use crate::{
     id::PeerId,
 };
 
-/// A peer that this node has refused dials again within this time.
-pub(super) const REDIAL_LIMIT: Duration = Duration::from_secs(15);
-
 /// The peers of the group, as discovery and the bonds report them.
 #[derive(Debug, Default)]
 pub(super) struct KnownPeers {
@@ -39,8 +36,7 @@ pub(super) struct KnownPeers {
     results: BTreeMap<PeerId, ResultsClaim>,
     /// The peers that had another quorum when they were last bonded.
     other_quorums: BTreeSet<PeerId>,
-    /// The last time that each peer has dialled with a key which this node lacks.
-    other_keys: BTreeMap<PeerId, Instant>,
+    other_keys: OtherKeys,
     refusals: PeerRefusals,
     /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
     no_capacity: Option<(PeerId, Instant)>,
@@ -78,16 +74,19 @@ impl KnownPeers {
         !self.other_quorums.is_empty()
     }
 
-    /// Returns true if that is news of a candidate.
-    pub(super) fn on_other_key(&mut self, peer: PeerId, now: Instant) -> bool {
-        self.other_keys.retain(|_, at| now - *at < REDIAL_LIMIT);
-        self.candidates.contains(&peer) && self.other_keys.insert(peer, now).is_none()
+    /// Returns true if that is news. A dial may come before the peer's record.
+    pub(super) fn on_other_key(&mut self, peer: PeerId, is_rotated: bool, now: Instant) -> bool {
+        (is_rotated || self.candidates.contains(&peer))
+            && self.other_keys.on_dial(peer, is_rotated, now)
     }
 
-    /// Returns the number of peers that run the group under another key.
-    pub(super) fn other_keys(&self, now: Instant) -> usize {
-        let recent = self.other_keys.iter().filter(|(_, at)| now - **at < REDIAL_LIMIT);
-        recent.filter(|(peer, _)| !self.statuses.contains_key(*peer)).count()
+    pub(super) fn set_key_outdated(&mut self) {
+        self.other_keys.set_outdated();
+    }
+
+    pub(super) fn key_conflict(&self, now: Instant) -> Option<KeyConflict> {
+        let count_writers = || 1 + self.statuses.values().filter(|status| !status.observer).count();
+        self.other_keys.conflict(count_writers, now)
     }
 
     pub(super) fn on_results(&mut self, peer: PeerId, claim: Option<ResultsClaim>) {
@@ -132,6 +131,7 @@ impl KnownPeers {
     }
 
     pub(super) fn on_bonded(&mut self, peer: &PeerId) {
+        self.other_keys.on_bonded(peer);
         self.refusals.remove(peer);
     }
 

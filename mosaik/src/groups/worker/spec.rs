@@ -43,7 +43,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     let mut formation = formation::Config::new(strict(config), config.max_voters());
     formation.expected_founders = config.expected_founders();
     formation.observer = core.is_observer();
-    formation.reluctant = matches!(config.preference, LeadershipPreference::Reluctant { .. });
+    formation.reluctant = is_reluctant(config);
     formation.is_on_disk = is_on_disk(config);
     formation.replays = config.replays();
     formation.timing = timing(config);
@@ -58,6 +58,10 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation.abandon_after = formation.abandon_after.max(lease * 4);
     formation.dissolve_after = formation.dissolve_after.max(lease * 8);
     formation
+}
+
+pub(super) fn is_reluctant(config: &GroupConfig) -> bool {
+    matches!(config.preference, LeadershipPreference::Reluctant { .. })
 }
 
 pub(super) fn autopilot(config: &GroupConfig) -> autopilot::Settings {

@@ -19,7 +19,7 @@ enum ExpectedMember {
     Peer(ExpectedPeer),
     /// The data directory remembers other members.
     Remembered,
-    /// This peer announces the group, and the first attempt to bond has not ended.
+    /// This peer announces the group, and the first attempt to bond has not ended or was refused.
     Candidate(PeerId),
 }
 
@@ -78,7 +78,9 @@ impl StartupWait {
         peers: &KnownPeers,
     ) -> Option<ExpectedMember> {
         let is_awaited = |peer: &&PeerId| {
-            !peers.statuses().contains_key(*peer) && cx.bonds.last_end(peer).is_none()
+            // Only its own dial shows if a peer that refuses this node has a rotated key.
+            let is_open = cx.bonds.last_end(peer).is_none() || cx.bonds.was_refused_by(peer);
+            is_open && !peers.statuses().contains_key(*peer)
         };
         let peer = peers.candidates().iter().find(is_awaited)?;
 

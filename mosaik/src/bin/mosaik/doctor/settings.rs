@@ -338,6 +338,8 @@ impl SettingsCheck<'_> {
                 "stop the rollout, and compare with `mosaik describe`",
             ));
         }
+        findings.extend(self.offline_members(group));
+
         let all = self.observer.titles(group.members.iter().map(|it| &it.peer));
         let is_dead = with(MemberStatus::Unreachable).count() == group.members.len();
         let has_failed = with(MemberStatus::Failed).count() == group.members.len();
@@ -380,6 +382,25 @@ impl SettingsCheck<'_> {
             Some(Finding::warning(CHECK, text, "correct the cause; it tries again by itself"))
         }));
         findings.extend(results::check(self.observer, group));
+        findings
+    }
+
+    /// Warns of the members that an online group goes on without, unless their node's readiness shows it.
+    fn offline_members(&self, group: &GroupOverview) -> Vec<Finding> {
+        let name = select::name(&group.id, &group.name);
+        let mut findings = Vec::new();
+        for member in group.members.iter().filter(|member| member.status == MemberStatus::Offline) {
+            let mut peers = self.overview.peers.iter();
+            let is_ready = peers.any(|peer| peer.id == member.peer && peer.unready.is_empty());
+            if group.is_online
+                && is_ready
+                && let Some(reason) = group.reasons.get(&member.peer)
+            {
+                let text =
+                    format!("{name} is offline on {}: {reason}", self.observer.title(&member.peer));
+                findings.push(Finding::warning("groups", text, "see that node's log"));
+            }
+        }
         findings
     }
 

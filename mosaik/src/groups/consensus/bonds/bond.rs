@@ -45,7 +45,13 @@ pub(crate) enum BondEvent {
     /// A peer has refused a bond, because it has as many as it may. Repeated with each attempt.
     NoCapacity(PeerId),
     /// A peer has dialled with a key that this node lacks. Repeated with each attempt.
-    OtherKey(PeerId),
+    OtherKey {
+        peer: PeerId,
+        /// True if it is a writer with the group's tickets, and has proved that it replaced the original key.
+        is_rotated: bool,
+    },
+    /// This node's current key is a peer's previous one.
+    KeyOutdated,
 }
 
 /// The reason why a message was not queued; the peer does not receive it.

@@ -78,7 +78,7 @@ struct EstablishedBond {
 }
 
 impl LocalBondHello {
-    fn new(group: &Arc<BondGroup>, link: &Link) -> Self {
+    fn new(group: &Arc<BondGroup>, link: &Link, key: AccessKey) -> Self {
         let me = group.me();
         let number = group.number(link.peer());
         let log_slot = link.reserve_log();
@@ -93,6 +93,7 @@ impl LocalBondHello {
             formats: group.formats.as_ref().map(|formats| formats.claim()),
             clock_ms: Some(group.shared.clock_ms()),
             level: Some(FeatureLevel::CURRENT),
+            has_newer_key: key != group.keyring.current(),
             session: me.session,
             observer: me.observer,
             agreement,
@@ -242,11 +243,16 @@ impl BondHandshake {
         let proofs =
             |key: AccessKey| Proofs::new(&key.or(group.secret), group.id, &link, group.local, peer);
         let (proof, newer_proof) = group.keyring.prove(|key| proofs(key).of(HandshakeSide::Opener));
-        self.send(&Claim { version: VERSION, group: group.id, proof, newer_proof }).await?;
+        let is_rotated = group.keyring.current() != AccessKey::Original && !group.me().observer;
+        let rotation_proof = is_rotated.then(|| proofs(AccessKey::Original).of_rotation().into());
+        self.send(&Claim { version: VERSION, group: group.id, proof, newer_proof, rotation_proof })
+            .await?;
+
         let greeting: Greeting = read(&self.next(self.step + TICKET_CHECK_TIMEOUT).await?)?;
         let is_proved = |key| proofs(key).verify(HandshakeSide::Accepter, greeting.proof);
-        let proofs =
-            proofs(group.keyring.verify(peer, is_proved).ok_or(CloseReason::GroupRefused)?);
+        let key = group.keyring.verify(peer, is_proved).ok_or(CloseReason::GroupRefused)?;
+        let proofs = proofs(key);
+
         let has_tickets = check_tickets(group, &self.link).await;
         if has_tickets != Some(true) {
             let Hello { observer, agreement, .. } = &greeting.hello;
@@ -258,7 +264,7 @@ impl BondHandshake {
         if !group.has_capacity(&peer, greeting.hello.observer) {
             return Err(CloseReason::NoCapacity);
         }
-        let ours = LocalBondHello::new(group, &self.link);
+        let ours = LocalBondHello::new(group, &self.link, key);
         self.send(&ours.hello).await?;
         if let Err(reason) =
             self.compare(group, HandshakeSide::Opener, &ours.hello, &greeting.hello).await
@@ -297,18 +303,23 @@ impl BondHandshake {
                 .chain(claim.newer_proof)
                 .any(|it| proofs(key).verify(HandshakeSide::Opener, it))
         };
-        let Some(proofs) = group.keyring.verify(peer, is_proved).map(proofs) else {
+        let Some(key) = group.keyring.verify(peer, is_proved) else {
+            let expected = proofs(AccessKey::Original).of_rotation();
+            let is_rotated = claim.rotation_proof.is_some_and(|proof| expected == proof)
+                && check_tickets(group, &self.link).await == Some(true);
             // If the worker is busy, it learns of the next attempt.
-            let _ = group.events.try_send(BondEvent::OtherKey(peer));
+            let _ = group.events.try_send(BondEvent::OtherKey { peer, is_rotated });
             return Err(CloseReason::GroupRefused);
         };
+        let proofs = proofs(key);
+
         if group.prefers_own(&peer) {
             return Err(CloseReason::AlreadyBonded);
         }
         if check_tickets(group, &self.link).await != Some(true) {
             return Err(CloseReason::GroupRefused);
         }
-        let ours = LocalBondHello::new(group, &self.link);
+        let ours = LocalBondHello::new(group, &self.link, key);
         let proof = proofs.of(HandshakeSide::Accepter);
         let greeting = Greeting { proof, hello: ours.hello.clone() };
         self.send(&greeting).await?;
@@ -332,6 +343,11 @@ impl BondHandshake {
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<(), CloseReason> {
+        if theirs.has_newer_key && !ours.has_newer_key {
+            // Fails only if the worker has ended.
+            let _ = group.events.send(BondEvent::KeyOutdated).await;
+        }
+
         let mismatch = Box::pin(self.find_mismatch(group, side, ours, theirs)).await?;
         if let Some(mismatch) = mismatch.or_else(|| level_mismatch(group, theirs)) {
             group.differs(self.link.peer(), mismatch, Some(theirs.status.clone().into())).await;

@@ -30,6 +30,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         group: GroupId::from("a group"),
         proof: [7; 32],
         newer_proof: Some([8; 32]),
+        rotation_proof: Some([9; 32]),
     };
     let mut claims =
         Decoder::new("groups/claim", |bytes| read_claim(bytes).is_ok()).sample(encoded(&claim));

@@ -188,6 +188,11 @@ impl Proofs {
         self.hasher(side as u8).finalize() == blake3::Hash::from_bytes(proof)
     }
 
+    /// Returns the opener's proof that it knows this key, and has replaced it. It admits nobody.
+    pub(super) fn of_rotation(&self) -> blake3::Hash {
+        self.hasher(3).finalize()
+    }
+
     /// Derives the id of the bond from the bond numbers of both ends.
     pub(super) fn bond_id(&self, opener: u64, accepter: u64) -> UniqueId {
         let mut hasher = self.hasher(0);
@@ -205,6 +210,9 @@ pub(super) struct Claim {
     /// The proof of a newer key, if the opener has two.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) newer_proof: Option<[u8; 32]>,
+    /// From a writer with a rotated key: [`Proofs::of_rotation`] for the original one.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) rotation_proof: Option<[u8; 32]>,
 }
 
 /// A member's identity, configuration and status.
@@ -235,6 +243,9 @@ pub(super) struct Hello {
     pub(super) dry_runs: Option<Vec<String>>,
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) level: Option<FeatureLevel>,
+    /// True if this bond uses the sender's previous key.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) has_newer_key: bool,
 }
 
 impl Hello {
@@ -343,6 +354,7 @@ mod tests {
             group: GroupId::from("group"),
             proof: [7; 32],
             newer_proof: None,
+            rotation_proof: None,
         };
         let bytes = schema::encode(&claim).unwrap();
         assert_eq!(read_claim(&bytes), Ok(claim));

@@ -180,6 +180,10 @@ impl Formation {
         self.veto = veto;
     }
 
+    pub(crate) fn set_reluctant(&mut self, is_reluctant: bool) {
+        self.config.reluctant = is_reluctant;
+    }
+
     pub(crate) fn set_rival_types(&mut self, types: BTreeMap<IncarnationId, Option<Ordering>>) {
         self.rival_types = types;
     }

@@ -62,7 +62,11 @@ async fn missing_key_group_or_ticket_get_the_same_refusal() {
         tokio::time::sleep(Duration::from_secs(20)).await;
         for side in [&mut a, &mut b] {
             let events = Vec::from_iter(std::iter::from_fn(|| side.events.try_recv().ok()));
-            assert!(events.iter().all(|event| matches!(event, BondEvent::OtherKey(_))));
+            assert!(
+                events
+                    .iter()
+                    .all(|event| matches!(event, BondEvent::OtherKey { is_rotated: false, .. }))
+            );
             assert_eq!(events.is_empty(), has_same_key);
         }
     }
