@@ -324,3 +324,29 @@ async fn collection_can_keep_the_winner(nodes: [Network; 2]) {
     let mut events = std::iter::from_fn(|| events.try_recv().ok());
     assert!(events.any(|it| matches!(it, CollectionEvent::WritesLost { writes: 1, .. })));
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn split_during_the_merge_of_a_large_list_duplicates_nothing(nodes: [Network; 2]) {
+    nodes.partition(&[&[0], &[1]]);
+    let consensus = ConsensusConfig::builder().with_replay_limit(100_000).build().unwrap();
+    let config = CollectionConfig::default().with_consensus_config(consensus);
+    let [loser, winner] =
+        nodes.each_ref().map(|node| List::<String>::new_with_config(node, "large", config.clone()));
+    for (list, count, bytes) in [(&loser, 20, 1 << 20), (&winner, 40, 4000)] {
+        for _ in 0..count {
+            list.push_back("x".repeat(bytes)).await.unwrap();
+        }
+    }
+
+    let first_part = winner.when().updated();
+    nodes.heal();
+    within(secs(60), "the first part", first_part).await;
+    nodes.partition(&[&[0], &[1]]);
+    sleep(secs(120)).await;
+    assert_eq!([loser.len(), winner.len()], [20, 60]);
+
+    loser.push_back("last".into()).await.unwrap();
+    nodes.heal();
+    sleep(secs(120)).await;
+    assert_eq!([loser.len(), winner.len()], [61, 61]);
+}

@@ -16,6 +16,7 @@ pub(crate) mod requests;
 mod savepoints;
 pub(crate) mod scrub;
 pub(crate) mod service;
+mod staging;
 pub(crate) mod time_reset;
 pub(crate) mod tracker;
 pub(crate) mod upkeep;

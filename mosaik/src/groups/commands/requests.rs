@@ -46,6 +46,9 @@ pub(crate) enum MemberRequest {
     ScrubProgress,
     /// Like `History`, with what the journal adds for the state of this summary.
     HistoryFor(Box<HistorySummary>),
+    /// Sends one of several batches of a rebuild, which the leader commits once it has the last. The
+    /// response is false if it has not taken this one.
+    Stage { batch: ReplayBatch, position: u32, generation: u8 },
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

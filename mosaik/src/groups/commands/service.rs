@@ -10,11 +10,15 @@ use super::{
     applier::{ReplicaApplier, SessionOwners},
     request_error::GroupRequestError,
     requests::{AppendedResponse, MemberRequest, decode, encode, encode_refusal},
+    staging::RebuildStage,
     time_reset::reset_as_leader,
 };
 use crate::groups::{
     compat::Feature,
-    consensus::{bonds::RequestHandler, raft::RaftNode},
+    consensus::{
+        bonds::RequestHandler,
+        raft::{RaftNode, transmission_limit},
+    },
     member::{
         calls::{MAX_BATCH_CALLS, RequestRefusal},
         state::MemberState,
@@ -71,6 +75,7 @@ struct MemberService {
     uncommitted: UncommittedLimit,
     /// Has one permit, so that a batch which several members send is logged once.
     replaying: Arc<Semaphore>,
+    stage: RebuildStage,
 }
 
 pub(crate) fn handler(
@@ -80,7 +85,14 @@ pub(crate) fn handler(
 ) -> RequestHandler {
     let uncommitted = UncommittedLimit::new();
     let replaying = Arc::new(Semaphore::new(1));
-    let service = Arc::new(MemberService { core, sessions, on_leave, uncommitted, replaying });
+    let service = Arc::new(MemberService {
+        core,
+        sessions,
+        on_leave,
+        uncommitted,
+        replaying,
+        stage: RebuildStage::default(),
+    });
     Box::new(move |from, request| service.clone().respond(from, request).boxed())
 }
 
@@ -104,7 +116,7 @@ impl MemberService {
     }
 
     async fn serve(
-        &self,
+        self: &Arc<Self>,
         from: MemberId,
         incarnation: IncarnationId,
         request: MemberRequest,
@@ -167,6 +179,12 @@ impl MemberService {
             MemberRequest::ReplayIn(batch, generation) => {
                 return Ok(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?));
             }
+            MemberRequest::Stage { batch, position, generation } => {
+                if position == 0 {
+                    self.begin_rebuild(node, from, generation);
+                }
+                return Ok(encode(&self.stage.push(from, position, batch)));
+            }
             MemberRequest::ResetTime { backup } => {
                 let response = Box::pin(reset_as_leader(&self.core, &node, backup)).await;
                 return Ok(encode(&response?));
@@ -201,6 +219,32 @@ impl MemberService {
                 .callers
                 .iter()
                 .all(|(session, caller)| owners.get(session).is_none_or(|it| it == caller))
+    }
+
+    /// Starts the task that commits a member's rebuild, unless one is running.
+    fn begin_rebuild(self: &Arc<Self>, node: Arc<RaftNode>, from: MemberId, generation: u8) {
+        let capacity = self.core.config().consensus().transfer_limit();
+        let Some(mut staged) = self.stage.begin(from, capacity) else { return };
+        let max_pause = self.core.limit() + transmission_limit(MAX_COMMAND_BYTES);
+
+        let service = self.clone();
+        self.core.tasks().spawn("groups.rebuild", async move {
+            let mut bonds = service.core.bonds().subscribe();
+            let unbonded = bonds.wait_for(|bonds| bonds.iter().all(|entry| entry.bond.member() != from));
+            let batches = tokio::select! {
+                biased;
+                batches = staged.collect(max_pause) => batches.unwrap_or_default(),
+                () = unbonded.map(drop) => return,
+            };
+
+            for batch in batches {
+                if let Err(error) = service.replay(&node, from, batch, generation).await {
+                    let config = service.core.config();
+                    tracing::warn!(group = %config.id.fmt_short(), %error, "{} has not finished merging a large state; if it splits before it does, check for duplicates", config.title.name);
+                    return;
+                }
+            }
+        });
     }
 
     /// Returns once the state includes the batch: true if it had to be logged.

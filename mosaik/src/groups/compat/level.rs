@@ -26,6 +26,8 @@ pub(crate) enum Feature {
     Forwarding,
     /// A leader that looks up forgotten sessions in its journal for a merge.
     RecalledSessions,
+    /// A leader that collects all batches of a rebuild before it commits one.
+    StagedRebuilds,
     /// A replay that tells equal jobs with one id apart.
     DistinctJobs,
     /// Cursors that stand for undecodable items, and for no subscriber.
@@ -42,7 +44,10 @@ impl Feature {
             | Self::TimeReset
             | Self::Refusals
             | Self::Forwarding => FeatureLevel(3),
-            Self::RecalledSessions | Self::DistinctJobs | Self::SkipMarks => FeatureLevel(4),
+            Self::RecalledSessions
+            | Self::StagedRebuilds
+            | Self::DistinctJobs
+            | Self::SkipMarks => FeatureLevel(4),
         }
     }
 
@@ -50,7 +55,11 @@ impl Feature {
     pub(super) const fn concerns_readers(self) -> bool {
         !matches!(
             self,
-            Self::GroupTime | Self::Refusals | Self::Forwarding | Self::RecalledSessions
+            Self::GroupTime
+                | Self::Refusals
+                | Self::Forwarding
+                | Self::RecalledSessions
+                | Self::StagedRebuilds
         )
     }
 }

@@ -310,7 +310,20 @@ impl RetainedState {
         let Some(mut attempt) = core.tasks().blocking("groups.handover", plan).await? else {
             return Some(HandoverOutcome::Refused);
         };
-        if attempt.batches.iter().skip(1).any(|(batch, _)| batch.ends_rebuild()) {
+
+        let rebuild_end = attempt.batches.iter().position(|(batch, _)| batch.ends_rebuild());
+        if let Some(last @ 1..) = rebuild_end {
+            if leader.level().has(Feature::StagedRebuilds) {
+                for (position, (batch, _)) in (0..).zip(attempt.batches).take(last + 1) {
+                    let stage = MemberRequest::Stage { batch, position, generation };
+                    if !decode::<bool>(&request(stage).await?)? {
+                        break;
+                    }
+                }
+                // The next plan has only what the leader has not committed by then.
+                return None;
+            }
+
             let config = core.config();
             tracing::warn!(group = %config.id.fmt_short(), "{} merges a large state in several steps; if it splits again before the last, check for duplicates", config.title.name);
         }
