@@ -134,6 +134,8 @@ pub(super) enum GroupOperation {
     Scrub(KeptResponses),
     /// Ends with `Done`.
     SetFrozen(bool),
+    /// Ends with `Done`.
+    RaiseTokens { above: u64 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

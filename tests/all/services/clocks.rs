@@ -314,3 +314,31 @@ async fn holder_reports_tokens_that_have_gone_back(mut nodes: [Network; 4]) {
     drop(within(client.lock(3)).await);
     assert_eq!(log.count("lower fencing tokens"), 1);
 }
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn raised_tokens_stay_above_those_that_a_backup_lacks(mut nodes: [Network; 3]) {
+    let locks = open(&nodes, |node| Locks::<u8>::new(node, "ahead"), Locks::when).await;
+    let mut backup = Vec::new();
+    locks[0].backup(&mut backup).await.unwrap();
+    go_ahead(&nodes, async || drop(locks[0].lock(0).await)).await;
+    let highest = locks[0].lock(1).await.unwrap().token();
+
+    let open_restored = |node: &Network| Locks::<u8>::new(node, "restored");
+    let restored = open(&nodes, open_restored, Locks::when).await;
+    restored[0].restore(&backup[..]).await.unwrap();
+    let member = nodes[0].local().id();
+    let key = GroupKey::from_secret("restored");
+    nodes[0]
+        .inspector()
+        .raise_tokens(member, *restored[0].group_id(), &key, highest)
+        .await
+        .unwrap();
+
+    (0..3).for_each(|node| nodes.crash(node));
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let restored = open(&nodes, open_restored, Locks::when).await;
+    assert!(restored[1].lock(1).await.unwrap().token() > highest);
+    assert_eq!(restored[1].reset_time().await, Ok(secs(0)));
+}

@@ -229,6 +229,13 @@ pub enum GroupCommand {
     Accept(GroupArgs),
     /// Set a time that is ahead back to the members' clocks; asks first
     ResetTime(GroupArgs),
+    /// Raise the tokens of locks and the offsets above those from before a restore; asks first
+    RaiseTokens {
+        #[command(flatten)]
+        group: GroupArgs,
+        /// The highest token that was given out, or the first number of the highest offset
+        above: u64,
+    },
     /// Erase all but the present state from the members' files; asks first
     Scrub {
         #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Sets a group's date back to its members' clocks.
+//! Changes the difference between a group's date and the time in its log, which never goes back.
 
 use std::time::Duration;
 
@@ -20,6 +20,9 @@ use crate::{
     },
     id::PeerId,
 };
+
+/// The furthest that an operator may raise tokens, which cannot be undone.
+const MAX_AHEAD_US: u64 = 100 * 365 * 86_400_000_000;
 
 /// The leader's response to a reset.
 #[derive(Debug, Serialize, Deserialize)]
@@ -80,6 +83,23 @@ pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result
         reset(core, Some(LogTime { time_us, ..backup })).await?;
     }
     Ok(())
+}
+
+/// Moves the log's time past a fencing token or offset, which both hold that time. The date stays.
+pub(crate) async fn raise_tokens(core: &MemberState, above: u64) -> Result<(), OperateError> {
+    let now_us = core.now_us();
+    if above < now_us {
+        return Ok(());
+    }
+
+    // A smaller step would only be slewed.
+    let time_us = above.saturating_add(2 * micros(MAX_SLEWED));
+    let ahead_us = core.clock().ahead_us().saturating_add(time_us - now_us);
+    if ahead_us > MAX_AHEAD_US {
+        let reason = "that number is over a century ahead of the group's tokens; check its digits";
+        return Err(OperateError::Unsuitable(core.local(), reason));
+    }
+    reset(core, Some(LogTime { time_us, ahead_us })).await.map(drop)
 }
 
 /// Fails if this member does not lead, or loses the lead.

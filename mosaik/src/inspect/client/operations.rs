@@ -84,6 +84,22 @@ impl Inspector {
         self.operate(member, self.operation(member, group, key, GroupOperation::ResetTime)).await
     }
 
+    /// Has a group [give out](crate::guide::groups#setting-the-time-back) only tokens of locks, and
+    /// offsets, that are greater than `above`. **Leases, keys and items age by the difference.**
+    ///
+    /// # Errors
+    /// As [`Inspector::recover`].
+    pub async fn raise_tokens(
+        &self,
+        leader: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+        above: u64,
+    ) -> Result<()> {
+        let request = self.operation(leader, group, key, GroupOperation::RaiseTokens { above });
+        self.operate(leader, request).await
+    }
+
     /// Has a member [`scrub`](crate::Group::scrub) its group.
     ///
     /// # Errors

@@ -67,6 +67,9 @@ pub(super) fn start(
             ("that the new results are accepted", operate(member, Operation::AcceptResults).boxed())
         }
         (GroupOperation::ResetTime, _) => ("a reset of the time", reset_time(member).boxed()),
+        (GroupOperation::RaiseTokens { above }, _) => {
+            ("higher tokens", raise_tokens(member, above).boxed())
+        }
         (GroupOperation::Scrub(responses), _) => ("a scrub", scrub(member, responses).boxed()),
         (GroupOperation::SetFrozen(true), _) => ("a freeze", set_frozen(member, true).boxed()),
         (GroupOperation::SetFrozen(false), _) => {
@@ -151,6 +154,11 @@ pub(super) async fn cursors(
 
 async fn reset_time(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {
     time_reset::reset(&member, None).await.map_err(failed)?;
+    Ok(once(InspectResponse::Done))
+}
+
+async fn raise_tokens(member: Arc<MemberState>, above: u64) -> Result<Feed, InspectRefusal> {
+    time_reset::raise_tokens(&member, above).await.map_err(failed)?;
     Ok(once(InspectResponse::Done))
 }
 

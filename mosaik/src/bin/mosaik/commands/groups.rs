@@ -129,13 +129,16 @@ fn part_in_upgrade(upgrade: &UpgradeOverview, member: PeerId) -> String {
 }
 
 pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> anyhow::Result<()> {
-    use GroupCommand::{Accept, Evict, Recover, ResetTime, Resume, Scrub, StepDown, Upgrade};
+    use GroupCommand::{
+        Accept, Evict, RaiseTokens, Recover, ResetTime, Resume, Scrub, StepDown, Upgrade,
+    };
     let (StepDown(args)
     | Evict { group: args, .. }
     | Recover(args)
     | Upgrade(args)
     | Accept(args)
     | ResetTime(args)
+    | RaiseTokens { group: args, .. }
     | Resume(args)
     | Scrub { group: args, .. }) = &change;
     let keys = GroupKeys::read(observer, &args.keys, out)?;
@@ -252,6 +255,19 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             let text =
                 format!("the time of {name} has gone back by {seconds} s; make a new backup");
             (json!({ "group": group.id, "seconds": seconds }), text)
+        }
+        RaiseTokens { above, .. } => {
+            let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
+            out.confirm(format_args!("the leases, `once` keys and items of {name} expire as they did when its time went ahead")).await?;
+
+            let raise = async |key| {
+                inspector.raise_tokens(leader, group.id, &GroupKey::new(key), *above).await
+            };
+            let done = keys.try_each(group, raise).await;
+            done.with_context(|| format!("the tokens of {name} are not raised"))?;
+            let text =
+                format!("{name} gives out tokens and offsets above {above}; make a new backup");
+            (json!({ "group": group.id, "above": above }), text)
         }
         Accept(_) => {
             let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;

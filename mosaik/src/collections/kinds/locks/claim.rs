@@ -225,7 +225,7 @@ impl HighestToken {
         let has_gone_back = highest.saturating_sub(token) > Self::TOLERANCE;
         if has_gone_back {
             let config = core.config();
-            tracing::error!(group = %config.id.fmt_short(), token, highest = *highest, "{} gives out lower fencing tokens than before; restore a later backup, or reset the systems that compare them", config.title.name);
+            tracing::error!(group = %config.id.fmt_short(), token, highest = *highest, "{} gives out lower fencing tokens than before; run `mosaik groups raise-tokens` with the highest", config.title.name);
         }
         if has_gone_back || token > *highest {
             *highest = token;
