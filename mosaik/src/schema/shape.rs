@@ -6,7 +6,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    UnreadablePart, codec, evolution::Layout, fingerprint, json::TEXT_FIELD, reflect::trace_layout,
+    UnreadablePart, codec,
+    evolution::Layout,
+    fingerprint,
+    json::TEXT_FIELD,
+    reflect::{rust_names, trace_layout},
     type_code::TypeCode,
 };
 use crate::id::UniqueId;
@@ -86,6 +90,13 @@ impl Schema {
             Some(path) => format!("`{path}`: {error}"),
             None => error.to_string(),
         })
+    }
+
+    /// Returns true if serde shows a lock or an atomic in the local type. It runs the type's code.
+    pub(crate) fn has_lock(&self) -> bool {
+        const LOCKS: [&str; 4] = ["::Mutex<", "::RwLock<", "::atomic::Atomic", "Arc<dashmap::"];
+        let Some((code, _)) = &self.layout.0 else { return false };
+        rust_names(*code).iter().any(|name| LOCKS.iter().any(|lock| name.contains(lock)))
     }
 
     /// Returns true if a part of the type must stay in its trust zone, and so out of messages.

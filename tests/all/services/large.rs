@@ -141,6 +141,66 @@ async fn panic_repeats_no_command_if_a_large_state_first_shows_its_sharing(nodes
     }
 }
 
+/// Stands for an `Arc` with serde's feature `rc`.
+#[derive(Default)]
+struct Shared<T>(Arc<T>);
+
+impl<T> Clone for Shared<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T: Serialize> Serialize for Shared<T> {
+    fn serialize<S: serde::Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        T::serialize(&self.0, out)
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Shared<T> {
+    fn deserialize<D: serde::Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        T::deserialize(input).map(|value| Self(Arc::new(value)))
+    }
+}
+
+#[mosaik::group_state("tests.large.huge", quorum = 1, snapshot_every = 2)]
+#[derive(Clone, Default)]
+struct HugeBank {
+    total: Shared<Mutex<u64>>,
+    ballast: String,
+}
+
+#[mosaik::group_state]
+impl HugeBank {
+    pub fn grow(&mut self) {
+        self.ballast = "x".repeat(33 << 20);
+    }
+
+    pub fn deposit(&mut self, amount: u64) -> u64 {
+        *self.total.0.lock().unwrap() += amount;
+        assert_eq!(amount, 1, "on purpose");
+        *self.total.0.lock().unwrap()
+    }
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn panic_is_undone_in_a_state_with_a_lock_that_is_too_large_to_probe(
+    mut nodes: [Network; 1],
+) {
+    let bank = HugeBank::join(&nodes[0], key());
+    within(bank.when().online()).await;
+    bank.grow().await.unwrap();
+    nodes[0].leave().await;
+
+    nodes.restart(0).await;
+    let bank = HugeBank::join(&nodes[0], key());
+    within(bank.when().online()).await;
+    bank.deposit(1).await.unwrap();
+    pass(60).await;
+    bank.deposit(100).await.unwrap_err();
+    assert_eq!(bank.deposit(1).await.unwrap(), 2);
+}
+
 // On real threads, where commands run while a snapshot is written.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_of_a_state_that_clones_share_has_no_later_command() {

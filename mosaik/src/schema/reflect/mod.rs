@@ -88,6 +88,16 @@ pub(super) fn schema_by_all_samples(code: TypeCode) -> Schema {
     learn(Plan::with_all_samples(), &mut |tracer| (code.sample)(tracer, &mut |_| {}))
 }
 
+/// Returns the names of the Rust types that serde shows inside a type.
+pub(super) fn rust_names(code: TypeCode) -> Vec<&'static str> {
+    let plan = RefCell::new(Plan::with_all_samples());
+    plan.borrow_mut().rust_names = Some(Vec::new());
+    while plan.borrow_mut().begin_pass() {
+        pass(&plan, &mut |tracer| (code.sample)(tracer, &mut |_| {}));
+    }
+    plan.into_inner().rust_names.unwrap_or_default()
+}
+
 fn learn(plan: Plan, build: BuildSample<'_>) -> Schema {
     let plan = RefCell::new(plan);
     while plan.borrow_mut().begin_pass() {

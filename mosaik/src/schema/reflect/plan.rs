@@ -128,6 +128,8 @@ pub(super) struct Plan {
     /// True once this pass has supplied its alternative value.
     has_varied: bool,
     pub(super) probe: Option<Probe>,
+    /// The names of the Rust types that were built, if they are wanted.
+    pub(super) rust_names: Option<Vec<&'static str>>,
 }
 
 impl Plan {

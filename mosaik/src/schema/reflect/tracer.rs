@@ -86,6 +86,9 @@ impl<'a> Tracer<'a> {
     }
 
     fn building_named(self, rust_name: &'static str) -> Self {
+        if let Some(names) = &mut self.plan.borrow_mut().rust_names {
+            names.push(rust_name);
+        }
         if let Some(form) = TextForm::of(rust_name) {
             self.plan.borrow_mut().positions[self.position].form = Some(form);
         }

@@ -12,6 +12,11 @@ pub(crate) trait ValueCheck: Send + Sync {
     fn command(&self, command: &[u8]) -> Result<(), String>;
 
     fn state(&self, state: &[u8]) -> Result<(), String>;
+
+    /// See [`Schema::has_lock`].
+    fn state_has_lock(&self) -> bool {
+        false
+    }
 }
 
 /// The types of a state machine, as far as they are known.
@@ -30,5 +35,9 @@ impl ValueCheck for MachineValues {
 
     fn state(&self, state: &[u8]) -> Result<(), String> {
         self.state.as_ref().map_or(Ok(()), |it| guarded(|| it.check(state)).flatten())
+    }
+
+    fn state_has_lock(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| state.has_lock())
     }
 }

@@ -114,6 +114,7 @@ impl Replica {
 
     /// Sets the format of the machine, and those that it migrates from.
     pub(crate) fn with_formats(mut self, declared: Arc<DeclaredFormats>) -> Self {
+        self.sharing = SharingDetector::new(declared.values.state_has_lock());
         self.machine = VersionedMachine::new(self.machine.into_machine(), declared);
         self
     }

@@ -68,10 +68,13 @@ impl Savepoint {
 #[derive(Default)]
 pub(super) struct SharingDetector {
     is_shared: Arc<AtomicBool>,
+    /// A lock is not `Clone`, so nearly every state with one shares it.
+    has_lock: bool,
     /// True if the state is too large for further probes.
     is_large: bool,
     /// The group's time until which probes at panics are paid for, at a microsecond for each byte.
     paid_until_us: u64,
+    has_logged_unprobed: bool,
 }
 
 /// A saved state, with the hash of its encoding at that time.
@@ -82,12 +85,17 @@ pub(super) struct SharingProbe {
 }
 
 impl SharingDetector {
+    pub(super) fn new(has_lock: bool) -> Self {
+        Self { has_lock, ..Self::default() }
+    }
+
     pub(super) fn is_shared(&self) -> bool {
-        self.is_shared.load(Relaxed)
+        self.is_shared.load(Relaxed) || self.has_lock && self.is_large
     }
 
     pub(super) fn on_restored(&mut self, bytes: usize) {
-        self.is_large = bytes > MAX_PROBED_ONCE_BYTES;
+        self.is_large =
+            bytes > if self.has_lock { MAX_PROBED_BYTES } else { MAX_PROBED_ONCE_BYTES };
     }
 
     pub(super) fn probe(&mut self, state: Box<dyn FrozenMachine>) -> Option<SharingProbe> {
@@ -111,10 +119,16 @@ impl SharingDetector {
         bytes: u64,
         now_us: u64,
     ) -> Option<SharingProbe> {
-        if !self.is_large || bytes > MAX_PROBED_ONCE_BYTES as u64 {
+        if !self.is_large {
             return None;
         }
-        if self.paid_until_us.saturating_sub(now_us) > MAX_PROBE_DEBT_US {
+        let debt_us = self.paid_until_us.saturating_sub(now_us);
+        if bytes > MAX_PROBED_ONCE_BYTES as u64 || debt_us > MAX_PROBE_DEBT_US {
+            if !std::mem::replace(&mut self.has_logged_unprobed, true) {
+                tracing::warn!(
+                    "a panic is undone from a clone that is too large to check; if commands change anything behind an `Arc`, the latest were applied twice"
+                );
+            }
             return None;
         }
 
