@@ -7,7 +7,7 @@ use std::{alloc::Layout, any::type_name, cell::Cell};
 use serde::ser::{self, Error, Serialize, Serializer};
 use serde_json::Value;
 
-use super::features::{RAW_FIELD, is_raw_changed};
+use super::features::{RAW_FIELD, ROUNDS_DECIMALS, is_raw_changed};
 use crate::schema::canonical::own_name;
 
 pub(in crate::schema) const ROUNDED_DECIMAL: &str = "a `Decimal` loses digits as a float; turn off \
@@ -16,6 +16,8 @@ pub(in crate::schema) const ROUNDED_DECIMAL: &str = "a `Decimal` loses digits as
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum JsonLoss {
+    /// Decimals are written as floats, and so is a type that may hide one.
+    HiddenDigits,
     /// A value is written as `null`, which stands for another.
     Null,
     RawText,
@@ -28,6 +30,9 @@ pub(super) enum JsonLoss {
 impl JsonLoss {
     pub(super) const fn message(self) -> &'static str {
         match self {
+            Self::HiddenDigits => {
+                "a float may be a `Decimal` that loses digits; if so, turn off rust_decimal's feature `serde-float`"
+            }
             Self::Null => {
                 "a `NaN`, an infinity or a `Some` of nothing becomes `null`, and is read back as \
                 `None` or not at all; keep it out of JSON"
@@ -85,6 +90,10 @@ fn has_random_order(name: &str) -> bool {
         && !["BuildHasher", "FixedState"].iter().any(|fixed| name.contains(fixed))
 }
 
+fn is_plain_float(name: &str) -> bool {
+    own_name(name) == "f64" || name.trim_start_matches('&').starts_with("serde_json::")
+}
+
 fn sorted(mut set: Value) -> Value {
     set.sort_all_objects();
     if let Value::Array(elements) = &mut set {
@@ -136,6 +145,7 @@ impl<S: Serializer> Serializer for ExactSerializer<S> {
         let is_decimal = self.name.contains("rust_decimal::")
             && own_name(self.name).trim_end_matches('>') == "Decimal";
         record_if(is_decimal, JsonLoss::Digits);
+        record_if(*ROUNDS_DECIMALS && !is_plain_float(self.name), JsonLoss::HiddenDigits);
         record_if(self.layout == Layout::new::<[u32; 4]>(), JsonLoss::WrappedDigits);
         record_if(!value.is_finite(), JsonLoss::Null);
         self.out.serialize_f64(value)

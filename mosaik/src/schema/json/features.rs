@@ -1,5 +1,5 @@
-//! Handles serde_json's features `raw_value` and `arbitrary_precision`, which any crate of
-//! the program may turn on.
+//! Handles serde_json's features `raw_value` and `arbitrary_precision`, and rust_decimal's
+//! `serde-float`, which any crate of the program may turn on.
 
 use std::sync::LazyLock;
 
@@ -12,6 +12,10 @@ pub(in crate::schema) const NUMBER_FIELD: &str = "$serde_json::private::Number";
 
 pub(in crate::schema) static HAS_ARBITRARY_PRECISION: LazyLock<bool> =
     LazyLock::new(|| "0.10".parse::<Number>().is_ok_and(|number| number.to_string() == "0.10"));
+
+pub(super) static ROUNDS_DECIMALS: LazyLock<bool> = LazyLock::new(|| {
+    serde_json::to_value(rust_decimal::Decimal::ONE).is_ok_and(|one| one.is_f64())
+});
 
 /// Returns true if the text of a raw value differs from the sorted and rounded one that is written.
 pub(super) fn is_raw_changed(text: &(impl Serialize + ?Sized)) -> bool {

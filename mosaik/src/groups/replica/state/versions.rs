@@ -30,6 +30,7 @@ use crate::{
         evolution::{ConvertError, Fidelity, ReadLimitKind},
         sealed,
     },
+    util::fmt::shown,
 };
 
 /// Dereferences to this program's machine or, until the log migrates its state, to an earlier one,
@@ -166,16 +167,28 @@ impl VersionedMachine {
     }
 
     /// Refuses to go on if this program's types do not accept all of these calls, as the leader's have.
+    /// If the log does not show that they were accepted, it warns instead.
     #[cold]
-    pub(super) fn check_accepted(&mut self, calls: CallsReader<'_>, first: Index) {
+    pub(super) fn check_readable(
+        &mut self,
+        calls: CallsReader<'_>,
+        first: Index,
+        is_accepted: bool,
+    ) {
         let mut accepted = (first.0..)
             .zip(calls.flatten())
             .filter(|(_, it)| !it.is_empty() && CommandRefusal::of(it).is_none());
-        let refusal = accepted.find_map(|(index, command)| {
+        let error = accepted.find_map(|(index, command)| {
             let error = self.declared.check_command(&self.binding, command).err()?;
-            Some(RestoreError::Unreadable(format!("in command {index}, {error}")))
+            Some(format!("in command {index}, {error}"))
         });
-        self.refusal = self.refusal.take().or(refusal);
+        let Some(error) = error else { return };
+
+        if is_accepted {
+            self.refusal.get_or_insert(RestoreError::Unreadable(error));
+        } else {
+            tracing::warn!(error = %shown(error), "a command that this program cannot read is skipped; if its types are stricter than before, go back and migrate");
+        }
     }
 
     /// Prepares the replay of calls that may have run in these formats.

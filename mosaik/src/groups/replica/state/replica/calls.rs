@@ -107,8 +107,11 @@ impl Replica {
         history.confirm(id, session.lowest);
         let first_index = self.ctx.index();
         self.apply_calls(id, calls, (traces, keys), out)?;
-        if self.refused >= first_index && run.traces.is_accepted() {
-            sealed::within(self.zone, || self.machine.check_accepted(calls, first_index));
+        if self.refused >= first_index {
+            let is_accepted = run.traces.is_accepted();
+            sealed::within(self.zone, || {
+                self.machine.check_readable(calls, first_index, is_accepted)
+            });
         }
         self.status.sessions.limit_client_bytes(id);
         Ok(())
