@@ -129,8 +129,12 @@ impl Keyring {
         self.0.is_some()
     }
 
-    pub(crate) fn current(&self) -> AccessKey {
-        self.0.as_ref().map_or(AccessKey::Original, |(keys, _)| keys.current)
+    /// Returns a public name for a group's current key, unless that is the original one.
+    pub(crate) fn fingerprint(&self, group: &Digest) -> Option<Digest> {
+        let AccessKey::Rotated(key) = self.0.as_ref()?.0.current else { return None };
+        let mut hasher =
+            blake3::Hasher::new_derive_key("mosaik 2027-01 fingerprint of a rotated key");
+        Some(Digest::from_hasher(hasher.update(key.as_bytes()).update(group.as_bytes())))
     }
 
     pub(crate) fn previous(&self) -> Option<AccessKey> {

@@ -5,7 +5,7 @@ use mosaik::{
     collections::{Map, StoreId},
     groups::{Group, KeptResponses, OperateError},
     network::RotatedKeys,
-    testing::reconfigure,
+    testing::{Faults, reconfigure},
 };
 use mosaik_tests::{
     ledger::{Ledger, LedgerSettings},
@@ -129,7 +129,7 @@ async fn check_missed_rotation(nodes: &mut [Network; 5], id: StoreId, both_keys:
     let report = nodes[0].inspector().status(nodes[0].local().id()).await.unwrap();
     let leader = report.members[0].leader.unwrap();
     let forgotten = nodes.iter().position(|node| node.local().id() == leader).unwrap();
-    let name = maps[0].group_id().fmt_short().to_string();
+    let name = maps[0].group_id().short().to_string();
 
     for keys in [both_keys, RotatedKeys::new("new")] {
         for node in (0..4).filter(|node| *node != forgotten) {
@@ -161,7 +161,7 @@ async fn writers_with_the_original_key_neither_lead_nor_fork(mut nodes: [Network
 #[mosaik::network_test(sim, seed = 1)]
 async fn writers_with_an_earlier_rotated_key_neither_lead_nor_fork(mut nodes: [Network; 5]) {
     let id = StoreId::from("bank.rates");
-    let name = Map::<u8, u8>::new(&nodes[0], id).group_id().fmt_short().to_string();
+    let name = Map::<u8, u8>::new(&nodes[0], id).group_id().short().to_string();
     for node in 0..5 {
         let keys = RotatedKeys::new("old");
         reconfigure(&mut nodes, node, |builder| builder.with_rotated_keys(&name, keys)).await;

@@ -54,8 +54,7 @@ impl Worker {
             self.peers.refusals().veto(self.peers.candidates(), self.formation.incarnation());
         veto.own_state = self.raft.active().is_some() && awaits_other_state(&self.cx);
         self.startup.update(&self.cx, &self.peers);
-        veto.expects_members =
-            self.startup.is_waiting() || keys.is_some_and(KeyConflict::is_shut_out);
+        veto.expects_members = self.startup.is_waiting() || is_left_behind;
         if veto.expects_members {
             // That wait can end without an event.
             self.ticks.within(TICK);

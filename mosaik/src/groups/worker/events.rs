@@ -25,7 +25,7 @@ use crate::{
         },
         types::ids::MemberId,
     },
-    id::PeerId,
+    id::{PeerId, UniqueId},
     lifecycle::STARTUP_LIMIT,
     transport::CloseReason,
 };
@@ -58,19 +58,16 @@ impl Worker {
                 self.peers.on_no_capacity(peer, Instant::now());
                 self.drive(Input::NoCapacity).await;
             }
-            BondEvent::OtherKey { peer, is_rotated } => self.on_other_key(peer, is_rotated).await,
-            BondEvent::KeyOutdated => self.peers.set_key_outdated(),
+            BondEvent::OtherKey { peer, rotated_key } => self.on_other_key(peer, rotated_key).await,
+            BondEvent::NewerKey(key) => self.peers.on_newer_key(key),
             BondEvent::Mismatch { peer, mismatch, status } => {
                 self.on_mismatch(peer, *mismatch, status.and_then(|it| decode(&it))).await;
             }
         }
     }
 
-    async fn on_other_key(&mut self, peer: PeerId, is_rotated: bool) {
-        if !self.cx.config().keyring.is_rotated() {
-            self.peers.set_key_outdated();
-        }
-        if self.peers.on_other_key(peer, is_rotated, Instant::now()) {
+    async fn on_other_key(&mut self, peer: PeerId, rotated_key: Option<UniqueId>) {
+        if self.peers.on_other_key(peer, rotated_key, Instant::now()) {
             tracing::warn!(group = %self.cx.group(), peer = %peer.fmt_short(), "{} runs under another key at a peer, and shares no writes with it; either may hold the only copy, so back both up before you give them the same --rotated-keys", self.cx.name());
         }
 

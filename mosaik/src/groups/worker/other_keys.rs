@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::id::PeerId;
+use crate::id::{PeerId, UniqueId};
 
 /// A peer that this node has refused dials again within this time.
 const REDIAL_LIMIT: Duration = Duration::from_secs(15);
@@ -12,7 +12,9 @@ const REDIAL_LIMIT: Duration = Duration::from_secs(15);
 #[derive(Debug, Default)]
 pub(super) struct OtherKeys {
     dials: BTreeMap<PeerId, RefusedDial>,
-    /// True if this node's key is the original one, or a peer's previous one.
+    /// The fingerprint of the key with which a peer has begun to replace this node's.
+    newer_key: Option<UniqueId>,
+    /// True once a writer has had only that key.
     is_outdated: bool,
 }
 
@@ -37,7 +39,15 @@ pub(super) struct KeyConflict {
 
 impl OtherKeys {
     /// Returns true unless the peer has dialled recently.
-    pub(super) fn on_dial(&mut self, peer: PeerId, is_rotated: bool, now: Instant) -> bool {
+    pub(super) fn on_dial(
+        &mut self,
+        peer: PeerId,
+        rotated_key: Option<UniqueId>,
+        now: Instant,
+    ) -> bool {
+        let is_rotated = rotated_key.is_some();
+        self.is_outdated |= is_rotated && rotated_key == self.newer_key;
+
         self.dials.retain(|_, dial| now - dial.at < REDIAL_LIMIT);
         self.dials.insert(peer, RefusedDial { at: now, is_rotated }).is_none()
     }
@@ -46,8 +56,8 @@ impl OtherKeys {
         self.dials.remove(peer);
     }
 
-    pub(super) fn set_outdated(&mut self) {
-        self.is_outdated = true;
+    pub(super) fn on_newer_key(&mut self, key: UniqueId) {
+        self.newer_key = Some(key);
     }
 
     pub(super) fn conflict(
@@ -76,10 +86,10 @@ impl KeyConflict {
         self.is_outdated && self.theirs > self.ours
     }
 
-    /// Returns true if this node must neither found nor reform. Two rotated keys do not show which is
-    /// the later, so the numbers decide between them.
-    pub(super) fn is_shut_out(self) -> bool {
-        self.is_left_behind() || self.theirs > self.ours
+    /// Returns true if a node that has just started may have missed a whole rotation. Two rotated keys
+    /// do not show which is the later, so the numbers decide between them.
+    pub(super) fn may_be_outdated(self, has_rotated_key: bool) -> bool {
+        self.theirs > if has_rotated_key { self.ours } else { 0 }
     }
 }
 
@@ -89,20 +99,23 @@ mod tests {
     use crate::groups::worker::samples::peer;
 
     #[test]
-    fn only_recent_writers_with_a_rotated_key_shut_a_node_out() {
+    fn running_node_is_left_behind_only_by_the_key_that_replaces_its_own() {
         let mut keys = OtherKeys::default();
         let now = Instant::now();
-        for number in 1..=4 {
-            keys.on_dial(peer(number), number > 2, now);
-        }
-        let verdicts = |keys: &OtherKeys, ours| {
-            let conflict = keys.conflict(|| ours, now).unwrap();
-            [conflict.is_shut_out(), conflict.is_outnumbered()]
-        };
-        assert_eq!([verdicts(&keys, 1), verdicts(&keys, 2)], [[true, false], [false, false]]);
+        keys.on_newer_key("new".into());
+        keys.on_dial(peer(1), None, now);
+        keys.on_dial(peer(2), Some("earlier".into()), now);
+        let conflict = keys.conflict(|| 1, now).unwrap();
+        assert!(!conflict.is_left_behind());
+        assert_eq!(
+            [false, true].map(|is_rotated| conflict.may_be_outdated(is_rotated)),
+            [true, false]
+        );
 
-        keys.set_outdated();
-        assert_eq!([verdicts(&keys, 1), verdicts(&keys, 2)], [[true, true], [true, false]]);
+        keys.on_dial(peer(3), Some("new".into()), now);
+        let [alone, with_another] = [1, 2].map(|ours| keys.conflict(|| ours, now).unwrap());
+        assert!(alone.is_outnumbered() && alone.may_be_outdated(true));
+        assert!(with_another.is_left_behind() && !with_another.is_outnumbered());
         assert!(keys.conflict(|| 1, now + REDIAL_LIMIT).is_none());
     }
 }

@@ -20,7 +20,7 @@ use crate::{
         replica::format::FormatClaim,
         types::ids::{IncarnationId, MemberId},
     },
-    id::PeerId,
+    id::{PeerId, UniqueId},
 };
 
 /// The peers of the group, as discovery and the bonds report them.
@@ -75,13 +75,18 @@ impl KnownPeers {
     }
 
     /// Returns true if that is news. A dial may come before the peer's record.
-    pub(super) fn on_other_key(&mut self, peer: PeerId, is_rotated: bool, now: Instant) -> bool {
-        (is_rotated || self.candidates.contains(&peer))
-            && self.other_keys.on_dial(peer, is_rotated, now)
+    pub(super) fn on_other_key(
+        &mut self,
+        peer: PeerId,
+        rotated_key: Option<UniqueId>,
+        now: Instant,
+    ) -> bool {
+        (rotated_key.is_some() || self.candidates.contains(&peer))
+            && self.other_keys.on_dial(peer, rotated_key, now)
     }
 
-    pub(super) fn set_key_outdated(&mut self) {
-        self.other_keys.set_outdated();
+    pub(super) fn on_newer_key(&mut self, key: UniqueId) {
+        self.other_keys.on_newer_key(key);
     }
 
     pub(super) fn key_conflict(&self, now: Instant) -> Option<KeyConflict> {

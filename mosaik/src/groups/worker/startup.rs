@@ -39,11 +39,13 @@ pub(super) struct StartupWait {
     is_over: bool,
     first_candidate_at: Option<Instant>,
     expected: Option<ExpectedMember>,
+    /// True while the group runs under a key that may be later than this node's. It has no time limit.
+    lacks_key: bool,
 }
 
 impl StartupWait {
     pub(super) fn is_waiting(&self) -> bool {
-        self.expected.is_some()
+        self.expected.is_some() || self.lacks_key
     }
 
     /// Returns the reason to show in the node's readiness.
@@ -58,8 +60,13 @@ impl StartupWait {
         // Too few nodes can neither found nor reform a strict group.
         if self.is_over || cx.core.is_observer() || spec::strict(cx.config()) > Some(1) {
             self.expected = None;
+            self.lacks_key = false;
             return;
         }
+
+        let has_rotated_key = cx.config().keyring.is_rotated();
+        let conflict = peers.key_conflict(Instant::now());
+        self.lacks_key = conflict.is_some_and(|conflict| conflict.may_be_outdated(has_rotated_key));
 
         let mut expected = expected_by_discovery(cx, peers);
         if cx.discovery.search().is_over()

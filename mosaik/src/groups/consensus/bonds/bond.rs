@@ -47,11 +47,11 @@ pub(crate) enum BondEvent {
     /// A peer has dialled with a key that this node lacks. Repeated with each attempt.
     OtherKey {
         peer: PeerId,
-        /// True if it is a writer with the group's tickets, and has proved that it replaced the original key.
-        is_rotated: bool,
+        /// The fingerprint of its rotated key, if it is a writer with the original key and the tickets.
+        rotated_key: Option<UniqueId>,
     },
-    /// This node's current key is a peer's previous one.
-    KeyOutdated,
+    /// A peer is replacing this node's key with the one of this fingerprint.
+    NewerKey(UniqueId),
 }
 
 /// The reason why a message was not queued; the peer does not receive it.

@@ -15,7 +15,9 @@ use tokio::{
 use super::{
     bond::{BondEvent, BondHandle, BondState},
     group::BondGroup,
-    handshake::{Claim, Greeting, HandshakeSide, Hello, Mismatch, Proofs, read, read_claim},
+    handshake::{
+        Claim, Greeting, HandshakeSide, Hello, Mismatch, Proofs, RotationProof, read, read_claim,
+    },
     peer::SharedPeerState,
     protocol::{BondMessage, MESSAGE_LIMIT, PROTOCOL, VERSION},
     registry::{BondNumber, BondRegistryState},
@@ -87,13 +89,15 @@ impl LocalBondHello {
             // Makes a release without formats refuse the bond, even if it has this node's types.
             agreement.schema = agreement.schema.derive("evolved");
         }
+
+        let uses_previous_key = group.keyring.previous() == Some(key);
         let hello = Hello {
             dry_runs: Some(group.dry_runs.clone()),
             sets: group.formats.as_ref().map(|formats| formats.declared.own.sets_digest()),
             formats: group.formats.as_ref().map(|formats| formats.claim()),
             clock_ms: Some(group.shared.clock_ms()),
             level: Some(FeatureLevel::CURRENT),
-            has_newer_key: key != group.keyring.current(),
+            newer_key: if uses_previous_key { group.keyring.fingerprint(&group.id) } else { None },
             session: me.session,
             observer: me.observer,
             agreement,
@@ -243,8 +247,13 @@ impl BondHandshake {
         let proofs =
             |key: AccessKey| Proofs::new(&key.or(group.secret), group.id, &link, group.local, peer);
         let (proof, newer_proof) = group.keyring.prove(|key| proofs(key).of(HandshakeSide::Opener));
-        let is_rotated = group.keyring.current() != AccessKey::Original && !group.me().observer;
-        let rotation_proof = is_rotated.then(|| proofs(AccessKey::Original).of_rotation().into());
+        let rotation_proof = match group.keyring.fingerprint(&group.id) {
+            Some(current) if !group.me().observer => Some(RotationProof {
+                original: proofs(AccessKey::Original).of_rotation().into(),
+                current,
+            }),
+            _ => None,
+        };
         self.send(&Claim { version: VERSION, group: group.id, proof, newer_proof, rotation_proof })
             .await?;
 
@@ -305,10 +314,16 @@ impl BondHandshake {
         };
         let Some(key) = group.keyring.verify(peer, is_proved) else {
             let expected = proofs(AccessKey::Original).of_rotation();
-            let is_rotated = claim.rotation_proof.is_some_and(|proof| expected == proof)
-                && check_tickets(group, &self.link).await == Some(true);
+            let mut rotated_key = None;
+            if let Some(proof) = claim.rotation_proof
+                && expected == proof.original
+                && check_tickets(group, &self.link).await == Some(true)
+            {
+                rotated_key = Some(proof.current);
+            }
+
             // If the worker is busy, it learns of the next attempt.
-            let _ = group.events.try_send(BondEvent::OtherKey { peer, is_rotated });
+            let _ = group.events.try_send(BondEvent::OtherKey { peer, rotated_key });
             return Err(CloseReason::GroupRefused);
         };
         let proofs = proofs(key);
@@ -343,9 +358,9 @@ impl BondHandshake {
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<(), CloseReason> {
-        if theirs.has_newer_key && !ours.has_newer_key {
+        if let (Some(key), None) = (theirs.newer_key, ours.newer_key) {
             // Fails only if the worker has ended.
-            let _ = group.events.send(BondEvent::KeyOutdated).await;
+            let _ = group.events.send(BondEvent::NewerKey(key)).await;
         }
 
         let mismatch = Box::pin(self.find_mismatch(group, side, ours, theirs)).await?;

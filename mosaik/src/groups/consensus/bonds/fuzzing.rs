@@ -30,7 +30,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         group: GroupId::from("a group"),
         proof: [7; 32],
         newer_proof: Some([8; 32]),
-        rotation_proof: Some([9; 32]),
+        rotation_proof: Some(super::handshake::RotationProof {
+            original: [9; 32],
+            current: "key".into(),
+        }),
     };
     let mut claims =
         Decoder::new("groups/claim", |bytes| read_claim(bytes).is_ok()).sample(encoded(&claim));

@@ -210,9 +210,18 @@ pub(super) struct Claim {
     /// The proof of a newer key, if the opener has two.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) newer_proof: Option<[u8; 32]>,
-    /// From a writer with a rotated key: [`Proofs::of_rotation`] for the original one.
+    /// `None` from an observer, and without a rotated key.
     #[serde(deserialize_with = "crate::schema::or_default")]
-    pub(super) rotation_proof: Option<[u8; 32]>,
+    pub(super) rotation_proof: Option<RotationProof>,
+}
+
+/// Shows a peer without the opener's key that the opener belongs to the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RotationProof {
+    /// [`Proofs::of_rotation`] for the original key.
+    pub(super) original: [u8; 32],
+    /// The fingerprint of the present key.
+    pub(super) current: UniqueId,
 }
 
 /// A member's identity, configuration and status.
@@ -243,9 +252,9 @@ pub(super) struct Hello {
     pub(super) dry_runs: Option<Vec<String>>,
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) level: Option<FeatureLevel>,
-    /// True if this bond uses the sender's previous key.
+    /// The fingerprint of the sender's current key, if this bond uses its previous one.
     #[serde(deserialize_with = "crate::schema::or_default")]
-    pub(super) has_newer_key: bool,
+    pub(super) newer_key: Option<UniqueId>,
 }
 
 impl Hello {

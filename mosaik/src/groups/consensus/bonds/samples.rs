@@ -11,7 +11,7 @@ pub(super) fn hello() -> Hello {
         sets: None,
         clock_ms: None,
         level: None,
-        has_newer_key: false,
+        newer_key: None,
         session: u64::MAX,
         observer: true,
         agreement: agreement(),

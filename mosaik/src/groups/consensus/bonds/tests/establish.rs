@@ -65,7 +65,7 @@ async fn missing_key_group_or_ticket_get_the_same_refusal() {
             assert!(
                 events
                     .iter()
-                    .all(|event| matches!(event, BondEvent::OtherKey { is_rotated: false, .. }))
+                    .all(|event| matches!(event, BondEvent::OtherKey { rotated_key: None, .. }))
             );
             assert_eq!(events.is_empty(), has_same_key);
         }
