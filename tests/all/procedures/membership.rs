@@ -120,6 +120,10 @@ async fn stored_group_does_not_yield_to_the_longer_log_of_an_empty_node(mut node
     assert_eq!(log.count("runs twice"), 1);
 }
 
+fn short_id(map: &Map<u8, u8>) -> String {
+    map.group_id().as_bytes()[..5].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Rotates a map's key on all members but the leader, and then starts the last node with the old key.
 async fn check_missed_rotation(nodes: &mut [Network; 5], id: StoreId, both_keys: RotatedKeys) {
     let open = |node: &Network| Map::<u8, u8>::new(node, id);
@@ -129,7 +133,7 @@ async fn check_missed_rotation(nodes: &mut [Network; 5], id: StoreId, both_keys:
     let report = nodes[0].inspector().status(nodes[0].local().id()).await.unwrap();
     let leader = report.members[0].leader.unwrap();
     let forgotten = nodes.iter().position(|node| node.local().id() == leader).unwrap();
-    let name = maps[0].group_id().short().to_string();
+    let name = short_id(&maps[0]);
 
     for keys in [both_keys, RotatedKeys::new("new")] {
         for node in (0..4).filter(|node| *node != forgotten) {
@@ -161,7 +165,7 @@ async fn writers_with_the_original_key_neither_lead_nor_fork(mut nodes: [Network
 #[mosaik::network_test(sim, seed = 1)]
 async fn writers_with_an_earlier_rotated_key_neither_lead_nor_fork(mut nodes: [Network; 5]) {
     let id = StoreId::from("bank.rates");
-    let name = Map::<u8, u8>::new(&nodes[0], id).group_id().short().to_string();
+    let name = short_id(&Map::new(&nodes[0], id));
     for node in 0..5 {
         let keys = RotatedKeys::new("old");
         reconfigure(&mut nodes, node, |builder| builder.with_rotated_keys(&name, keys)).await;

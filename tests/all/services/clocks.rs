@@ -342,3 +342,19 @@ async fn raised_tokens_stay_above_those_that_a_backup_lacks(mut nodes: [Network;
     assert!(restored[1].lock(1).await.unwrap().token() > highest);
     assert_eq!(restored[1].reset_time().await, Ok(secs(0)));
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn leader_warns_of_a_token_from_a_founding_under_a_wrong_clock(nodes: [Network; 3]) {
+    (0..3).for_each(|node| set_clock(&nodes, node, YEAR));
+    let members = tills(&nodes).await;
+    let leader = &members[position(&nodes, members[0].leader())];
+    let log = NodeLog::listen();
+    within(leader.while_leader(async |_| ())).await;
+
+    (0..3).for_each(|node| set_clock(&nodes, node, 0));
+    pass(10).await;
+    leader.reset_time().await.unwrap();
+    let leader = &members[position(&nodes, members[0].leader())];
+    within(leader.while_leader(async |_| ())).await;
+    assert_eq!(log.count("was founded under a clock that was ahead"), 1);
+}

@@ -89,3 +89,13 @@ fn values_that_become_null_are_logged() {
     encode(&Json([f32::NAN])).unwrap();
     assert_eq!(log.count("becomes `null`"), 2);
 }
+
+#[test]
+fn hash_set_in_a_transparent_wrapper_is_sorted() {
+    #[derive(serde::Serialize)]
+    #[serde(transparent)]
+    struct Tags(HashSet<u8>);
+
+    let sorted = encode(&Json(Vec::from_iter(10..99))).unwrap();
+    assert_eq!(encode(&Json(Tags((10..99).collect()))).unwrap(), sorted);
+}

@@ -183,7 +183,7 @@ impl MemberService {
                 if position == 0 {
                     self.begin_rebuild(node, from, generation);
                 }
-                return Ok(encode(&self.stage.push(from, position, batch)));
+                return Ok(encode(&self.stage.push(from, position, batch)?));
             }
             MemberRequest::ResetTime { backup } => {
                 let response = Box::pin(reset_as_leader(&self.core, &node, backup)).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
-    groups::{replica::replay::ReplayBatch, types::ids::MemberId},
+    groups::{RequestRefusal, replica::replay::ReplayBatch, types::ids::MemberId},
     util::sync::Mutex,
 };
 
@@ -45,21 +45,26 @@ impl RebuildStage {
         Some(StagedRebuild(receiver))
     }
 
-    /// Returns false unless this is the next batch of the present rebuild, and fits.
-    pub(super) fn push(&self, from: MemberId, position: u32, batch: ReplayBatch) -> bool {
+    /// Returns false unless this is the next batch of the present rebuild.
+    pub(super) fn push(
+        &self,
+        from: MemberId,
+        position: u32,
+        batch: ReplayBatch,
+    ) -> Result<bool, RequestRefusal> {
         // Its maps take memory even if they are nearly empty.
         let bytes = batch.encode().len() as u64 + 4096;
 
         let mut upload = self.0.lock();
-        let Some(upload) = upload.as_mut() else { return false };
-        if upload.from != from || upload.next_position != position || bytes > upload.capacity {
-            return false;
+        let Some(upload) = upload.as_mut() else { return Ok(false) };
+        if upload.from != from || upload.next_position != position {
+            return Ok(false);
         }
+        upload.capacity = upload.capacity.checked_sub(bytes).ok_or(RequestRefusal::TooLarge)?;
 
         upload.next_position += 1;
         upload.is_complete |= batch.ends_rebuild();
-        upload.capacity -= bytes;
-        upload.batches.send(batch).is_ok()
+        Ok(upload.batches.send(batch).is_ok())
     }
 }
 
@@ -89,10 +94,11 @@ mod tests {
         let mut staged = stage.begin(first, 10_000).unwrap();
         assert!(stage.begin(second, 10_000).is_none());
 
-        let pushes = [(second, 0), (first, 1), (first, 0), (first, 0), (first, 1), (first, 2)];
+        let pushes = [(second, 0), (first, 1), (first, 0), (first, 0), (first, 1)];
         let taken =
             pushes.map(|(from, position)| stage.push(from, position, ReplayBatch::default()));
-        assert_eq!(taken, [false, false, true, false, true, false]);
+        assert_eq!(taken, [false, false, true, false, true].map(Ok));
+        assert_eq!(stage.push(first, 2, ReplayBatch::default()), Err(RequestRefusal::TooLarge));
 
         assert_eq!(staged.collect(Duration::from_secs(1)).await, None);
         drop(staged);

@@ -313,19 +313,22 @@ impl RetainedState {
 
         let rebuild_end = attempt.batches.iter().position(|(batch, _)| batch.ends_rebuild());
         if let Some(last @ 1..) = rebuild_end {
-            if leader.level().has(Feature::StagedRebuilds) {
-                for (position, (batch, _)) in (0..).zip(attempt.batches).take(last + 1) {
+            let is_staged = leader.level().has(Feature::StagedRebuilds);
+            if is_staged {
+                for (position, (batch, _)) in (0..).zip(attempt.batches.drain(..=last)) {
                     let stage = MemberRequest::Stage { batch, position, generation };
                     if !decode::<bool>(&request(stage).await?)? {
-                        break;
+                        return None;
                     }
                 }
-                // The next plan has only what the leader has not committed by then.
-                return None;
             }
 
             let config = core.config();
             tracing::warn!(group = %config.id.fmt_short(), "{} merges a large state in several steps; if it splits again before the last, check for duplicates", config.title.name);
+            if is_staged {
+                // The next plan has only what the leader has not committed by then.
+                return None;
+            }
         }
 
         let mut is_logged = true;

@@ -161,6 +161,18 @@ impl<S: Serializer> Serializer for ExactSerializer<S> {
         self.out.serialize_some(&ExactJson(value))
     }
 
+    /// A set passes itself here, also through a wrapper that hides its name.
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result<S::Ok, S::Error> {
+        let elements = Vec::from_iter(elements);
+        let exact = elements.iter().map(ExactJson);
+        if !has_random_order(type_name::<I>()) {
+            return self.out.collect_seq(exact);
+        }
+
+        let set = serde_json::value::Serializer.collect_seq(exact);
+        sorted(set.map_err(S::Error::custom)?).serialize(self.out)
+    }
+
     forward_leaves! {
         serialize_bool(value: bool);
         serialize_i8(value: i8);

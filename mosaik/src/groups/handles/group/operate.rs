@@ -7,13 +7,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Group;
 use crate::{
     groups::{
-        Consistency,
+        Consistency, MemberState,
         commands::{
             backup,
             scrub::{self, KeptResponses, ScrubReport},
             time_reset,
         },
-        member::{results::ResultsReport, state::Operation},
+        member::{results::ResultsReport, state::Operation, time::estimate::MAX_SLEWED},
         replica::{format::UpgradeStatus, machine::StateMachine},
         types::{
             error::{OperateError, backup::BackupError},
@@ -236,6 +236,8 @@ impl<M: StateMachine> Group<M> {
                 found = seen.wait_for(leads) => FencingToken::of(&*found.ok()?),
                 () = ended.cancelled() => return None,
             };
+            token.warn_if_ahead(self.core());
+
             let lost = seen.wait_for(|seen| !leads(seen) || FencingToken::of(seen) != token);
             tokio::select! {
                 done = work(token) => return Some(done),
@@ -264,6 +266,16 @@ impl FencingToken {
         let most = (1 << TERM_BITS) - 1;
         let term = if term.0 < most { term.0 } else { most };
         Self((founded_ms << TERM_BITS) | term)
+    }
+
+    /// A group that is founded later, as for a restore, cannot know of such a token.
+    fn warn_if_ahead(self, core: &MemberState) {
+        let date_ms = core.now_us().saturating_sub(core.clock().ahead_us()) / 1000;
+        let ahead = Duration::from_millis((self.0 >> TERM_BITS).saturating_sub(date_ms));
+        if ahead > MAX_SLEWED {
+            let config = core.config();
+            tracing::warn!(group = %config.id.fmt_short(), seconds = ahead.as_secs(), "{} was founded under a clock that was ahead; a restore would lower its leaders' fencing tokens", config.title.name);
+        }
     }
 
     /// The token as a number: the date of the founding and the leader's term.

@@ -423,7 +423,7 @@ fn warn_of_future_offset(core: &MemberState, offset: Offset) {
     let is_ahead = offset.time_us.saturating_sub(core.now_us()) > micros(MAX_SLEWED);
     if is_ahead && core.health().should_log_rejection("offset") {
         let config = core.config();
-        tracing::warn!(group = %config.id.fmt_short(), %offset, "{} has a subscriber whose offset is ahead of its time, and which gets no items; start it from a current offset", config.title.name);
+        tracing::warn!(group = %config.id.fmt_short(), %offset, "{} has a subscriber whose offset is ahead of its time, and which gets no items; start it from a current offset, or after a restore run `mosaik groups raise-tokens`", config.title.name);
     }
 }
 

@@ -122,13 +122,15 @@ impl SharingDetector {
         if !self.is_large {
             return None;
         }
+
+        // Even this probe misses what only the panicking command has changed.
+        if !std::mem::replace(&mut self.has_logged_unprobed, true) {
+            tracing::warn!(
+                "a panic is undone from a clone that is too large to check in full; the state may be wrong if commands change anything behind an `Arc`"
+            );
+        }
         let debt_us = self.paid_until_us.saturating_sub(now_us);
         if bytes > MAX_PROBED_ONCE_BYTES as u64 || debt_us > MAX_PROBE_DEBT_US {
-            if !std::mem::replace(&mut self.has_logged_unprobed, true) {
-                tracing::warn!(
-                    "a panic is undone from a clone that is too large to check; if commands change anything behind an `Arc`, the latest were applied twice"
-                );
-            }
             return None;
         }
 
