@@ -169,7 +169,7 @@ async fn size_is_listed_and_a_right_time_is_not_reset() {
     fails(&mut run("groups reset-time notes --yes"), "is not ahead").await;
 
     fails(&mut run("groups raise-tokens notes 30000000000000000 --yes"), "check its digits").await;
-    succeeds(&mut run("groups raise-tokens notes 3000000000000000 --yes")).await;
+    succeeds(&mut run("groups raise-tokens notes 3000000000000000-9 --yes")).await;
     assert!(topic.push("a".into()).await.unwrap() > "3000000000000000-9".parse().unwrap());
 }
 

@@ -1,9 +1,10 @@
 //! Wrong clocks.
 
 use chrono::{DateTime, Utc};
+use futures::StreamExt;
 use mosaik::{
     GroupKey, Network,
-    collections::{Locks, Map},
+    collections::{Locks, Map, Topic},
     groups::{ApplyContext, Outbox, TimeReport},
     testing::{Faults, assert_no_divergence},
 };
@@ -325,7 +326,6 @@ async fn raised_tokens_stay_above_those_that_a_backup_lacks(mut nodes: [Network;
 
     let open_restored = |node: &Network| Locks::<u8>::new(node, "restored");
     let restored = open(&nodes, open_restored, Locks::when).await;
-    restored[0].restore(&backup[..]).await.unwrap();
     let member = nodes[0].local().id();
     let key = GroupKey::from_secret("restored");
     nodes[0]
@@ -333,6 +333,7 @@ async fn raised_tokens_stay_above_those_that_a_backup_lacks(mut nodes: [Network;
         .raise_tokens(member, *restored[0].group_id(), &key, highest)
         .await
         .unwrap();
+    restored[0].restore(&backup[..]).await.unwrap();
 
     (0..3).for_each(|node| nodes.crash(node));
     for node in 0..3 {
@@ -357,4 +358,36 @@ async fn leader_warns_of_a_token_from_a_founding_under_a_wrong_clock(nodes: [Net
     let leader = &members[position(&nodes, members[0].leader())];
     within(leader.while_leader(async |_| ())).await;
     assert_eq!(log.count("was founded under a clock that was ahead"), 1);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn subscriber_gets_new_items_after_a_restore_has_lowered_the_offsets(
+    mut nodes: [Network; 4],
+) {
+    let open_topic = |node: &Network| Topic::<u8>::new(node, "events");
+    let topics = open(&nodes, open_topic, Topic::when).await;
+    let mut subscription = Topic::<u8>::client(&nodes[3], "events").subscribe("mailer");
+    let mut receive = async || {
+        let item = within(subscription.next()).await.unwrap().unwrap().done().await.unwrap();
+        subscription.flush().await.unwrap();
+        item
+    };
+    topics[0].push(1).await.unwrap();
+    assert_eq!(receive().await, 1);
+    let mut backup = Vec::new();
+    topics[0].backup(&mut backup).await.unwrap();
+    go_ahead(&nodes, async || _ = topics[0].push(2).await.unwrap()).await;
+    assert_eq!(receive().await, 2);
+
+    (0..3).for_each(|node| nodes.crash(node));
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let topics = open(&nodes, open_topic, Topic::when).await;
+    topics[0].restore(&backup[..]).await.unwrap();
+    topics[0].push(3).await.unwrap();
+
+    let log = NodeLog::listen();
+    assert_eq!(receive().await, 3);
+    assert!(log.count("whose offset is ahead of its time") > 0);
 }

@@ -233,7 +233,8 @@ pub enum GroupCommand {
     RaiseTokens {
         #[command(flatten)]
         group: GroupArgs,
-        /// The highest token that was given out, or the first number of the highest offset
+        /// The highest token or offset that was given out
+        #[arg(value_parser = token_or_offset)]
         above: u64,
     },
     /// Erase all but the present state from the members' files; asks first
@@ -246,6 +247,12 @@ pub enum GroupCommand {
     },
     /// Accept commands again after `backup --final`; asks first
     Resume(GroupArgs),
+}
+
+/// An offset begins with the same time as a token.
+fn token_or_offset(text: &str) -> Result<u64, &'static str> {
+    let time = text.split_once('-').map_or(text, |(time, _)| time);
+    time.trim().parse().or(Err("give a token or an offset, such as 1798368000000000-7"))
 }
 
 #[derive(Debug, clap::Args)]

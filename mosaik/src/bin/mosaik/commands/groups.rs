@@ -258,15 +258,16 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
         }
         RaiseTokens { above, .. } => {
             let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
-            out.confirm(format_args!("the leases, `once` keys and items of {name} expire as they did when its time went ahead")).await?;
+            out.confirm(format_args!("the leases, `once` keys and items of {name} may expire as they did when its time went ahead")).await?;
 
             let raise = async |key| {
                 inspector.raise_tokens(leader, group.id, &GroupKey::new(key), *above).await
             };
             let done = keys.try_each(group, raise).await;
             done.with_context(|| format!("the tokens of {name} are not raised"))?;
-            let text =
-                format!("{name} gives out tokens and offsets above {above}; make a new backup");
+            let text = format!(
+                "{name} gives out tokens and offsets above {above}; restart any holders of its locks"
+            );
             (json!({ "group": group.id, "above": above }), text)
         }
         Accept(_) => {

@@ -370,6 +370,12 @@ impl<S: OutboxItem> OutboxSource<S> {
         Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim: None })
     }
 
+    /// Returns true if new items would come before this offset.
+    fn is_future(&self, core: &MemberState, offset: Offset) -> bool {
+        offset > (self.current)().end()
+            && offset.time_us.saturating_sub(core.now_us()) > micros(MAX_SLEWED)
+    }
+
     async fn read_own(
         &self,
         OutboxRead { after, holder }: OutboxRead,
@@ -381,9 +387,21 @@ impl<S: OutboxItem> OutboxSource<S> {
             if claim(&(self.current)()) == Some(ClaimStatus::Unclaimed) {
                 wait_until_current(&core).await?;
             }
-            if after > (self.current)().end() {
-                warn_of_future_offset(&core, after);
+            if self.is_future(&core, after) {
+                wait_until_current(&core).await?;
             }
+            if self.is_future(&core, after) {
+                warn_of_future_offset(&core, after);
+                // A restore has undone that position, so the subscriber starts again from its cursor.
+                let outbox = (self.current)();
+                let is_undone =
+                    holder.as_ref().is_some_and(|(name, _)| outbox.cursor(name) < Some(after));
+                if is_undone && claim(&outbox) == Some(ClaimStatus::Held) {
+                    let claim = Some(ClaimStatus::Unclaimed);
+                    return Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim });
+                }
+            }
+
             let has_news = || {
                 let outbox = (self.current)();
                 outbox.end() > after || claim(&outbox).is_some_and(|it| it != ClaimStatus::Held)
@@ -420,10 +438,9 @@ impl<S: OutboxItem> OutboxSource<S> {
 }
 
 fn warn_of_future_offset(core: &MemberState, offset: Offset) {
-    let is_ahead = offset.time_us.saturating_sub(core.now_us()) > micros(MAX_SLEWED);
-    if is_ahead && core.health().should_log_rejection("offset") {
+    if core.health().should_log_rejection("offset") {
         let config = core.config();
-        tracing::warn!(group = %config.id.fmt_short(), %offset, "{} has a subscriber whose offset is ahead of its time, and which gets no items; start it from a current offset, or after a restore run `mosaik groups raise-tokens`", config.title.name);
+        tracing::warn!(group = %config.id.fmt_short(), %offset, "{} has a subscriber whose offset is ahead of its time, and which may miss items; start it from a current offset, or after a restore run `mosaik groups raise-tokens`", config.title.name);
     }
 }
 
