@@ -92,7 +92,7 @@ impl Availability<'_> {
         {
             let peer = conflict.peer.fmt_short();
             *reason += &format!(
-                " ({peer} runs it under another key; `mosaik doctor` names the outdated node)"
+                ". But {peer} runs it under another key, so this may last until you restart the outdated one of the two with the current --rotated-keys"
             );
         }
         health.set(unready);

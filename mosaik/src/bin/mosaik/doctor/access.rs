@@ -43,6 +43,18 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             .iter()
             .map(move |it| (Some(*peer).filter(|it| *it != local), timed, it))
     });
+
+    // Two nodes with different keys refuse each other. The one that more nodes complain of is named.
+    let mut complaints = BTreeSet::new();
+    for (peer, timed, rotation) in rotations.clone() {
+        let records = rotation.outdated.iter().filter(|record| is_current(record, timed));
+        complaints.extend(records.map(|record| (&rotation.group, record.peer, peer)));
+    }
+    let count_complaints = |group, peer| {
+        let later = complaints.range((group, peer, None)..);
+        later.take_while(|complaint| (complaint.0, complaint.1) == (group, peer)).count()
+    };
+
     let mut found = BTreeMap::<(String, &str), BTreeSet<PeerId>>::new();
     let mut add = |text, advice, peer| _ = found.entry((text, advice)).or_default().insert(peer);
     // This node has just met every other, and so knows who lacks the network's new secret.
@@ -62,6 +74,13 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             _ => {}
         }
         for record in rotation.outdated.iter().filter(|it| is_current(it, timed)) {
+            let group = &rotation.group;
+            if let Some(peer) = peer
+                && complaints.contains(&(group, peer, Some(record.peer)))
+                && count_complaints(group, peer) > count_complaints(group, record.peer)
+            {
+                continue;
+            }
             add(
                 format!("{} of {name}", record.reason),
                 match survey.response(&record.peer) {

@@ -483,7 +483,11 @@ impl SettingsCheck<'_> {
                 self.observer.title(&peer.id),
                 peer.unready.join("; ")
             );
-            Finding::warning("ready", text, "stop no other node until it is")
+            Finding::warning(
+                "ready",
+                text,
+                "stop no other node until it is, unless that reason says to",
+            )
         });
         let outages = self.survey.reports().flat_map(|(peer, report)| {
             report.client_outages.values().map(move |reason| {
