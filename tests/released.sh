@@ -64,6 +64,8 @@ against_today() {
     sed -i "s|\"../mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$folder/$1/tests/Cargo.toml"
     # It turns on features of a crate that iroh uses too.
     sed -i "/^\[dev-dependencies\]/a $(grep '^alloy-primitives' tests/Cargo.toml)" "$folder/$1/tests/Cargo.toml"
+    # This flood reaches the quota only on a fast machine. The patch adds to it, and changes no assertion.
+    if [ "$1" = 94dcfe2f ]; then patch -s -p1 -d "$folder/$1" <tests/released/gossip-flood.patch; fi
     # This test reads the manifest of the crate, which is today's.
     local platforms=$folder/$1/tests/all/network/platforms.rs
     [ ! -f "$platforms" ] || sed -i "s|env!(\"CARGO_MANIFEST_DIR\")|\"$root\"|" "$platforms"
