@@ -158,9 +158,7 @@ async fn progress_of(core: &MemberState, peer: PeerId) -> Result<ScrubProgress, 
     }
     let bond =
         core.bonds().borrow().iter().find(|it| it.bond.peer() == peer).map(|it| it.bond.clone());
-    let (bond, node) = bond.zip(core.node()).ok_or(
-        "it cannot be reached; start it, or replace it with a new node and erase its disk",
-    )?;
+    let (bond, node) = bond.zip(core.node()).ok_or("it cannot be reached")?;
     let request = encode(&(node.incarnation(), MemberRequest::ScrubProgress));
     let response = bond
         .request(request, core.limit())
