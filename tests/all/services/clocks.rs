@@ -360,12 +360,10 @@ async fn leader_warns_of_a_token_from_a_founding_under_a_wrong_clock(nodes: [Net
     assert_eq!(log.count("was founded under a clock that was ahead"), 1);
 }
 
-#[mosaik::network_test(sim, seed = 1)]
-async fn subscriber_gets_new_items_after_a_restore_has_lowered_the_offsets(
-    mut nodes: [Network; 4],
-) {
+/// Restores a topic from before its time went ahead, and pushes an item below its subscriber's offset.
+async fn check_lowered_offsets(nodes: &mut [Network; 4], raises_tokens: bool) {
     let open_topic = |node: &Network| Topic::<u8>::new(node, "events");
-    let topics = open(&nodes, open_topic, Topic::when).await;
+    let topics = open(nodes, open_topic, Topic::when).await;
     let mut subscription = Topic::<u8>::client(&nodes[3], "events").subscribe("mailer");
     let mut receive = async || {
         let item = within(subscription.next()).await.unwrap().unwrap().done().await.unwrap();
@@ -376,18 +374,41 @@ async fn subscriber_gets_new_items_after_a_restore_has_lowered_the_offsets(
     assert_eq!(receive().await, 1);
     let mut backup = Vec::new();
     topics[0].backup(&mut backup).await.unwrap();
-    go_ahead(&nodes, async || _ = topics[0].push(2).await.unwrap()).await;
+    go_ahead(nodes, async || _ = topics[0].push(2).await.unwrap()).await;
     assert_eq!(receive().await, 2);
+    let highest = within(topics[0].end()).await.unwrap().timestamp().timestamp_micros() as u64;
 
     (0..3).for_each(|node| nodes.crash(node));
     for node in 0..3 {
         nodes.restart(node).await;
     }
-    let topics = open(&nodes, open_topic, Topic::when).await;
+    let topics = open(nodes, open_topic, Topic::when).await;
     topics[0].restore(&backup[..]).await.unwrap();
     topics[0].push(3).await.unwrap();
+    if raises_tokens {
+        let key = GroupKey::from_secret("events");
+        let member = nodes[0].local().id();
+        nodes[0]
+            .inspector()
+            .raise_tokens(member, *topics[0].group_id(), &key, highest)
+            .await
+            .unwrap();
+        topics[0].push(4).await.unwrap();
+    }
 
     let log = NodeLog::listen();
     assert_eq!(receive().await, 3);
     assert!(log.count("whose offset is ahead of its time") > 0);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn subscriber_gets_new_items_after_a_restore_has_lowered_the_offsets(
+    mut nodes: [Network; 4],
+) {
+    check_lowered_offsets(&mut nodes, false).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn subscriber_gets_the_items_between_a_restore_and_a_late_raise(mut nodes: [Network; 4]) {
+    check_lowered_offsets(&mut nodes, true).await;
 }

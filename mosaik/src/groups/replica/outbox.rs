@@ -210,6 +210,12 @@ impl<T: Clone> Outbox<T> {
         })
     }
 
+    /// Returns true if an offset is neither trimmed nor beside an item, as after a restore has undone it.
+    pub(crate) fn lacks(&self, offset: Offset) -> bool {
+        offset > self.offset_after(self.count_until(offset))
+            && self.after(offset).next().is_none_or(|(next, _)| next.before() != offset)
+    }
+
     pub(crate) fn trimmed(&self) -> Offset {
         self.trimmed
     }
@@ -375,6 +381,19 @@ mod tests {
         push_at(&mut restored, &[50, 60]);
         assert_eq!((restored.end().sequence, seen.sequence), (4, 4));
         assert_eq!(items_after(&restored, seen), [50, 60]);
+    }
+
+    #[test]
+    fn outbox_lacks_only_the_offsets_of_another_history() {
+        let mut outbox = pushed_at(&[10, 20, 30]);
+        let first = outbox.offset_after(1);
+        outbox.apply(OutboxOperation::Trim { until: first }, 0);
+
+        for own in [Offset::START, first, outbox.end().before(), outbox.end()] {
+            assert!(!outbox.lacks(own), "{own}");
+        }
+        assert!(outbox.lacks(pushed_at(&[10, 25]).end()));
+        assert!(outbox.lacks(pushed_at(&[10, 40]).end()));
     }
 
     #[test]

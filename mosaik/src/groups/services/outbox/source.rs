@@ -370,10 +370,12 @@ impl<S: OutboxItem> OutboxSource<S> {
         Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim: None })
     }
 
-    /// Returns true if new items would come before this offset.
+    /// Returns true if newer items may come before this offset. Raising the tokens does not end that,
+    /// since items may have been pushed before.
     fn is_future(&self, core: &MemberState, offset: Offset) -> bool {
-        offset > (self.current)().end()
-            && offset.time_us.saturating_sub(core.now_us()) > micros(MAX_SLEWED)
+        let unraised_us = core.now_us().saturating_sub(core.clock().ahead_us());
+        offset.time_us.saturating_sub(unraised_us) > micros(MAX_SLEWED)
+            && (self.current)().lacks(offset)
     }
 
     async fn read_own(
