@@ -163,6 +163,12 @@ async fn writers_with_the_original_key_neither_lead_nor_fork(mut nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+async fn writers_with_only_the_public_name_neither_lead_nor_fork(mut nodes: [Network; 5]) {
+    let id = StoreId::from("bank.rates");
+    check_missed_rotation(&mut nodes, id, RotatedKeys::new("new").with_original()).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
 async fn writers_with_an_earlier_rotated_key_neither_lead_nor_fork(mut nodes: [Network; 5]) {
     let id = StoreId::from("bank.rates");
     let name = short_id(&Map::new(&nodes[0], id));

@@ -67,13 +67,17 @@ impl Worker {
     }
 
     async fn on_other_key(&mut self, peer: PeerId, rotated_key: Option<UniqueId>) {
-        if self.peers.on_other_key(peer, rotated_key, Instant::now()) {
+        let now = Instant::now();
+        let known = self.peers.key_conflict(now);
+        if self.peers.on_other_key(peer, rotated_key, now) {
             tracing::warn!(group = %self.cx.group(), peer = %peer.fmt_short(), "{} runs under another key at a peer, and shares no writes with it; either may hold the only copy, so back both up before you give them the same --rotated-keys", self.cx.name());
         }
 
-        self.drive(Input::Tick).await;
-        self.publish_status();
-        self.ticks.soon();
+        if self.peers.key_conflict(now) != known {
+            self.drive(Input::Tick).await;
+            self.publish_status();
+            self.ticks.soon();
+        }
     }
 
     async fn on_bonded(&mut self, bond: BondHandle) {

@@ -25,7 +25,7 @@ struct RefusedDial {
 }
 
 /// The other keys as of one moment.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeyConflict {
     /// Any peer with another key.
     pub(super) peer: PeerId,
