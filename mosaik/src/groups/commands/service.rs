@@ -180,6 +180,9 @@ impl MemberService {
                 return Ok(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?));
             }
             MemberRequest::Stage { batch, position, generation } => {
+                if !self.is_admissible(from, &batch) {
+                    return Err(RequestRefusal::ForeignCaller.into());
+                }
                 if position == 0 {
                     self.begin_rebuild(node, from, generation);
                 }

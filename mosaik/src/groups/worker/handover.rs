@@ -4,6 +4,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
+use bytes::Bytes;
 use tokio::sync::OnceCell;
 
 use super::{
@@ -15,7 +16,7 @@ use crate::{
         GroupEvent, LeaveReason,
         commands::{
             applier::ReplicaApplier,
-            requests::{MemberRequest, decode, encode},
+            requests::{MemberRequest, decode, decode_response, encode},
         },
         compat::Feature,
         consensus::{
@@ -277,7 +278,7 @@ impl RetainedState {
     ) -> Option<HandoverOutcome> {
         let to = terms.to;
         let Some(state) = self.state(core).await else { return Some(HandoverOutcome::Unreadable) };
-        let request = async |request: MemberRequest| {
+        let request = |request: MemberRequest| async move {
             let request = encode(&(to, request));
             let limit = core.limit().saturating_add(transmission_limit(request.len()));
             leader.request(request, limit).await.ok()
@@ -313,15 +314,10 @@ impl RetainedState {
 
         let rebuild_end = attempt.batches.iter().position(|(batch, _)| batch.ends_rebuild());
         if let Some(last @ 1..) = rebuild_end {
-            let is_staged = leader.level().has(Feature::StagedRebuilds);
-            if is_staged {
-                for (position, (batch, _)) in (0..).zip(attempt.batches.drain(..=last)) {
-                    let stage = MemberRequest::Stage { batch, position, generation };
-                    if !decode::<bool>(&request(stage).await?)? {
-                        return None;
-                    }
-                }
-            }
+            let batches = attempt.batches.range(..=last).map(|(batch, _)| batch.clone());
+            let batches = Vec::from_iter(batches);
+            let is_staged = leader.level().has(Feature::StagedRebuilds)
+                && stage_rebuild(batches, generation, request).await?;
 
             let config = core.config();
             tracing::warn!(group = %config.id.fmt_short(), "{} merges a large state in several steps; if it splits again before the last, check for duplicates", config.title.name);
@@ -351,6 +347,24 @@ impl RetainedState {
             }
         }
     }
+}
+
+/// Uploads a rebuild to the leader's stage. Returns false if the leader refuses to hold it whole, so that
+/// its batches must be committed one by one, and `None` if the upload is to be repeated.
+async fn stage_rebuild<R: Future<Output = Option<Bytes>>>(
+    batches: Vec<ReplayBatch>,
+    generation: u8,
+    request: impl Fn(MemberRequest) -> R,
+) -> Option<bool> {
+    for (position, batch) in (0..).zip(batches) {
+        let response = request(MemberRequest::Stage { batch, position, generation }).await?;
+        match decode_response(&response)? {
+            Ok(true) => {}
+            Ok(false) => return None,
+            Err(_) => return Some(false),
+        }
+    }
+    Some(true)
 }
 
 pub(super) fn report_merge(core: &MemberState, kept: u64, dropped: u64) {
@@ -397,6 +411,8 @@ impl From<DiscardReason> for LeaveReason {
 mod tests {
     use super::{HandoverEffect::*, *};
     use crate::groups::{
+        commands::requests::encode_refusal,
+        member::calls::RequestRefusal,
         types::index::{Index, Term},
         worker::samples::incarnation,
     };
@@ -471,6 +487,18 @@ mod tests {
         assert!(matches!(after_first(&[true, true], true), HandoverStep::Send(_)));
         assert!(matches!(after_first(&[false, true], false), HandoverStep::Send(_)));
         assert_eq!(after_first(&[true], false), HandoverStep::Accepted { dropped: None });
+    }
+
+    #[tokio::test]
+    async fn upload_is_repeated_for_an_occupied_stage_but_not_after_a_refusal() {
+        for (response, is_staged) in [
+            (encode(&true), Some(true)),
+            (encode(&false), None),
+            (encode_refusal(RequestRefusal::TooLarge), Some(false)),
+        ] {
+            let request = |_| std::future::ready(Some(response.clone()));
+            assert_eq!(stage_rebuild(vec![ReplayBatch::default()], 0, request).await, is_staged);
+        }
     }
 
     #[test]
