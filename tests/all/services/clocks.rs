@@ -5,7 +5,7 @@ use futures::StreamExt;
 use mosaik::{
     GroupKey, Network,
     collections::{Locks, Map, Topic},
-    groups::{ApplyContext, Outbox, TimeReport},
+    groups::{ApplyContext, Offset, Outbox, Subscription, TimeReport},
     testing::{Faults, assert_no_divergence},
 };
 use mosaik_tests::{node_log::NodeLog, secs};
@@ -360,55 +360,118 @@ async fn leader_warns_of_a_token_from_a_founding_under_a_wrong_clock(nodes: [Net
     assert_eq!(log.count("was founded under a clock that was ahead"), 1);
 }
 
-/// Restores a topic from before its time went ahead, and pushes an item below its subscriber's offset.
-async fn check_lowered_offsets(nodes: &mut [Network; 4], raises_tokens: bool) {
-    let open_topic = |node: &Network| Topic::<u8>::new(node, "events");
-    let topics = open(nodes, open_topic, Topic::when).await;
-    let mut subscription = Topic::<u8>::client(&nodes[3], "events").subscribe("mailer");
-    let mut receive = async || {
-        let item = within(subscription.next()).await.unwrap().unwrap().done().await.unwrap();
-        subscription.flush().await.unwrap();
+/// A topic of three writers and a client's subscription, with a backup from after the item 1.
+struct BackedUpTopic {
+    writers: Vec<Topic<u8>>,
+    subscription: Subscription<u8>,
+    backup: Vec<u8>,
+}
+
+impl BackedUpTopic {
+    async fn open_writers(nodes: &[Network]) -> Vec<Topic<u8>> {
+        open(nodes, |node| Topic::new(node, "events"), Topic::when).await
+    }
+
+    async fn new(nodes: &[Network]) -> Self {
+        let writers = Self::open_writers(nodes).await;
+        let subscription = Topic::<u8>::client(&nodes[3], "events").subscribe("mailer");
+        let mut topic = Self { writers, subscription, backup: Vec::new() };
+
+        topic.push(1).await;
+        assert_eq!(topic.receive().await, 1);
+        topic.writers[0].backup(&mut topic.backup).await.unwrap();
+        topic
+    }
+
+    async fn push(&self, item: u8) -> Offset {
+        self.writers[0].push(item).await.unwrap()
+    }
+
+    async fn receive(&mut self) -> u8 {
+        let item = within(self.subscription.next()).await.unwrap().unwrap().done().await.unwrap();
+        self.subscription.flush().await.unwrap();
         item
-    };
-    topics[0].push(1).await.unwrap();
-    assert_eq!(receive().await, 1);
-    let mut backup = Vec::new();
-    topics[0].backup(&mut backup).await.unwrap();
-    go_ahead(nodes, async || _ = topics[0].push(2).await.unwrap()).await;
-    assert_eq!(receive().await, 2);
-    let highest = within(topics[0].end()).await.unwrap().timestamp().timestamp_micros() as u64;
-
-    (0..3).for_each(|node| nodes.crash(node));
-    for node in 0..3 {
-        nodes.restart(node).await;
-    }
-    let topics = open(nodes, open_topic, Topic::when).await;
-    topics[0].restore(&backup[..]).await.unwrap();
-    topics[0].push(3).await.unwrap();
-    if raises_tokens {
-        let key = GroupKey::from_secret("events");
-        let member = nodes[0].local().id();
-        nodes[0]
-            .inspector()
-            .raise_tokens(member, *topics[0].group_id(), &key, highest)
-            .await
-            .unwrap();
-        topics[0].push(4).await.unwrap();
     }
 
-    let log = NodeLog::listen();
-    assert_eq!(receive().await, 3);
-    assert!(log.count("whose offset is ahead of its time") > 0);
+    async fn restore(&mut self, nodes: &mut [Network]) {
+        (0..3).for_each(|node| nodes.crash(node));
+        for node in 0..3 {
+            nodes.restart(node).await;
+        }
+
+        self.writers = Self::open_writers(nodes).await;
+        self.writers[0].restore(&self.backup[..]).await.unwrap();
+    }
 }
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn subscriber_gets_new_items_after_a_restore_has_lowered_the_offsets(
     mut nodes: [Network; 4],
 ) {
-    check_lowered_offsets(&mut nodes, false).await;
+    let mut topic = BackedUpTopic::new(&nodes).await;
+    go_ahead(&nodes, async || _ = topic.push(2).await).await;
+    assert_eq!(topic.receive().await, 2);
+
+    topic.restore(&mut nodes).await;
+    topic.push(3).await;
+
+    let log = NodeLog::listen();
+    assert_eq!(topic.receive().await, 3);
+    assert!(log.count("whose offset is ahead of its time") > 0);
 }
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn subscriber_gets_the_items_between_a_restore_and_a_late_raise(mut nodes: [Network; 4]) {
-    check_lowered_offsets(&mut nodes, true).await;
+    let mut topic = BackedUpTopic::new(&nodes).await;
+    go_ahead(&nodes, async || _ = topic.push(2).await).await;
+    assert_eq!(topic.receive().await, 2);
+    let highest = within(topic.writers[0].end()).await.unwrap().timestamp().timestamp_micros();
+
+    topic.restore(&mut nodes).await;
+    topic.push(3).await;
+    let (member, group) = (nodes[0].local().id(), *topic.writers[0].group_id());
+    let key = GroupKey::from_secret("events");
+    nodes[0].inspector().raise_tokens(member, group, &key, highest as u64).await.unwrap();
+    topic.push(4).await;
+
+    let log = NodeLog::listen();
+    assert_eq!(topic.receive().await, 3);
+    assert!(log.count("whose offset is ahead of its time") > 0);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn subscriber_gets_new_items_after_the_time_has_passed_its_undone_offset(
+    mut nodes: [Network; 4],
+) {
+    let mut topic = BackedUpTopic::new(&nodes).await;
+    (0..3).for_each(|node| set_clock(&nodes, node, 100));
+    pass(10).await;
+    let undone = topic.push(2).await;
+    (0..3).for_each(|node| set_clock(&nodes, node, 0));
+    pass(2).await;
+    assert_eq!(topic.receive().await, 2);
+
+    topic.restore(&mut nodes).await;
+    assert!(topic.push(3).await < undone);
+    pass(100).await;
+    assert!(topic.push(4).await > undone);
+
+    assert_eq!([topic.receive().await, topic.receive().await], [3, 4]);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn subscriber_misses_no_item_if_it_marks_an_undone_one_after_the_restore(
+    mut nodes: [Network; 4],
+) {
+    let mut topic = BackedUpTopic::new(&nodes).await;
+    go_ahead(&nodes, async || _ = topic.push(2).await).await;
+    let undone = within(topic.subscription.next()).await.unwrap().unwrap();
+
+    topic.restore(&mut nodes).await;
+    topic.push(3).await;
+    undone.done().await.unwrap();
+    pass(30).await;
+    topic.subscription.flush().await.unwrap();
+
+    assert_eq!([topic.receive().await, topic.receive().await], [1, 3]);
 }

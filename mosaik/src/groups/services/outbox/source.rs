@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{
+    cursor::execute,
     lease::{self, EndedClaim, LeaseRequest, LeaseTable},
     operate::{CursorChange, CursorError, CursorReport, cursors},
     skipped::{self, SkippedList},
@@ -20,13 +21,13 @@ use crate::{
     groups::{
         MemberState, StateMachineMessage, Term,
         compat::Feature,
-        member::{
-            meter::ServiceMeters,
-            time::{estimate::MAX_SLEWED, micros},
-        },
+        member::meter::ServiceMeters,
         replica::{
             format::MAX_FORMAT_BYTES,
-            outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},
+            outbox::{
+                ClaimStatus, Keep, Offset, Outbox,
+                command::{OutboxAddress, OutboxOperation},
+            },
         },
         services::{
             clients::{
@@ -374,8 +375,37 @@ impl<S: OutboxItem> OutboxSource<S> {
     /// since items may have been pushed before.
     fn is_future(&self, core: &MemberState, offset: Offset) -> bool {
         let unraised_us = core.now_us().saturating_sub(core.clock().ahead_us());
-        offset.time_us.saturating_sub(unraised_us) > micros(MAX_SLEWED)
-            && (self.current)().lacks(offset)
+        offset.time_us > unraised_us && (self.current)().lacks(offset)
+    }
+
+    /// Handles a position that a restore may have undone. Returns true if the subscriber must claim its
+    /// name again, and `None` if the member is offline.
+    async fn check_position(
+        &self,
+        core: &Arc<MemberState>,
+        after: Offset,
+        holder: Option<&(String, u64)>,
+    ) -> Option<bool> {
+        wait_until_current(core).await?;
+        if self.is_future(core, after) {
+            warn_of_future_offset(core, after);
+        }
+
+        let outbox = (self.current)();
+        let Some((name, holder)) = holder else { return Some(false) };
+        if !outbox.lacks(after) || outbox.claim_status(name, *holder) != ClaimStatus::Held {
+            return Some(false);
+        }
+
+        let cursor = outbox.cursor(name)?;
+        if self.is_future(core, cursor) {
+            // A late `done` has overwritten the restored cursor. Only the oldest item is a safe start.
+            execute(core, &self.address, OutboxOperation::Remove { name: name.clone() })
+                .await
+                .ok()?;
+            return Some(true);
+        }
+        Some(cursor < after)
     }
 
     async fn read_own(
@@ -389,19 +419,16 @@ impl<S: OutboxItem> OutboxSource<S> {
             if claim(&(self.current)()) == Some(ClaimStatus::Unclaimed) {
                 wait_until_current(&core).await?;
             }
-            if self.is_future(&core, after) {
-                wait_until_current(&core).await?;
-            }
-            if self.is_future(&core, after) {
-                warn_of_future_offset(&core, after);
-                // A restore has undone that position, so the subscriber starts again from its cursor.
-                let outbox = (self.current)();
-                let is_undone =
-                    holder.as_ref().is_some_and(|(name, _)| outbox.cursor(name) < Some(after));
-                if is_undone && claim(&outbox) == Some(ClaimStatus::Held) {
-                    let claim = Some(ClaimStatus::Unclaimed);
-                    return Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim });
-                }
+
+            // A subscriber without a name has no cursor to return to, and may pass any offset.
+            let may_be_undone = match holder {
+                Some(_) => (self.current)().lacks(after),
+                None => self.is_future(&core, after),
+            };
+            if may_be_undone && Box::pin(self.check_position(&core, after, holder.as_ref())).await?
+            {
+                let claim = Some(ClaimStatus::Unclaimed);
+                return Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim });
             }
 
             let has_news = || {
