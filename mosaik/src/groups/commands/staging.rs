@@ -55,13 +55,18 @@ impl RebuildStage {
         // Its maps take memory even if they are nearly empty.
         let bytes = batch.encode().len() as u64 + 4096;
 
-        let mut upload = self.0.lock();
-        let Some(upload) = upload.as_mut() else { return Ok(false) };
+        let mut stage = self.0.lock();
+        let Some(upload) = stage.as_mut() else { return Ok(false) };
         if upload.from != from || upload.next_position != position {
             return Ok(false);
         }
-        upload.capacity = upload.capacity.checked_sub(bytes).ok_or(RequestRefusal::TooLarge)?;
+        if bytes > upload.capacity {
+            // This ends the collecting task, which frees the batches.
+            *stage = None;
+            return Err(RequestRefusal::TooLarge);
+        }
 
+        upload.capacity -= bytes;
         upload.next_position += 1;
         upload.is_complete |= batch.ends_rebuild();
         Ok(upload.batches.send(batch).is_ok())
@@ -100,8 +105,17 @@ mod tests {
         assert_eq!(taken, [false, false, true, false, true].map(Ok));
         assert_eq!(stage.push(first, 2, ReplayBatch::default()), Err(RequestRefusal::TooLarge));
 
+        assert!(stage.begin(second, 10_000).is_some());
+        assert_eq!(staged.collect(Duration::from_secs(1)).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stage_is_freed_after_its_sender_has_paused() {
+        let stage = RebuildStage::default();
+        let mut staged = stage.begin(MemberId::from(1), 10_000).unwrap();
+
         assert_eq!(staged.collect(Duration::from_secs(1)).await, None);
         drop(staged);
-        assert!(stage.begin(second, 10_000).is_some());
+        assert!(stage.begin(MemberId::from(2), 10_000).is_some());
     }
 }

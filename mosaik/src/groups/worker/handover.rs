@@ -24,7 +24,7 @@ use crate::{
             formation::{DiscardReason, HandoverOutcome, Input},
             raft::{InitialSnapshot, transmission_limit},
         },
-        member::state::MemberState,
+        member::{calls::RequestRefusal, state::MemberState},
         replica::{
             format::{DeclaredFormats, Format},
             replay::{Handover, HandoverTerms, HistorySummary, ReplayBatch},
@@ -360,8 +360,8 @@ async fn stage_rebuild<R: Future<Output = Option<Bytes>>>(
         let response = request(MemberRequest::Stage { batch, position, generation }).await?;
         match decode_response(&response)? {
             Ok(true) => {}
-            Ok(false) => return None,
-            Err(_) => return Some(false),
+            Err(RequestRefusal::TooLarge) => return Some(false),
+            Ok(false) | Err(_) => return None,
         }
     }
     Some(true)
@@ -412,7 +412,6 @@ mod tests {
     use super::{HandoverEffect::*, *};
     use crate::groups::{
         commands::requests::encode_refusal,
-        member::calls::RequestRefusal,
         types::index::{Index, Term},
         worker::samples::incarnation,
     };
@@ -490,10 +489,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn upload_is_repeated_for_an_occupied_stage_but_not_after_a_refusal() {
+    async fn upload_is_repeated_unless_it_is_too_large() {
         for (response, is_staged) in [
             (encode(&true), Some(true)),
             (encode(&false), None),
+            (encode_refusal(RequestRefusal::ForeignCaller), None),
             (encode_refusal(RequestRefusal::TooLarge), Some(false)),
         ] {
             let request = |_| std::future::ready(Some(response.clone()));
