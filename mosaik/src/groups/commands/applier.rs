@@ -512,10 +512,10 @@ impl ReplicatedState for ReplicaApplier {
             });
         }
 
-        let is_shared = self.replica.shares_state_with_clones();
+        let may_be_shared = self.replica.may_share_state_with_clones();
         Box::new(ReplicaSnapshotEncoder {
             replica: self.replica.freeze(),
-            encoded: is_shared.then(|| encode_measured(self.replica.freeze())),
+            encoded: may_be_shared.then(|| encode_measured(self.replica.freeze())),
             core: self.core.clone(),
         })
     }

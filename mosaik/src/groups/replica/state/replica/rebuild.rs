@@ -21,6 +21,11 @@ impl Replica {
         self.sharing.is_shared()
     }
 
+    /// Returns true if later commands may change a frozen state, even if no probe has shown that yet.
+    pub(crate) fn may_share_state_with_clones(&self) -> bool {
+        self.sharing.may_be_shared()
+    }
+
     pub(crate) fn has_savepoint(&self) -> bool {
         self.savepoint.is_some()
     }

@@ -93,6 +93,10 @@ impl SharingDetector {
         self.is_shared.load(Relaxed) || self.has_lock && self.is_large
     }
 
+    pub(super) fn may_be_shared(&self) -> bool {
+        self.has_lock || self.is_shared()
+    }
+
     pub(super) fn on_restored(&mut self, bytes: usize) {
         self.is_large =
             bytes > if self.has_lock { MAX_PROBED_BYTES } else { MAX_PROBED_ONCE_BYTES };
