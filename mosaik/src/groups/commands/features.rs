@@ -1,13 +1,12 @@
 //! Checks the levels of all members and readers before the log gets a feature.
 
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
 
 use super::requests::{MemberRequest, decode, encode};
 use crate::{
     groups::{
         MemberState,
-        compat::{Feature, FeatureLevel},
+        compat::{Feature, ReaderLevel},
         consensus::{bonds::BondHandle, raft::RaftNode},
     },
     id::PeerId,
@@ -18,26 +17,6 @@ use crate::{
 pub(super) enum SilentMembers {
     HoldBack,
     Ignore,
-}
-
-/// The lowest level among the readers that tail a member.
-#[derive(Serialize, Deserialize)]
-pub(super) struct ReaderLevel {
-    /// For the members that do not read `level`.
-    lacks_hashed_keys: bool,
-    #[serde(deserialize_with = "crate::schema::or_default")]
-    level: Option<FeatureLevel>,
-}
-
-impl ReaderLevel {
-    pub(super) fn of(core: &MemberState) -> Self {
-        let level = core.formats().levels.lowest_reader();
-        Self { lacks_hashed_keys: !level.has(Feature::HashedKeys), level: Some(level) }
-    }
-
-    fn has(&self, feature: Feature) -> bool {
-        FeatureLevel::of_reader(self.level, !self.lacks_hashed_keys).has(feature)
-    }
 }
 
 /// Lets the log use a feature, and refuses peers without it from then on. The error is a peer that lacks

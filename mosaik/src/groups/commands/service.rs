@@ -14,7 +14,7 @@ use super::{
     time_reset::reset_as_leader,
 };
 use crate::groups::{
-    compat::Feature,
+    compat::{Feature, ReaderLevel},
     consensus::{
         bonds::RequestHandler,
         raft::{RaftNode, transmission_limit},
@@ -153,7 +153,7 @@ impl MemberService {
                 checked.payload
             }
             MemberRequest::ReaderLevel => {
-                return Ok(encode(&super::features::ReaderLevel::of(&self.core)));
+                return Ok(encode(&ReaderLevel::new(self.core.formats().levels.lowest_reader())));
             }
             MemberRequest::Upkeep(request) => {
                 return Ok(encode(

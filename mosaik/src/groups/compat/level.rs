@@ -81,3 +81,22 @@ impl FeatureLevel {
         announced.unwrap_or(Self(2 + u8::from(reads_hashed_keys)))
     }
 }
+
+/// The lowest level among the readers that tail a member.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReaderLevel {
+    /// For the members that do not read `level`.
+    lacks_hashed_keys: bool,
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    level: Option<FeatureLevel>,
+}
+
+impl ReaderLevel {
+    pub(crate) fn new(level: FeatureLevel) -> Self {
+        Self { lacks_hashed_keys: !level.has(Feature::HashedKeys), level: Some(level) }
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        FeatureLevel::of_reader(self.level, !self.lacks_hashed_keys).has(feature)
+    }
+}

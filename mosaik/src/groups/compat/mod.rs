@@ -8,7 +8,7 @@ mod snapshot;
 
 pub(crate) use self::{
     directory::StoredSigns,
-    level::{Feature, FeatureLevel},
+    level::{Feature, FeatureLevel, ReaderLevel},
     peers::PeerLevels,
     snapshot::{LayoutError, SnapshotLayout},
 };
