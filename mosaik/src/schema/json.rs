@@ -107,9 +107,20 @@ pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
     }
     let text = JsonText::deserialize(input)?.mosaik_json;
     match is_tracer::<D>() {
-        true => json_sample().ok_or_else(|| de::Error::custom("the type refuses all samples")),
+        true => match json_sample() {
+            Some(sample) => Ok(sample_with_decimal().unwrap_or(sample)),
+            None => Err(de::Error::custom("the type refuses all samples")),
+        },
         false => features::read(&text).map_err(de::Error::custom),
     }
+}
+
+/// Fills an option, list or map of decimals. An empty one would not show that they are rounded.
+fn sample_with_decimal<T: DeserializeOwned>() -> Option<T> {
+    if !type_name::<T>().contains("rust_decimal::") {
+        return None;
+    }
+    ["1", "[1]", r#"{"1":1}"#].into_iter().find_map(|text| serde_json::from_str(text).ok())
 }
 
 /// For `deserialize_with` in the previous declaration of a migration: reads a field that was stored

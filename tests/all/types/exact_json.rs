@@ -1,6 +1,6 @@
 //! JSON that would depend on a hasher, or on the features of another crate.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use mosaik::{
     Network,
@@ -35,7 +35,12 @@ async fn decimal_that_is_written_as_a_float_is_reported([node]: [Network; 1]) {
     assert!(failure.contains("`Invoice.total`") && failure.contains("serde-float"), "{failure}");
 
     let nested = Cell::<Json<(u8, Box<rust_decimal::Decimal>)>>::new(&node, "nested");
-    assert!(nested.failure().unwrap().to_string().contains("serde-float"));
+    let optional = Cell::<Json<Option<rust_decimal::Decimal>>>::new(&node, "optional");
+    let list = Cell::<Json<Vec<rust_decimal::Decimal>>>::new(&node, "list");
+    let map = Cell::<Json<BTreeMap<String, rust_decimal::Decimal>>>::new(&node, "map");
+    for failure in [nested.failure(), optional.failure(), list.failure(), map.failure()] {
+        assert!(failure.unwrap().to_string().contains("serde-float"));
+    }
 }
 
 #[test]
