@@ -15,7 +15,7 @@ use mosaik::{
     groups::{CommandError, ConsensusConfig, Quorum, StateReport},
     testing::assert_no_divergence,
 };
-use mosaik_tests::{eventually, secs};
+use mosaik_tests::{eventually, node_log::NodeLog, secs};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
@@ -106,6 +106,26 @@ async fn panic_repeats_no_command_in_a_state_that_clones_share(nodes: [Network; 
     for member in &members {
         assert_eq!(member.read(|bank| u64::from(bank.0.clone())), 5);
     }
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 3)]
+async fn checkpoint_of_a_state_that_clones_share_has_no_later_command(mut nodes: [Network; 3]) {
+    let members = found(&nodes, |node| SharedBank::join(node, key())).await;
+    // The pause puts a checkpoint between the two.
+    members[0].deposit(1).await.unwrap();
+    pass(20).await;
+    members[0].deposit(1).await.unwrap();
+
+    let log = NodeLog::listen();
+    (0..3).for_each(|node| nodes.crash(node));
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let members = found(&nodes, |node| SharedBank::join(node, key())).await;
+    pass(20).await;
+
+    assert_eq!(members[0].read(|bank| u64::from(bank.0.clone())), 2);
+    assert_eq!(log.count("differs from the agreed state"), 0);
 }
 
 #[mosaik::group_state("tests.large.grown", quorum = 3)]

@@ -507,17 +507,11 @@ impl ReplicatedState for ReplicaApplier {
         {
             return Box::new(ReplicaSnapshotEncoder {
                 replica: self.replica.freeze().without_sessions(),
-                encoded: None,
                 core: self.core.clone(),
             });
         }
 
-        let may_be_shared = self.replica.may_share_state_with_clones();
-        Box::new(ReplicaSnapshotEncoder {
-            replica: self.replica.freeze(),
-            encoded: may_be_shared.then(|| encode_measured(self.replica.freeze())),
-            core: self.core.clone(),
-        })
+        Box::new(ReplicaSnapshotEncoder { replica: self.replica.freeze(), core: self.core.clone() })
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
@@ -622,19 +616,14 @@ impl ReplicatedState for ReplicaApplier {
 
 struct ReplicaSnapshotEncoder {
     replica: state::FrozenReplica,
-    /// Present if later commands would change the frozen state too.
-    encoded: Option<Result<(Rope, usize), StateError>>,
     core: Arc<MemberState>,
-}
-
-fn encode_measured(replica: state::FrozenReplica) -> Result<(Rope, usize), StateError> {
-    replica.encode_measured().map_err(|error| StateError(error.to_string()))
 }
 
 impl SnapshotSource for ReplicaSnapshotEncoder {
     fn encode(self: Box<Self>) -> Result<Rope, StateError> {
-        let Self { replica, encoded, core } = *self;
-        let (snapshot, bytes) = encoded.unwrap_or_else(|| encode_measured(replica))?;
+        let Self { replica, core } = *self;
+        let (snapshot, bytes) =
+            replica.encode_measured().map_err(|error| StateError(error.to_string()))?;
         core.service::<StateSize>().set_bytes(core.config(), bytes as u64);
         Ok(snapshot)
     }

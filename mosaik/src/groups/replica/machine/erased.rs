@@ -154,6 +154,12 @@ pub(crate) trait FrozenMachine: Send + Sync {
 
     fn digest(&self) -> Result<Digest, EncodeError>;
 
+    /// Returns a decoded copy, which shares nothing with the machine. `None` if the state cannot be read
+    /// back, or is never shared.
+    fn deep_copy(&self) -> Option<Box<dyn FrozenMachine>> {
+        None
+    }
+
     /// Returns the encoded commands of [`StateMachine::rebuild`](super::StateMachine::rebuild).
     fn rebuild(&self) -> Option<Vec<Bytes>>;
 

@@ -48,6 +48,13 @@ impl<M: StateMachine> FrozenMachine for FrozenState<M> {
         guarded(digest).unwrap_or(Err(EncodeError::Refused))
     }
 
+    fn deep_copy(&self) -> Option<Box<dyn FrozenMachine>> {
+        let bytes = self.encode().ok()?;
+        let decode = || sealed::within(self.1, || round_trip::restore::<M>(&bytes));
+        let Ok(Ok(copy)) = guarded(decode) else { return None };
+        Some(Box::new(Self(Arc::new(copy), self.1)))
+    }
+
     fn rebuild(&self) -> Option<Vec<Bytes>> {
         let encode = |command| sealed::within(self.1, || schema::encode(&command)).ok();
         guarded(|| M::rebuild(&self.0)?.into_iter().map(encode).collect()).ok()?

@@ -357,8 +357,8 @@ impl Replica {
             }
             Control::MixedCheckpoint => {
                 self.publish();
-                let machine = self.machine.freeze_for_comparison().into();
-                self.checkpoint = Some(FrozenReplica { machine, ..self.freeze() });
+                let machine = self.machine.comparable(self.freeze_machine());
+                self.checkpoint = Some(self.freeze_with(machine));
             }
             Control::Migrate { version } => return self.take_migration(version),
         }
@@ -421,11 +421,23 @@ impl Replica {
         }
     }
 
-    /// Returns a cheap copy of the last published state.
+    /// Returns a copy of the last published state, which is cheap unless its clones may share it.
     pub(crate) fn freeze(&self) -> FrozenReplica {
+        self.freeze_with(self.machine.in_agreed_format(self.freeze_machine()))
+    }
+
+    fn freeze_machine(&self) -> Box<dyn FrozenMachine> {
+        let state = self.machine.freeze();
+        if self.sharing.may_be_shared(self.savepoint.as_deref()) {
+            return state.deep_copy().unwrap_or(state);
+        }
+        state
+    }
+
+    fn freeze_with(&self, machine: Box<dyn FrozenMachine>) -> FrozenReplica {
         let format = self.machine.binding().agreed.clone();
         let status = ReplicaStatus { version: format.version(), ..self.status.clone() };
-        FrozenReplica { status, machine: self.machine.freeze().into(), format }
+        FrozenReplica { status, machine: machine.into(), format }
     }
 
     /// The state at the last checkpoint, if it has not been taken yet.

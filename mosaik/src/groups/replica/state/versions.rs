@@ -223,7 +223,8 @@ impl VersionedMachine {
             if !DeclaredFormats::shares_commands(to, &from.agreed) {
                 return Err(refused(FormatRefusal::Opaque));
             }
-            let mut state = self.freeze().encode().map_err(|error| failed(&error))?;
+            let agreed = self.in_agreed_format((**self).freeze());
+            let mut state = agreed.encode().map_err(|error| failed(&error))?;
             if let Some(step) = self.declared.translation(to, &from.agreed).map_err(refused)? {
                 state = step.whole_state(&state, Fidelity::Lossless).map_err(|it| failed(&it))?;
             }
@@ -293,16 +294,17 @@ impl VersionedMachine {
         applied
     }
 
-    pub(super) fn freeze(&self) -> Box<dyn FrozenMachine> {
+    /// Wraps a state of the machine, so that it is encoded in the agreed format.
+    pub(super) fn in_agreed_format(&self, state: Box<dyn FrozenMachine>) -> Box<dyn FrozenMachine> {
         match self.binding.machine_translations() {
-            Some((_, down)) => Box::new(TranslatedState::new((**self).freeze().into(), down)),
-            None => (**self).freeze(),
+            Some((_, down)) => Box::new(TranslatedState::new(state.into(), down)),
+            None => state,
         }
     }
 
-    /// Like [`Self::freeze`], with a digest that members with different types can compare.
-    pub(super) fn freeze_for_comparison(&self) -> Box<dyn FrozenMachine> {
-        Box::new(ComparedState((**self).freeze(), self.binding.clone(), self.can_exceed_format()))
+    /// Like [`Self::in_agreed_format`], with a digest that members with different types can compare.
+    pub(super) fn comparable(&self, state: Box<dyn FrozenMachine>) -> Box<dyn FrozenMachine> {
+        Box::new(ComparedState(state, self.binding.clone(), self.can_exceed_format()))
     }
 
     pub(super) fn start(&self) -> Option<Arc<dyn FrozenMachine>> {

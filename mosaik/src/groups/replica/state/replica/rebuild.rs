@@ -21,11 +21,6 @@ impl Replica {
         self.sharing.is_shared()
     }
 
-    /// Returns true if later commands may change a frozen state, even if no probe has shown that yet.
-    pub(crate) fn may_share_state_with_clones(&self) -> bool {
-        self.sharing.may_be_shared()
-    }
-
     pub(crate) fn has_savepoint(&self) -> bool {
         self.savepoint.is_some()
     }
@@ -45,8 +40,7 @@ impl Replica {
     /// Clones the state for a new savepoint, and returns the previous one.
     pub(crate) fn save(&mut self) -> Option<Box<Savepoint>> {
         let index = self.index();
-        // In the machine's own format, which needs no conversion.
-        let probe = self.sharing.probe((*self.machine).freeze());
+        let probe = self.sharing.probe(self.machine.freeze());
         let state = self.machine.rewindable()?.save(index);
 
         for _ in MAX_EARLIER_PANICS..self.panics.range(..index).count() {
@@ -157,7 +151,7 @@ impl Replica {
         state_bytes: u64,
     ) -> Result<(), RestoreError> {
         let probe =
-            self.sharing.probe_at_panic((*self.machine).freeze(), state_bytes, self.status.time_us);
+            self.sharing.probe_at_panic(self.machine.freeze(), state_bytes, self.status.time_us);
         if self.sharing.is_shared() {
             return Ok(());
         }

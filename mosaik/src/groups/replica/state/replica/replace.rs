@@ -102,7 +102,8 @@ impl Replica {
     ) -> Result<Bytes, RestoreError> {
         self.machine.load(format, state, Index::zero())?;
         self.machine.switch(&self.machine.declared().own.clone(), Index::zero())?;
-        self.machine.freeze().encode().map_err(|error| RestoreError::Migration(error.to_string()))
+        let state = self.machine.in_agreed_format(self.machine.freeze());
+        state.encode().map_err(|error| RestoreError::Migration(error.to_string()))
     }
 
     /// Replaces the state after [`Step::Begin`] or [`Step::Replace`]. Returns true for a start state

@@ -93,7 +93,13 @@ impl SharingDetector {
         self.is_shared.load(Relaxed) || self.has_lock && self.is_large
     }
 
-    pub(super) fn may_be_shared(&self) -> bool {
+    /// Returns true if later commands may change a state that is frozen now.
+    pub(super) fn may_be_shared(&self, savepoint: Option<&Savepoint>) -> bool {
+        if !self.is_large
+            && let Some(Savepoint { probe: Some(probe), .. }) = savepoint
+        {
+            probe.check();
+        }
         self.has_lock || self.is_shared()
     }
 
@@ -154,7 +160,7 @@ impl SharingDetector {
 
 impl SharingProbe {
     /// Notifies the detector if the state has changed.
-    pub(super) fn check(self) {
+    pub(super) fn check(&self) {
         if self.has_changed() {
             self.is_shared.store(true, Relaxed);
         }
