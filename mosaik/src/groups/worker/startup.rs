@@ -73,8 +73,13 @@ impl StartupWait {
             && let Some(missing) = expected.take()
             && self.expected.as_ref() == Some(&missing)
         {
+            let outcome = if cx.config().replays() {
+                "the two sides merge when they meet"
+            } else {
+                "only one side can keep its commands"
+            };
             tracing::warn!(group = %cx.group(), "{} goes on without {missing}: if it runs elsewhere, \
-                the two sides merge when they meet; check --bootstrap and the network", cx.name());
+                {outcome}; check --bootstrap and the network", cx.name());
         }
         self.expected = expected.or_else(|| self.unbonded_candidate(cx, peers));
     }
