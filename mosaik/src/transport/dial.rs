@@ -1,9 +1,11 @@
 //! Dialling: one attempt per peer at a time, shared by all callers.
 
+use std::time::Duration;
+
 use ::iroh::EndpointAddr;
 use tokio::{
     sync::{broadcast, watch},
-    time::{Instant, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{
@@ -12,10 +14,20 @@ use super::{
 };
 use crate::id::PeerId;
 
-/// Receives the outcome of a dial in progress.
-pub(super) type PendingDial = watch::Receiver<Option<Result<Link, DialError>>>;
+/// The time that a peer has to answer, before a dial starts again with more addresses.
+const ANSWER_TIME: Duration = Duration::from_millis(500);
 
-async fn outcome_of(mut dialling: PendingDial) -> Result<Link, DialError> {
+/// A dial in progress.
+#[derive(Debug)]
+pub(super) struct PendingDial {
+    /// The peer, with the addresses of all callers. Each caller that joins notifies the dial.
+    target: watch::Sender<EndpointAddr>,
+    outcome: DialOutcome,
+}
+
+type DialOutcome = watch::Receiver<Option<Result<Link, DialError>>>;
+
+async fn outcome_of(mut dialling: DialOutcome) -> Result<Link, DialError> {
     match dialling.wait_for(Option::is_some).await {
         Ok(outcome) => outcome.clone().unwrap_or(Err(DialError::ShuttingDown)),
         // The dialling task ended without an outcome.
@@ -27,7 +39,7 @@ async fn outcome_of(mut dialling: PendingDial) -> Result<Link, DialError> {
 pub(super) async fn dialled(transport: &Transport, to: EndpointAddr) -> Result<Link, DialError> {
     let (dialling, ours) = join_or_start(transport, &to);
     let outcome = match outcome_of(dialling).await {
-        // That dial may have gone to other addresses than ours.
+        // That dial may have ended before it tried our addresses.
         Err(DialError::TimedOut | DialError::NoAddress | DialError::Failed(_)) if !ours => {
             outcome_of(join_or_start(transport, &to).0).await
         }
@@ -38,46 +50,49 @@ pub(super) async fn dialled(transport: &Transport, to: EndpointAddr) -> Result<L
 }
 
 /// Joins the dial in progress to this peer, or starts one. The flag is true for a new dial.
-fn join_or_start(transport: &Transport, to: &EndpointAddr) -> (PendingDial, bool) {
+fn join_or_start(transport: &Transport, to: &EndpointAddr) -> (DialOutcome, bool) {
+    let peer = to.id;
     let mut dials = transport.0.dials.lock();
-    if let Some(dialling) = dials.get(&to.id) {
-        return (dialling.clone(), false);
+    if let Some(pending) = dials.get(&peer) {
+        pending.target.send_modify(|target| target.addrs.extend(to.addrs.iter().cloned()));
+        return (pending.outcome.clone(), false);
     }
-    let to = to.clone();
+
+    let (target, addresses) = watch::channel(to.clone());
     let (outcome, dialling) = watch::channel(None);
-    dials.insert(to.id, dialling.clone());
+    dials.insert(peer, PendingDial { target, outcome: dialling.clone() });
+
     let transport = transport.clone();
-    transport.0.tasks.for_peer(&to.id).spawn("transport.dial", async move {
-        let peer = to.id;
-        let result = dial(&transport, to).await;
+    transport.0.tasks.for_peer(&peer).spawn("transport.dial", async move {
+        let result = dial(&transport, addresses).await;
         transport.0.dials.lock().remove(&peer);
         outcome.send_replace(Some(result));
     });
     (dialling, true)
 }
 
-async fn dial(transport: &Transport, mut to: EndpointAddr) -> Result<Link, DialError> {
+async fn dial(
+    transport: &Transport,
+    mut target: watch::Receiver<EndpointAddr>,
+) -> Result<Link, DialError> {
     let limit = transport.0.config.dial_timeout;
-    let peer = to.id;
+    let peer = target.borrow().id;
     // Subscribed before the dial, so that a link that goes up meanwhile is not missed.
     let mut events = transport.0.events.subscribe();
     let attempt = async {
-        if let Some(lookup) = transport.0.lookup.get()
-            && let Some(known) = lookup(peer).await
-        {
-            to.addrs.extend(known.addrs);
-        }
+        let to = known_addresses(transport, &mut target).await;
         // Wait at most half the timeout, so that queued dials do not all start just as their
         // time runs out. The semaphore is never closed.
         let permit = timeout(limit / 2, transport.0.dial_permits.acquire()).await;
         let Ok(_permit) = permit else { return Err(DialError::TimedOut) };
-        dial_once(transport, to).await
+        connect_and_greet(transport, to, &mut target).await
     };
     match timeout(limit, attempt).await {
         Ok(Err(DialError::Refused(CloseReason::Duplicate))) => {}
         Ok(outcome) => return outcome,
         Err(_) => return Err(DialError::TimedOut),
     }
+
     // Another connection to this peer is being admitted, or is up already.
     let other = link_up(transport, &peer, &mut events);
     match timeout(transport.0.config.hello_timeout, other).await {
@@ -104,9 +119,51 @@ pub(super) async fn link_up(
     }
 }
 
-async fn dial_once(transport: &Transport, to: EndpointAddr) -> Result<Link, DialError> {
-    let begun = Instant::now();
-    let connection = transport.dial_lane(to.clone(), LaneKind::Control).await?;
+/// Returns the callers' addresses of the peer, and those of its newest record.
+async fn known_addresses(
+    transport: &Transport,
+    target: &mut watch::Receiver<EndpointAddr>,
+) -> EndpointAddr {
+    let mut to = target.borrow_and_update().clone();
+    if let Some(lookup) = transport.0.lookup.get()
+        && let Some(known) = lookup(to.id).await
+    {
+        to.addrs.extend(known.addrs);
+    }
+    to
+}
+
+/// Waits until a caller joins while the peer has an address that `tried` lacks, as after a restart.
+async fn further_addresses(
+    transport: &Transport,
+    target: &mut watch::Receiver<EndpointAddr>,
+    tried: &EndpointAddr,
+) -> EndpointAddr {
+    let answer_due = Instant::now() + ANSWER_TIME;
+    while target.changed().await.is_ok() {
+        sleep_until(answer_due).await;
+        let known = known_addresses(transport, target).await;
+        if !known.addrs.is_subset(&tried.addrs) {
+            return known;
+        }
+    }
+    std::future::pending().await
+}
+
+async fn connect_and_greet(
+    transport: &Transport,
+    mut to: EndpointAddr,
+    target: &mut watch::Receiver<EndpointAddr>,
+) -> Result<Link, DialError> {
+    let (begun, connection) = loop {
+        let begun = Instant::now();
+        to = tokio::select! {
+            biased;
+            connection = transport.dial_lane(to.clone(), LaneKind::Control) => break (begun, connection?),
+            further = further_addresses(transport, target, &to) => further,
+        };
+    };
+
     match greet(transport, &connection, HelloRole::Dialler, begun, Some(to)).await {
         Ok(session) => {
             let link = session.link().clone();
