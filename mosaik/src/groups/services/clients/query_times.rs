@@ -14,8 +14,10 @@ use crate::{
 
 /// The time from which a run counts as slow.
 const SLOW: Duration = Duration::from_millis(20);
-/// The number of quick runs in a row after which a slow kind counts as quick again.
+/// The number of quick runs in a row after which a kind counts as quick.
 const QUICK_RUNS: u32 = 100;
+/// The longest pause between the runs of a busy kind. Beside a longer one, a change of threads costs little.
+const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The place in which a query runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,26 +27,55 @@ pub(super) enum QueryThread {
     Blocking,
 }
 
-/// For each kind of query that has run, the number of quick runs that it still needs.
+/// The recent runs of one kind of query.
+struct RecentRuns {
+    /// The number of quick runs that it still needs after a slow one.
+    needed: u32,
+    /// The number of quick runs since its last pause.
+    without_pause: u32,
+    ended: Instant,
+    /// True if no time has passed during the last run, as in a simulation, which a thread would disturb.
+    is_clock_paused: bool,
+}
+
+impl RecentRuns {
+    /// Any run may be the first slow one, so only a kind that needs the speed goes without a thread.
+    fn may_run_in_task(&self) -> bool {
+        let is_busy = self.without_pause >= QUICK_RUNS && self.ended.elapsed() < BUSY_PAUSE;
+        self.needed == 0 && (is_busy || self.is_clock_paused)
+    }
+}
+
 #[derive(Default)]
-pub(super) struct QueryTimes(Mutex<BTreeMap<u64, u32>>);
+pub(super) struct QueryTimes(Mutex<BTreeMap<u64, RecentRuns>>);
 
 impl QueryTimes {
     pub(super) fn thread_for(&self, kinds: impl IntoIterator<Item = u64>) -> QueryThread {
-        let needed = self.0.lock();
-        let are_quick = kinds.into_iter().all(|kind| needed.get(&kind) == Some(&0));
-        if are_quick { QueryThread::Task } else { QueryThread::Blocking }
+        let all = self.0.lock();
+        let may_run_in_task = |kind| all.get(&kind).is_some_and(RecentRuns::may_run_in_task);
+        if kinds.into_iter().all(may_run_in_task) {
+            QueryThread::Task
+        } else {
+            QueryThread::Blocking
+        }
     }
 
     pub(super) fn was_slow(&self, kind: u64) -> bool {
-        self.0.lock().get(&kind).is_some_and(|runs| *runs > 0)
+        self.0.lock().get(&kind).is_some_and(|runs| runs.needed > 0)
     }
 
     pub(super) fn record(&self, kind: u64, started: Instant) {
-        let is_slow = started.elapsed() >= SLOW;
-        let mut needed = self.0.lock();
-        let runs = needed.entry(kind).or_default();
-        *runs = if is_slow { QUICK_RUNS } else { runs.saturating_sub(1) };
+        let ended = Instant::now();
+        let mut all = self.0.lock();
+        let new = RecentRuns { needed: 0, without_pause: 0, ended, is_clock_paused: false };
+        let runs = all.entry(kind).or_insert(new);
+
+        let has_paused = started - runs.ended >= BUSY_PAUSE;
+        runs.without_pause = if has_paused { 1 } else { runs.without_pause.saturating_add(1) };
+        runs.needed =
+            if ended - started >= SLOW { QUICK_RUNS } else { runs.needed.saturating_sub(1) };
+        runs.ended = ended;
+        runs.is_clock_paused = ended == started;
     }
 }
 
@@ -93,5 +124,21 @@ mod tests {
             times.record(1, Instant::now());
         }
         assert_eq!(times.thread_for([1]), QueryThread::Task);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn quick_kind_gets_a_blocking_thread_unless_it_is_busy() {
+        let times = QueryTimes::default();
+        for _ in 0..2 {
+            for _ in 0..QUICK_RUNS {
+                assert_eq!(times.thread_for([1]), QueryThread::Blocking);
+                let started = Instant::now();
+                tokio::time::advance(Duration::from_millis(1)).await;
+                times.record(1, started);
+            }
+            assert_eq!(times.thread_for([1]), QueryThread::Task);
+
+            tokio::time::advance(BUSY_PAUSE).await;
+        }
     }
 }
