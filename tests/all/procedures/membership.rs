@@ -147,6 +147,9 @@ async fn check_missed_rotation(nodes: &mut [Network; 5], id: StoreId, both_keys:
     for (node, map) in maps.iter().enumerate() {
         assert_eq!(map.insert(1, 1).await.is_err(), node == forgotten, "node {node}");
         assert_eq!(map.get(&0), Some(0), "node {node}");
+
+        let reasons = nodes[node].readiness().reasons().concat();
+        assert_eq!(reasons.contains("missed a rotation"), node == forgotten, "{reasons}");
     }
     nodes[forgotten].leave().await;
 

@@ -80,15 +80,22 @@ impl Availability<'_> {
         let name = self.cx.name();
         let is_awaited = health.is_awaited();
         let is_new = health.age() < STARTUP_LIMIT;
+        let conflict = self.peers.key_conflict(Instant::now());
+
         let mut unready = match self.active {
             Some(active) if is_online && is_awaited => self
                 .waiting_reason(active, is_new)
                 .map(|it| Unready::Waiting(format!("{name} {it}"))),
             _ if is_online => None,
+            _ if conflict.is_some_and(KeyConflict::is_outnumbered) => {
+                Some(Unready::Refused(format!(
+                    "{name} has missed a rotation of keys; restart this node with the current --rotated-keys"
+                )))
+            }
             _ => self.offline_reason(outage),
         };
         if let Some(Unready::Waiting(reason)) = &mut unready
-            && let Some(conflict) = self.peers.key_conflict(Instant::now())
+            && let Some(conflict) = conflict
         {
             let peer = conflict.peer.fmt_short();
             *reason += &format!(
