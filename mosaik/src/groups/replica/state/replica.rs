@@ -429,6 +429,7 @@ impl Replica {
     fn freeze_machine(&self) -> Box<dyn FrozenMachine> {
         let state = self.machine.freeze();
         if self.sharing.may_be_shared(self.savepoint.as_deref()) {
+            // A state that cannot be read back is reported by its next snapshot.
             return state.deep_copy().unwrap_or(state);
         }
         state

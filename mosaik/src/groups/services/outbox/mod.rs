@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `field.rs` | finds the outboxes in a member's state |
 //! | `source.rs` | reading it on a member, for subscribers and operators |
+//! | `position.rs` | handles a subscriber's position that a restore has undone |
 //! | `trimming.rs` | the leader's task that enforces `keep` |
 //! | `subscription.rs` | the handles of members and clients |
 //! | `cursor.rs` | tracks and writes the progress of a named subscription |
@@ -15,6 +16,7 @@ mod cursor;
 pub(crate) mod field;
 mod lease;
 mod operate;
+mod position;
 mod skipped;
 mod source;
 mod subscription;

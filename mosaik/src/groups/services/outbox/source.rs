@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{
-    cursor::execute,
     lease::{self, EndedClaim, LeaseRequest, LeaseTable},
     operate::{CursorChange, CursorError, CursorReport, cursors},
+    position,
     skipped::{self, SkippedList},
     trimming::{OutboxRetention, Trimmer},
 };
@@ -24,10 +24,7 @@ use crate::{
         member::meter::ServiceMeters,
         replica::{
             format::MAX_FORMAT_BYTES,
-            outbox::{
-                ClaimStatus, Keep, Offset, Outbox,
-                command::{OutboxAddress, OutboxOperation},
-            },
+            outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},
         },
         services::{
             clients::{
@@ -371,43 +368,6 @@ impl<S: OutboxItem> OutboxSource<S> {
         Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim: None })
     }
 
-    /// Returns true if newer items may come before this offset. Raising the tokens does not end that,
-    /// since items may have been pushed before.
-    fn is_future(&self, core: &MemberState, offset: Offset) -> bool {
-        let unraised_us = core.now_us().saturating_sub(core.clock().ahead_us());
-        offset.time_us > unraised_us && (self.current)().lacks(offset)
-    }
-
-    /// Handles a position that a restore may have undone. Returns true if the subscriber must claim its
-    /// name again, and `None` if the member is offline.
-    async fn check_position(
-        &self,
-        core: &Arc<MemberState>,
-        after: Offset,
-        holder: Option<&(String, u64)>,
-    ) -> Option<bool> {
-        wait_until_current(core).await?;
-        if self.is_future(core, after) {
-            warn_of_future_offset(core, after);
-        }
-
-        let outbox = (self.current)();
-        let Some((name, holder)) = holder else { return Some(false) };
-        if !outbox.lacks(after) || outbox.claim_status(name, *holder) != ClaimStatus::Held {
-            return Some(false);
-        }
-
-        let cursor = outbox.cursor(name)?;
-        if self.is_future(core, cursor) {
-            // A late `done` has overwritten the restored cursor. Only the oldest item is a safe start.
-            execute(core, &self.address, OutboxOperation::Remove { name: name.clone() })
-                .await
-                .ok()?;
-            return Some(true);
-        }
-        Some(cursor < after)
-    }
-
     async fn read_own(
         &self,
         OutboxRead { after, holder }: OutboxRead,
@@ -420,13 +380,7 @@ impl<S: OutboxItem> OutboxSource<S> {
                 wait_until_current(&core).await?;
             }
 
-            // A subscriber without a name has no cursor to return to, and may pass any offset.
-            let may_be_undone = match holder {
-                Some(_) => (self.current)().lacks(after),
-                None => self.is_future(&core, after),
-            };
-            if may_be_undone && Box::pin(self.check_position(&core, after, holder.as_ref())).await?
-            {
+            if position::must_claim_again(&core, self, after, holder.as_ref()).await? {
                 let claim = Some(ClaimStatus::Unclaimed);
                 return Some(OutboxBatch { after, lost: 0, items: Vec::new(), claim });
             }
@@ -463,13 +417,6 @@ impl<S: OutboxItem> OutboxSource<S> {
             items: items.map(|(offset, item)| (offset, item.value())).collect(),
             claim: claim(&outbox),
         })
-    }
-}
-
-fn warn_of_future_offset(core: &MemberState, offset: Offset) {
-    if core.health().should_log_rejection("offset") {
-        let config = core.config();
-        tracing::warn!(group = %config.id.fmt_short(), %offset, "{} has a subscriber whose offset is ahead of its time, and which may miss items; start it from a current offset, or after a restore run `mosaik groups raise-tokens`", config.title.name);
     }
 }
 
