@@ -23,12 +23,14 @@ use std::{
     any::type_name,
     collections::BTreeSet,
     ops::{Deref, DerefMut},
+    panic::catch_unwind,
 };
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{self, DeserializeOwned},
 };
+use serde_json::json;
 
 pub(super) use self::exact::ROUNDED_DECIMAL;
 use self::{
@@ -37,7 +39,7 @@ use self::{
 };
 use super::{
     codec::explained,
-    reflect::{is_tracer, json_sample},
+    reflect::{TEXTS, is_tracer, json_sample},
     symmetry::ShapeChecker,
 };
 use crate::util::sync::Mutex;
@@ -120,7 +122,10 @@ fn sample_with_decimal<T: DeserializeOwned>() -> Option<T> {
     if !type_name::<T>().contains("rust_decimal::") {
         return None;
     }
-    ["1", "[1]", r#"{"1":1}"#].into_iter().find_map(|text| serde_json::from_str(text).ok())
+
+    let maps = TEXTS.iter().map(|key| json!({ *key: 1 }));
+    let mut samples = [json!(1), json!([1])].into_iter().chain(maps);
+    samples.find_map(|sample| catch_unwind(|| T::deserialize(&sample).ok()).ok()?)
 }
 
 /// For `deserialize_with` in the previous declaration of a migration: reads a field that was stored

@@ -38,7 +38,10 @@ async fn decimal_that_is_written_as_a_float_is_reported([node]: [Network; 1]) {
     let optional = Cell::<Json<Option<rust_decimal::Decimal>>>::new(&node, "optional");
     let list = Cell::<Json<Vec<rust_decimal::Decimal>>>::new(&node, "list");
     let map = Cell::<Json<BTreeMap<String, rust_decimal::Decimal>>>::new(&node, "map");
-    for failure in [nested.failure(), optional.failure(), list.failure(), map.failure()] {
+    let by_id = Cell::<Json<BTreeMap<uuid::Uuid, rust_decimal::Decimal>>>::new(&node, "by id");
+    for failure in
+        [nested.failure(), optional.failure(), list.failure(), map.failure(), by_id.failure()]
+    {
         assert!(failure.unwrap().to_string().contains("serde-float"));
     }
 }
