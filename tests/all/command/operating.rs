@@ -34,6 +34,24 @@ async fn named(network: &str, label: &str) -> Network {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn name_of_a_killed_and_a_running_node_selects_the_running_one() {
+    let name = unique_name();
+    let (killed, node) = (named(&name, "ada").await, named(&name, "ada").await);
+    let run = |words: &str| observing(&name, &node, words);
+    let till = Till::join(&node, GroupKey::from_secret("till"));
+    within(secs(30), "the group", till.when().online()).await;
+
+    // Its last record does not say that it has left.
+    let record = killed.discovery().me();
+    killed.shutdown().await;
+    node.discovery().feed(record);
+
+    let running = node.local().id().fmt_short();
+    fails(&mut run("remove ada --yes"), &format!("Known to run: {running}")).await;
+    assert_has(&succeeds(&mut run("describe ada")).await, &["command.till"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn put_and_del_need_confirmation_to_discard_a_value() {
     let name = unique_name();
     let node = named(&name, "ada").await;

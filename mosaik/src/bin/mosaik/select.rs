@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, anyhow, bail, ensure};
+use futures::future::join_all;
 use mosaik::{
     PeerId, UniqueId,
     inspect::{
@@ -10,6 +11,7 @@ use mosaik::{
     },
     primitives::ShortFmtExt,
 };
+use tokio::time::timeout;
 
 use crate::{observer::Observer, output::list};
 
@@ -59,18 +61,34 @@ pub fn one<T>(
     }
 }
 
-/// Finds a peer among these, by its id or its label `name`.
-pub fn peer_among(
+/// Finds a peer among these, by its id or its label `name`. A killed node stays in the catalog for a
+/// while, so of several with that name, only those that respond count.
+pub async fn peer_among(
     observer: &Observer,
     kind: &str,
     wanted: &str,
-    peers: impl IntoIterator<Item = PeerId>,
+    peers: Vec<PeerId>,
 ) -> anyhow::Result<PeerId> {
+    let catalog = observer.network.discovery().catalog();
+    let has_name =
+        |peer: &PeerId| catalog.get(peer).and_then(|record| record.label("name")) == Some(wanted);
+    let namesakes = Vec::from_iter(peers.iter().copied().filter(has_name));
+
+    let mut running = Vec::new();
+    if namesakes.len() > 1 {
+        let ping = |peer: &PeerId| timeout(observer.timeout, observer.inspector().ping(*peer));
+        let pongs = join_all(namesakes.iter().map(ping)).await;
+        let responses = namesakes.into_iter().zip(pongs);
+        running
+            .extend(responses.filter_map(|(peer, pong)| matches!(pong, Ok(Ok(_))).then_some(peer)));
+    }
+
+    let peers = if running.is_empty() { peers } else { running };
     member_among(observer, &Survey::default(), kind, wanted, peers)
 }
 
-pub fn peer(observer: &Observer, wanted: &str) -> anyhow::Result<PeerId> {
-    peer_among(observer, "peer", wanted, observer.peers())
+pub async fn peer(observer: &Observer, wanted: &str) -> anyhow::Result<PeerId> {
+    peer_among(observer, "peer", wanted, observer.peers()).await
 }
 
 pub fn collection<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
@@ -106,7 +124,7 @@ pub fn outbox<'a>(group: &'a GroupOverview, field: Option<&'a str>) -> anyhow::R
     }
 }
 
-/// Like [`peer_among`], also by the name that a stopped member had.
+/// Finds a member that may have stopped, by its id or the label `name` that it has or had.
 pub fn member_among(
     observer: &Observer,
     survey: &Survey,
@@ -119,7 +137,19 @@ pub fn member_among(
         Some(record) => record.label("name").map(Into::into),
         None => survey.reports().find_map(|(_, it)| it.departed.get(peer).cloned()),
     };
-    one(kind, wanted, peers, |peer| (peer.to_string(), label(peer)))
+    let peers = Vec::from_iter(peers);
+    let error = match one(kind, wanted, &peers, |peer| (peer.to_string(), label(peer))) {
+        Ok(peer) => return Ok(*peer),
+        Err(error) => error,
+    };
+
+    let namesakes = peers.iter().filter(|peer| label(peer).as_deref() == Some(wanted));
+    let running =
+        Vec::from_iter(namesakes.filter(|peer| matches!(survey.response(peer), Some(Ok(_)))));
+    if running.is_empty() {
+        return Err(error);
+    }
+    bail!("{error}. Known to run: {}", observer.titles(running))
 }
 
 /// Finds a peer in the catalog, or one that only groups still count as a member.

@@ -130,7 +130,10 @@ impl<'a> BackupRun<'a> {
         out: &'a Output,
     ) -> anyhow::Result<Self> {
         let keys = GroupKeys::read(observer, &args.keys, out)?;
-        let node = args.node.as_deref().map(|peer| select::peer(observer, peer)).transpose()?;
+        let node = match &args.node {
+            Some(peer) => Some(select::peer(observer, peer).await?),
+            None => None,
+        };
         let survey = observer.survey().await;
         let overview = observer.overview_with_notes(&survey, out);
         Ok(Self { observer, survey, overview, node, keys, out })

@@ -83,7 +83,7 @@ pub async fn link(
     span: Duration,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let peer = select::peer(observer, peer)?;
+    let peer = select::peer(observer, peer).await?;
     let inspector = observer.inspector();
     inspector.ping(peer).await?;
     let pings = repeat(span, async || inspector.ping(peer).await).await?;

@@ -21,7 +21,7 @@ use crate::{
 };
 
 pub async fn run(observer: &Observer, name: &str, out: &Output) -> anyhow::Result<()> {
-    let no_peer = match select::peer(observer, name) {
+    let no_peer = match select::peer(observer, name).await {
         Ok(peer) => return node(observer, peer, out).await,
         Err(error) => error,
     };

@@ -101,6 +101,7 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
     let mut survey = observer.survey().await;
     // A node that runs goes before a stopped one of the same name.
     let peer = select::peer(observer, peer)
+        .await
         .or_else(|_| select::peer_or_member(observer, &survey, peer))?;
     // It may be cut off from the others, and hold writes that they lack.
     if survey.response(&peer).is_some_and(|it| it.is_err()) {

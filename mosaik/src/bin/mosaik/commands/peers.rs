@@ -76,7 +76,7 @@ pub async fn ping(
     out: &Output,
 ) -> anyhow::Result<()> {
     let peers = match peer {
-        Some(peer) => vec![select::peer(observer, &peer)?],
+        Some(peer) => vec![select::peer(observer, &peer).await?],
         None => observer.peers(),
     };
     let outcomes = pongs_of_all(observer, peers, count).await;

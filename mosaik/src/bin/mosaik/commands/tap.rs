@@ -85,11 +85,13 @@ pub async fn run(
         !declared.any(|it| it.id == stream.id && it.zone.is_some()),
         InspectRefusal::InTrustZone
     );
-    let producers = stream.producers.iter().map(|it| it.peer);
-    let from = options.from.map(|it| select::peer_among(observer, "producer", &it, producers));
+    let producers = stream.producers.iter().map(|it| it.peer).collect();
+    let from = match &options.from {
+        Some(peer) => Some(select::peer_among(observer, "producer", peer, producers).await?),
+        None => None,
+    };
     let silent = overview.peers.iter().filter(|peer| peer.is_silent).map(|peer| peer.id).collect();
-    let mut tap =
-        StreamTap { observer, out, stream: stream.id, from: from.transpose()?, silent, left };
+    let mut tap = StreamTap { observer, out, stream: stream.id, from, silent, left };
     if stream.producers.is_empty() {
         out.note("the stream has no producer; waiting for one");
     } else if stream.flows.is_empty() && !options.subscribe {
