@@ -54,6 +54,12 @@ as_members() {
 # `mosaik` command.
 against_today() {
     unpack "$1-today" "$1"
+    # With today's profiles and features, third-party crates are not compiled again.
+    local manifest=$folder/$1/Cargo.toml tests=$folder/$1/tests/Cargo.toml
+    sed -i '/^\[workspace.dependencies\]/,$d' "$manifest"
+    sed -n '/^\[workspace.dependencies\]/,$p' Cargo.toml >>"$manifest"
+    sed -i '/^\[dev-dependencies\]/,$d' "$tests"
+    sed -n '/^\[dev-dependencies\]/,$p' tests/Cargo.toml >>"$tests"
     as_members "$1" examples examples/orderbook tests
     cp Cargo.lock "$folder/"
     # Today's workspace has `pure` from mosaik-macros. Without it, iroh would be compiled again.
@@ -61,9 +67,7 @@ against_today() {
         -e 's|^blake3 = \(".*"\)|blake3 = { version = \1, features = ["pure"] }|' \
         -e "s|^mosaik = .*|mosaik = { path = \"$root/mosaik\", default-features = false }|" \
         "$folder/Cargo.toml"
-    sed -i "s|\"../mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$folder/$1/tests/Cargo.toml"
-    # It turns on features of a crate that iroh uses too.
-    sed -i "/^\[dev-dependencies\]/a $(grep '^alloy-primitives' tests/Cargo.toml)" "$folder/$1/tests/Cargo.toml"
+    sed -i "s|\"../mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$tests"
     # This flood reaches the quota only on a fast machine. The patch adds to it, and changes no assertion.
     if [ "$1" = 94dcfe2f ]; then patch -s -p1 -d "$folder/$1" <tests/released/gossip-flood.patch; fi
     # This test reads the manifest of the crate, which is today's.
