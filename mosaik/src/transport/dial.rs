@@ -1,27 +1,27 @@
 //! Dialling: one attempt per peer at a time, shared by all callers.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use ::iroh::EndpointAddr;
 use tokio::{
     sync::{broadcast, watch},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
     LinkEvent, Transport, close::CloseReason, connection::LaneKind, error::DialError,
     hello::HelloRole, link::Link, session::greet,
 };
-use crate::id::PeerId;
+use crate::{id::PeerId, util::sync::Mutex};
 
-/// The time that a peer has to answer, before a dial starts again with more addresses.
-const ANSWER_TIME: Duration = Duration::from_millis(500);
+/// The interval at which an unanswered dial looks for further addresses of its peer.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A dial in progress.
 #[derive(Debug)]
 pub(super) struct PendingDial {
-    /// The peer, with the addresses of all callers. Each caller that joins notifies the dial.
-    target: watch::Sender<EndpointAddr>,
+    /// The peer, with the addresses of all callers.
+    target: Arc<Mutex<EndpointAddr>>,
     outcome: DialOutcome,
 }
 
@@ -54,38 +54,35 @@ fn join_or_start(transport: &Transport, to: &EndpointAddr) -> (DialOutcome, bool
     let peer = to.id;
     let mut dials = transport.0.dials.lock();
     if let Some(pending) = dials.get(&peer) {
-        pending.target.send_modify(|target| target.addrs.extend(to.addrs.iter().cloned()));
+        pending.target.lock().addrs.extend(to.addrs.iter().cloned());
         return (pending.outcome.clone(), false);
     }
 
-    let (target, addresses) = watch::channel(to.clone());
+    let target = Arc::new(Mutex::new(to.clone()));
     let (outcome, dialling) = watch::channel(None);
-    dials.insert(peer, PendingDial { target, outcome: dialling.clone() });
+    dials.insert(peer, PendingDial { target: target.clone(), outcome: dialling.clone() });
 
     let transport = transport.clone();
     transport.0.tasks.for_peer(&peer).spawn("transport.dial", async move {
-        let result = dial(&transport, addresses).await;
+        let result = dial(&transport, &target).await;
         transport.0.dials.lock().remove(&peer);
         outcome.send_replace(Some(result));
     });
     (dialling, true)
 }
 
-async fn dial(
-    transport: &Transport,
-    mut target: watch::Receiver<EndpointAddr>,
-) -> Result<Link, DialError> {
+async fn dial(transport: &Transport, target: &Mutex<EndpointAddr>) -> Result<Link, DialError> {
     let limit = transport.0.config.dial_timeout;
-    let peer = target.borrow().id;
+    let peer = target.lock().id;
     // Subscribed before the dial, so that a link that goes up meanwhile is not missed.
     let mut events = transport.0.events.subscribe();
     let attempt = async {
-        let to = known_addresses(transport, &mut target).await;
+        let to = known_addresses(transport, target).await;
         // Wait at most half the timeout, so that queued dials do not all start just as their
         // time runs out. The semaphore is never closed.
         let permit = timeout(limit / 2, transport.0.dial_permits.acquire()).await;
         let Ok(_permit) = permit else { return Err(DialError::TimedOut) };
-        connect_and_greet(transport, to, &mut target).await
+        connect_and_greet(transport, to, target).await
     };
     match timeout(limit, attempt).await {
         Ok(Err(DialError::Refused(CloseReason::Duplicate))) => {}
@@ -120,11 +117,8 @@ pub(super) async fn link_up(
 }
 
 /// Returns the callers' addresses of the peer, and those of its newest record.
-async fn known_addresses(
-    transport: &Transport,
-    target: &mut watch::Receiver<EndpointAddr>,
-) -> EndpointAddr {
-    let mut to = target.borrow_and_update().clone();
+async fn known_addresses(transport: &Transport, target: &Mutex<EndpointAddr>) -> EndpointAddr {
+    let mut to = target.lock().clone();
     if let Some(lookup) = transport.0.lookup.get()
         && let Some(known) = lookup(to.id).await
     {
@@ -133,27 +127,25 @@ async fn known_addresses(
     to
 }
 
-/// Waits until a caller joins while the peer has an address that `tried` lacks, as after a restart.
+/// Waits until the peer has an address that `tried` lacks, as after a restart.
 async fn further_addresses(
     transport: &Transport,
-    target: &mut watch::Receiver<EndpointAddr>,
+    target: &Mutex<EndpointAddr>,
     tried: &EndpointAddr,
 ) -> EndpointAddr {
-    let answer_due = Instant::now() + ANSWER_TIME;
-    while target.changed().await.is_ok() {
-        sleep_until(answer_due).await;
+    loop {
+        sleep(LOOKUP_INTERVAL).await;
         let known = known_addresses(transport, target).await;
         if !known.addrs.is_subset(&tried.addrs) {
             return known;
         }
     }
-    std::future::pending().await
 }
 
 async fn connect_and_greet(
     transport: &Transport,
     mut to: EndpointAddr,
-    target: &mut watch::Receiver<EndpointAddr>,
+    target: &Mutex<EndpointAddr>,
 ) -> Result<Link, DialError> {
     let (begun, connection) = loop {
         let begun = Instant::now();
