@@ -492,6 +492,11 @@ impl Discovery {
         self.config.graceful_departure_window
     }
 
+    /// Returns true on the simulated network.
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.reach.transport.iroh_endpoint().is_none()
+    }
+
     /// Discovery's part in hellos. It holds no transport, so a transport may hold it.
     pub(crate) fn hello(&self) -> HelloSections {
         HelloSections::new(self.shared().clone())

@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{
     protocol::{ClientResponse, ReadBatch, ReadResult, ReadTypes},
-    query_times::{QueryThread, QueryTimes, run_blocking},
+    query_times::{QueryThread, QueryTimes, run_blocking, thread_for},
 };
 use crate::{
     groups::{
@@ -107,12 +107,13 @@ async fn evaluate_queries(
     types: ReadTypes,
     mut queries: Vec<Bytes>,
 ) -> Option<ClientResponse> {
-    let times = core.service::<QueryTimes>();
-    if times.thread_for(queries.iter().map(kind_of)) == QueryThread::Task {
+    let thread = thread_for(core, queries.iter().map(kind_of));
+    if thread == QueryThread::Task {
         return evaluate_now(core, barrier, types, &queries);
     }
 
     // The client sends the rest one by one, so that none waits for another.
+    let times = core.service::<QueryTimes>();
     if queries.len() > 1
         && let Some(slow) = queries.iter().position(|query| times.was_slow(kind_of(query)))
     {
@@ -120,7 +121,8 @@ async fn evaluate_queries(
     }
     let member = core.clone();
     let limit = core.config().consensus().query_timeout;
-    run_blocking(core, limit, move || evaluate_now(&member, barrier, types, &queries)).await?
+    run_blocking(core, thread, limit, move || evaluate_now(&member, barrier, types, &queries))
+        .await?
 }
 
 fn evaluate_now(

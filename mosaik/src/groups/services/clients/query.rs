@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     RelayError, call_leader,
     protocol::MEMBER_QUERIES,
-    query_times::{QueryThread, QueryTimes, run_blocking},
+    query_times::{QueryThread, QueryTimes, run_blocking, thread_for},
 };
 use crate::groups::{
     commands::reads::catch_up,
@@ -49,14 +49,14 @@ impl<M: StateMachine> TypedMember<M> {
         limit: Duration,
     ) -> Option<QueryResultAt<M>> {
         let kind = BuildHasherDefault::<DefaultHasher>::new().hash_one(discriminant(&query));
-        let thread = self.core().service::<QueryTimes>().thread_for([kind]);
+        let thread = thread_for(self.core(), [kind]);
         if thread == QueryThread::Task {
             return Some(self.timed_query(kind, query));
         }
 
         let member = self.clone();
         let run = AssertUnwindSafe(move || member.timed_query(kind, query));
-        let result = run_blocking(self.core(), limit, || catch_unwind(run)).await?;
+        let result = run_blocking(self.core(), thread, limit, || catch_unwind(run)).await?;
         Some(result.unwrap_or_else(|panic| resume_unwind(panic)))
     }
 }

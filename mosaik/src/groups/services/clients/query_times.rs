@@ -19,11 +19,13 @@ const QUICK_RUNS: u32 = 100;
 /// The longest pause between the runs of a busy kind. Beside a longer one, a change of threads costs little.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
-/// The place in which a query runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The place in which a query runs. Queries that run together take the last place that any of them needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum QueryThread {
     /// The task of its caller.
     Task,
+    /// A blocking thread, for which it does not wait behind slow queries.
+    BlockingAtOnce,
     Blocking,
 }
 
@@ -34,15 +36,18 @@ struct RecentRuns {
     /// The number of quick runs since its last pause.
     without_pause: u32,
     ended: Instant,
-    /// True if no time has passed during the last run, as in a simulation, which a thread would disturb.
-    is_clock_paused: bool,
 }
 
 impl RecentRuns {
     /// Any run may be the first slow one, so only a kind that needs the speed goes without a thread.
-    fn may_run_in_task(&self) -> bool {
-        let is_busy = self.without_pause >= QUICK_RUNS && self.ended.elapsed() < BUSY_PAUSE;
-        self.needed == 0 && (is_busy || self.is_clock_paused)
+    fn thread(&self) -> QueryThread {
+        if self.needed > 0 {
+            QueryThread::Blocking
+        } else if self.without_pause >= QUICK_RUNS && self.ended.elapsed() < BUSY_PAUSE {
+            QueryThread::Task
+        } else {
+            QueryThread::BlockingAtOnce
+        }
     }
 }
 
@@ -50,14 +55,10 @@ impl RecentRuns {
 pub(super) struct QueryTimes(Mutex<BTreeMap<u64, RecentRuns>>);
 
 impl QueryTimes {
-    pub(super) fn thread_for(&self, kinds: impl IntoIterator<Item = u64>) -> QueryThread {
+    fn thread_for(&self, kinds: impl IntoIterator<Item = u64>) -> QueryThread {
         let all = self.0.lock();
-        let may_run_in_task = |kind| all.get(&kind).is_some_and(RecentRuns::may_run_in_task);
-        if kinds.into_iter().all(may_run_in_task) {
-            QueryThread::Task
-        } else {
-            QueryThread::Blocking
-        }
+        let thread = |kind| all.get(&kind).map_or(QueryThread::Blocking, RecentRuns::thread);
+        kinds.into_iter().map(thread).max().unwrap_or(QueryThread::Task)
     }
 
     pub(super) fn was_slow(&self, kind: u64) -> bool {
@@ -67,7 +68,7 @@ impl QueryTimes {
     pub(super) fn record(&self, kind: u64, started: Instant) {
         let ended = Instant::now();
         let mut all = self.0.lock();
-        let new = RecentRuns { needed: 0, without_pause: 0, ended, is_clock_paused: false };
+        let new = RecentRuns { needed: 0, without_pause: 0, ended };
         let runs = all.entry(kind).or_insert(new);
 
         let has_paused = started - runs.ended >= BUSY_PAUSE;
@@ -75,19 +76,29 @@ impl QueryTimes {
         runs.needed =
             if ended - started >= SLOW { QUICK_RUNS } else { runs.needed.saturating_sub(1) };
         runs.ended = ended;
-        runs.is_clock_paused = ended == started;
+    }
+}
+
+pub(super) fn thread_for(core: &MemberState, kinds: impl IntoIterator<Item = u64>) -> QueryThread {
+    match core.service::<QueryTimes>().thread_for(kinds) {
+        // A query takes no simulated time, and a thread would make the run less repeatable.
+        QueryThread::BlockingAtOnce if core.discovery().is_simulated() => QueryThread::Task,
+        thread => thread,
     }
 }
 
 /// Runs queries on a blocking thread. Returns `None` if they cannot begin within `limit`, or the node has ended.
 pub(super) async fn run_blocking<T: Send + 'static>(
     core: &MemberState,
+    thread: QueryThread,
     limit: Duration,
     queries: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let gate = core.service::<QueryGate>().0.clone();
     let tasks = core.tasks().clone();
     let (mut sender, result) = oneshot::channel();
+    let needs_gate = thread == QueryThread::Blocking;
+    let limit = if needs_gate { limit } else { SLOW };
 
     // A caller that stopped polling while it waited for the gate would hold it, and stop the applier.
     core.tasks().spawn("groups.query", async move {
@@ -96,7 +107,11 @@ pub(super) async fn run_blocking<T: Send + 'static>(
             () = sender.closed() => return,
             acquired = timeout(limit, gate.read_owned()) => acquired,
         };
-        let Ok(guard) = acquired else { return };
+        let guard = acquired.ok();
+        if needs_gate && guard.is_none() {
+            return;
+        }
+
         let run = move || {
             let output = queries();
             drop(guard);
@@ -115,7 +130,7 @@ mod tests {
     async fn new_and_recently_slow_kinds_get_a_blocking_thread() {
         let times = QueryTimes::default();
         times.record(1, Instant::now());
-        assert_eq!(times.thread_for([1]), QueryThread::Task);
+        assert_eq!(times.thread_for([1]), QueryThread::BlockingAtOnce);
         assert_eq!(times.thread_for([1, 2]), QueryThread::Blocking);
 
         times.record(1, Instant::now() - SLOW);
@@ -127,14 +142,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn quick_kind_gets_a_blocking_thread_unless_it_is_busy() {
+    async fn quick_kind_runs_in_its_task_only_while_it_is_busy() {
         let times = QueryTimes::default();
         for _ in 0..2 {
             for _ in 0..QUICK_RUNS {
-                assert_eq!(times.thread_for([1]), QueryThread::Blocking);
-                let started = Instant::now();
-                tokio::time::advance(Duration::from_millis(1)).await;
-                times.record(1, started);
+                assert_ne!(times.thread_for([1]), QueryThread::Task);
+                times.record(1, Instant::now());
             }
             assert_eq!(times.thread_for([1]), QueryThread::Task);
 
