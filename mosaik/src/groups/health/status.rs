@@ -91,6 +91,8 @@ pub(crate) enum Unready {
     Waiting(String),
     /// The member does not fit its group, which makes any node unready.
     Refused(String),
+    /// The other members have left for a later key, which also makes any node unready.
+    OutdatedKey(String),
 }
 
 /// The health of one member.
@@ -156,16 +158,17 @@ impl MemberHealth {
         if self.unready.load().as_deref() == unready.as_ref() || self.failure.get().is_some() {
             return;
         }
-        let is_refused = matches!(unready, Some(Unready::Refused(_)));
+        let is_own_fault = matches!(unready, Some(Unready::Refused(_) | Unready::OutdatedKey(_)));
         self.unready.store(unready.map(Arc::new));
         let reason = self.unready().filter(|_| self.counts);
-        if is_refused { self.guard.set(reason) } else { self.guard.set_until_ready(reason) }
+        if is_own_fault { self.guard.set(reason) } else { self.guard.set_until_ready(reason) }
     }
 
     /// Returns the reason why the running member cannot serve, as a sentence with the group's name.
     pub(crate) fn unready(&self) -> Option<String> {
         let unready = self.unready.load_full()?;
-        let (Unready::Waiting(reason) | Unready::Refused(reason)) = &*unready;
+        let (Unready::Waiting(reason) | Unready::Refused(reason) | Unready::OutdatedKey(reason)) =
+            &*unready;
         Some(reason.clone())
     }
 

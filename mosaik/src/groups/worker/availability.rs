@@ -88,8 +88,8 @@ impl Availability<'_> {
                 .map(|it| Unready::Waiting(format!("{name} {it}"))),
             _ if is_online => None,
             _ if conflict.is_some_and(KeyConflict::is_outnumbered) => {
-                Some(Unready::Refused(format!(
-                    "{name} has missed a rotation of keys; restart this node with the current --rotated-keys"
+                Some(Unready::OutdatedKey(format!(
+                    "{name} has missed a rotation of keys; back it up if it may be the only copy, and restart this node with the current --rotated-keys"
                 )))
             }
             _ => self.offline_reason(outage),
