@@ -24,6 +24,8 @@ pub(crate) enum Feature {
     Refusals,
     /// A leader that takes a client's requests from a follower.
     Forwarding,
+    /// Members that announce their builds, and compare their results.
+    Builds,
     /// A leader that looks up forgotten sessions in its journal for a merge.
     RecalledSessions,
     /// A leader that collects all batches of a rebuild before it commits one.
@@ -43,7 +45,8 @@ impl Feature {
             | Self::GroupTime
             | Self::TimeReset
             | Self::Refusals
-            | Self::Forwarding => FeatureLevel(3),
+            | Self::Forwarding
+            | Self::Builds => FeatureLevel(3),
             Self::RecalledSessions
             | Self::StagedRebuilds
             | Self::DistinctJobs
@@ -58,6 +61,7 @@ impl Feature {
             Self::GroupTime
                 | Self::Refusals
                 | Self::Forwarding
+                | Self::Builds
                 | Self::RecalledSessions
                 | Self::StagedRebuilds
         )

@@ -116,9 +116,9 @@ impl KnownPeers {
         self.results.get(peer).copied().filter(|claim| claim.has_started)
     }
 
-    /// Returns true if a member that may lead runs a release without builds.
-    pub(super) fn has_release_without_builds(&self) -> bool {
-        self.statuses.iter().any(|(peer, it)| !it.observer && !self.results.contains_key(peer))
+    /// Returns true if one of these peers may lead.
+    pub(super) fn has_writer_among(&self, peers: &[PeerId]) -> bool {
+        peers.iter().filter_map(|peer| self.statuses.get(peer)).any(|status| !status.observer)
     }
 
     pub(super) fn refusals(&self) -> &PeerRefusals {

@@ -234,12 +234,12 @@ impl MemberFormats {
     }
 
     pub(crate) fn not_yet(&self, needs: Box<str>) -> NotYet {
-        let lacking = self.levels.lacking(Feature::Services);
-        let hold = |peer| UpgradeHold { peer, reason: HoldReason::EarlierRelease };
-        let holds = match &*needs == SERVICES && !lacking.is_empty() {
-            true => lacking.into_iter().map(hold).collect(),
-            false => self.holds(),
-        };
+        let mut holds = self.holds();
+        for peer in self.levels.lacking(Feature::Services) {
+            if holds.iter().all(|hold| hold.peer != peer) {
+                holds.push(UpgradeHold { peer, reason: HoldReason::EarlierRelease });
+            }
+        }
         NotYet { needs: needs.into(), holds }
     }
 

@@ -25,6 +25,7 @@ use super::{
 };
 use crate::groups::{
     Error, GroupEvent, Index, LeadershipPreference, MemberState,
+    compat::Feature,
     consensus::autopilot::VotingPreference,
     member::results::{
         NOT_DETERMINISTIC, PeerResults, ResultsClaim, ResultsEntry, ResultsState, SuccessionView,
@@ -68,13 +69,18 @@ impl ResultsInputs<'_> {
         !view.changing && !view.members.joint
     }
 
+    /// Returns true while a member that may lead compares no results.
+    fn is_suspended(&self) -> bool {
+        self.peers.has_writer_among(&self.cx.core.formats().levels.lacking(Feature::Builds))
+    }
+
     /// Passes the claims of the peers to the replica.
     fn share_claims(&self) {
         let Self { cx, active, peers, .. } = self;
         let leader = active.view().leader.and_then(|leader| peers.results_of(&leader));
         let leading =
             peers.results(active.id()).filter_map(|(_, it)| it.leading).max_by_key(|it| it.number);
-        let is_suspended = peers.has_release_without_builds();
+        let is_suspended = self.is_suspended();
         let is_upgraded = cx.core.formats().is_upgraded();
         let leads = active.leads();
         cx.core.results().update(|it| {
@@ -143,7 +149,7 @@ pub(super) struct ResultsKeeper {
 impl ResultsKeeper {
     /// Runs after each input of the worker. Returns the time until it must run again.
     pub(super) async fn step(&mut self, inputs: ResultsInputs<'_>) -> Option<Duration> {
-        let ResultsInputs { cx, active, peers, .. } = inputs;
+        let ResultsInputs { cx, active, .. } = inputs;
         let results = cx.core.results();
         inputs.share_claims();
         self.log_difference(cx);
@@ -151,7 +157,7 @@ impl ResultsKeeper {
         let view = inputs.succession();
         let is_confirmed = view.own.exact_until.is_none();
         let term = active.view().term;
-        let leads = active.leads() && !peers.has_release_without_builds();
+        let leads = active.leads() && !inputs.is_suspended();
         self.leadership.take_if(|it| !leads || it.term != term);
         let pause = if leads {
             let was_successor = std::mem::take(&mut self.is_successor);
@@ -177,7 +183,7 @@ impl ResultsKeeper {
                 state.runs_leading_build()
                     && state.unconfirmed().is_some_and(|it| it.is_of_other_build)
             });
-            self.awaits_handover &= !peers.has_release_without_builds();
+            self.awaits_handover &= !inputs.is_suspended();
             self.loader.step(inputs, &self.checkpoints)
         };
         let leadership = self.leadership.as_ref();
