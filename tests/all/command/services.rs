@@ -174,6 +174,22 @@ async fn size_is_listed_and_a_right_time_is_not_reset() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_of_locks_names_the_cure_for_lower_tokens() {
+    let directory = tempfile::tempdir().unwrap();
+    for command in ["backup", "restore"] {
+        let name = unique_name();
+        let node = lone(&name).build().await.unwrap();
+        let config = CollectionConfig::default().with_quorum(Quorum::Strict(1));
+        let locks = mosaik::collections::Locks::<u8>::new_with_config(&node, "doors", config);
+        within(secs(30), "the locks", locks.when().online()).await;
+
+        let mut run = observing(&name, &node, &format!("{command} doors"));
+        let (code, _, notes) = super::outcome(run.arg(directory.path().join("doors.backup"))).await;
+        assert_eq!((code, notes.contains("raise-tokens")), (0, command == "restore"), "{notes}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cursors_are_listed_moved_and_removed() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();

@@ -302,7 +302,22 @@ impl<'a> BackupRun<'a> {
         if !self.out.is_json {
             self.out.line(format_args!("restored {name} from {}", path.display()))?;
         }
+
+        if self.gives_out_tokens(group) {
+            self.out.note(format_args!(
+                "if wrong clocks put the time of {name} ahead after this backup, it now gives out lower \
+                 tokens and offsets than it has before; then run `mosaik groups raise-tokens`"
+            ));
+        }
         Ok(json!({ "group": group.id, "name": name, "file": path.to_string_lossy() }))
+    }
+
+    /// Returns true if a group has locks, an outbox or a topic.
+    fn gives_out_tokens(&self, group: &GroupOverview) -> bool {
+        let report = group.reported_by.and_then(|peer| select::report(&self.survey, &peer, group));
+        let has_locks =
+            report.iter().flat_map(|report| &report.fields).any(|field| field.kind == "locks");
+        has_locks || group.services.as_ref().is_some_and(|services| !services.outboxes.is_empty())
     }
 
     /// Prints the errors among the outcomes for a node, and fails if there is one.
