@@ -42,12 +42,12 @@ async fn name_of_a_killed_and_a_running_node_selects_the_running_one() {
     within(secs(30), "the group", till.when().online()).await;
 
     // Its last record does not say that it has left.
-    let record = killed.discovery().me();
+    let (killed_id, record) = (killed.local().id(), killed.discovery().me());
     killed.shutdown().await;
     node.discovery().feed(record);
 
-    let running = node.local().id().fmt_short();
-    fails(&mut run("remove ada --yes"), &format!("Known to run: {running}")).await;
+    let stopped = killed_id.fmt_short();
+    fails(&mut run("remove ada --yes"), &format!("has stopped is probably {stopped}")).await;
     assert_has(&succeeds(&mut run("describe ada")).await, &["command.till"]);
 }
 

@@ -183,8 +183,8 @@ async fn restore_of_locks_names_the_cure_for_lower_tokens() {
         let locks = mosaik::collections::Locks::<u8>::new_with_config(&node, "doors", config);
         within(secs(30), "the locks", locks.when().online()).await;
 
-        let mut run = observing(&name, &node, &format!("{command} doors"));
-        let (code, _, notes) = super::outcome(run.arg(directory.path().join("doors.backup"))).await;
+        let mut run = observing(&name, &node, &format!("{command} doors doors.backup"));
+        let (code, _, notes) = super::outcome(run.current_dir(directory.path())).await;
         assert_eq!((code, notes.contains("raise-tokens")), (0, command == "restore"), "{notes}");
     }
 }

@@ -144,12 +144,12 @@ pub fn member_among(
     };
 
     let namesakes = peers.iter().filter(|peer| label(peer).as_deref() == Some(wanted));
-    let running =
-        Vec::from_iter(namesakes.filter(|peer| matches!(survey.response(peer), Some(Ok(_)))));
-    if running.is_empty() {
+    let (running, silent): (Vec<&PeerId>, Vec<_>) =
+        namesakes.partition(|peer| matches!(survey.response(peer), Some(Ok(_))));
+    if running.is_empty() || silent.is_empty() {
         return Err(error);
     }
-    bail!("{error}. Known to run: {}", observer.titles(running))
+    bail!("{error}. The one that has stopped is probably {}", observer.titles(silent))
 }
 
 /// Finds a peer in the catalog, or one that only groups still count as a member.

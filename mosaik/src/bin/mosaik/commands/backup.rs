@@ -145,7 +145,7 @@ impl<'a> BackupRun<'a> {
         let title = self.observer.title(&node);
         ensure!(
             matches!(self.survey.response(&node), Some(Ok(_))),
-            "{title} has not reported its groups"
+            "{title} has not reported its groups; start it, or name another node"
         );
         let groups = self.overview.groups.iter().filter(|group| {
             let zone = select::report(&self.survey, &node, group).map(|it| &it.declaration.zone);
@@ -306,7 +306,8 @@ impl<'a> BackupRun<'a> {
         if self.gives_out_tokens(group) {
             self.out.note(format_args!(
                 "if wrong clocks put the time of {name} ahead after this backup, it now gives out lower \
-                 tokens and offsets than it has before; then run `mosaik groups raise-tokens`"
+                 tokens and offsets than it has before; then run `mosaik groups raise-tokens {name} \
+                 NUMBER` with the highest one"
             ));
         }
         Ok(json!({ "group": group.id, "name": name, "file": path.to_string_lossy() }))

@@ -291,7 +291,7 @@ impl SettingsCheck<'_> {
             findings.push(Finding::problem(
                 CHECK,
                 text,
-                "the group is split; check that they reach each other. If old members have returned after a restore, stop them. If a node with an empty directory has founded it again, back up both and stop that node",
+                "the group is split; check that they reach each other. If old members have returned after a restore, stop them. If a node with an empty directory has founded it again, back up both and stop that node. If a node has missed a rotation, restart it with the current --rotated-keys",
             ));
         }
         findings.extend(self.overview.groups.iter().flat_map(|it| self.group(it)));
