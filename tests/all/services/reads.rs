@@ -268,3 +268,84 @@ async fn waiting_query_that_is_no_longer_polled_holds_no_command_back() {
 
     assert_eq!(within(member.add()).await.unwrap(), 1);
 }
+
+// On one thread too. The slow queries have all permits, so the command waits for the quick method alone.
+#[tokio::test]
+async fn quick_method_passes_slow_queries_and_blocks_no_thread_when_it_turns_slow() {
+    use std::{
+        pin::pin,
+        sync::{
+            Condvar, Mutex,
+            atomic::{AtomicUsize, Ordering::Relaxed},
+        },
+    };
+
+    static RUNS: AtomicUsize = AtomicUsize::new(0);
+    static STAGE: Mutex<u8> = Mutex::new(0);
+    static STAGE_CHANGED: Condvar = Condvar::new();
+    const LIMIT: Duration = Duration::from_secs(20);
+    const SLOW_QUERIES: usize = 16;
+
+    fn begin_stage(stage: u8) {
+        *STAGE.lock().unwrap() = stage;
+        STAGE_CHANGED.notify_all();
+    }
+
+    /// Returns false if the runtime's thread has not begun that stage in time.
+    fn run_until_stage(wanted: u8) -> bool {
+        RUNS.fetch_add(1, Relaxed);
+        let stage = STAGE.lock().unwrap();
+        let waited = STAGE_CHANGED.wait_timeout_while(stage, LIMIT, |stage| *stage < wanted);
+        !waited.unwrap().1.timed_out()
+    }
+
+    async fn wait_for_runs(count: usize) {
+        mosaik_tests::eventually(LIMIT, "the queries", || RUNS.load(Relaxed) == count).await;
+    }
+
+    #[mosaik::group_state("tests.reads.turning", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Till(u64);
+
+    #[mosaik::group_state]
+    impl Till {
+        pub fn add(&mut self) {
+            self.0 += 1;
+        }
+
+        pub fn report(&self) -> bool {
+            run_until_stage(1)
+        }
+
+        pub fn total(&self, stage: u8) -> bool {
+            run_until_stage(stage)
+        }
+    }
+
+    let [node] = mosaik_tests::nodes::<1>().await;
+    let member = Till::join(&node, key());
+    within(member.add()).await.unwrap();
+    member.total(0).await.unwrap();
+
+    let reports = join_all((0..SLOW_QUERIES).map(|_| member.report()));
+    let total = async {
+        wait_for_runs(SLOW_QUERIES + 1).await;
+        member.total(2).await
+    };
+    let write = async {
+        wait_for_runs(SLOW_QUERIES + 2).await;
+        begin_stage(1);
+
+        let mut add = pin!(member.add());
+        let early = tokio::time::timeout(Duration::from_millis(500), &mut add).await;
+        begin_stage(2);
+        if early.is_err() {
+            add.await.unwrap();
+        }
+        early.is_err()
+    };
+    let (reports, total, has_waited) = tokio::join!(reports, total, write);
+
+    assert!(reports.into_iter().all(|report| report.unwrap()));
+    assert!(total.unwrap() && has_waited);
+}

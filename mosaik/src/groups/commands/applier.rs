@@ -428,7 +428,7 @@ fn charge_panic(core: &MemberState, session: SessionId, command: &[u8], cost: Du
 
 impl ReplicatedState for ReplicaApplier {
     fn gate(&self) -> Arc<RwLock<()>> {
-        self.core.service::<QueryGate>().0.clone()
+        self.core.service::<QueryGate>().lock()
     }
 
     fn prepare(&mut self, payload: &LogPayload) -> bool {

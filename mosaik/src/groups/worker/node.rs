@@ -14,6 +14,7 @@ use crate::groups::{
         tracker::ResultsTracker,
     },
     consensus::raft::{InitialSnapshot, NodeParts, RaftNode, Timing},
+    member::query_gate::QueryGate,
     storage::{MemberDisk, StoredLog},
     types::{
         error::storage::StorageError,
@@ -117,6 +118,7 @@ impl LocalRaft {
             Some(tracker),
         );
         if let LogStart::Resumed = log_start {
+            let _gate = cx.core.service::<QueryGate>().lock().write_owned().await;
             applier.reveal();
         }
         let config = cx.config();

@@ -58,6 +58,8 @@ pub(super) struct Machine {
     replicated: Option<Box<dyn ReplicatedState>>,
     gate: Arc<RwLock<()>>,
     held_gate: Weak<OwnedRwLockWriteGuard<()>>,
+    /// Held from an entry until it is published, which takes the state's own lock again.
+    gate_until_published: Option<Arc<OwnedRwLockWriteGuard<()>>>,
     last: Option<EntryId>,
     membership: StoredMembership,
     log: RaftLog,
@@ -126,6 +128,7 @@ impl Machine {
         Self {
             gate: replicated.gate(),
             held_gate: Weak::new(),
+            gate_until_published: None,
             replicated: Some(replicated),
             last: None,
             membership: StoredMembership::default(),
@@ -255,11 +258,18 @@ impl Machine {
     }
 
     async fn restore(&mut self, snapshot: RaftSnapshot) -> io::Result<()> {
+        // While a thread waits for the state's own lock, its readers block the runtime.
+        let gate = match self.own_gate() {
+            Some(gate) => gate,
+            None => Arc::new(self.gate.clone().write_owned().await),
+        };
         let bytes = snapshot.snapshot.bytes.clone();
         self.replace_blocking("raft-restore", move |state| state.restore(&bytes.to_bytes()))
             .await?;
         self.last = snapshot.meta.last_log_id;
         self.set_membership(snapshot.meta.last_membership.clone())?;
+        drop(gate);
+
         let provenance = self.replicated()?.provenance();
         let saved = self.log.save_snapshot(&snapshot, provenance).await;
         saved.map_err(|error| self.fail(&error.to_string()))?;
@@ -366,13 +376,15 @@ impl RaftStateMachine<Types> for Machine {
                     }
 
                     let applied = self.apply_item(entry.log_id, &logged.item).await;
-                    drop(gate);
+                    self.gate_until_published = Some(gate);
                     if let Err(error) = applied {
                         self.answer(&mut responders)?;
                         return Err(error);
                     }
                 }
                 EntryPayload::Membership(membership) => {
+                    // A member that is added replaces the state which its handles read.
+                    self.gate_until_published = Some(self.lock_gate(&mut responders).await?);
                     self.set_membership(StoredMembership::new(Some(entry.log_id), membership))?;
                 }
             }
@@ -435,12 +447,16 @@ impl RaftStateMachine<Types> for Machine {
 }
 
 impl Machine {
+    fn own_gate(&mut self) -> Option<Arc<OwnedRwLockWriteGuard<()>>> {
+        self.gate_until_published.take().or_else(|| self.held_gate.upgrade())
+    }
+
     /// Waits for the slow queries. The entries before them get their responses first.
     async fn lock_gate(
         &mut self,
         responders: &mut Vec<ApplyResponder<Types>>,
     ) -> io::Result<Arc<OwnedRwLockWriteGuard<()>>> {
-        if let Some(gate) = self.held_gate.upgrade() {
+        if let Some(gate) = self.own_gate() {
             return Ok(gate);
         }
         if let Ok(gate) = self.gate.clone().try_write_owned() {
@@ -464,10 +480,13 @@ impl Machine {
 
     /// Publishes the applied entries, and only then completes their proposals.
     fn answer(&mut self, responders: &mut Vec<ApplyResponder<Types>>) -> io::Result<()> {
+        let gate = self.gate_until_published.take();
         let replicated = self.replicated()?;
         if catch_unwind(AssertUnwindSafe(|| replicated.publish())).is_err() {
             return Err(self.fail("the replicated state panicked"));
         }
+        drop(gate);
+
         self.publish();
         for responder in responders.drain(..) {
             responder.send(());

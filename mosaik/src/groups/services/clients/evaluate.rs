@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{
     protocol::{ClientResponse, ReadBatch, ReadResult, ReadTypes},
-    query_times::{QueryThread, QueryTimes, run_blocking, thread_for},
+    query_times::{QueryThread, QueryTimes, choose_thread, run_blocking},
 };
 use crate::{
     groups::{
@@ -107,7 +107,7 @@ async fn evaluate_queries(
     types: ReadTypes,
     mut queries: Vec<Bytes>,
 ) -> Option<ClientResponse> {
-    let thread = thread_for(core, queries.iter().map(kind_of));
+    let thread = choose_thread(core, queries.iter().map(kind_of));
     if thread == QueryThread::Task {
         return evaluate_now(core, barrier, types, &queries);
     }

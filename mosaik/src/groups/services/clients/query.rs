@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     RelayError, call_leader,
     protocol::MEMBER_QUERIES,
-    query_times::{QueryThread, QueryTimes, run_blocking, thread_for},
+    query_times::{QueryThread, QueryTimes, choose_thread, run_blocking},
 };
 use crate::groups::{
     commands::reads::catch_up,
@@ -49,7 +49,7 @@ impl<M: StateMachine> TypedMember<M> {
         limit: Duration,
     ) -> Option<QueryResultAt<M>> {
         let kind = BuildHasherDefault::<DefaultHasher>::new().hash_one(discriminant(&query));
-        let thread = thread_for(self.core(), [kind]);
+        let thread = choose_thread(self.core(), [kind]);
         if thread == QueryThread::Task {
             return Some(self.timed_query(kind, query));
         }

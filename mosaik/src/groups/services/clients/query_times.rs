@@ -1,6 +1,6 @@
 //! Decides on which thread a query runs. A slow one must not block the tasks that keep the leader.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{
     sync::oneshot,
@@ -24,7 +24,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(10);
 pub(super) enum QueryThread {
     /// The task of its caller.
     Task,
-    /// A blocking thread, for which it does not wait behind slow queries.
+    /// A blocking thread, which does not count towards the limit on slow queries.
     BlockingAtOnce,
     Blocking,
 }
@@ -33,7 +33,7 @@ pub(super) enum QueryThread {
 struct RecentRuns {
     /// The number of quick runs that it still needs after a slow one.
     needed: u32,
-    /// The number of quick runs since its last pause.
+    /// The number of runs since its last pause.
     without_pause: u32,
     ended: Instant,
 }
@@ -79,7 +79,10 @@ impl QueryTimes {
     }
 }
 
-pub(super) fn thread_for(core: &MemberState, kinds: impl IntoIterator<Item = u64>) -> QueryThread {
+pub(super) fn choose_thread(
+    core: &MemberState,
+    kinds: impl IntoIterator<Item = u64>,
+) -> QueryThread {
     match core.service::<QueryTimes>().thread_for(kinds) {
         // A query takes no simulated time, and a thread would make the run less repeatable.
         QueryThread::BlockingAtOnce if core.discovery().is_simulated() => QueryThread::Task,
@@ -89,35 +92,30 @@ pub(super) fn thread_for(core: &MemberState, kinds: impl IntoIterator<Item = u64
 
 /// Runs queries on a blocking thread. Returns `None` if they cannot begin within `limit`, or the node has ended.
 pub(super) async fn run_blocking<T: Send + 'static>(
-    core: &MemberState,
+    core: &Arc<MemberState>,
     thread: QueryThread,
     limit: Duration,
     queries: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    let gate = core.service::<QueryGate>().0.clone();
-    let tasks = core.tasks().clone();
+    let member = core.clone();
     let (mut sender, result) = oneshot::channel();
-    let needs_gate = thread == QueryThread::Blocking;
-    let limit = if needs_gate { limit } else { SLOW };
 
     // A caller that stopped polling while it waited for the gate would hold it, and stop the applier.
     core.tasks().spawn("groups.query", async move {
-        let acquired = tokio::select! {
+        let entering = member.service::<QueryGate>().enter(thread == QueryThread::Blocking);
+        let entered = tokio::select! {
             biased;
             () = sender.closed() => return,
-            acquired = timeout(limit, gate.read_owned()) => acquired,
+            entered = timeout(limit, entering) => entered,
         };
-        let guard = acquired.ok();
-        if needs_gate && guard.is_none() {
-            return;
-        }
+        let Ok(guard) = entered else { return };
 
         let run = move || {
             let output = queries();
             drop(guard);
             sender.send(output).ok();
         };
-        tasks.blocking("groups.query", run).await;
+        member.tasks().blocking("groups.query", run).await;
     });
     result.await.ok()
 }
