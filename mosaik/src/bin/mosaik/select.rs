@@ -7,7 +7,8 @@ use futures::future::join_all;
 use mosaik::{
     PeerId, UniqueId,
     inspect::{
-        DynamicValue, GroupOverview, MemberReport, MemberRole, MemberStatus, Overview, Survey,
+        DynamicValue, GroupOverview, InspectError, MemberReport, MemberRole, MemberStatus,
+        Overview, Survey,
     },
     primitives::ShortFmtExt,
 };
@@ -78,9 +79,17 @@ pub async fn peer_among(
     if namesakes.len() > 1 {
         let ping = |peer: &PeerId| timeout(observer.timeout, observer.inspector().ping(*peer));
         let pongs = join_all(namesakes.iter().map(ping)).await;
-        let responses = namesakes.into_iter().zip(pongs);
-        running
-            .extend(responses.filter_map(|(peer, pong)| matches!(pong, Ok(Ok(_))).then_some(peer)));
+        for (peer, pong) in namesakes.into_iter().zip(pongs) {
+            // A node that refuses is running too.
+            match pong.unwrap_or(Err(InspectError::Timeout)) {
+                Err(
+                    InspectError::Unreachable(_)
+                    | InspectError::Timeout
+                    | InspectError::Interrupted(_),
+                ) => {}
+                _ => running.push(peer),
+            }
+        }
     }
 
     let peers = if running.is_empty() { peers } else { running };
