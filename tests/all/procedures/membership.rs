@@ -2,10 +2,10 @@
 
 use mosaik::{
     Network,
-    collections::{Map, StoreId},
-    groups::{Group, KeptResponses, OperateError},
+    collections::{CollectionConfig, Map, StoreId},
+    groups::{Group, KeptResponses, OperateError, Storage},
     network::RotatedKeys,
-    testing::{Faults, reconfigure},
+    testing::{DiskFaults, Faults, reconfigure},
 };
 use mosaik_tests::{
     ledger::{Ledger, LedgerSettings},
@@ -124,10 +124,13 @@ fn short_id(map: &Map<u8, u8>) -> String {
     map.group_id().as_bytes()[..5].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Rotates a map's key on all members but the leader, and then starts the last node with the old key.
-async fn check_missed_rotation(nodes: &mut [Network; 5], id: StoreId, both_keys: RotatedKeys) {
-    let open = |node: &Network| Map::<u8, u8>::new(node, id);
-    let mut maps = Vec::from_iter(nodes[..4].iter().map(open));
+/// Rotates a map's key on all writers but the leader. Returns their maps, and the position of that writer.
+async fn miss_rotation(
+    nodes: &mut [Network],
+    open: impl Fn(&Network) -> Map<u8, u8>,
+    both_keys: RotatedKeys,
+) -> (Vec<Map<u8, u8>>, usize) {
+    let mut maps = Vec::from_iter(nodes.iter().map(&open));
     sleep(secs(10)).await;
     maps[0].insert(0, 0).await.unwrap();
     let report = nodes[0].inspector().status(nodes[0].local().id()).await.unwrap();
@@ -136,7 +139,7 @@ async fn check_missed_rotation(nodes: &mut [Network; 5], id: StoreId, both_keys:
     let name = short_id(&maps[0]);
 
     for keys in [both_keys, RotatedKeys::new("new")] {
-        for node in (0..4).filter(|node| *node != forgotten) {
+        for node in (0..nodes.len()).filter(|node| *node != forgotten) {
             reconfigure(nodes, node, |builder| builder.with_rotated_keys(&name, keys)).await;
             maps[node] = open(&nodes[node]);
             sleep(secs(15)).await;
@@ -144,31 +147,49 @@ async fn check_missed_rotation(nodes: &mut [Network; 5], id: StoreId, both_keys:
     }
 
     sleep(secs(60)).await;
+    (maps, forgotten)
+}
+
+fn has_missed_rotation(node: &Network) -> bool {
+    node.readiness().reasons().concat().contains("missed a rotation")
+}
+
+/// Leaves one writer out of a rotation, and then starts the last node with the old key. Returns the reason
+/// why that node is unready.
+async fn check_missed_rotation(
+    nodes: &mut [Network; 5],
+    id: StoreId,
+    both_keys: RotatedKeys,
+) -> String {
+    let open = |node: &Network| Map::<u8, u8>::new(node, id);
+    let (maps, forgotten) = miss_rotation(&mut nodes[..4], open, both_keys).await;
     for (node, map) in maps.iter().enumerate() {
         assert_eq!(map.insert(1, 1).await.is_err(), node == forgotten, "node {node}");
         assert_eq!(map.get(&0), Some(0), "node {node}");
-
-        let reasons = nodes[node].readiness().reasons().concat();
-        assert_eq!(reasons.contains("missed a rotation"), node == forgotten, "{reasons}");
+        assert_eq!(has_missed_rotation(&nodes[node]), node == forgotten, "node {node}");
     }
     nodes[forgotten].leave().await;
 
     nodes.restart(4).await;
     let late = open(&nodes[4]);
     assert!(timeout(secs(60), late.when().online()).await.is_err());
-    assert!(nodes[4].readiness().reasons().concat().contains("runs it under another key"));
+    nodes[4].readiness().reasons().concat()
 }
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn writers_with_the_original_key_neither_lead_nor_fork(mut nodes: [Network; 5]) {
     let secret_id = StoreId::from_bytes([7; 32]);
-    check_missed_rotation(&mut nodes, secret_id, RotatedKeys::new("new").with_original()).await;
+    let both_keys = RotatedKeys::new("new").with_original();
+    let reason = check_missed_rotation(&mut nodes, secret_id, both_keys).await;
+    assert!(reason.contains("missed a rotation"), "{reason}");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn writers_with_only_the_public_name_neither_lead_nor_fork(mut nodes: [Network; 5]) {
     let id = StoreId::from("bank.rates");
-    check_missed_rotation(&mut nodes, id, RotatedKeys::new("new").with_original()).await;
+    let both_keys = RotatedKeys::new("new").with_original();
+    let reason = check_missed_rotation(&mut nodes, id, both_keys).await;
+    assert!(reason.contains("missed a rotation"), "{reason}");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -179,5 +200,98 @@ async fn writers_with_an_earlier_rotated_key_neither_lead_nor_fork(mut nodes: [N
         let keys = RotatedKeys::new("old");
         reconfigure(&mut nodes, node, |builder| builder.with_rotated_keys(&name, keys)).await;
     }
-    check_missed_rotation(&mut nodes, id, RotatedKeys::new("new").with_previous("old")).await;
+
+    let both_keys = RotatedKeys::new("new").with_previous("old");
+    let reason = check_missed_rotation(&mut nodes, id, both_keys).await;
+    assert!(reason.contains("runs it under another key"), "{reason}");
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn writer_that_was_cut_off_during_a_rotation_goes_offline(mut nodes: [Network; 3]) {
+    let mut maps = nodes.each_ref().map(|node| open_rates(node, Storage::Memory));
+    sleep(secs(10)).await;
+
+    let (name, keys) = (short_id(&maps[0]), RotatedKeys::new("new"));
+    nodes.partition(&[&[0], &[1, 2]]);
+    for node in [1, 2] {
+        reconfigure(&mut nodes, node, |builder| builder.with_rotated_keys(&name, keys)).await;
+        maps[node] = open_rates(&nodes[node], Storage::Memory);
+    }
+    nodes.heal();
+    sleep(secs(60)).await;
+
+    assert!(maps[0].insert(1, 1).await.is_err());
+    assert!(has_missed_rotation(&nodes[0]));
+    maps[1].insert(1, 1).await.unwrap();
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn one_stray_writer_with_a_rotated_key_does_not_stop_a_lone_one(mut nodes: [Network; 2]) {
+    let map = open_rates(&nodes[0], Storage::Memory);
+    sleep(secs(10)).await;
+
+    let (name, keys) = (short_id(&map), RotatedKeys::new("new"));
+    reconfigure(&mut nodes, 1, |builder| builder.with_rotated_keys(&name, keys)).await;
+    let _stray = open_rates(&nodes[1], Storage::Memory);
+    sleep(secs(60)).await;
+
+    map.insert(1, 1).await.unwrap();
+    assert!(!has_missed_rotation(&nodes[0]));
+}
+
+fn open_rates(node: &Network, storage: Storage) -> Map<u8, u8> {
+    Map::new_with_config(node, "bank.rates", CollectionConfig::default().with_storage(storage))
+}
+
+/// Leaves one writer out of a rotation, stops the others, and restarts it. Returns its map and position.
+async fn check_lone_old_writer(nodes: &mut [Network], storage: Storage) -> (Map<u8, u8>, usize) {
+    let open = |node: &Network| open_rates(node, storage);
+    let (maps, forgotten) =
+        miss_rotation(nodes, open, RotatedKeys::new("new").with_original()).await;
+
+    for node in (0..nodes.len()).filter(|node| *node != forgotten) {
+        nodes.cut_power(node);
+    }
+    sleep(secs(60)).await;
+    assert!(maps[forgotten].insert(1, 1).await.is_err());
+    assert!(has_missed_rotation(&nodes[forgotten]));
+
+    nodes.cut_power(forgotten);
+    nodes.restart(forgotten).await;
+    let map = open(&nodes[forgotten]);
+    assert!(timeout(secs(300), map.when().online()).await.is_err());
+    assert!(has_missed_rotation(&nodes[forgotten]));
+    (map, forgotten)
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn lone_old_writer_stays_offline_until_it_has_the_new_key(mut nodes: [Network; 2]) {
+    let (map, forgotten) = check_lone_old_writer(&mut nodes, Storage::Memory).await;
+
+    let (name, keys) = (short_id(&map), RotatedKeys::new("new"));
+    reconfigure(&mut nodes, forgotten, |builder| builder.with_rotated_keys(&name, keys)).await;
+    let map = open_rates(&nodes[forgotten], Storage::Memory);
+    timeout(secs(300), map.when().online()).await.unwrap();
+}
+
+#[mosaik::network_test(sim, disk, seed = 1)]
+async fn lone_old_writer_stays_offline_until_the_rotation_is_undone(mut nodes: [Network; 3]) {
+    let (map, forgotten) = check_lone_old_writer(&mut nodes, Storage::Disk).await;
+
+    let (name, keys) = (short_id(&map), RotatedKeys::new("new").with_original());
+    let others = Vec::from_iter((0..3).filter(|node| *node != forgotten));
+    let mut maps = Vec::new();
+    for &node in &others {
+        reconfigure(&mut nodes, node, |builder| builder.with_rotated_keys(&name, keys)).await;
+        maps.push(open_rates(&nodes[node], Storage::Disk));
+    }
+    sleep(secs(60)).await;
+    map.insert(1, 1).await.unwrap();
+
+    // The record is gone too, so the writer may go on alone.
+    (0..3).for_each(|node| nodes.cut_power(node));
+    nodes.restart(forgotten).await;
+    let map = open_rates(&nodes[forgotten], Storage::Disk);
+    timeout(secs(300), map.when().online()).await.unwrap();
+    assert_eq!(map.get(&0), Some(0));
 }

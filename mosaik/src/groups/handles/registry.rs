@@ -438,6 +438,7 @@ impl Registry {
             writer,
             replica_factory: core.replica_factory.get_or_init(|| Arc::new(replica_factory)).clone(),
             store: self.store.clone().filter(|_| config.storage == Storage::Disk),
+            node_store: self.store.clone(),
             operations,
             bonds: self.bonds.clone(),
             discovery: self.discovery.clone(),

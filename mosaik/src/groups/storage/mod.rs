@@ -13,6 +13,7 @@ pub(super) mod fuzzing;
 mod history;
 mod member;
 mod membership;
+mod missed_rotation;
 mod monitor;
 mod names;
 mod parallel;

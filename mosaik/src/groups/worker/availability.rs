@@ -59,7 +59,7 @@ impl Availability<'_> {
         let allowed = flags.takes_commands()
             && !self.tickets_expired
             && !is_twin
-            && !self.is_outnumbered()
+            && !self.has_missed_rotation()
             && !view.is_stalled
             && active.is_current()
             && !self.cx.core.results().read(ResultsState::is_closed)
@@ -87,17 +87,18 @@ impl Availability<'_> {
                 .waiting_reason(active, is_new)
                 .map(|it| Unready::Waiting(format!("{name} {it}"))),
             _ if is_online => None,
-            _ if conflict.is_some_and(KeyConflict::is_outnumbered) => {
+            _ if conflict.is_some_and(KeyConflict::lacks_majority) => {
+                let node = self.cx.core.local().fmt_short();
                 Some(Unready::OutdatedKey(format!(
-                    "{name} has missed a rotation of keys; back it up if it may be the only copy, and restart this node with the current --rotated-keys"
+                    "{name} has missed a rotation of keys; restart this node with the current --rotated-keys. If it may hold the only copy, first run `mosaik backup` with `--local --node {node}`"
                 )))
             }
             _ => self.offline_reason(outage),
         };
         if let Some(Unready::Waiting(reason)) = &mut unready
-            && let Some(conflict) = conflict
+            && let Some(peer) = conflict.and_then(|conflict| conflict.peer)
         {
-            let peer = conflict.peer.fmt_short();
+            let peer = peer.fmt_short();
             *reason += &format!(
                 ". But {peer} runs it under another key, so this may last until you restart the outdated one of the two with the current --rotated-keys"
             );
@@ -198,9 +199,9 @@ impl Availability<'_> {
         }))
     }
 
-    /// Returns true if most writers have left for a later key, so that this one has a quorum without them.
-    fn is_outnumbered(&self) -> bool {
-        self.peers.key_conflict(Instant::now()).is_some_and(KeyConflict::is_outnumbered)
+    /// Returns true if half of the writers have left for a later key. This one may have a quorum without them.
+    fn has_missed_rotation(&self) -> bool {
+        self.peers.key_conflict(Instant::now()).is_some_and(KeyConflict::lacks_majority)
             && spec::strict(self.cx.config()).is_none()
     }
 

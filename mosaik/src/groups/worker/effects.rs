@@ -45,6 +45,10 @@ impl Worker {
         let history = contest_summary(&self.cx, self.raft.active(), &self.peers).await;
         self.formation.set_history(history);
 
+        let lacks_rotation = !self.cx.config().keyring.is_rotated();
+        let later_writers = self.peers.count_later_writers(lacks_rotation, Instant::now());
+        self.missed_rotation.store(&self.cx, later_writers).await;
+
         // A leader with an outdated key would keep the state from the members that have only the new one.
         let keys = self.peers.key_conflict(Instant::now());
         let is_left_behind = keys.is_some_and(KeyConflict::is_left_behind);
@@ -228,8 +232,10 @@ impl Worker {
         None
     }
 
-    /// Starts the Raft node of the stored member, if the formation has resumed one.
+    /// Loads a missed rotation, and starts the Raft node of the stored member, if the formation has resumed one.
     pub(super) async fn resume(&mut self) -> Result<(), StorageError> {
+        self.peers.resume_later_writers(self.missed_rotation.load(&self.cx));
+
         let Some(incarnation) = self.formation.resumed() else { return Ok(()) };
         match self.persistence.resume_log(&self.cx).await {
             Ok(None) => {}

@@ -29,6 +29,7 @@ mod handover;
 mod incarnation;
 mod lag;
 mod members;
+mod missed_rotation;
 mod node;
 mod notes;
 mod opening;
@@ -68,6 +69,7 @@ use self::{
     evictions::Evictions,
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
+    missed_rotation::MissedRotation,
     node::LocalRaft,
     notes::NotesKeeper,
     peers::KnownPeers,
@@ -85,7 +87,6 @@ use super::{
         autopilot::{Autopilot, AutopilotView},
         bonds::BondEvent,
         formation::{DiscardReason, Formation, Input},
-        grid::TickGrid,
         pacing::PACED_GROUPS,
     },
     health::{outage::Outage, reporter::OutageReporter},
@@ -121,6 +122,7 @@ struct Worker {
     peers: KnownPeers,
     dead_peers: DeadPeerTracker,
     startup: StartupWait,
+    missed_rotation: MissedRotation,
     changes: MembershipChanges,
     evictions: Evictions,
     notes: NotesKeeper,
@@ -179,7 +181,7 @@ impl Worker {
         raft: LocalRaft,
         persistence: Persistence,
         sessions: ClientSessions,
-        grid: TickGrid,
+        parts: &WorkerParts,
     ) -> Self {
         Self {
             changes: MembershipChanges::new(Autopilot::new(spec::autopilot(cx.config()))),
@@ -192,6 +194,7 @@ impl Worker {
             peers: KnownPeers::default(),
             dead_peers: DeadPeerTracker::default(),
             startup: StartupWait::default(),
+            missed_rotation: MissedRotation::new(parts.node_store.clone()),
             evictions: Evictions::default(),
             notes: NotesKeeper::default(),
             tickets: TicketTracker::default(),
@@ -199,7 +202,7 @@ impl Worker {
             outages: OutageReporter::default(),
             upgrades: Upgrades::default(),
             departure: None,
-            ticks: TickSchedule::new(grid),
+            ticks: TickSchedule::new(parts.grid),
             wrong_clock_since: None,
             exit: None,
         }

@@ -16,6 +16,11 @@ pub(super) struct OtherKeys {
     newer_key: Option<UniqueId>,
     /// True once a writer has had only that key.
     is_outdated: bool,
+    /// The most writers that have had a later key at one time. It outlasts their dials, until more writers
+    /// have this node's key, or a rollback is complete.
+    later_writers: usize,
+    /// True if a peer has bonded with both keys since the last dial with a rotated one.
+    is_rolling_back: bool,
 }
 
 #[derive(Debug)]
@@ -27,8 +32,8 @@ struct RefusedDial {
 /// The other keys as of one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeyConflict {
-    /// Any peer with another key.
-    pub(super) peer: PeerId,
+    /// Any peer with another key that has dialled recently.
+    pub(super) peer: Option<PeerId>,
     /// The number of writers with another rotated key. Any other peer may be the one that a rotation
     /// has shut out, and must hold nothing up.
     theirs: usize,
@@ -47,6 +52,7 @@ impl OtherKeys {
     ) -> bool {
         let is_rotated = rotated_key.is_some();
         self.is_outdated |= is_rotated && rotated_key == self.newer_key;
+        self.is_rolling_back &= !is_rotated;
 
         self.dials.retain(|_, dial| now - dial.at < REDIAL_LIMIT);
         self.dials.insert(peer, RefusedDial { at: now, is_rotated }).is_none()
@@ -58,6 +64,33 @@ impl OtherKeys {
 
     pub(super) fn on_newer_key(&mut self, key: UniqueId) {
         self.newer_key = Some(key);
+        self.is_rolling_back = true;
+    }
+
+    pub(super) fn resume(&mut self, later_writers: usize) {
+        self.later_writers = later_writers;
+    }
+
+    /// Updates and returns the number of writers with a later key. `lacks_rotation` is true if this node has
+    /// no rotated key.
+    pub(super) fn count_later_writers(
+        &mut self,
+        count_ours: impl Fn() -> usize,
+        lacks_rotation: bool,
+        now: Instant,
+    ) -> usize {
+        // A node that has not seen the rotation begin yields only to a majority, not to one stray writer.
+        let rotated = self.count_rotated(now);
+        if self.is_outdated || lacks_rotation && rotated > 0 && rotated > count_ours() {
+            self.later_writers = self.later_writers.max(rotated);
+        }
+
+        // The number alone may be too high: a writer that restarts with a new id counts twice.
+        let is_rolled_back = self.is_rolling_back && rotated == 0;
+        if self.later_writers > 0 && (is_rolled_back || count_ours() > self.later_writers) {
+            self.later_writers = 0;
+        }
+        self.later_writers
     }
 
     pub(super) fn conflict(
@@ -65,13 +98,25 @@ impl OtherKeys {
         count_ours: impl FnOnce() -> usize,
         now: Instant,
     ) -> Option<KeyConflict> {
-        let recent = self.dials.iter().filter(|(_, dial)| now - dial.at < REDIAL_LIMIT);
+        let peer = self.recent_dials(now).next().map(|(peer, _)| *peer);
+        if peer.is_none() && self.later_writers == 0 {
+            return None;
+        }
+
         Some(KeyConflict {
-            peer: *recent.clone().next()?.0,
-            theirs: recent.filter(|(_, dial)| dial.is_rotated).count(),
+            peer,
+            theirs: self.count_rotated(now).max(self.later_writers),
             ours: count_ours(),
-            is_outdated: self.is_outdated,
+            is_outdated: self.is_outdated || self.later_writers > 0,
         })
+    }
+
+    fn recent_dials(&self, now: Instant) -> impl Iterator<Item = (&PeerId, &RefusedDial)> {
+        self.dials.iter().filter(move |(_, dial)| now - dial.at < REDIAL_LIMIT)
+    }
+
+    fn count_rotated(&self, now: Instant) -> usize {
+        self.recent_dials(now).filter(|(_, dial)| dial.is_rotated).count()
     }
 }
 
@@ -81,9 +126,9 @@ impl KeyConflict {
         self.is_outdated && self.theirs > 0
     }
 
-    /// Returns true if most writers have a later key.
-    pub(super) fn is_outnumbered(self) -> bool {
-        self.is_outdated && self.theirs > self.ours
+    /// Returns true if at least half of the writers have a later key.
+    pub(super) fn lacks_majority(self) -> bool {
+        self.is_outdated && self.theirs >= self.ours
     }
 
     /// Returns true if a node that has just started may have missed a whole rotation. Two rotated keys
@@ -113,9 +158,43 @@ mod tests {
         );
 
         keys.on_dial(peer(3), Some("new".into()), now);
-        let [alone, with_another] = [1, 2].map(|ours| keys.conflict(|| ours, now).unwrap());
-        assert!(alone.is_outnumbered() && alone.may_be_outdated(true));
-        assert!(with_another.is_left_behind() && !with_another.is_outnumbered());
+        let [alone, with_others] = [1, 3].map(|ours| keys.conflict(|| ours, now).unwrap());
+        assert!(alone.lacks_majority() && alone.may_be_outdated(true));
+        assert!(with_others.is_left_behind() && !with_others.lacks_majority());
         assert!(keys.conflict(|| 1, now + REDIAL_LIMIT).is_none());
+    }
+
+    #[test]
+    fn later_writers_outlast_their_dials_until_more_have_this_key() {
+        let mut keys = OtherKeys::default();
+        let now = Instant::now();
+        for writer in [1, 2] {
+            keys.on_dial(peer(writer), Some("new".into()), now);
+        }
+        assert_eq!(keys.count_later_writers(|| 1, false, now), 0);
+        assert_eq!(keys.count_later_writers(|| 2, true, now), 0);
+        assert_eq!(keys.count_later_writers(|| 1, true, now), 2);
+
+        let later = now + REDIAL_LIMIT;
+        assert_eq!(keys.count_later_writers(|| 2, false, later), 2);
+        let conflict = keys.conflict(|| 2, later).unwrap();
+        assert!(conflict.is_left_behind() && conflict.lacks_majority());
+
+        assert_eq!(keys.count_later_writers(|| 3, false, later), 0);
+        assert!(keys.conflict(|| 1, later).is_none());
+    }
+
+    #[test]
+    fn rollback_is_complete_once_no_writer_has_only_the_later_key() {
+        let mut keys = OtherKeys::default();
+        let now = Instant::now();
+        keys.resume(5);
+        keys.on_newer_key("new".into());
+        keys.on_dial(peer(1), Some("new".into()), now);
+        assert_eq!(keys.count_later_writers(|| 2, true, now + REDIAL_LIMIT), 5);
+
+        keys.on_newer_key("new".into());
+        assert_eq!(keys.count_later_writers(|| 3, true, now), 5);
+        assert_eq!(keys.count_later_writers(|| 3, true, now + REDIAL_LIMIT), 0);
     }
 }

@@ -90,8 +90,16 @@ impl KnownPeers {
     }
 
     pub(super) fn key_conflict(&self, now: Instant) -> Option<KeyConflict> {
-        let count_writers = || 1 + self.statuses.values().filter(|status| !status.observer).count();
-        self.other_keys.conflict(count_writers, now)
+        self.other_keys.conflict(|| count_writers(&self.statuses), now)
+    }
+
+    pub(super) fn resume_later_writers(&mut self, count: usize) {
+        self.other_keys.resume(count);
+    }
+
+    /// See [`OtherKeys::count_later_writers`].
+    pub(super) fn count_later_writers(&mut self, lacks_rotation: bool, now: Instant) -> usize {
+        self.other_keys.count_later_writers(|| count_writers(&self.statuses), lacks_rotation, now)
     }
 
     pub(super) fn on_results(&mut self, peer: PeerId, claim: Option<ResultsClaim>) {
@@ -190,6 +198,11 @@ impl KnownPeers {
     pub(super) fn preference(&self, member: &MemberId) -> Option<VotingPreference> {
         self.statuses.values().find(|status| status.member == *member).map(|it| preference(it))
     }
+}
+
+/// Counts the bonded writers and this node.
+fn count_writers(statuses: &BTreeMap<PeerId, Box<FormationStatus>>) -> usize {
+    1 + statuses.values().filter(|status| !status.observer).count()
 }
 
 pub(super) fn preference(status: &FormationStatus) -> VotingPreference {

@@ -57,6 +57,8 @@ pub(crate) struct WorkerParts {
     pub(crate) telemetry: Meters,
     /// `None` for a member in memory.
     pub(crate) store: Option<DiskStore>,
+    /// `None` for a node without a data directory.
+    pub(crate) node_store: Option<DiskStore>,
     /// Cancelled to stop the member gracefully.
     pub(crate) leave: CancellationToken,
     pub(crate) succession: WorkerSuccession,
@@ -249,7 +251,7 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
     };
     let inputs =
         GroupWorkerInputs { events, peers, reports: received_reports, leave: parts.leave.clone() };
-    (Worker::new(cx, formation, raft, persistence, sessions, parts.grid), inputs)
+    (Worker::new(cx, formation, raft, persistence, sessions, parts), inputs)
 }
 
 /// Adds the group to this node's record again.
