@@ -322,9 +322,10 @@ async fn quick_method_passes_slow_queries_and_blocks_no_thread_when_it_turns_slo
         }
     }
 
+    // No command yet: a checkpoint follows the first, and would hold the quick method back.
     let [node] = mosaik_tests::nodes::<1>().await;
     let member = Till::join(&node, key());
-    within(member.add()).await.unwrap();
+    within(member.when().online()).await;
     member.total(0).await.unwrap();
 
     let reports = join_all((0..SLOW_QUERIES).map(|_| member.report()));
@@ -338,6 +339,8 @@ async fn quick_method_passes_slow_queries_and_blocks_no_thread_when_it_turns_slo
 
         let mut add = pin!(member.add());
         let early = tokio::time::timeout(Duration::from_millis(500), &mut add).await;
+        // This would block if the applier were waiting for the state's own lock.
+        assert_eq!(member.read(|till| till.0), 0);
         begin_stage(2);
         if early.is_err() {
             add.await.unwrap();
