@@ -1,6 +1,7 @@
 //! Large states: panics, slow clones, and the limit.
 
 use std::{
+    collections::HashMap,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -219,6 +220,46 @@ async fn panic_is_undone_in_a_state_with_a_lock_that_is_too_large_to_probe(
     pass(60).await;
     bank.deposit(100).await.unwrap_err();
     assert_eq!(bank.deposit(1).await.unwrap(), 2);
+}
+
+/// Each of its encodings has another order.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "HashMap<u8, u8>", into = "HashMap<u8, u8>")]
+struct Rates;
+
+impl From<HashMap<u8, u8>> for Rates {
+    fn from(_: HashMap<u8, u8>) -> Self {
+        Self
+    }
+}
+
+impl From<Rates> for HashMap<u8, u8> {
+    fn from(_: Rates) -> Self {
+        (0..20).zip(0..20).collect()
+    }
+}
+
+#[mosaik::group_state("tests.large.varying", quorum = 1)]
+#[derive(Clone, Default)]
+struct VaryingBank(SharedTotal, Rates);
+
+#[mosaik::group_state]
+impl VaryingBank {
+    pub fn deposit(&mut self, amount: u64) -> u64 {
+        assert_ne!(amount, 0, "on purpose");
+        *self.0.0.lock().unwrap() += amount;
+        self.0.clone().into()
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn panic_repeats_no_command_in_a_shared_state_whose_encoding_varies(nodes: [Network; 1]) {
+    let bank = VaryingBank::join(&nodes[0], key());
+    within(bank.when().online()).await;
+
+    bank.deposit(10).await.unwrap();
+    bank.deposit(0).await.unwrap_err();
+    assert_eq!(bank.deposit(1).await.unwrap(), 11);
 }
 
 // On real threads, where commands run while a snapshot is written.

@@ -81,6 +81,9 @@ pub(super) struct SharingDetector {
 pub(super) struct SharingProbe {
     state: Box<dyn FrozenMachine>,
     hash: Digest,
+    /// `None` for a large state.
+    unordered_hash: Option<Digest>,
+    has_lock: bool,
     is_shared: Arc<AtomicBool>,
 }
 
@@ -115,11 +118,7 @@ impl SharingDetector {
 
         let encoded = state.encode().ok();
         self.is_large = encoded.as_ref().is_none_or(|bytes| bytes.len() > MAX_PROBED_BYTES);
-        Some(SharingProbe {
-            state,
-            hash: Digest::hash(&encoded?),
-            is_shared: self.is_shared.clone(),
-        })
+        Some(self.new_probe(state, &encoded?))
     }
 
     /// Probes a large state before the commands after it are applied again. A flood of panics is not probed.
@@ -150,11 +149,17 @@ impl SharingDetector {
             return None;
         };
         self.paid_until_us = self.paid_until_us.max(now_us).saturating_add(encoded.len() as u64);
-        Some(SharingProbe {
+        Some(self.new_probe(state, &encoded))
+    }
+
+    fn new_probe(&self, state: Box<dyn FrozenMachine>, encoded: &[u8]) -> SharingProbe {
+        SharingProbe {
             state,
-            hash: Digest::hash(&encoded),
+            hash: Digest::hash(encoded),
+            unordered_hash: unordered_hash(encoded),
+            has_lock: self.has_lock,
             is_shared: self.is_shared.clone(),
-        })
+        }
     }
 }
 
@@ -172,9 +177,25 @@ impl SharingProbe {
         if Digest::hash(&encoded) == self.hash {
             return false;
         }
+        if self.has_lock || unordered_hash(&encoded) != self.unordered_hash {
+            return true;
+        }
 
         // An encoding through a new hash map varies by itself. With few entries it often repeats.
         let repetitions = if encoded.len() > MAX_PROBED_BYTES { 1 } else { 32 };
         (0..repetitions).all(|_| self.state.encode().is_ok_and(|again| again == encoded))
     }
+}
+
+/// Returns a hash of a small encoding that ignores the order of its bytes, and so that of a map's entries.
+fn unordered_hash(encoded: &[u8]) -> Option<Digest> {
+    if encoded.len() > MAX_PROBED_BYTES {
+        return None;
+    }
+
+    let mut counts = [0_u32; 256];
+    for byte in encoded {
+        counts[usize::from(*byte)] += 1;
+    }
+    Some(Digest::hash(counts.map(u32::to_le_bytes).as_flattened()))
 }
