@@ -45,10 +45,17 @@ impl Rope {
         if self.pieces.is_empty() {
             return self.own.slice(start..end);
         }
+
+        let mut out = Vec::with_capacity(end - start);
+        self.copy_range(start..end, &mut out);
+        out.into()
+    }
+
+    /// Appends the bytes of a range, which must lie within the rope.
+    pub(crate) fn copy_range(&self, Range { start, end }: Range<usize>, out: &mut Vec<u8>) {
         let (before, after) =
             self.pieces.split_at(self.pieces.partition_point(|it| it.end <= start));
         let (mut at, mut own) = before.last().map_or((0, 0), |last| (last.end, last.own_before));
-        let mut out = Vec::with_capacity(end - start);
         let mut after = after.iter();
         while at < end {
             let (own_end, shared) =
@@ -60,7 +67,6 @@ impl Rope {
             }
             own = own_end;
         }
-        out.into()
     }
 
     /// Returns all bytes, in slices of `size`.
@@ -95,6 +101,10 @@ pub(crate) struct RopeBuilder {
 }
 
 impl RopeBuilder {
+    pub(crate) fn len(&self) -> usize {
+        position(&self.pieces, self.own.len())
+    }
+
     /// Returns the buffer to append to.
     pub(crate) fn buffer(&mut self) -> &mut BytesMut {
         &mut self.own
@@ -102,7 +112,7 @@ impl RopeBuilder {
 
     /// Appends bytes without copying them.
     pub(crate) fn share(&mut self, bytes: Bytes) {
-        let end = position(&self.pieces, self.own.len()) + bytes.len();
+        let end = self.len() + bytes.len();
         self.pieces.push(SharedPiece { own_before: self.own.len(), end, bytes });
     }
 

@@ -8,7 +8,7 @@ use mosaik::{
     groups::{CommandError, Connect, ConsensusConfig, GroupKey, OnceError, OnceKey, Quorum},
     testing::assert_no_divergence,
 };
-use mosaik_tests::{Counter, node_log::NodeLog};
+use mosaik_tests::Counter;
 
 use super::{Journal, found, journals, key, open, pass, within};
 
@@ -168,9 +168,7 @@ async fn keys_that_are_kept_long_have_one_share_together(nodes: [Network; 3]) {
         open(&nodes, |node| Map::<u8, u8>::new_with_config(node, "map", config.clone()), Map::when)
             .await;
     let for_ever = |node: usize| maps[node].once(OnceKey::from(node).keep_for(Duration::MAX));
-    let log = NodeLog::listen();
     for_ever(0).clear().await.unwrap();
-    assert!(log.count("may need more memory for its keys") > 0);
     assert_eq!(for_ever(1).clear().await, Err(Error::Once((), OnceError::Full)));
     maps[0].once("short").clear().await.unwrap();
 }

@@ -635,7 +635,7 @@ impl SnapshotSource for ReplicaSnapshotEncoder {
         let factory = core.replica_factory.get().filter(|_| !core.config().is_collection());
         let snapshot = self.encode().and_then(|snapshot| {
             let Some(factory) = factory else { return Ok(snapshot) };
-            let trial = state::without_hashed_keys(snapshot.to_bytes());
+            let trial = state::without_hashed_keys(&snapshot);
             match factory().with_base(format).restore(&trial, &mut Vec::new()) {
                 Ok(()) => Ok(snapshot),
                 Err(RestoreError::Unreadable(error)) => Err(error),

@@ -94,7 +94,6 @@ impl StateSize {
 pub(crate) struct KeyMonitor {
     usage: Mutex<KeyUsage>,
     has_logged: AtomicBool,
-    has_logged_memory: AtomicBool,
     /// The last attempt of this member to log its limits. Runs wait for the lock, and so stay in order.
     pub(crate) tried_at: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -107,11 +106,6 @@ impl KeyMonitor {
     pub(crate) fn set_usage(&self, config: &GroupConfig, usage: KeyUsage) {
         if should_log(&self.has_logged, usage.fill().0, WARNING_PERCENT) {
             tracing::warn!(group = %config.id.fmt_short(), "{} will soon refuse new keys of `once`; `mosaik status` has the cause", config.title.name);
-        }
-
-        let bytes = usage.peak_bytes();
-        if should_log(&self.has_logged_memory, bytes, config.consensus().once_limit) {
-            tracing::warn!(group = %config.id.fmt_short(), bytes, "{} may need more memory for its keys than `once_limit` counts; allow up to four times that limit, or lower it", config.title.name);
         }
         *self.usage.lock() = usage;
     }

@@ -264,8 +264,8 @@ impl RaftNode {
         self.0.view.borrow()
     }
 
-    /// Returns the start of the latest snapshot, which is on disk if the log is. It has all but the
-    /// machine's state.
+    /// Returns the start of the latest snapshot, which is on disk if the log is. It has at least the
+    /// layout and the formats.
     pub(crate) fn snapshot_head(&self) -> Option<Bytes> {
         Some(self.latest_snapshot().get()?.snapshot.bytes.head())
     }

@@ -14,8 +14,8 @@ use crate::{
     util::{rope::Rope, sync::Mutex},
 };
 
-/// The content of a snapshot. It is kept encoded, for members that need it; that of a collection shares
-/// its long values with the state.
+/// The content of a snapshot. It is kept encoded, for members that need it. It shares hashed keys, and a
+/// collection's long values, with the state.
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotBody {
     pub(super) bytes: Rope,

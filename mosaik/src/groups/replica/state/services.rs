@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use bytes::BytesMut;
 use serde::{Deserialize, Serialize};
 
 use super::keys::KeyTable;
-use crate::schema::{self, DecodeError, EncodeError};
+use crate::{
+    schema::{self, DecodeError, EncodeError},
+    util::rope::RopeBuilder,
+};
 
 /// The most periodic timers that a group remembers. Beyond it, the one that ran longest ago is forgotten.
 const MAX_PERIODIC: usize = 1024;
@@ -38,9 +40,9 @@ impl ServiceState {
     }
 
     /// Appends the state, and then its hashed keys if it has those.
-    pub(super) fn encode_into(&self, out: &mut BytesMut) -> Result<(), EncodeError> {
-        schema::encode_into(self, out)?;
-        self.keys.hashed.as_ref().map_or(Ok(()), |hashed| schema::encode_into(hashed, out))
+    pub(super) fn encode_into(&self, out: &mut RopeBuilder) -> Result<(), EncodeError> {
+        schema::encode_into(self, out.buffer())?;
+        self.keys.hashed.as_ref().map_or(Ok(()), |hashed| hashed.encode_into(out))
     }
 
     /// Decodes the state, and returns the bytes after it.

@@ -329,7 +329,7 @@ impl FrozenReplica {
 
     fn encode_with(&self, status: &ReplicaStatus) -> Result<(Rope, usize), EncodeError> {
         let mut snapshot = RopeBuilder::default();
-        let out = snapshot.buffer();
+        let out = &mut snapshot;
         let has_switched = status.switches.generation > 0;
         let formats = if has_switched { status.switches.encode() } else { Bytes::new() };
         let layout = SnapshotLayout {
@@ -341,19 +341,21 @@ impl FrozenReplica {
             has_hashed_keys: status.services.as_ref().is_some_and(ServiceState::has_hashed_keys),
         };
 
-        layout.put(out);
+        layout.put(out.buffer());
         if layout.has_formats {
-            put_section(out, |out| out.put(formats));
+            put_section(out, |out| out.buffer().put(formats));
         }
         if let Some(services) = &status.services {
             put_section(out, |out| {
-                schema::encode_into(&status.session_records(true, CachedResponse::clone), out)?;
+                let clients = status.session_records(true, CachedResponse::clone);
+                schema::encode_into(&clients, out.buffer())?;
                 services.encode_into(out)
             })?;
         }
         let header = status.encode_header(CachedResponse::clone)?;
-        put_section(out, |out| out.put(header));
-        put_section(out, |out| status.history.encode(out))?;
+        put_section(out, |out| out.buffer().put(header));
+        put_section(out, |out| status.history.encode(out.buffer()))?;
+
         let head_bytes = out.len();
         self.machine.encode_into(&mut snapshot)?;
         let snapshot = snapshot.finish();
@@ -395,9 +397,9 @@ impl FrozenReplica {
         let keys = self.status.services.iter().flat_map(|it| it.keys.responses());
         let mut hasher = blake3::Hasher::new();
         let mut encoded = BytesMut::new();
-        for response in sessions.map(|it| &it.response).chain(keys) {
+        for response in sessions.map(|kept| kept.response.clone()).chain(keys) {
             encoded.clear();
-            schema::encode_into(response, &mut encoded)?;
+            schema::encode_into(&response, &mut encoded)?;
             hasher.update(&encoded);
         }
         if let Some([_, checksum]) =
@@ -429,13 +431,21 @@ pub(crate) fn logged_format(snapshot: &[u8]) -> Option<Arc<Format>> {
 }
 
 /// Returns a snapshot for a trial of the machine's part. Hashed keys would only cost memory and time there.
-pub(crate) fn without_hashed_keys(snapshot: Bytes) -> Bytes {
-    let Ok((SnapshotLayout { has_hashed_keys: true, .. }, _, services)) = split_switches(&snapshot)
+pub(crate) fn without_hashed_keys(snapshot: &Rope) -> Bytes {
+    let head = snapshot.head();
+    let Ok((SnapshotLayout { has_hashed_keys: true, .. }, _, services)) = split_switches(&head)
     else {
-        return snapshot;
+        return snapshot.to_bytes();
     };
-    let Some((_, rest)) = section(services) else { return snapshot };
-    [&snapshot[..snapshot.len() - services.len()], &0_u64.to_le_bytes(), rest].concat().into()
+    let Some(length) = services.first_chunk() else { return snapshot.to_bytes() };
+
+    let start = head.len() - services.len();
+    let end = start + length.len() + u64::from_le_bytes(*length) as usize;
+    let mut trial = Vec::with_capacity(start + length.len() + snapshot.len() - end);
+    trial.put(&head[..start]);
+    trial.put_u64_le(0);
+    snapshot.copy_range(end..snapshot.len(), &mut trial);
+    trial.into()
 }
 
 /// Returns the marks at the start of a snapshot.
@@ -488,12 +498,14 @@ pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError
 }
 
 /// Appends bytes after their length. It writes them in place, since keys can take hundreds of megabytes.
-fn put_section<T>(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) -> T) -> T {
-    out.put_u64_le(0);
+fn put_section<T>(out: &mut RopeBuilder, write: impl FnOnce(&mut RopeBuilder) -> T) -> T {
+    let length_at = out.buffer().len();
+    out.buffer().put_u64_le(0);
+
     let start = out.len();
     let result = write(out);
     let length = (out.len() - start) as u64;
-    out[start - 8..start].copy_from_slice(&length.to_le_bytes());
+    out.buffer()[length_at..][..8].copy_from_slice(&length.to_le_bytes());
     result
 }
 

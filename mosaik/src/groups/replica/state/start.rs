@@ -10,6 +10,7 @@ use crate::{
     },
     id::Digest,
     schema::EncodeError,
+    util::rope::RopeBuilder,
 };
 
 /// The most bytes of the start state in one log entry; the rest go in further entries.
@@ -67,15 +68,17 @@ impl StartState {
         let has_services = !services.is_empty();
         let indices = index.next().0;
         let with_services = || {
-            let mut out =
-                BytesMut::from(if services.has_hashed_keys() { HAS_HASHED_KEYS } else { &[] });
+            let mut out = RopeBuilder::default();
+            if services.has_hashed_keys() {
+                out.buffer().put(HAS_HASHED_KEYS);
+            }
             // Plain data cannot fail to be encoded.
             let encoded = services.encode_into(&mut out);
             debug_assert_eq!(encoded, Ok(()));
-            out.extend_from_slice(&state);
-            out
+            out.share(state.clone());
+            out.finish().to_bytes()
         };
-        let bytes = if has_services { with_services().into() } else { state };
+        let bytes = if has_services { with_services() } else { state };
         Self { digest: Digest::hash(&bytes), bytes, version, indices, generation, has_services }
     }
 

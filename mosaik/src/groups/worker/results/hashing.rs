@@ -13,7 +13,7 @@ use crate::{
         commands::{reports::report_excess, tracker::QueuedCheckpoint},
         health::size::StateSize,
         member::results::{OwnCheckpoint, ReplicaDigest},
-        replica::state::{FrozenReplica, Replica},
+        replica::state::{FrozenReplica, Replica, without_hashed_keys},
         types::ids::MemberId,
         worker::{WorkerTaskReport, context::WorkerContext},
     },
@@ -37,7 +37,9 @@ pub(super) fn digest_of(replica: &FrozenReplica) -> Result<ReplicaDigest, Encode
 
 /// Returns true if two copies of a state have different digests. They are restored into `scratch`.
 fn has_unsuitable_digest(state: FrozenReplica, mut scratch: Replica) -> bool {
-    let Ok(bytes) = state.encode().map(|it| it.to_bytes()) else { return false };
+    let Ok(bytes) = state.encode().map(|snapshot| without_hashed_keys(&snapshot)) else {
+        return false;
+    };
     let mut digest = || {
         scratch.restore(&bytes, &mut Vec::new()).ok()?;
         scratch.freeze().digest().ok()

@@ -20,7 +20,8 @@ use crate::{
         format::{DeclaredFormats, Format},
     },
     id::PeerId,
-    schema::{self, evolution::Fidelity},
+    schema::{self, EncodeError, evolution::Fidelity},
+    util::rope::RopeBuilder,
 };
 
 /// The size that a key counts as, without its response.
@@ -63,10 +64,6 @@ pub(super) struct HashedKeyTotals {
 impl KeyRecord for HashedKey {
     type Totals = HashedKeyTotals;
 
-    fn expires_us(&self) -> u64 {
-        self.expires_us
-    }
-
     fn count(&self, digest: &KeyDigest, times: i64, totals: &mut HashedKeyTotals) {
         let bytes = times * (KEY_BYTES + self.response.len() as u64) as i64;
         totals.bytes = totals.bytes.wrapping_add_signed(bytes);
@@ -86,7 +83,7 @@ impl KeyRecord for HashedKey {
 }
 
 /// Its encoding is part of the disk format.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct HashedKeys {
     pub(super) limits: KeyLimits,
     /// It wraps around.
@@ -99,6 +96,13 @@ pub(crate) struct HashedKeys {
 impl HashedKeys {
     pub(super) fn new(limits: KeyLimits) -> Self {
         Self { limits, switches: 0, formats: Vec::new(), keys: KeyRecords::default() }
+    }
+
+    pub(crate) fn encode_into(&self, out: &mut RopeBuilder) -> Result<(), EncodeError> {
+        let Self { limits, switches, formats, keys } = self;
+        schema::encode_into(&(limits, switches, formats), out.buffer())?;
+        keys.encode_into(out);
+        Ok(())
     }
 
     /// Returns the refusal of a new key. A caller may hold as much as is still free, so it never takes all.
@@ -141,10 +145,10 @@ impl HashedKeys {
     }
 
     pub(super) fn forget_responses(&mut self) {
-        let bare = |(digest, key): &(KeyDigest, HashedKey)| {
-            (*digest, HashedKey { response: MachineResponse::Unencodable, ..*key })
+        let bare = |(digest, key): (KeyDigest, HashedKey)| {
+            (digest, HashedKey { response: MachineResponse::Unencodable, ..key })
         };
-        self.keys = self.keys.records.iter().map(bare).collect();
+        self.keys = self.keys.iter().map(bare).collect();
     }
 
     /// Records a switch from this format, or else a migration. A hash cannot be converted, so the keys stay

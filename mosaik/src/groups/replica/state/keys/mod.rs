@@ -4,6 +4,7 @@
 //! it keeps hashes, and nodes without that feature cannot follow it.
 
 mod hashed;
+mod index;
 mod packed;
 mod records;
 #[cfg(test)]
@@ -39,9 +40,6 @@ const REMOVED_AT_ONCE: usize = 1024;
 const HASH_FROM_KEYS: usize = 100_000;
 const HASH_FROM_BYTES: usize = 1024 * 1024;
 
-/// The memory that a key takes at most beyond the size that it counts as.
-const UNCOUNTED_BYTES: u64 = 300;
-
 /// A call with a key, as it is applied.
 pub(super) struct KeyedCall<'a> {
     pub(super) key: CallKey,
@@ -73,7 +71,7 @@ pub(crate) struct KeyTable {
 
 impl KeyTable {
     pub(crate) fn len(&self) -> usize {
-        self.whole.records.len() + self.hashed.as_ref().map_or(0, |it| it.keys.records.len())
+        self.whole.len() + self.hashed.as_ref().map_or(0, |hashed| hashed.keys.len())
     }
 
     pub(super) fn usage(&self) -> KeyUsage {
@@ -97,7 +95,7 @@ impl KeyTable {
         let repeated = match (self.whole.get(&call.key.digest, call.now_us), &self.hashed) {
             (Some(first), _) => first.repeat(call.encoded(), call.format),
             (None, Some(hashed)) => match hashed.keys.get(&call.key.digest, call.now_us) {
-                Some(first) => hashed.repeat(first, call.commands, call.format, declared),
+                Some(first) => hashed.repeat(&first, call.commands, call.format, declared),
                 None => return hashed.refusal(&call.key, &call.caller),
             },
             (None, None) => {
@@ -148,9 +146,8 @@ impl KeyTable {
         let translation = declared.command_translation(to, from);
         self.whole = self
             .whole
-            .records
             .iter()
-            .map(|(digest, it)| (*digest, it.translate(translation.as_ref())))
+            .map(|(digest, key)| (digest, key.translate(translation.as_ref())))
             .collect();
         if let Some(hashed) = &mut self.hashed {
             hashed.on_switch(translation.map(|_| from));
@@ -161,11 +158,11 @@ impl KeyTable {
     pub(super) fn scrub(&mut self, scope: ScrubScope, format: &Format, now_us: u64) {
         self.expire(now_us, u32::try_from(self.len()).unwrap_or(u32::MAX));
         let hashed = self.hashed.get_or_insert_with(|| Box::new(HashedKeys::new(scope.limits)));
-        for (digest, key) in std::mem::take(&mut self.whole).records.iter() {
+        for (digest, key) in std::mem::take(&mut self.whole).iter() {
             match CallsReader::one(&key.call) {
-                Some(commands) => hashed.adopt(*digest, key, commands, format),
+                Some(commands) => hashed.adopt(digest, &key, commands, format),
                 // A migration has dropped its command and its response.
-                None => self.whole.insert(*digest, key.clone()),
+                None => self.whole.insert(digest, key),
             }
         }
         if scope.forgets_keys {
@@ -174,14 +171,14 @@ impl KeyTable {
     }
 
     /// Returns the responses of the whole keys.
-    pub(super) fn responses(&self) -> impl Iterator<Item = &MachineResponse> {
-        self.whole.by_digest().map(|(_, record)| &record.response)
+    pub(super) fn responses(&self) -> impl Iterator<Item = MachineResponse> {
+        self.whole.by_digest().map(|(_, record)| record.response)
     }
 
     /// Returns the part of the whole keys that members compare. Each encodes a hash map in a response
     /// differently.
     pub(super) fn expiries(&self) -> Vec<(u64, KeyDigest)> {
-        self.whole.records.iter().map(|(digest, it)| (it.expires_us, *digest)).collect()
+        self.whole.expiries().collect()
     }
 
     /// Returns the checksums of the hashed keys, without and with their responses.
@@ -201,13 +198,6 @@ pub(crate) struct KeyUsage {
 impl KeyUsage {
     pub(crate) fn limits(&self) -> Option<KeyLimits> {
         self.hashed.as_ref().map(|(limits, _)| *limits)
-    }
-
-    /// Returns about the most memory that hashed keys take, with their copies for snapshots.
-    pub(crate) fn peak_bytes(&self) -> u64 {
-        self.hashed
-            .as_ref()
-            .map_or(0, |(_, totals)| totals.bytes + UNCOUNTED_BYTES * self.count as u64)
     }
 
     /// Returns true if hashes save enough to refuse the nodes that lack them.

@@ -1,90 +1,100 @@
 //! A map of keys in the order of their expiry.
 
-use serde::{Serialize, Serializer, ser::SerializeSeq};
+use std::fmt;
 
-use super::packed::{PackedSet, SortKey};
-use crate::groups::replica::encoding::key::KeyDigest;
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{DeserializeOwned, SeqAccess, Visitor},
+};
 
-pub(super) trait KeyRecord: Clone + Serialize {
+use super::{
+    index::ExpiryIndex,
+    packed::{PackedRecords, SortKey, sort_key},
+};
+use crate::{
+    groups::replica::encoding::key::KeyDigest,
+    schema::{self, varint},
+    util::rope::RopeBuilder,
+};
+
+/// Its first field is its expiry: a `u64`, in microseconds since 1970.
+pub(super) trait KeyRecord: Serialize + DeserializeOwned {
     /// What the map sums up over its records.
-    type Totals: Clone + Default + std::fmt::Debug;
-
-    /// In microseconds since 1970.
-    fn expires_us(&self) -> u64;
+    type Totals: Clone + Default + fmt::Debug;
 
     /// Adds the record to the totals `times` times, which is 1 or -1.
     fn count(&self, digest: &KeyDigest, times: i64, totals: &mut Self::Totals);
-}
-
-impl<R: KeyRecord> SortKey for (KeyDigest, R) {
-    type Key = (u64, KeyDigest);
-
-    fn key(&self) -> Self::Key {
-        (self.1.expires_us(), self.0)
-    }
-}
-
-#[derive(Clone, Debug)]
-struct KeyExpiry {
-    digest: KeyDigest,
-    expires_us: u64,
-}
-
-impl SortKey for KeyExpiry {
-    type Key = KeyDigest;
-
-    fn key(&self) -> KeyDigest {
-        self.digest
-    }
 }
 
 /// Cheap to clone. Encoded as a list of digests with their records, in any order.
 #[derive(Clone, Debug)]
 pub(super) struct KeyRecords<R: KeyRecord> {
     /// It changes mostly at its ends, so clones share nearly all of it.
-    pub(super) records: PackedSet<(KeyDigest, R)>,
-    /// Digests are random, so a clone that lasts ends up with its own copy.
-    index: PackedSet<KeyExpiry>,
+    records: PackedRecords,
+    index: ExpiryIndex,
     pub(super) totals: R::Totals,
 }
 
 impl<R: KeyRecord> Default for KeyRecords<R> {
     fn default() -> Self {
-        Self { records: PackedSet::new(), index: PackedSet::new(), totals: R::Totals::default() }
+        Self {
+            records: PackedRecords::default(),
+            index: ExpiryIndex::default(),
+            totals: R::Totals::default(),
+        }
     }
 }
 
 impl<R: KeyRecord> KeyRecords<R> {
-    pub(super) fn get(&self, digest: &KeyDigest, now_us: u64) -> Option<&R> {
-        let found = self.index.get(*digest).filter(|it| now_us < it.expires_us)?;
-        self.records.get((found.expires_us, *digest)).map(|(_, record)| record)
+    pub(super) fn len(&self) -> usize {
+        self.records.len()
     }
 
-    pub(super) fn by_digest(&self) -> impl Iterator<Item = &(KeyDigest, R)> {
-        self.index.iter().filter_map(|it| self.records.get((it.expires_us, it.digest)))
+    pub(super) fn get(&self, digest: &KeyDigest, now_us: u64) -> Option<R> {
+        let encoded = self.find(digest)?;
+        let (expires_us, _) = sort_key(encoded);
+        (now_us < expires_us).then(|| decode_record(encoded).1)
+    }
+
+    pub(super) fn expiries(&self) -> impl Iterator<Item = SortKey> {
+        self.records.iter().map(sort_key)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (KeyDigest, R)> {
+        self.records.iter().map(decode_record)
+    }
+
+    pub(super) fn by_digest(&self) -> impl Iterator<Item = (KeyDigest, R)> {
+        // Each begins with its digest.
+        let mut encoded = Vec::from_iter(self.records.iter());
+        encoded.sort_unstable();
+        encoded.into_iter().map(decode_record)
     }
 
     pub(super) fn insert(&mut self, digest: KeyDigest, record: R) {
-        self.remove(digest);
-        record.count(&digest, 1, &mut self.totals);
-        self.index.insert(KeyExpiry { digest, expires_us: record.expires_us() });
-        self.records.insert((digest, record));
-    }
+        self.remove(&digest);
 
-    fn remove(&mut self, digest: KeyDigest) {
-        if let Some(found) = self.index.remove(digest)
-            && let Some((_, record)) = self.records.remove((found.expires_us, digest))
-        {
-            record.count(&digest, -1, &mut self.totals);
-        }
+        let encoded = schema::encode(&(digest, &record)).expect("a record is plain data");
+        let (expires_us, _) = sort_key(&encoded);
+        record.count(&digest, 1, &mut self.totals);
+        self.index.insert(&digest, expires_us);
+        self.records.insert(&encoded);
     }
 
     pub(super) fn expire(&mut self, now_us: u64, at_most: usize) {
         for _ in 0..at_most {
-            match self.records.first().map(SortKey::key) {
-                Some((expires_us, digest)) if expires_us <= now_us => self.remove(digest),
+            match self.records.first().map(sort_key) {
+                Some((expires_us, digest)) if expires_us <= now_us => self.remove(&digest),
                 _ => return,
             }
+        }
+    }
+
+    /// Appends the list without copying its records.
+    pub(super) fn encode_into(&self, out: &mut RopeBuilder) {
+        varint::put(out.buffer(), self.len() as u64);
+        for bytes in self.records.shared_bytes() {
+            out.share(bytes);
         }
     }
 
@@ -93,8 +103,26 @@ impl<R: KeyRecord> KeyRecords<R> {
         &self,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        Vec::from_iter(self.by_digest()).serialize(serializer)
+        serializer.collect_seq(self.by_digest())
     }
+
+    fn find(&self, digest: &KeyDigest) -> Option<&[u8]> {
+        self.index.candidates(digest).find_map(|expires_us| self.records.get((expires_us, *digest)))
+    }
+
+    fn remove(&mut self, digest: &KeyDigest) {
+        let Some(encoded) = self.find(digest) else { return };
+        let (expires_us, _) = sort_key(encoded);
+        let (_, record) = decode_record::<R>(encoded);
+
+        record.count(digest, -1, &mut self.totals);
+        self.index.remove(digest, expires_us);
+        self.records.remove((expires_us, *digest));
+    }
+}
+
+fn decode_record<R: KeyRecord>(encoded: &[u8]) -> (KeyDigest, R) {
+    schema::decode(encoded).expect("the map holds only records that it has encoded")
 }
 
 impl<R: KeyRecord> FromIterator<(KeyDigest, R)> for KeyRecords<R> {
@@ -105,16 +133,26 @@ impl<R: KeyRecord> FromIterator<(KeyDigest, R)> for KeyRecords<R> {
     }
 }
 
-impl<R: KeyRecord> Serialize for KeyRecords<R> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut list = serializer.serialize_seq(Some(self.records.len()))?;
-        self.records.iter().try_for_each(|it| list.serialize_element(it))?;
-        list.end()
+impl<'de, R: KeyRecord> Deserialize<'de> for KeyRecords<R> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_seq(RecordsVisitor(Self::default()))
     }
 }
 
-impl<'de, R: KeyRecord + serde::Deserialize<'de>> serde::Deserialize<'de> for KeyRecords<R> {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Vec::<(KeyDigest, R)>::deserialize(deserializer).map(Self::from_iter)
+/// Packs each record as it is read. A list of decoded ones would be larger than the map.
+struct RecordsVisitor<R: KeyRecord>(KeyRecords<R>);
+
+impl<'de, R: KeyRecord> Visitor<'de> for RecordsVisitor<R> {
+    type Value = KeyRecords<R>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of keys")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self::Value, A::Error> {
+        while let Some((digest, record)) = list.next_element()? {
+            self.0.insert(digest, record);
+        }
+        Ok(self.0)
     }
 }

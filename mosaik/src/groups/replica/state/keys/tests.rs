@@ -4,6 +4,7 @@ use super::*;
 use crate::{
     groups::replica::encoding::{reply::Reply, run::encode_call},
     schema,
+    util::rope::{Rope, RopeBuilder},
 };
 
 const LIMITS: KeyLimits = KeyLimits { bytes: 100_000, keep_us: 100 };
@@ -125,5 +126,28 @@ fn hashed_keys_keep_their_encoding() {
         &caller.as_bytes()[..5],
         &[0, 0, 1, 7],
     ];
-    assert_eq!(schema::encode(&table.hashed.unwrap()).unwrap(), expected.concat());
+    assert_eq!(encode_hashed(&table).to_bytes(), expected.concat());
+}
+
+fn encode_hashed(table: &KeyTable) -> Rope {
+    let mut out = RopeBuilder::default();
+    table.hashed.as_ref().unwrap().encode_into(&mut out).unwrap();
+    out.finish()
+}
+
+#[test]
+fn snapshot_shares_the_keys_and_outlasts_their_expiry() {
+    let [_, mut table] = tables();
+    for key in 0..400 {
+        call(&mut table, key, b"a", applied(10), 0);
+    }
+    let (snapshot, checksums) = (encode_hashed(&table), table.checksums());
+    assert_eq!(snapshot.head().len(), 8);
+
+    table.expire(100, 1);
+    assert_eq!(table.len(), 0);
+
+    table.hashed = Some(schema::decode(&snapshot.to_bytes()).unwrap());
+    assert_eq!((table.len(), table.checksums()), (400, checksums));
+    assert_eq!(call(&mut table, 399, b"a", applied(1), 0), Some(applied(10)));
 }

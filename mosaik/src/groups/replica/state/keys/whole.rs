@@ -34,10 +34,6 @@ impl KeyRecord for WholeKey {
     /// The size of the commands and responses.
     type Totals = usize;
 
-    fn expires_us(&self) -> u64 {
-        self.expires_us
-    }
-
     fn count(&self, _: &KeyDigest, times: i64, bytes: &mut usize) {
         *bytes = bytes
             .wrapping_add_signed(times as isize * (self.call.len() + self.response.len()) as isize);
