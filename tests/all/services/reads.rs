@@ -352,3 +352,49 @@ async fn quick_method_passes_slow_queries_and_blocks_no_thread_when_it_turns_slo
     assert!(reports.into_iter().all(|report| report.unwrap()));
     assert!(total.unwrap() && has_waited);
 }
+
+#[tokio::test]
+#[ignore = "long"]
+async fn query_that_hangs_takes_its_member_offline_until_it_returns() {
+    use std::sync::{Mutex, OnceLock, mpsc};
+
+    static END: Mutex<Option<mpsc::Receiver<()>>> = Mutex::new(None);
+    static HAS_BEGUN: OnceLock<()> = OnceLock::new();
+    const LIMIT: Duration = Duration::from_secs(60);
+
+    #[mosaik::group_state("tests.reads.hanging", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Till(u64);
+
+    #[mosaik::group_state]
+    impl Till {
+        pub fn add(&mut self) {
+            self.0 += 1;
+        }
+
+        pub fn report(&self) {
+            HAS_BEGUN.set(()).unwrap();
+            END.lock().unwrap().take().unwrap().recv().unwrap_err();
+        }
+    }
+
+    // A failure of the test drops the sender too, so that the runtime can end.
+    let (end, ended) = mpsc::channel();
+    *END.lock().unwrap() = Some(ended);
+
+    let [node] = mosaik_tests::nodes::<1>().await;
+    let member = Till::join(&node, key());
+    within(member.when().online()).await;
+
+    let write = async {
+        mosaik_tests::eventually(LIMIT, "the query", || HAS_BEGUN.get().is_some()).await;
+        assert!(member.add().now_or_never().is_none());
+        tokio::time::timeout(LIMIT, member.when().offline()).await.unwrap();
+        drop(end);
+    };
+    let (report, ()) = tokio::join!(member.report(), write);
+    report.unwrap();
+
+    within(member.when().online()).await;
+    mosaik_tests::eventually(LIMIT, "the command", || member.read(|till| till.0) == 1).await;
+}

@@ -6,10 +6,13 @@ use tokio::sync::{OwnedRwLockReadGuard, OwnedSemaphorePermit, RwLock, Semaphore}
 
 /// The most new or slow queries of one member that run at once. Further ones wait.
 const MAX_SLOW_QUERIES: usize = 16;
+/// The same for methods that have been quick. If those turn slow, threads must be left for the disk.
+const MAX_QUICK_QUERIES: usize = 64;
 
 pub(crate) struct QueryGate {
     lock: Arc<RwLock<()>>,
     slow_queries: Arc<Semaphore>,
+    quick_queries: Arc<Semaphore>,
 }
 
 /// Holds commands back while a query runs.
@@ -20,7 +23,11 @@ pub(crate) struct QueryGuard {
 
 impl Default for QueryGate {
     fn default() -> Self {
-        Self { lock: Arc::default(), slow_queries: Arc::new(Semaphore::new(MAX_SLOW_QUERIES)) }
+        Self {
+            lock: Arc::default(),
+            slow_queries: Arc::new(Semaphore::new(MAX_SLOW_QUERIES)),
+            quick_queries: Arc::new(Semaphore::new(MAX_QUICK_QUERIES)),
+        }
     }
 }
 
@@ -30,12 +37,11 @@ impl QueryGate {
         self.lock.clone()
     }
 
-    /// Waits for the applier, and a slow query also for a permit. That comes first, so that queries which
-    /// lack one hold no command back.
+    /// Waits for a permit, and then for the applier, so that queries without a permit hold no command back.
     pub(crate) async fn enter(&self, is_slow: bool) -> QueryGuard {
+        let permits = if is_slow { &self.slow_queries } else { &self.quick_queries };
         // The semaphore is never closed.
-        let permit =
-            if is_slow { self.slow_queries.clone().acquire_owned().await.ok() } else { None };
+        let permit = permits.clone().acquire_owned().await.ok();
         QueryGuard { _lock: self.lock().read_owned().await, _permit: permit }
     }
 }

@@ -102,6 +102,7 @@ pub(super) fn limits(config: &GroupConfig) -> RaftLimits {
         snapshot_every: config.snapshot_every(),
         spaces_snapshots: config.has_outbox,
         sent_snapshot: config.consensus().transfer_limit(),
+        query_wait: config.consensus().query_timeout.saturating_mul(5),
         ..RaftLimits::default()
     }
 }

@@ -122,6 +122,8 @@ pub(crate) struct RaftLimits {
     pub(crate) sent_snapshot: u64,
     /// A snapshot transfer fails after this long without progress.
     pub(crate) snapshot_progress: Duration,
+    /// Beyond this time, a wait for queries counts as a call of `apply` that does not return.
+    pub(crate) query_wait: Duration,
 }
 
 impl Default for RaftLimits {
@@ -138,6 +140,7 @@ impl Default for RaftLimits {
             appends_in_flight: 64,
             sent_snapshot: SNAPSHOT_LIMIT,
             snapshot_progress: Duration::from_secs(10),
+            query_wait: Duration::from_secs(10),
         }
     }
 }

@@ -261,7 +261,7 @@ impl Machine {
         // While a thread waits for the state's own lock, its readers block the runtime.
         let gate = match self.own_gate() {
             Some(gate) => gate,
-            None => Arc::new(self.gate.clone().write_owned().await),
+            None => self.wait_for_gate().await,
         };
         let bytes = snapshot.snapshot.bytes.clone();
         self.replace_blocking("raft-restore", move |state| state.restore(&bytes.to_bytes()))
@@ -451,6 +451,11 @@ impl Machine {
         self.gate_until_published.take().or_else(|| self.held_gate.upgrade())
     }
 
+    async fn wait_for_gate(&mut self) -> Arc<OwnedRwLockWriteGuard<()>> {
+        let locked = self.gate.clone().write_owned();
+        Arc::new(self.outlets.calls.count_wait(self.limits.query_wait, locked).await)
+    }
+
     /// Waits for the slow queries. The entries before them get their responses first.
     async fn lock_gate(
         &mut self,
@@ -465,7 +470,7 @@ impl Machine {
 
         self.answer(responders)?;
         let started = Instant::now();
-        let gate = Arc::new(self.gate.clone().write_owned().await);
+        let gate = self.wait_for_gate().await;
 
         // The lock is fair, so a steady load of slow queries would admit only one entry between two of them.
         let hold = MAX_GATE_HOLD.min(started.elapsed() / 4);

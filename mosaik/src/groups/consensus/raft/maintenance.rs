@@ -154,7 +154,7 @@ impl MaintenanceTask {
                 tracing::error!(
                     ?limit,
                     "`apply` has not returned, and the member is offline until it does; \
-                    move slow or blocking work out of the state machine and of `read`"
+                    move slow or blocking work out of the state machine, its queries and `read`"
                 );
             }
             self.publish();

@@ -1,9 +1,10 @@
-//! Detects a state machine whose `apply` does not return.
+//! Detects a state machine whose `apply` does not return, or waits for a query that does not.
 //!
 //! Heartbeats would go on meanwhile. A member that is stalled neither claims to lead nor stands for
 //! election, so the others replace it. It keeps its log, which it could not do by restarting.
 
 use std::{
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -11,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The number of checks in a row that must find the same call. Counting these, instead of reading the
 /// clock, leaves out the time for which the process was stopped.
@@ -25,6 +26,23 @@ impl ApplyCounter {
     pub(super) fn count<T>(&self, apply: impl FnOnce() -> T) -> T {
         self.0.fetch_add(1, Relaxed);
         let output = apply();
+        self.0.fetch_add(1, Relaxed);
+        output
+    }
+
+    /// Counts the part of a wait that exceeds `allowed` as one call. Cancel it only when the node ends.
+    pub(super) async fn count_wait<T>(
+        &self,
+        allowed: Duration,
+        wait: impl Future<Output = T>,
+    ) -> T {
+        let mut wait = pin!(wait);
+        if let Ok(output) = timeout(allowed, &mut wait).await {
+            return output;
+        }
+
+        self.0.fetch_add(1, Relaxed);
+        let output = wait.await;
         self.0.fetch_add(1, Relaxed);
         output
     }
