@@ -13,7 +13,7 @@ use super::{
 use crate::{
     groups::{
         MemberState, OperateError,
-        compat::Feature,
+        compat::{Feature, advice},
         consensus::raft::RaftNode,
         member::time::{estimate::MAX_SLEWED, micros},
         replica::state::{Control, LogPayload, LogTime},
@@ -54,10 +54,9 @@ pub(crate) async fn reset(
     };
     match core.tasks().until_cancelled(timeout(core.limit(), request)).await {
         Some(Ok(Ok(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
-        Some(Ok(Ok(ResetResponse::HeldBack(peer)))) => Err(OperateError::Unsuitable(
-            peer,
-            "it or a reader of it runs an earlier release of mosaik; upgrade it first",
-        )),
+        Some(Ok(Ok(ResetResponse::HeldBack(peer)))) => {
+            Err(OperateError::Unsuitable(peer, advice::HOLDS_BACK))
+        }
         Some(Ok(Ok(ResetResponse::Disconnected(peer)))) => {
             Err(OperateError::Unsuitable(peer, "it is not connected; start or replace it first"))
         }

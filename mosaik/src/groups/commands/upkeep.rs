@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     groups::{
-        compat::Feature,
+        compat::{Feature, advice},
         consensus::raft::RaftNode,
         member::{state::MemberState, upkeep::MemberUpkeep},
         replica::state::{Control, LogPayload, OperatorMarks, ScrubScope},
@@ -46,12 +46,7 @@ pub(crate) async fn request(
     };
     let response = core.tasks().until_cancelled(timeout(3 * core.limit(), attempts)).await;
     let response = response.ok_or(OperateError::GroupTerminated)?.or(Err(OperateError::Timeout))?;
-    response.map_err(|peer| {
-        OperateError::Unsuitable(
-            peer,
-            "it or a reader of it runs an earlier release of mosaik; upgrade it first",
-        )
-    })
+    response.map_err(|peer| OperateError::Unsuitable(peer, advice::HOLDS_BACK))
 }
 
 async fn send(

@@ -1,5 +1,6 @@
 //! What the nodes and files of other releases can read. Other code names a [`Feature`], and no release.
 
+pub(crate) mod advice;
 mod directory;
 mod level;
 mod peers;

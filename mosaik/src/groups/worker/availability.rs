@@ -90,7 +90,7 @@ impl Availability<'_> {
             _ if conflict.is_some_and(KeyConflict::lacks_majority) => {
                 let node = self.cx.core.local().fmt_short();
                 Some(Unready::OutdatedKey(format!(
-                    "{name} has missed a rotation of keys; restart this node with the current --rotated-keys. If it may hold the only copy, first run `mosaik backup` with `--local --node {node}`"
+                    "{name} has missed a rotation of keys; restart this node with the current --rotated-keys. If it may hold the only copy, first run `mosaik backup` with `--local --node {node}` and the old key"
                 )))
             }
             _ => self.offline_reason(outage),

@@ -45,9 +45,7 @@ impl Worker {
         let history = contest_summary(&self.cx, self.raft.active(), &self.peers).await;
         self.formation.set_history(history);
 
-        let lacks_rotation = !self.cx.config().keyring.is_rotated();
-        let later_writers = self.peers.count_later_writers(lacks_rotation, Instant::now());
-        self.missed_rotation.store(&self.cx, later_writers).await;
+        self.count_later_writers().await;
 
         // A leader with an outdated key would keep the state from the members that have only the new one.
         let keys = self.peers.key_conflict(Instant::now());
@@ -230,6 +228,13 @@ impl Worker {
             tracing::warn!(%error, "cannot initialize the Raft log to found a group");
         }
         None
+    }
+
+    /// Updates the number of writers with a later key, also in the data directory.
+    pub(super) async fn count_later_writers(&mut self) {
+        let lacks_rotation = !self.cx.config().keyring.is_rotated();
+        let later_writers = self.peers.count_later_writers(lacks_rotation, Instant::now());
+        self.missed_rotation.store(&self.cx, later_writers).await;
     }
 
     /// Loads a missed rotation, and starts the Raft node of the stored member, if the formation has resumed one.

@@ -60,6 +60,7 @@ impl Worker {
             }
             BondEvent::OtherKey { peer, rotated_key } => self.on_other_key(peer, rotated_key).await,
             BondEvent::NewerKey(key) => self.peers.on_newer_key(key),
+            BondEvent::WriterWithBothKeys => self.peers.on_writer_with_both_keys(),
             BondEvent::Mismatch { peer, mismatch, status } => {
                 self.on_mismatch(peer, *mismatch, status.and_then(|it| decode(&it))).await;
             }
@@ -73,6 +74,8 @@ impl Worker {
             tracing::warn!(group = %self.cx.group(), peer = %peer.fmt_short(), "{} runs under another key at a peer, and shares no writes with it; either may hold the only copy, so back both up before you give them the same --rotated-keys", self.cx.name());
         }
 
+        // A repeated dial may show that several writers run together.
+        self.count_later_writers().await;
         if self.peers.key_conflict(now) != known {
             self.drive(Input::Tick).await;
             self.publish_status();

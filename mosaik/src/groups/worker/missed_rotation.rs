@@ -11,6 +11,7 @@ use crate::{
     groups::{
         commands::requests::{decode, encode},
         storage::DiskStore,
+        types::error::storage::StorageError,
     },
     id::Digest,
 };
@@ -53,8 +54,12 @@ impl MissedRotation {
         let stored = match store.missed_rotation_of(cx.config().group_id()) {
             Ok(bytes) => decode::<StoredRotation>(&bytes),
             Err(error) => {
-                tracing::warn!(group = %cx.group(), %error, "{} may have missed a rotation of keys; check this node's --rotated-keys, and delete that file", cx.name());
-                None
+                tracing::warn!(group = %cx.group(), %error, "{} may have missed a rotation of keys; check this node's --rotated-keys, delete that file, and restart the node", cx.name());
+                // The file exists only after a missed rotation, and no number of writers disproves that.
+                if let StorageError::Damaged { .. } = error {
+                    self.later_writers = usize::MAX;
+                }
+                return self.later_writers;
             }
         };
         let Some(stored) = stored else { return 0 };

@@ -19,12 +19,13 @@ pub(super) struct OtherKeys {
     /// The most writers that have had a later key at one time. It outlasts their dials, until more writers
     /// have this node's key, or a rollback is complete.
     later_writers: usize,
-    /// True if a peer has bonded with both keys since the last dial with a rotated one.
+    /// True if a writer has bonded with both keys since the last dial with a rotated one.
     is_rolling_back: bool,
 }
 
 #[derive(Debug)]
 struct RefusedDial {
+    first_at: Instant,
     at: Instant,
     is_rotated: bool,
 }
@@ -55,7 +56,8 @@ impl OtherKeys {
         self.is_rolling_back &= !is_rotated;
 
         self.dials.retain(|_, dial| now - dial.at < REDIAL_LIMIT);
-        self.dials.insert(peer, RefusedDial { at: now, is_rotated }).is_none()
+        let first_at = self.dials.get(&peer).map_or(now, |dial| dial.first_at);
+        self.dials.insert(peer, RefusedDial { first_at, at: now, is_rotated }).is_none()
     }
 
     pub(super) fn on_bonded(&mut self, peer: &PeerId) {
@@ -64,6 +66,9 @@ impl OtherKeys {
 
     pub(super) fn on_newer_key(&mut self, key: UniqueId) {
         self.newer_key = Some(key);
+    }
+
+    pub(super) fn on_writer_with_both_keys(&mut self) {
         self.is_rolling_back = true;
     }
 
@@ -80,12 +85,11 @@ impl OtherKeys {
         now: Instant,
     ) -> usize {
         // A node that has not seen the rotation begin yields only to a majority, not to one stray writer.
-        let rotated = self.count_rotated(now);
+        let rotated = self.count_running_together(now);
         if self.is_outdated || lacks_rotation && rotated > 0 && rotated > count_ours() {
             self.later_writers = self.later_writers.max(rotated);
         }
 
-        // The number alone may be too high: a writer that restarts with a new id counts twice.
         let is_rolled_back = self.is_rolling_back && rotated == 0;
         if self.later_writers > 0 && (is_rolled_back || count_ours() > self.later_writers) {
             self.later_writers = 0;
@@ -117,6 +121,14 @@ impl OtherKeys {
 
     fn count_rotated(&self, now: Instant) -> usize {
         self.recent_dials(now).filter(|(_, dial)| dial.is_rotated).count()
+    }
+
+    /// Counts the writers with a rotated key that have dialled since the newest one appeared. A writer that
+    /// restarts with new ids counts once.
+    fn count_running_together(&self, now: Instant) -> usize {
+        let dials = || self.recent_dials(now).map(|(_, dial)| dial).filter(|dial| dial.is_rotated);
+        let Some(newest_at) = dials().map(|dial| dial.first_at).max() else { return 0 };
+        dials().filter(|dial| dial.at >= newest_at).count()
     }
 }
 
@@ -185,15 +197,38 @@ mod tests {
     }
 
     #[test]
+    fn stray_writer_that_restarts_with_new_ids_counts_once() {
+        let mut keys = OtherKeys::default();
+        let mut now = Instant::now();
+        for id in 1..=4 {
+            now += Duration::from_secs(1);
+            keys.on_dial(peer(id), Some("new".into()), now);
+            assert_eq!(keys.count_later_writers(|| 1, true, now), 0);
+        }
+
+        keys.on_dial(peer(3), Some("new".into()), now);
+        assert_eq!(keys.count_later_writers(|| 1, true, now), 2);
+    }
+
+    #[test]
+    fn reader_with_both_keys_is_no_rollback() {
+        let mut keys = OtherKeys::default();
+        keys.resume(2);
+        keys.on_newer_key("new".into());
+        assert_eq!(keys.count_later_writers(|| 1, true, Instant::now()), 2);
+    }
+
+    #[test]
     fn rollback_is_complete_once_no_writer_has_only_the_later_key() {
         let mut keys = OtherKeys::default();
         let now = Instant::now();
         keys.resume(5);
         keys.on_newer_key("new".into());
+        keys.on_writer_with_both_keys();
         keys.on_dial(peer(1), Some("new".into()), now);
         assert_eq!(keys.count_later_writers(|| 2, true, now + REDIAL_LIMIT), 5);
 
-        keys.on_newer_key("new".into());
+        keys.on_writer_with_both_keys();
         assert_eq!(keys.count_later_writers(|| 3, true, now), 5);
         assert_eq!(keys.count_later_writers(|| 3, true, now + REDIAL_LIMIT), 0);
     }

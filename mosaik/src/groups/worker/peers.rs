@@ -89,6 +89,10 @@ impl KnownPeers {
         self.other_keys.on_newer_key(key);
     }
 
+    pub(super) fn on_writer_with_both_keys(&mut self) {
+        self.other_keys.on_writer_with_both_keys();
+    }
+
     pub(super) fn key_conflict(&self, now: Instant) -> Option<KeyConflict> {
         self.other_keys.conflict(|| count_writers(&self.statuses), now)
     }

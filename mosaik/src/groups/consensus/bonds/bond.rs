@@ -52,6 +52,8 @@ pub(crate) enum BondEvent {
     },
     /// A peer is replacing this node's key with the one of this fingerprint.
     NewerKey(UniqueId),
+    /// Such a peer is a writer, and has passed the handshake.
+    WriterWithBothKeys,
 }
 
 /// The reason why a message was not queued; the peer does not receive it.

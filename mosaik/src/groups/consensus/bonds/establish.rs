@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     groups::{
-        compat::FeatureLevel,
+        compat::{Feature, FeatureLevel, advice},
         replica::format::{Format, FormatClaim, FormatRefusal, MAX_FORMAT_BYTES, MemberFormats},
         types::ids::MemberId,
     },
@@ -163,12 +163,11 @@ fn has_older_protocol(link: &Link) -> bool {
 
 /// Refuses a peer that cannot follow the log.
 fn level_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
-    let advice = "that node cannot read this group's keys of `once`, reset, scrub or final backup: upgrade mosaik there";
     (theirs.level() < group.formats.as_ref()?.levels.required()).then(|| Mismatch {
         field: Mismatch::PROTOCOL,
         ours: "this release".into(),
         theirs: "an earlier release".into(),
-        detail: Some(advice.into()),
+        detail: Some(advice::LACKS_LEVEL.into()),
     })
 }
 
@@ -358,8 +357,9 @@ impl BondHandshake {
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<(), CloseReason> {
-        if let (Some(key), None) = (theirs.newer_key, ours.newer_key) {
-            // Fails only if the worker has ended.
+        // Sending fails only if the worker has ended.
+        let newer_key = if ours.newer_key.is_none() { theirs.newer_key } else { None };
+        if let Some(key) = newer_key {
             let _ = group.events.send(BondEvent::NewerKey(key)).await;
         }
 
@@ -376,6 +376,10 @@ impl BondHandshake {
         if ours.observer && theirs.observer {
             // Observers never replicate from each other.
             return Err(CloseReason::GroupRefused);
+        }
+
+        if newer_key.is_some() && !theirs.observer {
+            let _ = group.events.send(BondEvent::WriterWithBothKeys).await;
         }
         Ok(())
     }
@@ -413,9 +417,11 @@ impl BondHandshake {
                 mismatch.explain(&types, &theirs);
             }
         }
-        if mismatch.is_of_format() && ours.formats.is_some() && theirs.formats.is_none() {
-            let advice = "that node runs an earlier release of mosaik, which cannot follow a change of \
-                types, clients or `once`: upgrade mosaik first, with unchanged types";
+        if mismatch.is_of_format()
+            && ours.formats.is_some()
+            && !theirs.level().has(Feature::Services)
+        {
+            let advice = advice::LACKS_SERVICES;
             mismatch.detail =
                 Some(mismatch.detail.map_or(advice.into(), |it| format!("{it}; {advice}")));
         }
