@@ -25,8 +25,8 @@ pub(super) enum QueryThread {
     /// The task of its caller.
     Task,
     /// A blocking thread, which does not count towards the limit on slow queries.
-    BlockingAtOnce,
-    Blocking,
+    QuickBlocking,
+    SlowBlocking,
 }
 
 /// The recent runs of one kind of query.
@@ -42,11 +42,11 @@ impl RecentRuns {
     /// Any run may be the first slow one, so only a kind that needs the speed goes without a thread.
     fn thread(&self) -> QueryThread {
         if self.needed > 0 {
-            QueryThread::Blocking
+            QueryThread::SlowBlocking
         } else if self.without_pause >= QUICK_RUNS && self.ended.elapsed() < BUSY_PAUSE {
             QueryThread::Task
         } else {
-            QueryThread::BlockingAtOnce
+            QueryThread::QuickBlocking
         }
     }
 }
@@ -57,7 +57,7 @@ pub(super) struct QueryTimes(Mutex<BTreeMap<u64, RecentRuns>>);
 impl QueryTimes {
     fn thread_for(&self, kinds: impl IntoIterator<Item = u64>) -> QueryThread {
         let all = self.0.lock();
-        let thread = |kind| all.get(&kind).map_or(QueryThread::Blocking, RecentRuns::thread);
+        let thread = |kind| all.get(&kind).map_or(QueryThread::SlowBlocking, RecentRuns::thread);
         kinds.into_iter().map(thread).max().unwrap_or(QueryThread::Task)
     }
 
@@ -85,7 +85,7 @@ pub(super) fn choose_thread(
 ) -> QueryThread {
     match core.service::<QueryTimes>().thread_for(kinds) {
         // A query takes no simulated time, and a thread would make the run less repeatable.
-        QueryThread::BlockingAtOnce if core.discovery().is_simulated() => QueryThread::Task,
+        QueryThread::QuickBlocking if core.discovery().is_simulated() => QueryThread::Task,
         thread => thread,
     }
 }
@@ -102,7 +102,7 @@ pub(super) async fn run_blocking<T: Send + 'static>(
 
     // A caller that stopped polling while it waited for the gate would hold it, and stop the applier.
     core.tasks().spawn("groups.query", async move {
-        let entering = member.service::<QueryGate>().enter(thread == QueryThread::Blocking);
+        let entering = member.service::<QueryGate>().enter(thread == QueryThread::SlowBlocking);
         let entered = tokio::select! {
             biased;
             () = sender.closed() => return,
@@ -128,12 +128,12 @@ mod tests {
     async fn new_and_recently_slow_kinds_get_a_blocking_thread() {
         let times = QueryTimes::default();
         times.record(1, Instant::now());
-        assert_eq!(times.thread_for([1]), QueryThread::BlockingAtOnce);
-        assert_eq!(times.thread_for([1, 2]), QueryThread::Blocking);
+        assert_eq!(times.thread_for([1]), QueryThread::QuickBlocking);
+        assert_eq!(times.thread_for([1, 2]), QueryThread::SlowBlocking);
 
         times.record(1, Instant::now() - SLOW);
         for _ in 0..QUICK_RUNS {
-            assert_eq!(times.thread_for([1]), QueryThread::Blocking);
+            assert_eq!(times.thread_for([1]), QueryThread::SlowBlocking);
             times.record(1, Instant::now());
         }
         assert_eq!(times.thread_for([1]), QueryThread::Task);
