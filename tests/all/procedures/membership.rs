@@ -1,5 +1,8 @@
 //! Procedures beside members that are evicted, lost or replaced.
 
+use std::fs;
+
+use futures::FutureExt;
 use mosaik::{
     Network,
     collections::{CollectionConfig, Map, StoreId},
@@ -8,9 +11,11 @@ use mosaik::{
     testing::{DiskFaults, Faults, reconfigure},
 };
 use mosaik_tests::{
+    eventually,
     ledger::{Ledger, LedgerSettings},
+    lone,
     node_log::NodeLog,
-    secs, within,
+    private_dir, secs, unique_name, within,
 };
 use tokio::time::{sleep, timeout};
 
@@ -294,4 +299,35 @@ async fn lone_old_writer_stays_offline_until_the_rotation_is_undone(mut nodes: [
     let map = open_rates(&nodes[forgotten], Storage::Disk);
     timeout(secs(300), map.when().online()).await.unwrap();
     assert_eq!(map.get(&0), Some(0));
+}
+
+#[tokio::test]
+async fn unreadable_record_of_a_rotation_keeps_a_writer_offline_until_it_is_deleted() {
+    let directory = private_dir().unwrap();
+    let network = unique_name();
+    let start = async || {
+        let node = lone(&network).data_dir(directory.path()).build().await.unwrap();
+        let map = open_rates(&node, Storage::Memory);
+        (node, map)
+    };
+
+    let (node, map) = start().await;
+    let number = u64::from_be_bytes(*map.group_id().as_bytes().first_chunk().unwrap());
+    let name = format!("{number:016x}.outdated");
+    let file = directory.path().join("groups").join(&name);
+    node.shutdown().await;
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+
+    let unknown_content = [&[0xff][..], blake3::hash(&[0xff]).as_bytes()].concat();
+    for content in [&b"damaged"[..], &unknown_content] {
+        fs::write(&file, content).unwrap();
+        let (node, map) = start().await;
+        let names_file = || node.readiness().reasons().concat().contains(&name);
+        eventually(secs(20), "the file's name in the readiness", names_file).await;
+        assert!(map.when().online().now_or_never().is_none());
+
+        fs::remove_file(&file).unwrap();
+        within(secs(20), "the writer", map.when().online()).await;
+        node.shutdown().await;
+    }
 }

@@ -1,5 +1,7 @@
 //! Stores the record of a missed rotation of keys, followed by its hash. It does not depend on a stored member.
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
 
 use super::{
@@ -11,9 +13,13 @@ use crate::{groups::types::error::storage::StorageError, id::GroupId};
 const OUTDATED: &str = "outdated";
 
 impl DiskStore {
+    pub(crate) fn missed_rotation_file(&self, group: &GroupId) -> PathBuf {
+        self.folder.file(number_of(group), OUTDATED)
+    }
+
     /// Returns no bytes if there is no record. It blocks.
     pub(crate) fn missed_rotation_of(&self, group: &GroupId) -> Result<Bytes, StorageError> {
-        self.folder.read_hashed(&self.folder.file(number_of(group), OUTDATED))
+        self.folder.read_hashed(&self.missed_rotation_file(group))
     }
 
     /// Replaces the record, or deletes it.
@@ -22,7 +28,7 @@ impl DiskStore {
         group: &GroupId,
         record: Option<Bytes>,
     ) -> Result<(), StorageError> {
-        let path = self.folder.file(number_of(group), OUTDATED);
+        let path = self.missed_rotation_file(group);
         self.in_folder(|folder| async move {
             if let Some(record) = record {
                 folder

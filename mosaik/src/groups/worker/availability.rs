@@ -3,8 +3,8 @@
 use tokio::time::Instant;
 
 use super::{
-    context::WorkerContext, incarnation::ActiveIncarnation, other_keys::KeyConflict,
-    peers::KnownPeers, spec,
+    context::WorkerContext, incarnation::ActiveIncarnation, missed_rotation::MissedRotation,
+    other_keys::KeyConflict, peers::KnownPeers, spec,
 };
 use crate::{
     groups::{
@@ -32,6 +32,7 @@ pub(super) struct Availability<'a> {
     pub(super) cx: &'a WorkerContext,
     pub(super) active: Option<&'a ActiveIncarnation>,
     pub(super) peers: &'a KnownPeers,
+    pub(super) missed_rotation: &'a MissedRotation,
     pub(super) has_log_on_disk: bool,
     /// True while too few voters have valid tickets.
     pub(super) tickets_expired: bool,
@@ -88,10 +89,7 @@ impl Availability<'_> {
                 .map(|it| Unready::Waiting(format!("{name} {it}"))),
             _ if is_online => None,
             _ if conflict.is_some_and(KeyConflict::lacks_majority) => {
-                let node = self.cx.core.local().fmt_short();
-                Some(Unready::OutdatedKey(format!(
-                    "{name} has missed a rotation of keys; restart this node with the current --rotated-keys. If it may hold the only copy, first run `mosaik backup` with `--local --node {node}` and the old key"
-                )))
+                Some(Unready::OutdatedKey(self.outdated_key_reason()))
             }
             _ => self.offline_reason(outage),
         };
@@ -106,6 +104,17 @@ impl Availability<'_> {
         health.set(unready);
 
         is_awaited && is_new && self.cx.core.unready().is_some()
+    }
+
+    fn outdated_key_reason(&self) -> String {
+        if let Some(reason) = self.missed_rotation.unreadable_reason() {
+            return reason.to_owned();
+        }
+
+        let (name, node) = (self.cx.name(), self.cx.core.local().fmt_short());
+        format!(
+            "{name} has missed a rotation of keys; restart this node with the current --rotated-keys. If it may hold the only copy, first run `mosaik backup` with `--local --node {node}` and the old key"
+        )
     }
 
     /// Returns what a member that is online lacks before another node may stop.
@@ -153,7 +162,9 @@ impl Availability<'_> {
         let config = self.cx.config();
         let name = self.cx.name();
         if self.active.is_some_and(|active| active.view().is_stalled) {
-            return Some(Unready::Waiting(format!("{name} waits for `apply` to return")));
+            return Some(Unready::Waiting(format!(
+                "{name} waits for `apply` to return, or a query"
+            )));
         }
         if self.cx.core.results().read(ResultsState::is_closed) {
             return Some(Unready::Waiting(format!("{name} {CLOSED}")));

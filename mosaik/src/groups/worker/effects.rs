@@ -232,6 +232,10 @@ impl Worker {
 
     /// Updates the number of writers with a later key, also in the data directory.
     pub(super) async fn count_later_writers(&mut self) {
+        if self.missed_rotation.needs_reload() {
+            self.peers.resume_later_writers(self.missed_rotation.load(&self.cx));
+        }
+
         let lacks_rotation = !self.cx.config().keyring.is_rotated();
         let later_writers = self.peers.count_later_writers(lacks_rotation, Instant::now());
         self.missed_rotation.store(&self.cx, later_writers).await;

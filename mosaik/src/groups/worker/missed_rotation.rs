@@ -11,13 +11,14 @@ use crate::{
     groups::{
         commands::requests::{decode, encode},
         storage::DiskStore,
-        types::error::storage::StorageError,
     },
     id::Digest,
 };
 
 /// The pause after a failed write.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// The pause after a failed read, whose cause may pass, as a lack of file descriptors does.
+const RELOAD_PAUSE: Duration = Duration::from_secs(2);
 
 /// Its encoding is part of the disk format.
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -36,33 +37,64 @@ impl StoredRotation {
     }
 }
 
+struct FailedRead {
+    at: Instant,
+    reason: String,
+}
+
 pub(super) struct MissedRotation {
     store: Option<DiskStore>,
     /// The number of writers with a later key, as it is stored.
     later_writers: usize,
     retry_at: Option<Instant>,
+    failed_read: Option<FailedRead>,
 }
 
 impl MissedRotation {
     pub(super) fn new(store: Option<DiskStore>) -> Self {
-        Self { store, later_writers: 0, retry_at: None }
+        Self { store, later_writers: 0, retry_at: None, failed_read: None }
+    }
+
+    /// Returns the reason to show in the node's readiness while the record cannot be read.
+    pub(super) fn unreadable_reason(&self) -> Option<&str> {
+        self.failed_read.as_ref().map(|read| read.reason.as_str())
+    }
+
+    pub(super) fn needs_reload(&self) -> bool {
+        self.failed_read.as_ref().is_some_and(|read| read.at.elapsed() >= RELOAD_PAUSE)
     }
 
     /// Returns the number of writers with a later key, which is zero if the node's keys have changed since.
     pub(super) fn load(&mut self, cx: &WorkerContext) -> usize {
         let Some(store) = &self.store else { return 0 };
-        let stored = match store.missed_rotation_of(cx.config().group_id()) {
-            Ok(bytes) => decode::<StoredRotation>(&bytes),
+        let has_warned = self.failed_read.take().is_some();
+        self.later_writers = 0;
+
+        let group = cx.config().group_id();
+        let read = match store.missed_rotation_of(group) {
+            Ok(bytes) if bytes.is_empty() => return 0,
+            Ok(bytes) => decode::<StoredRotation>(&bytes).ok_or("the file is damaged".to_owned()),
+            Err(error) => Err(error.to_string()),
+        };
+
+        let stored = match read {
+            Ok(stored) => stored,
             Err(error) => {
-                tracing::warn!(group = %cx.group(), %error, "{} may have missed a rotation of keys; check this node's --rotated-keys, delete that file, and restart the node", cx.name());
-                // The file exists only after a missed rotation, and no number of writers disproves that.
-                if let StorageError::Damaged { .. } = error {
-                    self.later_writers = usize::MAX;
+                let reason = format!(
+                    "{} cannot read {}, which may record a missed rotation of keys; if the log says that it is damaged, check this node's --rotated-keys and delete that file",
+                    cx.name(),
+                    store.missed_rotation_file(group).display()
+                );
+                if !has_warned {
+                    tracing::warn!(group = %cx.group(), %error, "{reason}");
                 }
+                self.failed_read = Some(FailedRead { at: Instant::now(), reason });
+
+                // The file exists only after a missed rotation, and no number of writers disproves that.
+                self.later_writers = usize::MAX;
                 return self.later_writers;
             }
         };
-        let Some(stored) = stored else { return 0 };
 
         self.later_writers = stored.later_writers;
         if stored == StoredRotation::new(cx, stored.later_writers) {
@@ -80,7 +112,10 @@ impl MissedRotation {
         }
 
         match Box::pin(write(cx, store, later_writers)).await {
-            Ok(()) => self.later_writers = later_writers,
+            Ok(()) => {
+                self.later_writers = later_writers;
+                self.failed_read = None;
+            }
             Err(error) => {
                 self.retry_at = Some(Instant::now() + RETRY_PAUSE);
                 tracing::warn!(group = %cx.group(), %error, "{} cannot record whether it has missed a rotation of keys; check this node's --rotated-keys before you restart it", cx.name());

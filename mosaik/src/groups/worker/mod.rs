@@ -324,7 +324,7 @@ impl Worker {
             if self.formation.has_too_many_founders() {
                 self.update_dead_peers().await;
             }
-            if self.startup.is_waiting() {
+            if self.startup.is_waiting() || self.missed_rotation.unreadable_reason().is_some() {
                 self.drive(Input::Tick).await;
             }
             if let Some(active) = self.raft.active() {
@@ -445,6 +445,7 @@ impl Worker {
             cx: &self.cx,
             active: self.raft.active(),
             peers: &self.peers,
+            missed_rotation: &self.missed_rotation,
             has_log_on_disk: self.persistence.log().is_some(),
             tickets_expired: self.tickets.is_expired(),
             was_member: self.sessions.has_begun(),

@@ -14,7 +14,7 @@ pub(super) struct OtherKeys {
     dials: BTreeMap<PeerId, RefusedDial>,
     /// The fingerprint of the key with which a peer has begun to replace this node's.
     newer_key: Option<UniqueId>,
-    /// True once a writer has had only that key.
+    /// True from when a writer has only that key until a rollback is complete.
     is_outdated: bool,
     /// The most writers that have had a later key at one time. It outlasts their dials, until more writers
     /// have this node's key, or a rollback is complete.
@@ -90,10 +90,15 @@ impl OtherKeys {
             self.later_writers = self.later_writers.max(rotated);
         }
 
+        if self.later_writers == 0 {
+            return 0;
+        }
+
         let is_rolled_back = self.is_rolling_back && rotated == 0;
-        if self.later_writers > 0 && (is_rolled_back || count_ours() > self.later_writers) {
+        if is_rolled_back || count_ours() > self.later_writers {
             self.later_writers = 0;
         }
+        self.is_outdated &= !is_rolled_back;
         self.later_writers
     }
 
@@ -230,6 +235,10 @@ mod tests {
 
         keys.on_writer_with_both_keys();
         assert_eq!(keys.count_later_writers(|| 3, true, now), 5);
-        assert_eq!(keys.count_later_writers(|| 3, true, now + REDIAL_LIMIT), 0);
+        let later = now + REDIAL_LIMIT;
+        assert_eq!(keys.count_later_writers(|| 3, true, later), 0);
+
+        keys.on_dial(peer(2), Some("stray".into()), later);
+        assert_eq!(keys.count_later_writers(|| 1, true, later), 0);
     }
 }
