@@ -11,6 +11,7 @@ use crate::{
     groups::{
         commands::requests::{decode, encode},
         storage::DiskStore,
+        types::error::storage::StorageError,
     },
     id::Digest,
 };
@@ -70,23 +71,15 @@ impl MissedRotation {
         let has_warned = self.failed_read.take().is_some();
         self.later_writers = 0;
 
-        let group = cx.config().group_id();
-        let read = match store.missed_rotation_of(group) {
-            Ok(bytes) if bytes.is_empty() => return 0,
-            Ok(bytes) => decode::<StoredRotation>(&bytes).ok_or("the file is damaged".to_owned()),
-            Err(error) => Err(error.to_string()),
-        };
-
-        let stored = match read {
-            Ok(stored) => stored,
-            Err(error) => {
-                let reason = format!(
-                    "{} cannot read {}, which may record a missed rotation of keys; if the log says that it is damaged, check this node's --rotated-keys and delete that file",
-                    cx.name(),
-                    store.missed_rotation_file(group).display()
-                );
+        let stored = match read(cx, store) {
+            Ok(None) => return 0,
+            Ok(Some(stored)) => stored,
+            Err(cause) => {
+                let name = cx.name();
+                let reason =
+                    format!("{name} cannot tell whether it has missed a rotation of keys: {cause}");
                 if !has_warned {
-                    tracing::warn!(group = %cx.group(), %error, "{reason}");
+                    tracing::warn!(group = %cx.group(), "{reason}");
                 }
                 self.failed_read = Some(FailedRead { at: Instant::now(), reason });
 
@@ -121,6 +114,25 @@ impl MissedRotation {
                 tracing::warn!(group = %cx.group(), %error, "{} cannot record whether it has missed a rotation of keys; check this node's --rotated-keys before you restart it", cx.name());
             }
         }
+    }
+}
+
+/// The error says what to do. That of the store would advise a restore, as for a damaged log.
+fn read(cx: &WorkerContext, store: &DiskStore) -> Result<Option<StoredRotation>, String> {
+    let group = cx.config().group_id();
+    let damaged = || {
+        let file = store.missed_rotation_file(group);
+        format!(
+            "{} is damaged; check this node's --rotated-keys, and delete that file",
+            file.display()
+        )
+    };
+
+    match store.missed_rotation_of(group) {
+        Ok(bytes) if bytes.is_empty() => Ok(None),
+        Ok(bytes) => decode(&bytes).map(Some).ok_or_else(damaged),
+        Err(StorageError::Damaged { .. }) => Err(damaged()),
+        Err(error) => Err(error.to_string()),
     }
 }
 
