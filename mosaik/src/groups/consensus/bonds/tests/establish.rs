@@ -294,15 +294,49 @@ async fn observer_limit_is_separate_and_refusal_gives_the_reason() {
 
 #[tokio::test(start_paused = true)]
 async fn member_of_an_earlier_release_with_other_types_is_named_as_the_cause() {
-    use crate::groups::replica::format::{DeclaredFormats, MemberFormats};
+    use super::super::{
+        handshake::{Claim, HandshakeSide, Hello, Proofs},
+        protocol::{VERSION, encode},
+    };
+    use crate::{
+        groups::replica::format::{DeclaredFormats, MemberFormats},
+        transport::{MessageWriter, StreamKind},
+    };
 
     let nodes = nodes(&net(1), 2);
     let formats = MemberFormats::new(Arc::new(DeclaredFormats::unknown()), Default::default());
     let changed = Agreement { schema: "changed".into(), ..agreement() };
     let current = GroupSpec { formats: Some(Arc::new(formats)), agreement: changed, ..spec(1) };
-    let (mut current, earlier) = (nodes[0].join(current), nodes[1].join(spec(2)));
-    current.set_peers(&[earlier.id]);
-    earlier.set_peers(&[current.id]);
+    let mut current = nodes[0].join(current);
+
+    // The other side is written by hand, since a node of this build always announces its level.
+    let link = nodes[1].link(&nodes[0]).await;
+    let GroupSpec { id: group, secret, .. } = spec(2);
+    let proofs = Proofs::new(&secret, group, &link, nodes[1].id, current.id);
+    let proof = proofs.of(HandshakeSide::Opener);
+    let claim = Claim { version: VERSION, group, proof, newer_proof: None, rotation_proof: None };
+    let hello = Hello {
+        session: 2,
+        observer: false,
+        agreement: agreement(),
+        number: 0,
+        log_slot: 0,
+        status: Vec::new(),
+        testimony: None,
+        formats: None,
+        sets: None,
+        clock_ms: None,
+        dry_runs: None,
+        level: None,
+        newer_key: None,
+    };
+
+    let (send, _recv) = link.open(StreamKind::Bond).await.unwrap();
+    let mut writer = MessageWriter::new(send);
+    writer.send_bytes(encode(&claim)).await.unwrap();
+    writer.send_bytes(encode(&hello)).await.unwrap();
+    writer.finish();
+
     let detail = current.mismatch().await.detail.unwrap();
     assert!(detail.contains("upgrade mosaik first, with unchanged types"), "{detail}");
 }
