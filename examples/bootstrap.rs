@@ -22,14 +22,17 @@ async fn main(networks: Vec<Network>) -> anyhow::Result<()> {
     println!("Other nodes join with the flags for their network:");
     networks.iter().for_each(print_flags);
     println!("\nFor example: cargo run --example group-chat -- --nickname Alice --network ..");
+
     join_all(networks.iter().map(log_peers)).await;
     bail!("all networks have shut down")
 }
 
 /// Prints the flags with which other nodes reach this one.
 fn print_flags(network: &Network) {
-    let (name, local) = (network.name(), network.local());
+    let name = network.name();
+    let local = network.local();
     let addresses: Vec<String> = local.addr().ip_addrs().map(ToString::to_string).collect();
+
     println!("\nNetwork `{name}`: node {}, listening on {}.", local.id(), addresses.join(", "));
     println!("  --network {name} --bootstrap {}", local.ticket());
     println!("or, by host name and port:");
@@ -38,10 +41,12 @@ fn print_flags(network: &Network) {
 
 /// Logs joining and leaving peers until the node shuts down.
 async fn log_peers(network: &Network) {
-    let (name, mut events) = (network.name(), network.discovery().events());
+    let name = network.name();
+    let mut events = network.discovery().events();
     for peer in network.discovery().catalog().peers() {
         tracing::info!(network = name, peer = %peer.id().short(), "peer known");
     }
+
     loop {
         match events.recv().await {
             Ok(Event::PeerDiscovered(peer)) => {

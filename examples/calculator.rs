@@ -33,6 +33,7 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
         let _serving = square::serve(&network)?;
         return std::future::pending().await;
     }
+
     let mut handlers = [start(&network)?, start(&network)?, start(&network)?];
     let square = square::caller(&network);
     let all = async {
@@ -42,6 +43,7 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
     };
     timeout(Duration::from_secs(30), all).await.context("timed out waiting for three handlers")?;
     println!("three processes serve the function");
+
     let error = square.call(u64::MAX).await;
     println!("a handler's error reaches the caller: {error:?}");
 
@@ -51,6 +53,7 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
         async move { (number, square.call(number).await) }
     });
     let mut calls = calls.buffer_unordered(32);
+
     let (mut succeeded, mut lost) = (0, 0);
     while let Some((number, result)) = calls.next().await {
         match result {
@@ -62,11 +65,13 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
             Err(CallError::Transport(_) | CallError::Timeout) => lost += 1,
             Err(error) => return Err(error.into()),
         }
+
         if succeeded == args.calls / 3 {
             handlers[0].start_kill()?;
             println!("killed one handler after {succeeded} calls");
         }
     }
+
     println!("{succeeded} calls succeeded in {:?}, {lost} were lost", started.elapsed());
     ensure!(
         succeeded + lost == args.calls && lost <= 32,

@@ -55,6 +55,7 @@ async fn work(office: &OfficeWriter, hang: bool) -> anyhow::Result<()> {
             std::future::pending::<()>().await;
         }
         sleep(Duration::from_millis(20)).await;
+
         // Record the result and finish the job atomically. If the job was reassigned in the
         // meantime, the transaction aborts and leaves no result.
         let finished = office.transaction(|tx| {
@@ -82,6 +83,7 @@ async fn manage(network: &Network, office: &OfficeWriter, jobs: u64) -> anyhow::
         .await?
         .context("the worker exited without taking a job")?;
     println!("one worker holds job {job}");
+
     let _workers = [start(network, &[])?, start(network, &[])?];
     doomed.kill().await?;
     println!("killed that worker and started two others");
@@ -93,6 +95,7 @@ async fn manage(network: &Network, office: &OfficeWriter, jobs: u64) -> anyhow::
             break;
         }
     }
+
     let mut results: Vec<u64> = office.results().iter().collect();
     results.sort_unstable();
     let lost: Vec<u64> = (0..jobs).filter(|job| results.binary_search(job).is_err()).collect();

@@ -66,10 +66,10 @@ async fn main(network: Network) -> anyhow::Result<()> {
     set_ticket(&ann, last.clone())?;
     news.when().subscribed().await;
     println!("with a ticket for an hour: ann is subscribed again");
-    println!(
-        "ticket removed: ann is unsubscribed after {:?}",
-        revoke(&news, ann.discovery(), &last).await
-    );
+
+    let took = revoke(&news, ann.discovery(), &last).await;
+    println!("ticket removed: ann is unsubscribed after {took:?}");
+
     sleep(Duration::from_secs(1)).await;
     board.insert("closing".into(), "for the summer".into()).await?;
     sleep(Duration::from_secs(1)).await;

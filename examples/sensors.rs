@@ -100,6 +100,7 @@ async fn watch(network: &Network, room: Option<String>) {
         Some(room) => builder.require(move |peer| peer.label("room") == Some(&room)).build(),
         None => builder.build(),
     };
+
     let mut table = Table::default();
     let second = Duration::from_secs(1);
     let mut clock = interval_at(Instant::now() + second, second);
@@ -154,6 +155,7 @@ impl Table {
             let sensor = sensor.short().to_string();
             lines.push(format!("{room:<12} {sensor} {count:>5} {min:>6.2} {mean:>6.2} {max:>6.2}"));
         }
+
         if stdout().is_terminal() && self.shown > 0 {
             // Move the cursor to the top of the previous table and clear from there.
             print!("\x1b[{}A\x1b[J", self.shown);

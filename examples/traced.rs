@@ -88,7 +88,8 @@ async fn node(network: NetworkId) -> anyhow::Result<Network> {
 async fn place_order([a, b, c]: &[Network; 3]) -> anyhow::Result<()> {
     let reservations = Map::<u64, u32>::new(c, "shop.reservations");
     let replica = Map::<u64, u32>::reader(b, "shop.reservations");
-    let (producer, mut reserved) = (Reserved::producer(c), Reserved::consumer(a));
+    let producer = Reserved::producer(c);
+    let mut reserved = Reserved::consumer(a);
     tokio::join!(
         reservations.when().online(),
         replica.when().online(),
@@ -149,14 +150,17 @@ async fn main() -> anyhow::Result<()> {
     for (name, node) in ["A", "B", "C"].iter().zip(&nodes) {
         println!("node {name} is {}", node.local().id().short());
     }
+
     for (from, to) in [(0, 1), (0, 2), (1, 2)] {
         nodes[from].discovery().sync_with(nodes[to].local().addr()).await?;
     }
+
     place_order(&nodes).await?;
     // A span is exported when it ends, which a handler's may do after its caller's.
     for node in nodes {
         node.shutdown().await;
     }
+
     print_children(&collector.spans(), SpanId::INVALID, 0);
     Ok(())
 }

@@ -31,6 +31,7 @@ async fn enter(network: &Network, args: &Args, hop: &str) -> anyhow::Result<Trus
     let zone = args.zone(network).await?;
     network.zones().define(zone.clone());
     network.tee().install_own_ticket().await?;
+
     let platform = network.tee().platform().context("no platform was detected for the ticket")?;
     args.print(format!("{hop}: attested by {platform}"));
     Ok(zone)
@@ -51,6 +52,7 @@ pub async fn risk(network: &Network, args: &Args) -> anyhow::Result<()> {
     enter(network, args, "risk").await?;
     let decisions = Decision::producer(network);
     decisions.when().subscribed().await;
+
     let mut orders = Order::consumer(network);
     while let Some(order) = orders.recv().await {
         args.print(format!("risk: checks {order:?}"));
@@ -80,11 +82,14 @@ pub async fn bank(network: &Network, args: &Args) -> anyhow::Result<()> {
 
 pub async fn outsider(network: &Network, args: &Args) -> anyhow::Result<()> {
     network.zones().define(args.zone(network).await?);
-    let (mut orders, mut decisions) = (Order::consumer(network), Decision::consumer(network));
+    let mut orders = Order::consumer(network);
+    let mut decisions = Decision::consumer(network);
+
     while orders.refusals().next().is_none() || decisions.refusals().next().is_none() {
         sleep(Duration::from_millis(20)).await;
     }
     args.print("outsider: refused by the shop and by the risk check");
+
     tokio::select! {
         order = orders.recv() => bail!("the outsider received {order:?}"),
         decision = decisions.recv() => bail!("the outsider received {decision:?}"),

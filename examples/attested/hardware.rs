@@ -27,7 +27,9 @@ impl HardwareArgs {
     pub async fn zone(&self, network: &Network) -> anyhow::Result<TrustZone> {
         let own =
             network.tee().measurements().await.context("without hardware, try `--simulate`")?;
-        let (zone, endorsements) = (TrustZone::new("billing"), self.endorsements()?);
+        let zone = TrustZone::new("billing");
+        let endorsements = self.endorsements()?;
+
         Ok(match own.platform() {
             Platform::Tdx => zone.require(Tdx::from_local()?.with_endorsements(endorsements)),
             Platform::Snp => zone.require(Snp::from_local()?.with_endorsements(endorsements)),

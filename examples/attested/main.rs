@@ -75,6 +75,7 @@ impl Args {
             simulated::prepare(network, self.task.as_ref());
             return Ok(());
         }
+
         ensure!(
             !self.simulate,
             "this release build has no simulation: build it with `--features simulate`"
@@ -95,6 +96,7 @@ impl Args {
 #[mosaik::main("attested", offline = true, log = "error")]
 async fn main(network: Network, args: Args) -> anyhow::Result<()> {
     args.prepare(&network)?;
+
     match &args.task {
         Some(Task::Measure { file: Some(file) }) => {
             args.print(measure(file).with_context(|| file.display().to_string())?);
@@ -126,15 +128,18 @@ fn measure(file: &Path) -> anyhow::Result<MeasurementListing> {
 async fn demonstrate(network: &Network, args: &Args) -> anyhow::Result<()> {
     // Without hardware, fail once here instead of in every child process.
     args.zone(network).await?;
+
     let program = env::current_exe()?;
     let start = |task: &str, output: Stdio| {
         let mut command = Command::new(&program);
         command.args(env::args_os().skip(1)).arg(task).stdout(output).kill_on_drop(true).spawn()
     };
+
     let _hops = [start("shop", Stdio::inherit())?, start("risk", Stdio::inherit())?];
     let mut outsider = start("outsider", Stdio::piped())?;
     let mut lines = BufReader::new(outsider.stdout.take().context("stdout is not piped")?).lines();
     println!("{}", lines.next_line().await?.context("the outsider failed")?);
+
     ensure!(start("bank", Stdio::inherit())?.wait().await?.success(), "the bank failed");
     ensure!(outsider.try_wait()?.is_none(), "the outsider received a payment");
     args.print("three payments went through the pipeline; the outsider received nothing");

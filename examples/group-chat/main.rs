@@ -45,10 +45,12 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
         (1..=32).contains(&nickname.chars().count()),
         "a nickname must have 1 to 32 characters"
     );
+
     let screen = Screen::new(format!("{nickname}> "));
     screen.print(format!("* You are in `{}`. /who, /ticket, /quit", args.room));
     let room = Room::enter(&network, &screen, nickname, &args.room)?;
     room.greet().await?;
+
     tokio::select! {
         result = read_input(&network, &screen, &room) => result?,
         () = room.listen() => {}

@@ -71,6 +71,7 @@ impl<'a> Room<'a> {
             .retain(RETAINED_POSTS)
             // Accept posts in an empty room: they are retained for the next member.
             .online_when(|readers| readers.minimum_of(0));
+
         Ok(Self {
             screen,
             me: network.discovery().me().into(),
@@ -87,6 +88,7 @@ impl<'a> Room<'a> {
             // Piped input waits for a subscriber, so that none of it is lost.
             self.producer.when().subscribed().await;
         }
+
         self.producer.send(self.post(Content::Line(printable(text)))).await?;
         if self.screen.is_interactive() && self.producer.consumers().next().is_none() {
             self.screen.print("* The room is empty: the next member to join will see this");
@@ -104,6 +106,7 @@ impl<'a> Room<'a> {
         // The clone shares the subscriptions. Only this handle is read.
         let mut posts = self.consumer.clone();
         let mut authors = Peers::of_consumer(&self.consumer);
+
         loop {
             tokio::select! {
                 // Print a peer's last messages before the notice that it left.
@@ -127,6 +130,7 @@ impl<'a> Room<'a> {
         if is_new && let Some(peer) = members.connected.get(&author) {
             self.print_joined(peer, &nickname);
         }
+
         if let Content::Line(text) = content {
             self.screen.print(format!("{nickname}> {}", printable(&text)));
         }

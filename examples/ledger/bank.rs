@@ -42,6 +42,7 @@ impl Ledger {
         if from == to {
             return Ok(balance);
         }
+
         // Run every step that can fail before changing any state.
         self.deposit(to, amount)?;
         self.accounts.insert(from, left);

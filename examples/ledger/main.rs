@@ -43,14 +43,17 @@ const HELP: &str = "deposit ACCOUNT AMOUNT, transfer FROM TO AMOUNT, balance ACC
 async fn main(network: Network) {
     let screen = Screen::new("ledger> ".into());
     let me = network.local().id();
+
     // Any node with the key can join. In production, keep it secret.
     let ledger = Ledger::join(&network, GroupKey::from_secret("examples.ledger"));
     let events = ledger.events();
     screen.print(format!("* You are {}. The bank opens once three members are up.", me.short()));
+
     tokio::select! {
         () = read_input(&screen, &ledger, me) => {}
         () = print_events(&screen, events, me) => {}
     }
+
     // Leave gracefully, so that a leader hands over without an election timeout. It does not matter
     // here whether the group acknowledges it.
     let _ = ledger.leave().await;
@@ -62,6 +65,7 @@ async fn read_input(screen: &Screen, ledger: &LedgerHandle, me: PeerId) {
     loop {
         screen.prompt();
         let Some(line) = input.recv().await else { return screen.end_prompt() };
+
         let line = printable(&line);
         let words: Vec<&str> = line.split_whitespace().collect();
         let output = match words[..] {
@@ -142,6 +146,7 @@ fn format_members(ledger: &LedgerHandle, me: PeerId) -> String {
     let leader = ledger.leader();
     let mut members = vec![me];
     members.extend(ledger.bonds().iter().map(|bond| bond.peer_id()));
+
     let name = |peer: &PeerId| {
         let you = if *peer == me { " (you)" } else { "" };
         let leads = if Some(*peer) == leader { " (leader)" } else { "" };

@@ -108,6 +108,7 @@ mod tests {
             })
             .sum();
         assert_eq!(taken, LIMIT.within(Duration::from_millis(99 * 100 + 500)) - 5);
+
         // A clock that is behind `opened` sees a full bucket and nothing more.
         let mut bucket = Bucket::open(at(500));
         assert_eq!(bucket.take(9, LIMIT, at(0)), 5);

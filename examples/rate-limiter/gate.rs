@@ -84,6 +84,7 @@ impl Gate {
             let mut clients = self.clients();
             let own = clients.entry(client.to_owned()).or_default();
             own.requests += 1;
+
             if own.prefetched > 0 {
                 own.prefetched -= 1;
                 own.decided.admitted += 1;
@@ -93,10 +94,12 @@ impl Gate {
                 own.decided.refused += 1;
                 return false;
             }
+
             let (sender, decision) = oneshot::channel();
             own.waiting.push(sender);
             decision
         };
+
         // The sender is only dropped when the process shuts down.
         decision.await.unwrap_or(false)
     }
@@ -112,12 +115,14 @@ impl Gate {
     pub async fn take_tokens(&self) -> Result<(), TxError> {
         let mut clock = interval(FETCH_INTERVAL);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             clock.tick().await;
             let wanted = self.wanted();
             if wanted.is_empty() {
                 continue;
             }
+
             match self.take(&wanted).await {
                 Ok(taken) => self.distribute(taken),
                 Err(ended @ (TxError::NetworkDown | TxError::Failed(_))) => return Err(ended),
@@ -164,6 +169,7 @@ impl Gate {
         for (name, tokens) in taken {
             let Some(client) = clients.get_mut(&name) else { continue };
             client.prefetched += tokens;
+
             for waiting in client.waiting.drain(..) {
                 let admitted = client.prefetched > 0;
                 // A cancelled request leaves its token to the next one.

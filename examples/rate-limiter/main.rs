@@ -78,10 +78,12 @@ async fn main(network: Network, args: Args) -> anyhow::Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
+
     if args.one_of_three {
         three::run_child(&network, &args).await?;
         return Ok(ExitCode::SUCCESS);
     }
+
     three::run(&network, &args).await
 }
 
@@ -96,6 +98,7 @@ async fn decide(
     shared.when().online().await;
     // The first process to set the limit wins.
     shared.limit().set(Limit { rate: args.limit, burst: args.burst }).await?;
+
     let me = network.local().id();
     let gate = Gate::new(shared.clone(), shared.limit().await_value().await, me);
     tokio::select! {
@@ -104,6 +107,7 @@ async fn decide(
         () = publish(&gate, me) => {}
         () = stop => {}
     }
+
     timeout(TIMEOUT, gate.publish(me)).await.context("timed out publishing the decisions")?
 }
 
@@ -112,6 +116,7 @@ async fn generate_load(gate: &Gate, demand: u32) {
     let mut clock = interval(REQUEST_INTERVAL);
     let mut in_flight = FuturesUnordered::new();
     let batch_size = u128::from(demand) * REQUEST_INTERVAL.as_millis() / 1_000;
+
     loop {
         tokio::select! {
             _ = clock.tick() => {

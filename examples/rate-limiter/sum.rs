@@ -21,6 +21,7 @@ impl Sum {
     pub fn of(shared: &Shared) -> Self {
         let mut sum = Self { holds: true, ..Self::default() };
         let Some(limit) = shared.limit.get() else { return sum };
+
         // Read the clock after the state, so that no decision is later than `now`.
         let now = now();
         let mut processes = BTreeSet::new();
@@ -32,11 +33,13 @@ impl Sum {
                 admitted += decided.admitted;
                 sum.decided.refused += decided.refused;
             }
+
             let allowed = limit.within(now.saturating_sub(bucket.opened));
             sum.holds &= admitted <= allowed;
             sum.decided.admitted += admitted;
             sum.allowed += allowed;
         }
+
         sum.processes = processes.len();
         sum
     }
@@ -52,10 +55,12 @@ pub async fn show(read: impl Fn(fn(&Shared) -> Sum) -> Sum) {
         if sum.decided == Decided::default() {
             continue;
         }
+
         if before.processes == 0 {
             row(["", "decisions", "", "", "admitted", "allowed"]);
             row(["processes", "a second", "admitted", "refused", "in total", "in total"]);
         }
+
         let admitted = sum.decided.admitted - before.decided.admitted;
         let refused = sum.decided.refused - before.decided.refused;
         let (all, allowed) = (sum.decided.admitted, sum.allowed);
@@ -63,6 +68,7 @@ pub async fn show(read: impl Fn(fn(&Shared) -> Sum) -> Sum) {
         if !sum.holds {
             println!("too many requests were admitted!");
         }
+
         before = sum;
     }
 }

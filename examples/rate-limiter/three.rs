@@ -30,16 +30,19 @@ pub async fn run(network: &Network, args: &Args) -> anyhow::Result<ExitCode> {
          {}, {} and {} each send {demand} per second to each process.\n",
         CLIENTS[0], CLIENTS[1], CLIENTS[2],
     );
+
     // A reader replicates the state but does not vote.
     let shared = Shared::reader(network);
     let mut three = [Member::start()?, Member::start()?, Member::start()?];
     timeout(TIMEOUT, shared.limit().await_value())
         .await
         .context("timed out waiting for the processes to start")?;
+
     tokio::select! {
         () = sum::show(|view| shared.read(view)) => {}
         () = sleep(Duration::from_secs(*seconds)) => {}
     }
+
     for member in &mut three {
         let version =
             timeout(TIMEOUT, member.stop()).await.context("timed out stopping a process")??;
@@ -47,11 +50,13 @@ pub async fn run(network: &Network, args: &Args) -> anyhow::Result<ExitCode> {
         known.context("timed out waiting for a process's decisions")?;
     }
     let Sum { processes, decided, allowed, holds } = shared.read(Sum::of);
+
     for member in three {
         timeout(TIMEOUT, member.leave())
             .await
             .context("timed out waiting for a process to exit")??;
     }
+
     let Decided { admitted, refused } = decided;
     println!("\n{processes} processes made {} decisions.", admitted + refused);
     if !holds {
@@ -80,6 +85,7 @@ impl Member {
             .kill_on_drop(true)
             .spawn()
             .context("failed to start a process")?;
+
         let input = process.stdin.take().context("stdin is not piped")?;
         let output = process.stdout.take().context("stdout is not piped")?;
         Ok(Self { process, input, output: BufReader::new(output).lines() })

@@ -21,6 +21,7 @@ pub async fn run(network: &Network, shop: ClientOf<Shop>, address: &str) -> anyh
         .route("/page.js", get(([("content-type", "text/javascript")], include_str!("page.js"))))
         .merge(web::health_routes(network))
         .layer(DefaultBodyLimit::max(1024));
+
     let listener = tokio::net::TcpListener::bind(address).await?;
     web::serve(network, listener, routes.with_state(shop)).await;
     Ok(())

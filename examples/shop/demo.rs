@@ -16,6 +16,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(network: &Network) -> Result<()> {
     network.readiness().opened_all();
+
     // Read once, so that a node which restarts runs whichever build is at this path then.
     let program = env::current_exe()?;
     let command = |role: &[&str]| {
@@ -24,6 +25,7 @@ pub async fn run(network: &Network) -> Result<()> {
         command.env("RUST_LOG", env::var("RUST_LOG").unwrap_or("warn".into()));
         command
     };
+
     let bind = || TcpListener::bind("127.0.0.1:0");
     let listener = bind().await?;
     let apis = [bind().await?.local_addr()?, bind().await?.local_addr()?];
@@ -35,6 +37,7 @@ pub async fn run(network: &Network) -> Result<()> {
         ("api-2", command(&["api", &apis[1].to_string()])),
         ("mailer", command(&["mailer"])),
     ];
+
     let serve = async {
         // Until the servers have founded their group, `open` would print an error.
         sleep(RESTART_PAUSE).await;
@@ -43,6 +46,7 @@ pub async fn run(network: &Network) -> Result<()> {
         println!("the shop is at http://{}/", listener.local_addr()?);
         balance(listener, apis).await
     };
+
     let nodes = nodes.map(|(name, command)| supervise(network, name, command));
     tokio::select! {
         ended = try_join_all(nodes) => ended.map(drop),
@@ -63,10 +67,12 @@ async fn supervise(network: &Network, name: &str, mut command: Command) -> Resul
     let drain = network.drain_guard();
     command.args(["--label", &format!("name={name}"), "--data-dir"]);
     command.arg(Path::new("shop-data").join(name));
+
     loop {
         let mut process = command.spawn()?;
         println!("{name} is process {}", process.id().unwrap_or_default());
         let status = process.wait().await?;
+
         // The mailer also ends if it was cut off for long, and another may have taken over.
         ensure!(
             status.code() != Some(1) || name == "mailer",

@@ -57,9 +57,11 @@ impl Shop {
         if seat.is_sold || *seat.buyer.get_or_insert(choice.buyer.clone()) != choice.buyer {
             return None;
         }
+
         let id = uuid::Builder::from_random_bytes(ctx.rng().bytes()).into_uuid();
         let with_tax = *seat.price * Decimal::new(1075, 3);
         let order = Order { id, seat: seat.number, total: Json(with_tax.round_dp(2)) };
+
         self.orders.insert(seat.number, order.clone());
         self.sales.push((choice.buyer, order.clone()));
         self.store(Seat { is_sold: true, ..seat });

@@ -14,7 +14,7 @@ async fn purchase_survives_the_leader(nodes: [Network; 5]) -> anyhow::Result<()>
     assert!(first.hold(choice(2)).await?.is_some());
     let order = first.once("a").buy(choice(1)).await?.expect("it is free");
 
-    nodes.cut_power(servers.iter().position(|it| it.is_leader()).expect("one leads"));
+    nodes.cut_power(servers.iter().position(|server| server.is_leader()).expect("one leads"));
     tokio::time::sleep(std::time::Duration::from_secs(30)).await;
 
     assert_eq!(second.once("a").buy(choice(1)).await?, Some(order));

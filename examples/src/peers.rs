@@ -53,6 +53,7 @@ impl Peers {
             if let Some(change) = self.changes.pop_front() {
                 return change;
             }
+
             let connected = self.connected.clone();
             let new = move |peer: &PeerEntry| !connected.contains(peer.id());
             tokio::select! {

@@ -44,6 +44,7 @@ impl Screen {
         if !self.interactive {
             return self.write(&format!("{line}\n"));
         }
+
         let rows = self.rows(line);
         let text = format!(
             // Scroll if needed, so that `rows` rows fit below the cursor.

@@ -15,11 +15,13 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
          Web Token bound to one node. Ben calls it three times: without a ticket, with one, and \
          after the ticket is removed.",
     );
+
     let [ada, ben, ..] = &mut cluster.nodes[..] else {
         anyhow::bail!("not enough nodes are running")
     };
     ada.order(Order::ServeSafe).await?;
     ada.until("serve the safe", |state| (state.serves > 1).then_some(())).await?;
+
     let mut opened = Vec::new();
     for (order, with) in [
         (None, "without a ticket"),
@@ -29,15 +31,19 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         if let Some(order) = order {
             ben.order(order).await?;
         }
-        let (started, mut is_open) = (Instant::now(), call_safe(ben).await?);
+
+        let started = Instant::now();
+        let mut is_open = call_safe(ben).await?;
         // A ticket change takes a moment to propagate from Ben to Ada.
         while opened.last() == Some(&is_open) && started.elapsed() < TIMEOUT {
             is_open = call_safe(ben).await?;
         }
+
         let outcome = if is_open { "the safe opens" } else { "the safe stays shut" };
         story.event(ben, format!("calls {with}: {outcome}"));
         opened.push(is_open);
     }
+
     story.claim(opened == [false, true, false], "the safe opened only with the ticket")
 }
 

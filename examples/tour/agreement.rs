@@ -22,6 +22,7 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
          consistent by Raft. The three nodes now found a group with a custom state and elect a \
          leader, without configuration. Each increments its own counter in it.",
     );
+
     let started = Instant::now();
     cluster.order(Order::Join).await?;
     let (_, name) = leader(cluster).await?;
@@ -33,6 +34,7 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         node.until("count", |state| (state.counted >= TARGET).then_some(())).await?;
         story.event(node, format!("has counted to {TARGET}"));
     }
+
     // On a busy machine there may have been another election.
     let (leader, name) = leader(cluster).await?;
     story.text(&format!("While they count, the leader {name} is killed with SIGKILL."));
@@ -41,10 +43,11 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
     story.event(&lost, "is killed");
     let killed = Instant::now();
     lost.kill().await?;
+
     let mut last = killed;
     for node in &cluster.nodes {
         let other =
-            node.until("follow a new leader", |state| state.leader.filter(|(it, _)| *it != leader));
+            node.until("follow a new leader", |state| state.leader.filter(|(id, _)| *id != leader));
         let (other, at) = other.await?;
         last = last.max(at);
         story.event(node, format!("follows {}", other.short()));
@@ -61,17 +64,20 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
     for node in &cluster.nodes {
         counted.insert(node.id(), node.until("stop counting", |state| state.halted).await?);
     }
+
     cluster.order(Order::Read).await?;
     let mut read = Vec::new();
     for node in &cluster.nodes {
         read.push(node.until("read the state", |state| state.read.clone()).await?);
     }
+
     let held = |node: PeerId| read.iter().all(|counts| counts.get(&node) == counted.get(&node));
     let total: u64 = counted.values().sum();
     story.claim(
         counted.keys().all(|node| held(*node)),
         format!("each of their {total} commands was applied exactly once, despite the kill"),
     )?;
+
     let of_lost = read[0].get(&leader).copied().unwrap_or_default();
     story.claim(
         read.iter().all(|counts| *counts == read[0]) && of_lost >= TARGET,
@@ -89,6 +95,7 @@ async fn leader(cluster: &Cluster) -> anyhow::Result<(PeerId, &'static str)> {
         for node in &cluster.nodes {
             leaders.push(node.until("report a leader", |state| state.leader).await?.0);
         }
+
         if leaders.iter().all(|leader| *leader == leaders[0]) {
             let leader = cluster.nodes.iter().find(|node| node.id() == leaders[0]);
             return Ok((
@@ -96,6 +103,7 @@ async fn leader(cluster: &Cluster) -> anyhow::Result<(PeerId, &'static str)> {
                 leader.context("the leader is not a node of the tour")?.name(),
             ));
         }
+
         // A node has not seen the result yet, or there was another election.
         sleep(std::time::Duration::from_millis(20)).await;
     }

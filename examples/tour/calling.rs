@@ -15,18 +15,22 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         "All nodes serve the same function. Ada calls it by name {CALLS} times in sequence, and \
          the calls are spread over the other two nodes.",
     ));
+
     cluster.order(Order::Serve).await?;
     for node in &cluster.nodes {
         node.until("serve the function", |state| (state.serves > 0).then_some(())).await?;
     }
+
     let started = Instant::now();
     cluster.nodes[0].order(Order::Call).await?;
     let called = cluster.nodes[0].until("finish its calls", |state| state.called.clone()).await?;
     let took = started.elapsed();
+
     for node in &cluster.nodes[1..] {
         let served = called.get(&node.id()).copied().unwrap_or_default();
         story.event(node, format!("served {served} calls"));
     }
+
     let is_shared = called.len() == 2 && called.values().all(|served| *served > CALLS / 10);
     let is_done = called.values().sum::<u64>() == CALLS;
     let what = format!("{CALLS} calls completed in {}, spread over both handlers", human(took));

@@ -61,9 +61,11 @@ impl Cluster {
             .kill_on_drop(true)
             .spawn()
             .context("failed to start a process")?;
+
         let (state, read) = watch::channel(NodeState::default());
         let stdin = child.stdin.take().context("stdin is not piped")?;
         tokio::spawn(record_reports(state, child.stdout.take().context("stdout is not piped")?));
+
         let number = self.started;
         self.started += 1;
         let mut node = NodeHandle { name, number, id: None, child, stdin, state: read };
@@ -104,6 +106,7 @@ impl Cluster {
             let total = node.until("pause", |state| state.sent.get(before).copied()).await?;
             sent.insert(node.id(), total);
         }
+
         let mut all = Vec::new();
         for (one, other) in self.pairs() {
             let sent = sent[&other.id()];
@@ -181,6 +184,7 @@ impl NodeHandle {
                 }
             }
         };
+
         let late = || anyhow!("timed out after {TIMEOUT:?} waiting for {} to {what}", self.name);
         timeout(TIMEOUT, waiting).await.map_err(|_| late())?
     }
@@ -192,8 +196,9 @@ impl NodeHandle {
         enough: impl Fn(&Tally) -> bool,
     ) -> anyhow::Result<Tally> {
         let what = format!("receive enough readings from {}", other.name);
-        let received =
-            |state: &NodeState| state.received.get(&other.id()).filter(|t| enough(t)).cloned();
+        let received = |state: &NodeState| {
+            state.received.get(&other.id()).filter(|tally| enough(tally)).cloned()
+        };
         self.until(&what, received).await
     }
 

@@ -42,9 +42,11 @@ impl Counts {
 /// Joins the group on [`Order::Join`], then counts and reads as ordered.
 pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow::Result<()> {
     while orders.recv().await.context("the order channel closed")? != Order::Join {}
+
     let group = Counts::join(network, GroupKey::new(*network.network_id()));
     let mut events = group.events();
     let (counting, is_enabled) = watch::channel(false);
+
     let leaders = async {
         loop {
             match events.recv().await {
@@ -66,6 +68,7 @@ pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow
             }
         }
     };
+
     tokio::select! {
         ended = leaders => ended,
         ended = handle_orders => ended,

@@ -54,12 +54,14 @@ async fn sell(network: &Network, orders: &mut mpsc::Receiver<Order>) -> anyhow::
     // The first writer sets the stock.
     fair.apples().try_exchange(None, Some(APPLES)).await?;
     Report::Opened.send();
+
     wait_for(Order::Sell, orders).await?;
     let me = network.local().id();
     for _ in 0..EACH {
         while !sell_one(&fair, me).await? {}
         sleep(PACE).await;
     }
+
     loop {
         let changed = fair.when().updated();
         let (left, sold) = fair.read(snapshot);

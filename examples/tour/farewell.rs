@@ -13,6 +13,7 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         "The remaining nodes shut down gracefully, one at a time. A departing node notifies its \
          peers, so they do not have to wait for a timeout.",
     );
+
     let count = cluster.nodes.len();
     let mut slowest = Duration::ZERO;
     while let Some(leaver) = cluster.nodes.pop() {
@@ -20,12 +21,14 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         story.event(&leaver, "leaves");
         let started = Instant::now();
         leaver.leave().await?;
+
         for other in &cluster.nodes {
             let what = format!("see {name} leave");
             let at = other.until(&what, |state| state.departed.get(&id).copied()).await?;
             slowest = slowest.max(at.saturating_duration_since(started));
         }
     }
+
     story.claim(
         slowest < TIMEOUT,
         format!("each departure reached all remaining nodes within {}", human(slowest)),

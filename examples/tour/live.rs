@@ -16,12 +16,14 @@ const PACE: Duration = Duration::from_millis(100);
 
 pub async fn show(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
     story.chapter("A network, live");
+
     for name in ["ada", "ben", "cleo"] {
         cluster.start(name).await?;
     }
     for order in [Order::Steady, Order::Serve, Order::Join] {
         cluster.order(order).await?;
     }
+
     for (node, order) in cluster.nodes.iter_mut().zip([Order::Open, Order::Open, Order::Follow]) {
         node.order(order).await?;
     }
@@ -29,8 +31,10 @@ pub async fn show(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()
         node.until("open the fair", |state| state.opened.then_some(())).await?;
         node.order(Order::Sell).await?;
     }
+
     cluster.nodes[2].until("report a leader", |state| state.leader).await?;
     cluster.nodes[2].order(Order::Count).await?;
+
     for node in &cluster.nodes {
         story.event(node, format!("is process {}", node.process()));
     }
@@ -39,6 +43,7 @@ pub async fn show(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()
     let network = Network::builder(cluster.network()).offline().build().await?;
     network.discovery().add_labels(("name", "tour"))?;
     let console = Console::serve(&network, Config::default())?;
+
     story.text(&format!(
         "Three processes stream readings, share a struct, serve a function and agree on a count. \
          The console shows them at {}",
@@ -49,7 +54,9 @@ pub async fn show(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()
     if open(&console.url()).is_err() {
         story.progress("failed to start a browser: open the address manually");
     }
-    let (square, mut clock) = (square::caller(&network), interval(PACE));
+
+    let square = square::caller(&network);
+    let mut clock = interval(PACE);
     loop {
         clock.tick().await;
         // A call is lost if its handler is killed.

@@ -23,11 +23,13 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         "Each node keeps sending 50 readings per second. Then cleo's process is killed with \
          SIGKILL: it notifies no peer and closes no connection, so only a timeout reveals it.",
     );
+
     cluster.order(Order::Steady).await?;
     for (one, other) in cluster.pairs() {
         let before = one.state().received.get(&other.id()).map_or(0, |tally| tally.last);
         one.until_received(other, |tally| tally.last >= before + 10).await?;
     }
+
     let cleo = cluster.nodes.pop().context("no node is running")?;
     let (lost, name) = (cleo.id(), cleo.name());
     story.event(&cleo, "is killed");
@@ -40,6 +42,7 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         slowest < TIMEOUT,
         format!("both detected the loss of {name}, {} after the kill", human(slowest)),
     )?;
+
     let meanwhile = cluster.exchanged() - received_before;
     story.claim(
         meanwhile > 0,
@@ -50,6 +53,7 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         let now = one.until_received(other, |_| true).await?.last;
         one.until_received(other, |tally| tally.last >= now + AFTERWARDS).await?;
     }
+
     let received = cluster.pause().await?;
     let total: u64 = received.iter().map(|received| received.tally.count).sum();
     story.claim(
@@ -74,6 +78,7 @@ async fn wait_until_noticed(
         Ok(slowest)
     };
     tokio::pin!(noticing);
+
     loop {
         tokio::select! {
             noticed = &mut noticing => return noticed,

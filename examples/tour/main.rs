@@ -70,11 +70,13 @@ async fn tour(
     let mut story = Story::new();
     // Use a random name: any node that knows a network's name can join it.
     let mut cluster = Cluster::new(format!("tour-{}", UniqueId::random().short()));
+
     let result = tokio::select! {
         result = run(&mut story, &mut cluster) => result,
         _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(130)),
         ended = terminated() => return ended.map(|()| ExitCode::from(143)).map_err(Into::into),
     };
+
     Ok(match result {
         Ok(()) => {
             story.print_success();

@@ -16,6 +16,7 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
          {}: no address, no port, no broker, no configuration. They do not use the internet.",
         cluster.network()
     ));
+
     for name in ["ada", "ben", "cleo"] {
         let started = Instant::now();
         cluster.start(name).await?;
@@ -38,9 +39,11 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         for at in times {
             longest = longest.max(at.saturating_duration_since(last_up));
         }
+
         let names: Vec<_> = others().map(|other| other.name()).collect();
         story.event(node, format!("discovered {}", names.join(" and ")));
     }
+
     story.claim(
         cluster.pairs().all(|(one, other)| one.id() != other.id()),
         "each has its own identity: a key that it generated",

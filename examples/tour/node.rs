@@ -63,6 +63,7 @@ pub async fn run(network: &str, name: &str, data_dir: Option<&str>) -> anyhow::R
     let (group_tx, group_rx) = mpsc::channel(8);
     let (fair_tx, fair_rx) = mpsc::channel(8);
     let (work_tx, work_rx) = mpsc::channel(8);
+
     tokio::select! {
         ended = run_orders(network.local().id(), producer, [fair_tx, work_tx, group_tx]) => ended?,
         ended = fair::run(&network, fair_rx) => ended?,
@@ -72,6 +73,7 @@ pub async fn run(network: &str, name: &str, data_dir: Option<&str>) -> anyhow::R
         () = watch_channels(Peers::of_consumer(&consumer)) => {}
         () = consume(consumer) => {}
     }
+
     network.shutdown().await;
     Ok(())
 }
@@ -87,6 +89,7 @@ async fn run_orders(
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut sent = 0;
     let mut steady = false;
+
     loop {
         let burst = tokio::select! {
             line = orders.recv() => match line.as_deref().map(Order::parse).transpose()? {
@@ -126,6 +129,7 @@ async fn run_orders(
             },
             _ = clock.tick(), if steady => 1,
         };
+
         for _ in 0..burst {
             sent += 1;
             // Simulate an oscillating temperature.

@@ -241,10 +241,14 @@ impl FromStr for Report {
             "read" => Self::Read(counts(words)?),
             "received" => {
                 let id = next(&mut words)?;
-                let (count, first) = (next(&mut words)?, next(&mut words)?);
-                let (last, gaps, celsius) =
-                    (next(&mut words)?, next(&mut words)?, next(&mut words)?);
-                Self::Received(id, Tally { count, first, last, gaps, celsius })
+                let tally = Tally {
+                    count: next(&mut words)?,
+                    first: next(&mut words)?,
+                    last: next(&mut words)?,
+                    gaps: next(&mut words)?,
+                    celsius: next(&mut words)?,
+                };
+                Self::Received(id, tally)
             }
             other => bail!("unknown report `{other}`"),
         })

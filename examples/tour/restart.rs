@@ -18,6 +18,7 @@ pub async fn run(story: &mut Story, network: &str) -> anyhow::Result<()> {
         "That group was in memory, and ended with its members. Three new nodes found it again, each \
          with a data directory and `Storage::Disk`. While they count, all three are killed.",
     );
+
     let directory = tempfile::tempdir()?;
     let mut cluster = Cluster::new(format!("{network}-disk")).on_disk(directory.path());
     start(&mut cluster).await?;
@@ -25,6 +26,7 @@ pub async fn run(story: &mut Story, network: &str) -> anyhow::Result<()> {
     for node in &cluster.nodes {
         node.until("count", |state| (state.counted >= TARGET).then_some(())).await?;
     }
+
     let mut acknowledged = BTreeMap::new();
     for node in cluster.nodes.drain(..) {
         let counted = node.state().counted;
@@ -36,14 +38,17 @@ pub async fn run(story: &mut Story, network: &str) -> anyhow::Result<()> {
     story.text("They restart from their directories, at new addresses.");
     let started = Instant::now();
     start(&mut cluster).await?;
+
     cluster.order(Order::Read).await?;
     let mut is_whole = true;
     for node in &cluster.nodes {
         let counts = node.until("read the state", |state| state.read.clone()).await?;
         is_whole &= acknowledged.iter().all(|(id, counted)| counts.get(id) >= Some(counted));
     }
-    let (total, took) = (acknowledged.values().sum::<u64>(), human(started.elapsed()));
+    let total: u64 = acknowledged.values().sum();
+    let took = human(started.elapsed());
     story.claim(is_whole, format!("{took} later each has all {total} acknowledged counts"))?;
+
     for node in cluster.nodes.drain(..) {
         node.leave().await?;
     }

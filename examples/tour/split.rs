@@ -45,14 +45,15 @@ async fn split(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> 
     jon.when().reaches(ida.insert(1, "the usher".into()).await?).await;
 
     nodes.partition(&[&[0], &[1]]);
-    let (cut, events) = (Instant::now(), [ida.events(), jon.events()]);
-    for mut events in events {
+    let cut = Instant::now();
+    for mut events in [ida.events(), jon.events()] {
         while events.recv().await? != CollectionEvent::Reformed {}
     }
     story.progress(format!(
         "{} after the partition, each side continues alone",
         human(cut.elapsed())
     ));
+
     let mut bookings = Vec::new();
     for (seats, name, node, own) in [(&ida, "ida", &nodes[0], 2), (&jon, "jon", &nodes[1], 3)] {
         for seat in [own, 7] {
@@ -67,13 +68,14 @@ async fn split(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> 
     let ((same, changed), _) = tokio::try_join!(replay(ida.events()), replay(jon.events()))?;
     story.progress(format!("{same} write has the same result as before"));
     for change in &changed {
-        let booking = bookings.iter().find(|it| it.0 == (change.caller, change.index));
+        let booking = bookings.iter().find(|(write, ..)| *write == (change.caller, change.index));
         let (_, name, seat) = booking.context("an unknown write was replayed")?;
         let (before, after): (bool, bool) = (change.before()?, change.after()?);
         story.progress(format!(
             "{name}'s booking of seat {seat} returned {before}, and now {after}"
         ));
     }
+
     story.claim(ida.len() == 4 && ida.iter().eq(jon.iter()), "both have the same four seats")?;
     story.claim((same, changed.len()) == (1, 1), "the double booking is reported")
 }

@@ -100,8 +100,8 @@ impl Story {
     }
 
     pub fn print_success(&self) {
-        let (claims, took) = (self.claims, self.started.elapsed());
-        let end = format!("Done: {claims} claims verified in {}.", human(took));
+        let took = human(self.started.elapsed());
+        let end = format!("Done: {} claims verified in {took}.", self.claims);
         print_line!("\n{}", self.paint(BOLD, end));
         print_line!("Next: cargo run --example ledger, in three terminals.");
     }

@@ -16,10 +16,12 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
          producers by the stream's name. Each node now sends {BURST} numbered readings, as fast \
          as the other two accept them.",
     ));
+
     for (one, other) in cluster.pairs() {
         let what = format!("subscribe to {}", other.name());
         one.until(&what, |state| state.connected.get(&other.id()).copied()).await?;
     }
+
     let started = Instant::now();
     cluster.order(Order::Burst).await?;
     let mut complete = true;
@@ -30,6 +32,7 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         total += tally.count;
     }
     let took = started.elapsed();
+
     for node in &cluster.nodes {
         let others = cluster.pairs().filter(|(one, _)| one.number() == node.number());
         let received = others.filter_map(|(_, other)| {
@@ -38,6 +41,7 @@ pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()>
         });
         story.event(node, format!("received {}", received.collect::<Vec<_>>().join(", ")));
     }
+
     story.claim(
         complete,
         format!(

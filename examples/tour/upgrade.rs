@@ -24,7 +24,8 @@ pub fn run(story: &mut Story) -> anyhow::Result<()> {
 }
 
 async fn upgrade(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> {
-    let (mut nodes, key) = (simulation.nodes(3).await, GroupKey::from_secret("tour.shop"));
+    let mut nodes = simulation.nodes(3).await;
+    let key = GroupKey::from_secret("tour.shop");
     let old = Vec::from_iter(nodes.iter().map(|node| v1::Shop::join(node, key)));
     old[0].when().online().await;
     old[0].place(v1::Order { number: 0 }).await?;
@@ -37,6 +38,7 @@ async fn upgrade(story: &mut Story, simulation: Simulation) -> anyhow::Result<()
         nodes[node].readiness().wait().await?;
         shop.place(v2::Order { number, note: None }).await?;
         story.progress(format!("node {number} is new, and takes an order without a note"));
+
         if number == 1 {
             let Err(CommandError::NotYet(_, refusal)) = shop.place(gift.clone()).await else {
                 bail!("a note was not refused");
@@ -46,6 +48,7 @@ async fn upgrade(story: &mut Story, simulation: Simulation) -> anyhow::Result<()
         }
         new.push(shop);
     }
+
     new[0].when().upgraded().await;
     new[0].place(gift).await?;
     let orders = new[2].all().await?;

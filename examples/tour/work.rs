@@ -69,6 +69,7 @@ fn serve(network: &Network, me: PeerId) -> anyhow::Result<Handler<u64, (PeerId, 
 async fn call(network: &Network) -> anyhow::Result<BTreeMap<PeerId, u64>> {
     let square = square::caller(network);
     square.when().available().minimum_of(2).await;
+
     let mut served = BTreeMap::new();
     for number in 0..CALLS {
         let (by, squared) = square.call(number).await?;

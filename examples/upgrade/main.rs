@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use mosaik::{Network, clap};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
-    process::{Child, Command},
+    process::{Child, ChildStdout, Command},
     sync::watch,
     time::timeout,
 };
@@ -63,9 +63,11 @@ async fn roll_out(network: &Network) -> Result<()> {
     let acknowledged = fleet.orders.borrow().clone();
     let shop = v2::Shop::join(network, node::key());
     timeout(TIMEOUT, shop.when().online()).await.context("the shop is offline")?;
-    let stored = shop.all().await?.into_iter().map(|it| (it.number, it.note.is_some())).collect();
+    let stored = shop.all().await?.into_iter();
+    let stored = stored.map(|order| (order.number, order.note.is_some())).collect();
     let lost = Vec::from_iter(acknowledged.difference(&stored));
     ensure!(lost.is_empty(), "orders are lost: {lost:?}");
+
     shop.leave().await?;
     println!("{} orders, nothing lost", acknowledged.len());
     Ok(())
@@ -92,30 +94,37 @@ impl Fleet {
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let mut lines = BufReader::new(process.stdout.take().context("no output")?).lines();
-        let orders = self.orders.clone();
-        tokio::spawn(async move {
-            while let Ok(Some(line)) = lines.next_line().await {
-                match line.split_once(' ').map(|(number, note)| (number.parse(), note.parse())) {
-                    Some((Ok(number), Ok(note))) => {
-                        orders.send_modify(|it| _ = it.insert((number, note)))
-                    }
-                    _ => println!("  {line}"),
-                }
-            }
-        });
+
+        let output = process.stdout.take().context("no output")?;
+        tokio::spawn(record_orders(output, self.orders.clone()));
         Ok(process)
     }
 
     /// Waits until the last process has taken some orders, which it does once it is ready.
     async fn until_serving(&self) -> Result<usize> {
-        self.until(|orders| orders.last().is_some_and(|it| it.0 >= self.first_order + 20)).await
+        let enough = self.first_order + 20;
+        self.until(|orders| orders.last().is_some_and(|(number, _)| *number >= enough)).await
     }
 
     /// Waits for a condition, and returns the number of orders.
     async fn until(&self, holds: impl FnMut(&Orders) -> bool) -> Result<usize> {
         let mut orders = self.orders.subscribe();
-        Ok(timeout(TIMEOUT, orders.wait_for(holds)).await.context("the rollout is stuck")??.len())
+        let waited = timeout(TIMEOUT, orders.wait_for(holds)).await;
+        let count = waited.context("the rollout is stuck")??.len();
+        Ok(count)
+    }
+}
+
+/// Records the orders that a process acknowledges, and prints its other lines.
+async fn record_orders(output: ChildStdout, orders: watch::Sender<Orders>) {
+    let mut lines = BufReader::new(output).lines();
+    while let Ok(Some(line)) = lines.next_line().await {
+        match line.split_once(' ').map(|(number, note)| (number.parse(), note.parse())) {
+            Some((Ok(number), Ok(note))) => {
+                orders.send_modify(|orders| _ = orders.insert((number, note)))
+            }
+            _ => println!("  {line}"),
+        }
     }
 }
 

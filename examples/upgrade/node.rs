@@ -55,7 +55,9 @@ async fn place_orders(
 ) -> Result<()> {
     // This is what `/readyz` says: the group can now do without another process.
     network.readiness().wait().await?;
-    let (mut input, mut number) = (input::lines(), first);
+
+    let mut input = input::lines();
+    let mut number = first;
     while timeout(PAUSE, input.recv()).await.is_err() {
         match place(number).await {
             Ok(has_note) => println!("{number} {has_note}"),

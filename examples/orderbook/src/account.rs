@@ -55,17 +55,21 @@ impl Account {
 
     /// Records a fill. Returns true if it involves this trader.
     pub fn record_fill(&mut self, fill: &Fill) -> bool {
-        let (quantity, value) = (i64::from(fill.quantity), i128::from(fill.value()));
+        let quantity = i64::from(fill.quantity);
+        let value = i128::from(fill.value());
+
         let bought = self.count(fill.buy, Side::Buy, fill.quantity);
         if bought {
             self.stock += quantity;
             self.cash -= value;
         }
+
         let sold = self.count(fill.sell, Side::Sell, fill.quantity);
         if sold {
             self.stock -= quantity;
             self.cash += value;
         }
+
         bought || sold
     }
 

@@ -40,18 +40,22 @@ impl Evidence {
                 errors.push(otherwise);
             }
         };
+
         let submitted: u64 = self.accounts.values().map(|account| account.instructions).sum();
         let revision = self.revision;
         check(
             submitted == revision,
             format!("{submitted} instructions were submitted, {revision} executed"),
         );
+
         self.check_fills(&mut check);
         self.check_orders(&mut check);
+
         let stock: i64 = self.accounts.values().map(|account| account.stock).sum();
         check(stock == 0, format!("the traders' stock sums to {stock}, not 0"));
         let cash: i128 = self.accounts.values().map(|account| account.cash).sum();
         check(cash == 0, format!("the traders' cash sums to {cash}, not 0"));
+
         errors
     }
 
@@ -73,10 +77,12 @@ impl Evidence {
             *filled.entry(fill.buy).or_default() += u64::from(fill.quantity);
             *filled.entry(fill.sell).or_default() += u64::from(fill.quantity);
         }
+
         let mut known = BTreeSet::new();
         for account in self.accounts.values() {
             for (&id, entry) in &account.orders {
                 check(known.insert(id), format!("two traders have an order {id}"));
+
                 let filled = filled.get(&id).copied().unwrap_or_default();
                 let open = self.open.get(&id).map_or(0, |order| u64::from(order.quantity));
                 let name = format!("order {id} of {}, to {},", account.trader, entry.order);
@@ -93,6 +99,7 @@ impl Evidence {
                 );
             }
         }
+
         let unknown = self.open.keys().filter(|id| !known.contains(id)).count();
         check(unknown == 0, format!("the book has {unknown} orders that no trader placed"));
     }
@@ -110,6 +117,7 @@ impl Evidence {
             sums.ordered += u64::from(entry.order.quantity);
             sums.cancelled += entry.cancelled;
         }
+
         // Each fill counts for both the buy order and the sell order.
         sums.filled = 2 * self.fills.iter().map(|fill| u64::from(fill.quantity)).sum::<u64>();
         sums.open = self.open.values().map(|order| u64::from(order.quantity)).sum();

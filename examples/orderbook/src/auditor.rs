@@ -45,6 +45,7 @@ impl Auditor {
             if condition(self) {
                 return Ok(());
             }
+
             tokio::select! {
                 fill = self.fills.next() => {
                     self.evidence.fills.push(*fill.context("the network has ended")??);
@@ -78,6 +79,7 @@ impl Auditor {
         let accounts = &self.evidence.accounts;
         let submitted: u64 = accounts.values().map(|account| account.instructions).sum();
         let Edition { revision, last_fill, .. } = self.book.read(edition);
+
         accounts.len() == traders
             && revision >= submitted
             && self.filled() as u64 >= last_fill

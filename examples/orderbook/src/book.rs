@@ -45,13 +45,13 @@ pub struct Page {
 impl Page {
     /// Captures the engine's state for the leader that holds `token`.
     pub fn of(engine: &Engine, token: FencingToken) -> Self {
-        let (revision, token) = (engine.revision(), token.get());
-        let last_fill = engine.fills().end().sequence();
-        Self {
-            edition: Edition { revision, token, process: process::id(), last_fill },
-            orders: engine.open().collect(),
-            trades: engine.trades().collect(),
-        }
+        let edition = Edition {
+            revision: engine.revision(),
+            token: token.get(),
+            process: process::id(),
+            last_fill: engine.fills().end().sequence(),
+        };
+        Self { edition, orders: engine.open().collect(), trades: engine.trades().collect() }
     }
 
     /// Replaces the book's contents with this page, unless the book has a later edition: a deposed
@@ -61,6 +61,7 @@ impl Page {
             if tx.edition().get().is_some_and(|shown| shown >= self.edition) {
                 return Ok(());
             }
+
             let shown: BTreeMap<_, _> = tx.orders().entries().into_iter().collect();
             for id in shown.keys().filter(|id| !self.orders.contains_key(id)) {
                 tx.orders().remove(id);
@@ -69,6 +70,7 @@ impl Page {
             {
                 tx.orders().insert(*id, *order);
             }
+
             tx.trades().clear();
             self.trades.iter().for_each(|fill| tx.trades().push_back(*fill));
             tx.edition().set(self.edition);

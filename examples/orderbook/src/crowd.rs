@@ -30,9 +30,11 @@ pub struct ClosingBell;
 pub async fn trade(network: &Network, rate: u32) -> anyhow::Result<()> {
     let mut trader = Trader::enter(network).await?;
     let accounts = Account::producer(network);
+
     let mut clock = interval(Duration::from_secs(1) / rate);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut bell = ClosingBell::consumer(network);
+
     let mut closed = false;
     let mut placed = VecDeque::new();
     loop {
@@ -52,6 +54,7 @@ pub async fn trade(network: &Network, rate: u32) -> anyhow::Result<()> {
                 }
             }
         }
+
         if closed {
             accounts.send(trader.account.clone()).await?;
         }

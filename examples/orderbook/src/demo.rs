@@ -39,9 +39,11 @@ async fn run_market(trades: usize) -> anyhow::Result<Vec<String>> {
     let loopback = "127.0.0.1:0";
     let builder = Network::builder(name.as_str()).offline().bind(loopback.parse()?);
     let network = builder.build().await.context("failed to start the demo's node")?;
+
     let mut market = Market::new(&network, &["--bind", loopback]);
     let limit = LIMIT + LIMIT_PER_TRADE.mul_f64(trades as f64);
     let result = timeout(limit, run_scenario(&network, &mut market, trades)).await;
+
     network.shutdown().await;
     market.end().await;
     result.with_context(|| format!("timed out after {limit:?}"))?
@@ -54,6 +56,7 @@ async fn run_scenario(
 ) -> anyhow::Result<Vec<String>> {
     let timeline = Timeline(Instant::now());
     let mut auditor = Auditor::watch(network);
+
     (0..MATCHERS).try_for_each(|_| market.start(&["match"]))?;
     timeline.log(format_args!("{MATCHERS} matchers start, each in its own process."));
     auditor.until(|auditor| auditor.matching().is_some()).await?;
@@ -63,6 +66,7 @@ async fn run_scenario(
     (0..TRADERS).try_for_each(|_| market.start(&["trade", "--random", "--rate", RATE]))?;
     timeline.log(format_args!("{TRADERS} traders start and place random orders."));
     auditor.until(|auditor| auditor.filled() >= trades).await?;
+
     let leading = auditor.matching().context("no matcher is leading")?;
     market.kill(leading).await?;
     let before = auditor.filled();
@@ -71,12 +75,14 @@ async fn run_scenario(
     auditor.until(|auditor| auditor.matching() != Some(leading)).await?;
     let next = auditor.matching().context("no matcher is leading")?;
     timeline.log(format_args!("Process {next} takes over and resumes from the replicated state."));
+
     auditor.until(|auditor| auditor.filled() >= before + trades).await?;
     auditor.close_market().await?;
     timeline.log(format_args!("After another {trades} trades the market closes."));
 
     auditor.until(|auditor| auditor.is_settled(TRADERS)).await?;
     let evidence = auditor.evidence();
+
     let (executed, fills) = (evidence.revision, evidence.fills.len());
     timeline
         .log(format_args!("The engine has executed {executed} instructions and {fills} trades."));

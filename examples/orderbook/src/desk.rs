@@ -16,9 +16,11 @@ pub async fn trade(network: &Network) -> anyhow::Result<()> {
     let screen = Screen::new("order> ".into());
     screen.print("* waiting for the market, which needs three matchers");
     let mut trader = Trader::enter(network).await?;
+
     let mut input = input::lines();
     screen.print(format!("* {HELP}"));
     screen.prompt();
+
     loop {
         tokio::select! {
             line = input.recv() => {
@@ -26,6 +28,7 @@ pub async fn trade(network: &Network) -> anyhow::Result<()> {
                     screen.end_prompt();
                     return Ok(());
                 };
+
                 let words: Vec<&str> = line.split_whitespace().collect();
                 match words[..] {
                     [] => {}

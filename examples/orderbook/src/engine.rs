@@ -76,19 +76,23 @@ impl Engine {
         if order.quantity == 0 || order.price == 0 {
             return Outcome::Refused;
         }
+
         let wanted = order.quantity;
         let (own, others) = match order.side {
             Side::Buy => (&mut self.buys, &mut self.sells),
             Side::Sell => (&mut self.sells, &mut self.buys),
         };
+
         while let Some(mut first) = others.first_entry()
             && order.quantity > 0
             && order.accepts(first.get().order.price)
         {
-            let (other_id, other) = (first.key().id, first.get_mut());
+            let other_id = first.key().id;
+            let other = first.get_mut();
             let quantity = order.quantity.min(other.order.quantity);
             order.quantity -= quantity;
             other.order.quantity -= quantity;
+
             let (buy, sell) = match order.side {
                 Side::Buy => (id, other_id),
                 Side::Sell => (other_id, id),
@@ -99,11 +103,13 @@ impl Engine {
                 self.trades.pop_front();
             }
             self.trades.push_back(fill);
+
             if other.order.quantity == 0 {
                 first.remove();
                 self.places.remove(&other_id);
             }
         }
+
         if order.quantity > 0 {
             let rank = match order.side {
                 Side::Buy => u32::MAX - order.price,
@@ -113,6 +119,7 @@ impl Engine {
             own.insert(place, Waiting { trader, order });
             self.places.insert(id, (order.side, place));
         }
+
         Outcome::Placed { id, filled: wanted - order.quantity }
     }
 
@@ -123,7 +130,8 @@ impl Engine {
             Side::Buy => &mut self.buys,
             Side::Sell => &mut self.sells,
         };
-        let (_, waiting) = queue.extract_if(place..=place, |_, it| it.trader == trader).next()?;
+        let (_, waiting) =
+            queue.extract_if(place..=place, |_, open| open.trader == trader).next()?;
         self.places.remove(&id);
         Some(waiting.order.quantity)
     }

@@ -94,6 +94,7 @@ async fn main(network: Network, args: Args) -> anyhow::Result<ExitCode> {
         network.shutdown().await;
         return Ok(demo::run(args.trades.into()).await);
     }
+
     tokio::select! {
         ended = run_role(&network, args.role) => ended?,
         () = end_of_input(), if args.until_eof => {}

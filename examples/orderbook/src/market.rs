@@ -18,7 +18,9 @@ pub struct Market {
 impl Market {
     /// Creates a market in this node's network. `flags` are passed to every process.
     pub fn new(network: &Network, flags: &[&str]) -> Self {
-        let (id, ticket) = (network.network_id().to_string(), network.local().ticket().to_string());
+        let id = network.network_id().to_string();
+        let ticket = network.local().ticket().to_string();
+
         let mut network = ["--network", &id, "--bootstrap", &ticket].map(String::from).to_vec();
         network.extend(flags.iter().map(ToString::to_string));
         Self { network, processes: Vec::new() }

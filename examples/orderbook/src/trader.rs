@@ -31,6 +31,7 @@ impl Trader {
                 end => break end?,
             }
         };
+
         let account = Account { last_fill: end.sequence(), ..Account::new(network.local().id()) };
         Ok(Self { fills: engine.fills().after(end), engine, account })
     }
@@ -54,6 +55,7 @@ impl Trader {
                 result => break result?,
             }
         };
+
         self.account.record(action, outcome);
         Ok(Some(outcome))
     }

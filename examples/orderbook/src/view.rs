@@ -23,10 +23,12 @@ pub async fn show(network: &Network) {
     let in_place = stdout().is_terminal();
     // Print less often to a file or a pipe.
     let pause = Duration::from_millis(if in_place { 100 } else { 1_000 });
+
     let mut shown = 0;
     loop {
         let written = reader.when().updated();
         let lines = reader.read(lines);
+
         let before = match shown {
             0 => String::new(),
             // Move the cursor to the top of the previous output and clear from there.
@@ -37,6 +39,7 @@ pub async fn show(network: &Network) {
             return;
         }
         shown = lines.len();
+
         sleep(pause).await;
         written.await;
     }
@@ -47,6 +50,7 @@ pub fn lines(book: &Book) -> Vec<String> {
     let Some(Edition { revision, process, .. }) = book.edition.get() else {
         return vec!["The book is not open yet: it needs three matchers.".into()];
     };
+
     let mut buys = BTreeMap::<u32, u64>::new();
     let mut sells = BTreeMap::<u32, u64>::new();
     for (_, order) in book.orders.iter() {
@@ -56,6 +60,7 @@ pub fn lines(book: &Book) -> Vec<String> {
         };
         *side.entry(order.price).or_default() += u64::from(order.quantity);
     }
+
     let mut lines = vec![
         format!("After {revision} instructions, matched by process {process}:"),
         format!("{:>8} {:>8} {:>8}", "buy", "price", "sell"),
@@ -64,6 +69,7 @@ pub fn lines(book: &Book) -> Vec<String> {
     lines.extend(asks.map(|(price, quantity)| format!("{:>8} {price:>8} {quantity:>8}", "")));
     let bid = buys.iter().rev().take(DEPTH);
     lines.extend(bid.map(|(price, quantity)| format!("{quantity:>8} {price:>8}")));
+
     let trades = book.trades.iter().rev();
     let trades = trades.map(|Fill { quantity, price, .. }| format!("{quantity} at {price}"));
     lines.push(format!("Last trades: {}", trades.collect::<Vec<_>>().join(", ")));

@@ -18,7 +18,10 @@ impl Engine {
 
     /// Returns the buy order, sell order, quantity and price of each fill.
     fn matches(&self) -> Vec<(OrderId, OrderId, u32, u32)> {
-        self.fills.iter().map(|(_, it)| (it.buy, it.sell, it.quantity, it.price)).collect()
+        self.fills
+            .iter()
+            .map(|(_, fill)| (fill.buy, fill.sell, fill.quantity, fill.price))
+            .collect()
     }
 
     /// Returns the id and remaining quantity of each open order.
