@@ -109,6 +109,7 @@ impl Stream for AppendSource {
             Err(error) if error.is_violation() => self.stop(CloseReason::ProtocolViolation),
             Ok(None) | Err(_) => {}
         }
+
         // The log keeps slices of an append; without a copy they would retain whole packets.
         let copied = frame.map(|frame| frame.map(|frame| Bytes::copy_from_slice(&frame)));
         Poll::Ready(copied.map_err(lost).transpose())
@@ -126,15 +127,18 @@ pub(super) async fn open(
             OpenError::Lost(_) => WireError::Unreachable(error.to_string()),
             error => WireError::Broken(error.to_string()),
         })?;
+
         let traffic = &state.traffic;
         let sink = AppendSink::new(send, traffic.clone());
         let mut source = AppendSource::new(recv, traffic.clone());
+
         match source.reader.next_bytes().await {
             Ok(Some(taken)) if taken.is_empty() => Ok((sink, source)),
             Ok(_) => Err(WireError::Unreachable("the member has not taken a stream".into())),
             Err(error) => Err(WireError::Unreachable(error.to_string())),
         }
     };
+
     timeout(limit, opening).await.unwrap_or(Err(WireError::Timeout))
 }
 
@@ -148,10 +152,12 @@ pub(super) async fn serve(
 ) {
     let mut sink = AppendSink::new(send, traffic.clone());
     let mut source = AppendSource::new(recv, traffic);
+
     let Some(served) = served else {
         sink.reset(CloseReason::GroupRefused);
         return source.stop(CloseReason::GroupRefused);
     };
+
     if sink.push(Bytes::new()).is_ok()
         && sink.writer.flush().await.is_ok()
         && let Err(error) =

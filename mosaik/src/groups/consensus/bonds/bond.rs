@@ -222,6 +222,7 @@ impl BondState {
         if self.is_over() {
             return Err(BondSendError::Closed);
         }
+
         self.queue.try_send(message).map_err(|error| match error {
             TrySendError::Full(_) => BondSendError::Full,
             TrySendError::Closed(_) => BondSendError::Closed,

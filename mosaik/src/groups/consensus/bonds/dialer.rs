@@ -55,6 +55,7 @@ pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
         backoff: Backoff::new(PAUSE, LONGEST_PAUSE),
     };
     let last_end = dialer.last_end.clone();
+
     let tasks = group.tasks.for_peer(&peer);
     // The task handles cancellation itself, to close the bond gracefully.
     tasks.spawn_uncancelled("groups.seek", async move { dialer.run(group).await });
@@ -84,6 +85,7 @@ impl BondDialer {
                 }
                 Err(reason) => reason,
             };
+
             *self.last_end.lock() = Some(reason);
             tracing::debug!(group = %group.id.fmt_short(), peer = %self.peer.fmt_short(), %reason, "not bonded");
             if stop.run_until_cancelled(self.wait(&group, reason)).await.is_none() {
@@ -104,11 +106,13 @@ impl BondDialer {
                 break;
             }
         }
+
         let connected = group.shared.transport.connect(EndpointAddr::new(self.peer)).await;
         let link = connected.map_err(|error| match error {
             DialError::Refused(reason) => reason,
             _ => CloseReason::TimedOut,
         })?;
+
         if !group.shared.is_paced() {
             return establish::open(group, link).await;
         }

@@ -126,6 +126,7 @@ impl LocalBondHello {
         id: UniqueId,
     ) -> EstablishedBond {
         self.peer.record_response(theirs.clock_ms, *started);
+
         let (queue, frames) = mpsc::channel(QUEUE);
         let state = Arc::new(BondState {
             id,
@@ -144,6 +145,7 @@ impl LocalBondHello {
             ended: Default::default(),
             reason: Default::default(),
         });
+
         let member = MemberId::new(&link.peer(), theirs.session);
         let bond = BondHandle::new(member, theirs.observer, theirs.status.into(), state);
         EstablishedBond { bond, frames, log_slot: self.log_slot, version: self.version }
@@ -171,6 +173,11 @@ fn level_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
     })
 }
 
+/// Replaces the control characters of a verdict on a format, and cuts it to [`VERDICT_CHARS`].
+fn printable_verdict(verdict: &str) -> String {
+    verdict.replace(char::is_control, " ").chars().take(VERDICT_CHARS).collect()
+}
+
 /// Establishes a bond with the peer of `link`. Fails with `NotAllowed` if this node has refused an
 /// outsider, which says nothing about this node's place in the group.
 pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStream, CloseReason> {
@@ -181,17 +188,20 @@ pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStrea
         group.differs(link.peer(), mismatch, None).await;
         return Err(CloseReason::UnsupportedVersion);
     }
+
     let _opening = group.opening(link.peer());
     let opened = link.open(StreamKind::Bond).await;
     let (send, recv) = opened.map_err(|error| match error {
         OpenError::NoCapacity => CloseReason::NoCapacity,
         OpenError::Lost(_) | OpenError::NoLane(_) => CloseReason::UnexpectedClose,
     })?;
+
     let mut handshake = BondHandshake::new(link, send, recv, group.shared.handshake_timeout);
     let established = handshake.open(group).await;
     if let Err(reason) = &established {
         log_version_refusal(&handshake.link, *reason, PROTOCOL, VERSION);
     }
+
     let has_refused_outsider = handshake.has_refused_outsider;
     let ended = handshake.end(group, established);
     ended.map_err(|reason| if has_refused_outsider { CloseReason::NotAllowed } else { reason })
@@ -209,12 +219,14 @@ pub(super) async fn accept(
     if has_older_protocol(&handshake.link) {
         return handshake.refuse(CloseReason::UnsupportedVersion);
     }
+
     let claim = handshake.next(step).await.and_then(|claim| read_claim(&claim));
     let found = claim.and_then(|claim| {
         let group = shared.upgrade().and_then(|shared| shared.group(&claim.group));
         Ok((claim, group.ok_or(CloseReason::GroupRefused)?))
     });
     drop(shared);
+
     match found {
         Ok((claim, group)) => {
             let established = Box::pin(handshake.accept(&group, &claim)).await;
@@ -268,10 +280,12 @@ impl BondHandshake {
                 || has_tickets.is_some() && agreement.validators == group.agreement.validators;
             return Err(CloseReason::GroupRefused);
         }
+
         // Checked before the peer counts the bond as established.
         if !group.has_capacity(&peer, greeting.hello.observer) {
             return Err(CloseReason::NoCapacity);
         }
+
         let ours = LocalBondHello::new(group, &self.link, key);
         self.send(&ours.hello).await?;
         if let Err(reason) =
@@ -282,6 +296,7 @@ impl BondHandshake {
             let _ = self.next(self.step).await;
             return Err(reason);
         }
+
         let last = self.next(self.step).await;
         if last == Err(CloseReason::NoCapacity) {
             // Fails only if the worker has ended.
@@ -290,6 +305,7 @@ impl BondHandshake {
         if read::<BondMessage>(&last?)? != BondMessage::Welcome {
             return Err(CloseReason::ProtocolViolation);
         }
+
         let id = proofs.bond_id(ours.hello.number, greeting.hello.number);
         let established = ours.into_bond(self, greeting.hello, group.local, id);
         group.join(&established.bond, established.version).await?;
@@ -309,7 +325,7 @@ impl BondHandshake {
             [claim.proof]
                 .into_iter()
                 .chain(claim.newer_proof)
-                .any(|it| proofs(key).verify(HandshakeSide::Opener, it))
+                .any(|proof| proofs(key).verify(HandshakeSide::Opener, proof))
         };
         let Some(key) = group.keyring.verify(peer, is_proved) else {
             let expected = proofs(AccessKey::Original).of_rotation();
@@ -333,12 +349,14 @@ impl BondHandshake {
         if check_tickets(group, &self.link).await != Some(true) {
             return Err(CloseReason::GroupRefused);
         }
+
         let ours = LocalBondHello::new(group, &self.link, key);
         let proof = proofs.of(HandshakeSide::Accepter);
         let greeting = Greeting { proof, hello: ours.hello.clone() };
         self.send(&greeting).await?;
         let theirs: Hello = read(&self.next(self.step + TICKET_CHECK_TIMEOUT).await?)?;
         self.compare(group, HandshakeSide::Accepter, &ours.hello, &theirs).await?;
+
         let id = proofs.bond_id(theirs.number, ours.hello.number);
         let established = ours.into_bond(self, theirs, peer, id);
         // Queued before the bond is published, so that it is the first message.
@@ -392,8 +410,9 @@ impl BondHandshake {
         theirs: &Hello,
     ) -> Result<Option<Mismatch>, CloseReason> {
         let mut mismatch = ours.differs_from(theirs);
-        let is_unexplained = mismatch.as_ref().is_some_and(|it| it.field == Mismatch::SCHEMA);
+        let is_unexplained = mismatch.as_ref().is_some_and(|found| found.field == Mismatch::SCHEMA);
         let has_other_sets = theirs.sets.is_some() && theirs.sets != ours.sets;
+
         if let (Some(formats), Some(ours), Some(theirs)) =
             (&group.formats, ours.formats, theirs.formats)
             && mismatch.as_ref().is_none_or(Mismatch::is_of_format)
@@ -410,6 +429,7 @@ impl BondHandshake {
             let theirs = theirs.own.to_string();
             mismatch.get_or_insert(Mismatch { field, ours, theirs, detail: None }).detail = detail;
         }
+
         let Some(mut mismatch) = mismatch else { return Ok(None) };
         if is_unexplained && mismatch.detail.is_none() {
             let types = (group.types)();
@@ -417,13 +437,16 @@ impl BondHandshake {
                 mismatch.explain(&types, &theirs);
             }
         }
+
         if mismatch.is_of_format()
             && ours.formats.is_some()
             && !theirs.level().has(Feature::Services)
         {
             let advice = advice::LACKS_SERVICES;
-            mismatch.detail =
-                Some(mismatch.detail.map_or(advice.into(), |it| format!("{it}; {advice}")));
+            mismatch.detail = Some(match mismatch.detail {
+                Some(detail) => format!("{detail}; {advice}"),
+                None => advice.into(),
+            });
         }
         Ok(Some(mismatch))
     }
@@ -439,26 +462,33 @@ impl BondHandshake {
         if ours.ids().chain(theirs.ids()).all(|id| id == ours.own) {
             return Ok(Ok(()));
         }
+
         let mut offer = [None, None, None];
-        offer.iter_mut().zip(formats.offer()).for_each(|(slot, it)| *slot = Some(it.encode()));
+        for (slot, format) in offer.iter_mut().zip(formats.offer()) {
+            *slot = Some(format.encode());
+        }
         self.reader.set_limit(offer.len() * MAX_FORMAT_BYTES + MESSAGE_LIMIT);
         let offer = self.exchange(side, &offer).await?;
         self.reader.set_limit(MESSAGE_LIMIT);
         let offer = offer.iter().flatten().map(|bytes| Format::decode(bytes));
         formats.learn(offer.collect::<Option<_>>().ok_or(CloseReason::ProtocolViolation)?);
+
         let refusal = formats.check(&theirs).err();
-        let describe = |ours, theirs| refusal.as_ref().map(|it| it.describe(ours, theirs));
+        let describe =
+            |ours, theirs| refusal.as_ref().map(|refusal| refusal.describe(ours, theirs));
         let there = self.exchange(side, &describe("there", "here")).await?;
         let here = describe("here", "there");
+
         // A node without a log must hold the other's. Otherwise one side is enough.
         let detail = match (ours.log, theirs.log) {
             (None, Some(_)) => here,
             (Some(_), None) => there,
             _ => here.zip(there).map(|(here, there)| here.or(there)),
         };
-        let shown =
-            |it: String| it.replace(char::is_control, " ").chars().take(VERDICT_CHARS).collect();
-        Ok(detail.map_or(Ok(()), |detail| Err(detail.map(shown))))
+        match detail {
+            Some(detail) => Ok(Err(detail.as_deref().map(printable_verdict))),
+            None => Ok(Ok(())),
+        }
     }
 
     /// Like [`Self::compare_formats`], for two formats of one id.
@@ -470,11 +500,12 @@ impl BondHandshake {
         self.reader.set_limit(MAX_FORMAT_BYTES + MESSAGE_LIMIT);
         let theirs = self.exchange(side, &ours.encode()).await?;
         self.reader.set_limit(MESSAGE_LIMIT);
-        let theirs = Format::decode(&theirs).filter(|it| it.id() == ours.id());
+        let theirs = Format::decode(&theirs).filter(|format| format.id() == ours.id());
         let theirs = theirs.ok_or(CloseReason::ProtocolViolation)?;
+
         let read = ours.check_sets(&theirs).map_err(FormatRefusal::Unreadable);
         let written = theirs.check_sets(ours).map_err(FormatRefusal::Unwritable);
-        Ok(read.and(written).map_err(|it| it.describe("here", "there")))
+        Ok(read.and(written).map_err(|refusal| refusal.describe("here", "there")))
     }
 
     /// Sends this side's message and returns the peer's. The opener sends only if the accepter has.

@@ -39,25 +39,36 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         Decoder::new("groups/claim", |bytes| read_claim(bytes).is_ok()).sample(encoded(&claim));
     // A claim of another version is refused.
     claims.refused = vec![encoded(&(VERSION + 1, "whatever"))];
+
     let hello = samples::hello();
     let hellos =
         Decoder::new("groups/hello", |bytes| read::<Hello>(bytes).is_ok()).sample(encoded(&hello));
     let greetings = Decoder::new("groups/greeting", |bytes| read::<Greeting>(bytes).is_ok())
         .sample(encoded(&Greeting { proof: [7; 32], hello }));
+
     let types = Decoder::new("groups/types", |bytes| {
-        let (field, [ours, theirs]) = (Mismatch::SCHEMA, Default::default());
-        let mut mismatch = Mismatch { field, ours, theirs, detail: None };
-        read::<Vec<TypeReport>>(bytes).map(|theirs| mismatch.explain(&types(), &theirs)).is_ok()
+        let mut mismatch = Mismatch {
+            field: Mismatch::SCHEMA,
+            ours: String::new(),
+            theirs: String::new(),
+            detail: None,
+        };
+        let Ok(theirs) = read::<Vec<TypeReport>>(bytes) else { return false };
+        mismatch.explain(&types(), &theirs);
+        true
     })
     .sample(encoded(&types()));
+
     let status = Bytes::from_static(&[9; 5]);
     let messages = Decoder::new("groups/bond", |bytes| read::<BondMessage>(bytes).is_ok())
         .sample(encoded(&BondMessage::Notice(status.clone())))
         .sample(encoded(&BondMessage::Identity { session: 7, observer: true, status }));
+
     let headers =
         Decoder::new("groups/header", |bytes| read::<RequestHeader>(bytes).is_ok()).sample(
             encoded(&RequestHeader { bond: 7, kind: RequestKind::Snapshot { length: 1 << 30 } }),
         );
+
     let heartbeats = vec![(u64::MAX, Heartbeat { term: 7, has_quorum: true }); 3];
     let requests =
         Decoder::new("groups/heartbeats", |bytes| read::<HeartbeatRequest>(bytes).is_ok())
@@ -69,5 +80,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
                 clock_ms: Some(u64::MAX),
                 refused: [1, u64::MAX].into(),
             }));
+
     vec![claims, hellos, greetings, types, messages, headers, requests, responses]
 }

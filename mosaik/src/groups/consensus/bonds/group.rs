@@ -187,7 +187,7 @@ impl BondGroup {
 
     /// Returns the Raft node, if it takes part in heartbeats.
     pub(super) fn heartbeat_handler(&self) -> Option<Arc<ServedNode>> {
-        self.was_bonded.load(Ordering::SeqCst).then(|| self.served())?
+        if self.was_bonded.load(Ordering::SeqCst) { self.served() } else { None }
     }
 
     /// Returns the member id of a bonded peer.
@@ -254,6 +254,7 @@ impl BondGroup {
     ) -> Result<(), CloseReason> {
         let permits = self.events.reserve_many(2).await;
         let mut permits = permits.map_err(|_| CloseReason::GracefulShutdown)?;
+
         let mut bonds = self.bonds.lock();
         let peer = bond.peer();
         let state = bond.state();
@@ -265,16 +266,19 @@ impl BondGroup {
             None if is_full(&bonds, bond.is_observer()) => return Err(CloseReason::NoCapacity),
             _ => {}
         }
+
         if let Some(old) = bonds.insert(peer, bond.clone()) {
             old.state().end(CloseReason::AlreadyBonded);
             emit(&mut permits, BondEvent::Down { reason: old.state().reason(), bond: old });
         }
         emit(&mut permits, BondEvent::Up(bond.clone()));
         drop(bonds);
+
         self.was_bonded.store(true, Ordering::SeqCst);
         self.shared.start_heartbeats(self);
         self.changes.send_replace(());
         self.shared.count_change();
+
         let me = self.me();
         if me.version != sent_version {
             me.send_identity(state);
@@ -294,6 +298,7 @@ impl BondGroup {
         let peer = bond.peer();
         let state = bond.state().clone();
         let renamed = BondHandle::new(MemberId::new(&peer, session), observer, status, state);
+
         let mut bonds = self.bonds.lock();
         if let Some(current) = bonds.get_mut(&peer).filter(|current| current.is_same(bond)) {
             let bond = std::mem::replace(current, renamed.clone());
@@ -301,6 +306,7 @@ impl BondGroup {
             emit(&mut permits, BondEvent::Up(renamed.clone()));
         }
         drop(bonds);
+
         self.changes.send_replace(());
         self.shared.count_change();
         Ok(renamed)
@@ -325,14 +331,16 @@ impl BondGroup {
         // Fails only if the worker has ended.
         let permit = self.events.reserve().await.ok();
         let mut bonds = self.bonds.lock();
-        let current = bonds.get(&bond.peer()).is_some_and(|it| std::ptr::eq(&**it.state(), bond));
-        if current
+        let is_current =
+            bonds.get(&bond.peer()).is_some_and(|current| std::ptr::eq(&**current.state(), bond));
+        if is_current
             && let Some(gone) = bonds.remove(&bond.peer())
             && let Some(permit) = permit
         {
             permit.send(BondEvent::Down { bond: gone, reason: bond.reason() });
         }
         drop(bonds);
+
         self.changes.send_replace(());
         self.shared.count_change();
     }

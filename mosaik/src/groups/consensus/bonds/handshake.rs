@@ -78,7 +78,8 @@ impl Mismatch {
     /// Names the first difference between the types of both sides.
     pub(super) fn explain(&mut self, ours: &[TypeReport], theirs: &[TypeReport]) {
         let difference = TypeReport::first_difference(ours, theirs, "there").map(shown);
-        self.detail = difference.map(|it| format!("{it}; run the same version of its types"));
+        self.detail =
+            difference.map(|difference| format!("{difference}; run the same version of its types"));
     }
 
     fn of(field: &'static str, ours: impl Display, theirs: impl Display) -> Option<Self> {
@@ -107,6 +108,7 @@ impl Display for Mismatch {
             )?,
             _ => write!(f, "its {field} is {ours} here and {theirs} there")?,
         }
+
         f.write_str(match *field {
             Self::PROTOCOL => "; run neighbouring releases of mosaik on all members",
             "validators" => {
@@ -267,21 +269,25 @@ impl Hello {
         let mut agreements = [self.agreement.clone(), theirs.agreement.clone()];
         if let (Some(here), Some(there)) = (&self.dry_runs, &theirs.dry_runs) {
             // With a quorum of 1, a node would found a group of its own whenever it is alone.
-            let may_change =
-                |it: &Agreement| it.quorum.starts_with("strict") && it.quorum != "strict 1";
+            let may_change = |agreement: &Agreement| {
+                agreement.quorum.starts_with("strict") && agreement.quorum != "strict 1"
+            };
             if agreements.iter().all(may_change) && (self.has_group() || theirs.has_group()) {
                 agreements[1].quorum = agreements[0].quorum.clone();
             }
+
             for agreement in &mut agreements {
-                agreement.validators.retain(|it| !here.contains(it) && !there.contains(it));
+                agreement.validators.retain(|name| !here.contains(name) && !there.contains(name));
             }
         }
+
         agreements[0].differs_from(&agreements[1])
     }
 
     fn has_group(&self) -> bool {
-        read(&self.status)
-            .is_ok_and(|it: FormationStatus| matches!(it.stage, Stage::Member | Stage::Joining))
+        read(&self.status).is_ok_and(|status: FormationStatus| {
+            matches!(status.stage, Stage::Member | Stage::Joining)
+        })
     }
 }
 

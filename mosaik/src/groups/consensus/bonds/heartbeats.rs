@@ -110,12 +110,15 @@ pub(super) async fn run(shared: Arc<BondRegistryState>, interval: Duration) {
         let now = Instant::now();
         if !quiet.as_ref().is_some_and(|quiet| quiet.holds(&shared)) {
             let Some((current, state)) = collect(&shared, interval, now) else { return };
-            let keep = |(peer, round): (PeerId, HeartbeatRound)| {
+            let mut next = BTreeMap::new();
+            for (peer, round) in current {
                 let same = rounds.remove(&peer).filter(|last| last.is_same(&round));
-                (peer, same.unwrap_or_else(|| Arc::new(round)))
-            };
-            (rounds, quiet) = (current.into_iter().map(keep).collect(), state);
+                next.insert(peer, same.unwrap_or_else(|| Arc::new(round)));
+            }
+            rounds = next;
+            quiet = state;
         }
+
         for (peer, round) in &rounds {
             let round = round.clone();
             let registry = shared.clone();
@@ -129,6 +132,7 @@ pub(super) async fn run(shared: Arc<BondRegistryState>, interval: Duration) {
                 .await;
             });
         }
+
         sleep_until(now + interval).await;
     }
 }
@@ -155,6 +159,7 @@ fn collect(
             round.heartbeats.push((state.their_number, heartbeat));
             round.members.push((served.clone(), member));
         });
+
         quiet = quiet
             .and_then(|quiet| Some(quiet.with(served.stamps()?, served.timing().election_max)));
     }
@@ -166,7 +171,9 @@ impl HeartbeatRound {
         let mut pairs = self.members.iter().zip(&other.members);
         self.heartbeats == other.heartbeats
             && !self.link.is_closed()
-            && pairs.all(|(a, b)| Arc::ptr_eq(&a.0, &b.0) && a.1 == b.1)
+            && pairs.all(|((leader, follower), (other_leader, other_follower))| {
+                Arc::ptr_eq(leader, other_leader) && follower == other_follower
+            })
     }
 
     /// While the node `is_quiet`, the groups are told only of a response that differs from the last.
@@ -177,27 +184,23 @@ impl HeartbeatRound {
             response = self.exchange(true).await?;
         }
         self.peer.record_response(response.clock_ms, sent);
+
         let mut refused = self.refused.lock();
         let is_news = refused.as_ref() != Some(&response.refused);
-        let record_response = |accepted: Option<&LeaseStamp>| {
-            for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
-                if response.refused.contains(bond) == accepted.is_none() {
-                    leader.shared_answered(*member, *heartbeat, accepted);
-                }
-            }
-        };
         // A later response has overtaken this one.
         if sent < self.stamp.get() {
             return None;
         }
+
         // Refusals first: the stamp must not renew their leases.
         if is_news || !is_quiet {
-            record_response(None);
+            self.notify_leaders(&response.refused, None);
         }
         self.stamp.advance(sent);
         if is_news || !is_quiet {
-            record_response(Some(&self.stamp));
+            self.notify_leaders(&response.refused, Some(&self.stamp));
         }
+
         if is_news {
             shared.count_change();
         }
@@ -205,13 +208,23 @@ impl HeartbeatRound {
         Some(())
     }
 
+    /// Reports the accepted heartbeats to their leaders, or the refused ones if `accepted` is `None`.
+    fn notify_leaders(&self, refused: &BTreeSet<u64>, accepted: Option<&LeaseStamp>) {
+        for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
+            if refused.contains(bond) == accepted.is_none() {
+                leader.shared_answered(*member, *heartbeat, accepted);
+            }
+        }
+    }
+
     async fn exchange(&self, with_list: bool) -> Option<HeartbeatResponse> {
         let heartbeats = if with_list { self.heartbeats.clone() } else { Vec::new() };
         let request = encode(&HeartbeatRequest { list: self.list, heartbeats });
         let response = self.link.short_request(StreamKind::Heartbeat, None, request).await;
         let response = response
-            .map_err(|it| it.to_string())
-            .and_then(|it| decode_message(&it).map_err(|it| it.to_string()));
+            .map_err(|error| error.to_string())
+            .and_then(|bytes| decode_message(&bytes).map_err(|error| error.to_string()));
+
         let peer = self.link.peer();
         response
             .inspect_err(
@@ -231,9 +244,11 @@ pub(super) async fn serve(
     let peer = link.peer();
     let mut exchange = Exchange::new(StreamKind::Heartbeat, link, (send, recv));
     let response = async {
-        let request = decode_message(&exchange.receive_within(LIMITS).await.ok()??).ok()?;
+        let Ok(Some(request)) = exchange.receive_within(LIMITS).await else { return None };
+        let request = decode_message(&request).ok()?;
         Some(encode(&accept(&*shared.upgrade()?, peer, request)))
     };
+
     let response = response.await.ok_or(CloseReason::ProtocolViolation);
     // If the response is lost, the peer counts the heartbeat as unacknowledged.
     let _ = exchange.respond(response, Instant::now() + LIMITS.time).await;
@@ -248,6 +263,7 @@ fn accept(
     let bonds = (peer, 0)..=(peer, u64::MAX);
     let mut quiet = QuietState::new(shared);
     let is_repeated = request.heartbeats.is_empty();
+
     let mut numbers = shared.numbers.lock();
     let mut lists = numbers.range(bonds.clone()).filter_map(|(_, known)| known.heartbeat.as_ref());
     let list = match lists.find(|(list, _)| list.number == request.list) {
@@ -258,6 +274,7 @@ fn accept(
             accepted: Mutex::default(),
         }),
     };
+
     if let Some((quiet, count)) = &*list.accepted.lock()
         && is_repeated
         && quiet.holds(shared)
@@ -265,12 +282,14 @@ fn accept(
         list.stamp.advance(Instant::now());
         return HeartbeatResponse { count: *count, refused, clock_ms: Some(shared.clock_ms()) };
     }
+
     for (bond, heartbeat) in request.heartbeats {
         match numbers.get_mut(&(peer, bond)) {
             Some(known) => known.heartbeat = Some((list.clone(), heartbeat)),
             None => drop(refused.insert(bond)),
         }
     }
+
     let listed = numbers.range(bonds).filter_map(|((_, bond), known)| {
         let (_, heartbeat) = known.heartbeat.as_ref().filter(|(of, _)| Arc::ptr_eq(of, &list))?;
         Some((*bond, known.group.upgrade(), *heartbeat))
@@ -278,6 +297,7 @@ fn accept(
     let listed: Vec<_> = listed.collect();
     // A group that is dropped below takes this lock.
     drop(numbers);
+
     let count = refused.len() + listed.len();
     for (bond, group, heartbeat) in listed {
         let follower = group.and_then(|group| Some((group.served()?, group.member_of(&peer)?)));
@@ -289,6 +309,7 @@ fn accept(
             None => drop(refused.insert(bond)),
         }
     }
+
     list.stamp.advance(Instant::now());
     *list.accepted.lock() = refused.is_empty().then_some((quiet, count));
     if !is_repeated {

@@ -98,6 +98,7 @@ impl BondRegistry {
             changes: AtomicU64::new(0),
             intervals: Mutex::default(),
         });
+
         // The transport never drops its handlers, so a strong reference would form a cycle.
         let known = Arc::downgrade(&shared);
         transport.serve(StreamKind::Bond, move |link, send, recv| {
@@ -111,6 +112,7 @@ impl BondRegistry {
         transport.serve(StreamKind::Group, move |link, send, recv| {
             requests::serve(known.clone(), link, send, recv)
         });
+
         Self(shared)
     }
 
@@ -124,6 +126,7 @@ impl BondRegistry {
         if groups.get(&spec.id).is_some_and(|group| group.strong_count() > 0) {
             return Err(AlreadyJoined);
         }
+
         let (events, receiver) = mpsc::channel(EVENTS);
         let tasks = self.0.tasks.for_group(&spec.id).child();
         let group = Arc::new(BondGroup::new(spec, self.0.clone(), tasks, events));
@@ -163,7 +166,7 @@ impl BondRegistryState {
     /// Unregisters a group that the node leaves.
     pub(super) fn forget(&self, group: &BondGroup) {
         let mut groups = self.groups.lock();
-        if groups.get(&group.id).is_some_and(|it| std::ptr::eq(it.as_ptr(), group)) {
+        if groups.get(&group.id).is_some_and(|known| std::ptr::eq(known.as_ptr(), group)) {
             groups.remove(&group.id);
         }
     }
@@ -213,6 +216,7 @@ impl BondRegistryState {
             .filter_map(|group| group.heartbeat_handler().map(|served| (group, served)));
         let found: Vec<_> =
             served.filter(|(_, served)| served.timing().heartbeat == interval).collect();
+
         if found.is_empty() {
             intervals.remove(&interval);
             return None;

@@ -93,6 +93,7 @@ pub(super) async fn send_snapshot(
     let mut exchange = step(state, progress, request).await?;
     let mut parts = step(state, progress, exchange.send_stream()).await?;
     exchange.release_quota();
+
     state.traffic.sent.add(body.len());
     for part in body.chunks(PART_BYTES) {
         let length = part.len();
@@ -101,6 +102,7 @@ pub(super) async fn send_snapshot(
     }
     step(state, progress, parts.flush()).await?;
     parts.finish();
+
     let response =
         step(state, progress.max(INSTALL_TIMEOUT), exchange.receive(SHORT.bytes)).await?;
     exchange.conclude();
@@ -134,16 +136,18 @@ pub(super) async fn serve(
     let peer = link.peer();
     let mut exchange = Exchange::new(StreamKind::Group, link, (send, recv));
     let response = async {
-        let header = exchange.receive_within(HEADER).await.ok()??;
+        let Ok(Some(header)) = exchange.receive_within(HEADER).await else { return None };
         let RequestHeader { bond, kind } = decode_message(&header).ok()?;
         let group = shared.upgrade()?.numbered(bond, &peer)?;
         let bond = group.bond(&peer)?;
+
         let response = pin!(respond(&group, &bond, kind, &mut exchange));
         let response = bond.state().ended.run_until_cancelled(response).await?;
         let response = response.inspect_err(|error| log_failure(&group, &bond, error)).ok()?;
         group.traffic.sent.add(response.len());
         Some(response)
     };
+
     let response = response.await.ok_or(CloseReason::GroupRefused);
     // If the response is lost, the peer's request times out.
     let _ = exchange.respond(response, Instant::now() + STALL).await;
@@ -181,12 +185,14 @@ async fn respond(
         RequestKind::Raft | RequestKind::Snapshot { .. } => (1, SHORT),
     };
     let _permits = bond.state().permits.try_acquire_many(permits).or(Err(Busy))?;
+
     let request = exchange
         .receive_within(limits)
         .await?
         .ok_or(RequestError::Message(MessageError::Truncated))?;
     group.traffic.received.add(request.len());
     let _lasting = exchange.accept_lasting().ok_or(Busy)?;
+
     match kind {
         RequestKind::Raft => {
             let node = group.served().ok_or(Declined)?;
@@ -217,8 +223,12 @@ async fn receive_snapshot(
         return Err(BondServeError::Declined);
     }
     served.admits(bond.member(), &head, length)?;
+
     let replaced = state.ended.child_token();
-    state.snapshot.lock().replace(replaced.clone()).inspect(|earlier| earlier.cancel());
+    if let Some(earlier) = state.snapshot.lock().replace(replaced.clone()) {
+        earlier.cancel();
+    }
+
     let receive = async {
         let mut parts = step(state, STALL, exchange.receive_stream(PART_BYTES)).await?;
         let mut body = BytesMut::new();

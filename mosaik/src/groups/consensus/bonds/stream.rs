@@ -8,7 +8,7 @@ use tokio::{sync::mpsc, time::timeout};
 use super::{
     append,
     bond::{BondEvent, BondHandle},
-    group::BondGroup,
+    group::{BondGroup, WorkerGone},
     protocol::BondMessage,
 };
 use crate::{
@@ -38,6 +38,7 @@ impl BondStream {
         let from = bond.member();
         let tasks = group.tasks.for_peer(&bond.peer()).child();
         let _ending = (tasks.cancel_on_drop(), state.ended.clone().drop_guard());
+
         let reason = tokio::select! {
             reason = read(&group, bond, &mut reader) => Some(reason),
             Err(error) = write(&mut frames, &mut writer) => Some(reason_of(&error)),
@@ -45,6 +46,7 @@ impl BondStream {
             reason = state.ended() => Some(reason),
             () = group.tasks.token().cancelled() => None,
         };
+
         state.end(reason.unwrap_or(CloseReason::GracefulShutdown));
         frames.close();
         match reason {
@@ -57,6 +59,7 @@ impl BondStream {
                 _ => writer.reset(CloseReason::GracefulShutdown),
             },
         }
+
         group.remove_ended(&state).await;
         state.reason()
     }
@@ -82,11 +85,17 @@ async fn read(group: &BondGroup, mut bond: BondHandle, reader: &mut MessageReade
             Err(error) => return reason_of(&error),
         };
         group.traffic.received.add(message.len());
+
         let from = bond.member();
         let is_taken = match decode_message(&message) {
             Ok(BondMessage::Identity { session, observer, status }) => {
-                let renamed = group.renamed(&bond, session, observer, status).await;
-                renamed.map(|renamed| bond = renamed).is_ok()
+                match group.renamed(&bond, session, observer, status).await {
+                    Ok(renamed) => {
+                        bond = renamed;
+                        true
+                    }
+                    Err(WorkerGone) => false,
+                }
             }
             Ok(BondMessage::Status(status)) => group.report_status(&bond, status).await.is_ok(),
             Ok(BondMessage::Notice(message)) => {
@@ -117,6 +126,7 @@ async fn take_appends(
                 return CloseReason::UnexpectedClose;
             }
         };
+
         current.cancel();
         current = tasks.child();
         current.spawn(

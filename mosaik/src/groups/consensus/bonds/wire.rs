@@ -38,11 +38,15 @@ impl GroupWire {
 
 impl Wire for GroupWire {
     fn view_changed(&self) {
-        self.0.upgrade().inspect(|group| group.shared.count_change());
+        if let Some(group) = self.0.upgrade() {
+            group.shared.count_change();
+        }
     }
 
     fn pacer(&self, to: MemberId) -> Option<Arc<Pacer>> {
-        self.0.upgrade().filter(|group| group.shared.is_paced())?;
+        if !self.0.upgrade()?.shared.is_paced() {
+            return None;
+        }
         Some(self.find(&to).ok()?.shared.pre_votes.clone())
     }
 

@@ -295,7 +295,7 @@ async fn observer_limit_is_separate_and_refusal_gives_the_reason() {
 #[tokio::test(start_paused = true)]
 async fn member_of_an_earlier_release_with_other_types_is_named_as_the_cause() {
     use super::super::{
-        handshake::{Claim, HandshakeSide, Hello, Proofs},
+        handshake::{Hello, Proofs},
         protocol::{VERSION, encode},
     };
     use crate::{
@@ -313,8 +313,7 @@ async fn member_of_an_earlier_release_with_other_types_is_named_as_the_cause() {
     let link = nodes[1].link(&nodes[0]).await;
     let GroupSpec { id: group, secret, .. } = spec(2);
     let proofs = Proofs::new(&secret, group, &link, nodes[1].id, current.id);
-    let proof = proofs.of(HandshakeSide::Opener);
-    let claim = Claim { version: VERSION, group, proof, newer_proof: None, rotation_proof: None };
+    let claim = opener_claim(VERSION, group, &proofs);
     let hello = Hello {
         session: 2,
         observer: false,

@@ -1,12 +1,7 @@
 //! Peers that do as they please: whatever they send, their bond ends and nothing else.
 
 use super::{
-    super::{
-        establish,
-        handshake::{Claim, HandshakeSide, Proofs},
-        protocol::VERSION,
-        stream::BondStream,
-    },
+    super::{establish, handshake::Proofs, protocol::VERSION, stream::BondStream},
     *,
 };
 use crate::{
@@ -95,17 +90,7 @@ async fn a_handshake_of_garbage_is_refused() {
     let link = nodes[0].link(&nodes[1]).await;
     let group = a.bonds.group();
     let proofs = Proofs::new(&group.secret, group.id, &link, a.id, b.id);
-    let claim = |version| {
-        let proof = proofs.of(HandshakeSide::Opener);
-        schema::encode(&Claim {
-            version,
-            group: group.id,
-            proof,
-            newer_proof: None,
-            rotation_proof: None,
-        })
-        .unwrap()
-    };
+    let claim = |version| schema::encode(&opener_claim(version, group.id, &proofs)).unwrap();
     let cases: [(Vec<Bytes>, CloseReason); 5] = [
         (vec![Bytes::from_static(&[0xff; 40])], CloseReason::ProtocolViolation),
         (vec![Bytes::from_static(&[VERSION as u8])], CloseReason::ProtocolViolation),
@@ -169,15 +154,7 @@ async fn a_peer_has_a_limited_time_for_each_step_of_the_handshake() {
     let link = nodes[0].link(&nodes[1]).await;
     let group = a.bonds.group();
     let proofs = Proofs::new(&group.secret, group.id, &link, a.id, nodes[1].id);
-    let proof = proofs.of(HandshakeSide::Opener);
-    let claim = schema::encode(&Claim {
-        version: VERSION,
-        group: group.id,
-        proof,
-        newer_proof: None,
-        rotation_proof: None,
-    })
-    .unwrap();
+    let claim = schema::encode(&opener_claim(VERSION, group.id, &proofs)).unwrap();
     // For the first message, and for the second, before which tickets may have to be judged.
     for (messages, limit) in [(0, STEP), (1, STEP + Duration::from_secs(3))] {
         let (send, recv) = link.open(StreamKind::Bond).await.unwrap();

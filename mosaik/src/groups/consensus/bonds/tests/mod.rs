@@ -144,6 +144,12 @@ fn spec_of(name: &str, session: u64) -> GroupSpec {
     }
 }
 
+/// Returns the first message of an opener that has only the group's original key.
+fn opener_claim(version: u16, group: GroupId, proofs: &handshake::Proofs) -> handshake::Claim {
+    let proof = proofs.of(handshake::HandshakeSide::Opener);
+    handshake::Claim { version, group, proof, newer_proof: None, rotation_proof: None }
+}
+
 struct Member {
     id: PeerId,
     bonds: GroupBonds,

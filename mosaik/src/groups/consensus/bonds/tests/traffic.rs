@@ -71,7 +71,9 @@ async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
     let without_lease = || -> Vec<usize> {
         let stamp = |number: &usize| groups[*number].2.stamp.lock().unwrap().clone();
         (0..50)
-            .filter(|number| stamp(number).is_none_or(|it| it.get().elapsed() > LIMIT * 2))
+            .filter(|number| {
+                stamp(number).is_none_or(|renewed| renewed.get().elapsed() > LIMIT * 2)
+            })
             .collect()
     };
     let visits = || [&groups[0].2, &follower].map(|toy| toy.visits.load(Ordering::Relaxed));
