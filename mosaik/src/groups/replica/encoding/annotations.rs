@@ -40,10 +40,11 @@ impl AnnotationBuilder {
 
     /// Returns the annotations of a run of `calls` calls; `None` if no call has one.
     pub(crate) fn finish(mut self, calls: u32) -> Option<Vec<u8>> {
-        (!self.out.is_empty()).then(|| {
-            self.pad_to(calls);
-            self.out
-        })
+        if self.out.is_empty() {
+            return None;
+        }
+        self.pad_to(calls);
+        Some(self.out)
     }
 }
 
@@ -57,7 +58,9 @@ impl<'a> AnnotationReader<'a> {
     pub(crate) fn split(bytes: &'a [u8], calls: u32) -> Option<(Self, &'a [u8])> {
         let mut end = Self(bytes);
         for _ in 0..calls {
-            end.next().filter(|it| it.len() <= MAX_ENCODED_BYTES)?;
+            if end.next()?.len() > MAX_ENCODED_BYTES {
+                return None;
+            }
         }
         Some((Self(&bytes[..bytes.len() - end.0.len()]), end.0))
     }
@@ -68,7 +71,7 @@ impl<'a> AnnotationReader<'a> {
 
     /// Returns true if these trace contexts are more than the leader's mark.
     pub(crate) fn has_context(mut self) -> bool {
-        self.any(|it| it.len() > FLAGS_AT)
+        self.any(|context| context.len() > FLAGS_AT)
     }
 
     /// Returns true if these trace contexts have the leader's mark.
@@ -81,7 +84,7 @@ impl<'a> AnnotationReader<'a> {
     pub(super) fn write_marked(mut self, calls: u32, is_accepted: bool, out: &mut BytesMut) {
         let mark = if is_accepted { ACCEPTED } else { 0 };
         let first = self.next();
-        match first.and_then(|it| Some((it, *it.get(FLAGS_AT)?))) {
+        match first.and_then(|context| Some((context, *context.get(FLAGS_AT)?))) {
             Some((context, flags)) => {
                 varint::put(out, context.len() as u64);
                 out.put_slice(&context[..FLAGS_AT]);
@@ -90,6 +93,7 @@ impl<'a> AnnotationReader<'a> {
             }
             None => out.put_slice(&[1, mark]),
         }
+
         out.put_bytes(0, if first.is_none() { calls as usize - 1 } else { 0 });
         self.write(out);
     }
@@ -162,16 +166,20 @@ mod tests {
         let (trace, forged) = (trace(), traced_run(1, &CALLS, &[&[ACCEPTED]]));
         let contexts = |run: &EncodedRun| {
             Vec::from_iter(
-                run.view().unwrap().traces.filter_map(trace_context).map(|it| it.encode()),
+                run.view()
+                    .unwrap()
+                    .traces
+                    .filter_map(trace_context)
+                    .map(|context| context.encode()),
             )
         };
         for run in [run(1, &CALLS), traced_run(1, &CALLS, &[&trace, b"", &trace]), forged] {
             for is_checked in [false, true] {
                 let mut out = BytesMut::new();
                 run.write_checked(
-                    is_checked.then_some(
-                        |it: &[u8]| if it.last() == Some(&2) { Rejected } else { Accepted },
-                    ),
+                    is_checked.then_some(|command: &[u8]| {
+                        if command.last() == Some(&2) { Rejected } else { Accepted }
+                    }),
                     &mut out,
                 );
                 let logged = EncodedRun::parse(out.freeze()).unwrap();

@@ -28,6 +28,7 @@ impl Reply {
         if encoded.len() > SMALL {
             return Self(ReplyBytes::Shared(Bytes::copy_from_slice(encoded)));
         }
+
         let mut bytes = [0; SMALL];
         bytes[..encoded.len()].copy_from_slice(encoded);
         Self(ReplyBytes::Small { len: encoded.len() as u8, bytes })
@@ -62,6 +63,7 @@ pub(crate) fn split_responses(
     if commands == 1 {
         return Ok(vec![reply]);
     }
+
     let mut responses = Vec::with_capacity(commands.min(reply.len()));
     while !reply.is_empty() && responses.len() <= commands {
         let (len, rest) = varint::take_u32(reply).map_err(|_| DecodeError::BadInteger)?;
@@ -70,6 +72,7 @@ pub(crate) fn split_responses(
         responses.push(response);
         reply = rest;
     }
+
     if responses.len() == commands { Ok(responses) } else { Err(DecodeError::UnexpectedEnd) }
 }
 

@@ -45,8 +45,15 @@ impl RunBuilder {
         out.put_u64_le(first);
         out.put_u64_le(lowest_outstanding);
         out.put_u32_le(0);
-        let (traces, keys) = Default::default();
-        Self { out, calls: 0, commands: 0, traces, keys, generation: 0 }
+
+        Self {
+            out,
+            calls: 0,
+            commands: 0,
+            traces: AnnotationBuilder::default(),
+            keys: AnnotationBuilder::default(),
+            generation: 0,
+        }
     }
 
     /// Sets the generation of the format in which the commands are encoded.
@@ -103,6 +110,7 @@ impl RunBuilder {
                 calls |= flag;
             }
         }
+
         self.out[HEAD_BYTES - 4..HEAD_BYTES].copy_from_slice(&calls.to_le_bytes());
         EncodedRun { commands: self.commands, bytes: self.out.freeze() }
     }
@@ -145,14 +153,19 @@ impl EncodedRun {
         mut check: Option<impl FnMut(&[u8]) -> CommandVerdict>,
         out: &mut BytesMut,
     ) {
-        let Some(run) = self.view().filter(|_| self.commands > 0) else { return };
+        if self.commands == 0 {
+            return;
+        }
+        let Some(run) = self.view() else { return };
+
         out.put_slice(&self.bytes[..HEAD_BYTES - 1]);
         out.put_u8(self.bytes[HEAD_BYTES - 1] | HAS_TRACES.to_le_bytes()[3]);
+
         for call in run.calls {
             varint::put(out, call.left.into());
             for command in call {
                 let marker;
-                let command = match check.as_mut().map(|it| it(command)) {
+                let command = match check.as_mut().map(|check| check(command)) {
                     None | Some(CommandVerdict::Accepted) => command,
                     Some(CommandVerdict::Rejected) => &[],
                     Some(CommandVerdict::Refused(refusal)) => {
@@ -164,6 +177,7 @@ impl EncodedRun {
                 out.put_slice(command);
             }
         }
+
         run.traces.write_marked(run.calls.left, check.is_some(), out);
         run.keys.write(out);
     }
@@ -232,11 +246,15 @@ impl<'a> Runs<'a> {
                 return None;
             }
             // Sequence numbers begin at 1 and must not overflow.
-            run.first.checked_add(u64::from(calls.left)).filter(|_| run.first > 0)?;
+            if run.first == 0 || run.first.checked_add(u64::from(calls.left)).is_none() {
+                return None;
+            }
+
             while calls.left > 0 {
                 let call = calls.next().filter(|call| call.left > 0)?;
                 commands = commands.checked_add(call.left)?;
             }
+
             let (_, rest) = AnnotationReader::split(calls.rest, traced)?;
             (_, self.rest) = AnnotationReader::split(rest, keyed)?;
         }
@@ -251,6 +269,7 @@ impl<'a> Runs<'a> {
         let (calls, rest) = rest.split_first_chunk()?;
         let calls = u32::from_le_bytes(*calls);
         let left = calls & (HAS_KEYS - 1);
+
         let run = Run {
             session: SessionId(u64::from_le_bytes(*session)),
             first: u64::from_le_bytes(*first),
@@ -335,12 +354,14 @@ impl<'a> Iterator for CallsReader<'a> {
         if self.left == 0 {
             return None;
         }
+
         let (commands, rest) = varint::take_u32(self.rest).ok()?;
         let call = CallReader { rest, left: commands };
         let mut end = call;
         for _ in 0..commands {
             end.next()?;
         }
+
         self.rest = end.rest;
         self.left -= 1;
         Some(call)
