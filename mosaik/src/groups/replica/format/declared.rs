@@ -60,7 +60,10 @@ impl FormatBinding {
     /// Returns `up` and `down`, unless the machine works in the agreed format.
     #[inline]
     pub(crate) fn machine_translations(&self) -> Option<(&Translation, &Translation)> {
-        self.up.as_ref().zip(self.down.as_ref()).filter(|_| !self.is_partial)
+        if self.is_partial {
+            return None;
+        }
+        self.up.as_ref().zip(self.down.as_ref())
     }
 }
 
@@ -100,16 +103,18 @@ impl FormatRefusal {
                 };
                 format!("the program {ours} needs `compatible_with = {other}` or `migrate`{unset}")
             }
-            Self::Unreadable(RoleIncompatibility(role, it)) => {
-                let path = &it.path;
-                let advice = it.advice;
-                let sides = format!("{} {ours} and {} {theirs}", it.reader, it.writer);
+            Self::Unreadable(RoleIncompatibility(role, difference)) => {
+                let path = &difference.path;
+                let advice = difference.advice;
+                let sides =
+                    format!("{} {ours} and {} {theirs}", difference.reader, difference.writer);
                 format!("in the {role}, {path} is {sides}; {advice}, {migrate}")
             }
-            Self::Unwritable(RoleIncompatibility(role, it)) => {
-                let path = &it.path;
-                let advice = it.advice;
-                let sides = format!("{} {ours} and {} {theirs}", it.writer, it.reader);
+            Self::Unwritable(RoleIncompatibility(role, difference)) => {
+                let path = &difference.path;
+                let advice = difference.advice;
+                let sides =
+                    format!("{} {ours} and {} {theirs}", difference.writer, difference.reader);
                 format!("in the {role}, {path} is {sides}; {advice}, {migrate}")
             }
             Self::Lacks(role, limit) => format!(
@@ -209,6 +214,7 @@ impl DeclaredFormats {
         let theirs = agreed.version();
         let whole = (0..self.earlier.len()).map(Some).chain([None]).rev().map(|at| (at, false));
         let partial = (*self.role.lock() != FormatRole::Writer).then_some((None, true));
+
         let mut refusal = None;
         for (earlier, is_partial) in whole.chain(partial) {
             let binding =
@@ -225,6 +231,7 @@ impl DeclaredFormats {
                 }
             }
         }
+
         Err(refusal.unwrap_or(FormatRefusal::Version { ours, theirs }))
     }
 
@@ -251,15 +258,19 @@ impl DeclaredFormats {
     ) -> Result<Option<(Translation, Translation)>, FormatRefusal> {
         declared.check_sets(agreed).map_err(FormatRefusal::Unreadable)?;
         let Some(up) = self.translation(declared, agreed)? else { return Ok(None) };
+
         agreed.check_sets(declared).map_err(FormatRefusal::Unwritable)?;
-        if let Some((role, limit)) = if is_partial { up.reading_limit() } else { up.first_limit() }
-        {
+        let limit = if is_partial { up.reading_limit() } else { up.first_limit() };
+        if let Some((role, limit)) = limit {
             return Err(FormatRefusal::Lacks(role.into(), limit.clone()));
         }
+
         let down = (self.translate)(agreed, declared).map_err(FormatRefusal::Unwritable)?;
-        match down.unversioned_limit().filter(|_| declared.version() == agreed.version()) {
-            Some(limit) => Err(FormatRefusal::NeedsVersion(limit.clone())),
-            None => Ok(Some((up, down))),
+        match down.unversioned_limit() {
+            Some(limit) if declared.version() == agreed.version() => {
+                Err(FormatRefusal::NeedsVersion(limit.clone()))
+            }
+            _ => Ok(Some((up, down))),
         }
     }
 
@@ -284,13 +295,18 @@ impl DeclaredFormats {
         reader: &Format,
         writer: &Format,
     ) -> Option<Translation> {
-        self.translation(reader, writer).ok()?.filter(|_| Self::shares_commands(reader, writer))
+        match self.translation(reader, writer) {
+            Ok(translation) if Self::shares_commands(reader, writer) => translation,
+            _ => None,
+        }
     }
 
     /// Returns true if the formats differ, and `reader` holds all of `writer`.
     pub(crate) fn holds(&self, reader: &Format, writer: &Format) -> bool {
-        let translation = self.translation(reader, writer).ok().flatten();
-        translation.is_some_and(|it| it.first_limit().is_none())
+        match self.translation(reader, writer) {
+            Ok(Some(translation)) => translation.first_limit().is_none(),
+            Ok(None) | Err(_) => false,
+        }
     }
 
     /// Returns `Greater` if `one` is newer than `other`, and `None` if a migration lies between them.
@@ -313,9 +329,12 @@ impl DeclaredFormats {
         to: &FormatBinding,
     ) -> Result<Bytes, String> {
         let translate = |translation: &Option<Translation>, state: Bytes| match translation {
-            Some(it) => it.whole_state(&state, Fidelity::Lossless).map_err(|it| it.to_string()),
+            Some(translation) => translation
+                .whole_state(&state, Fidelity::Lossless)
+                .map_err(|error| error.to_string()),
             None => Ok(state),
         };
+
         state = translate(&from.up, state)?;
         state =
             migrate(&self.earlier, state, self.holder(from).version(), self.holder(to).version())?;

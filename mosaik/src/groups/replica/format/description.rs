@@ -75,7 +75,7 @@ impl Format {
 
     /// Returns a digest that differs between formats of one id if [`Self::check_sets`] may fail.
     pub(crate) fn sets_digest(&self) -> Digest {
-        if self.layouts().any(|it| it.has_set()) {
+        if self.layouts().any(|layout| layout.has_set()) {
             Digest::hash(&self.encode())
         } else {
             Digest::zero()
@@ -86,14 +86,14 @@ impl Format {
     pub(crate) fn check_sets(&self, writer: &Self) -> Result<(), RoleIncompatibility> {
         let (role, unstored) = if self.is_of_machine() { ("state", 2) } else { ("entries", 0) };
         let shared = self.parts.iter().filter_map(|ours| {
-            Some(
-                ours.layouts
-                    .iter()
-                    .zip(&writer.parts.iter().find(|it| it.name == ours.name)?.layouts),
-            )
+            let theirs = writer.parts.iter().find(|part| part.name == ours.name)?;
+            Some(ours.layouts.iter().zip(&theirs.layouts))
         });
-        let new = shared.flatten().skip(unstored).find_map(|(ours, theirs)| ours.new_set(theirs));
-        new.map_or(Ok(()), |it| Err(RoleIncompatibility(role.into(), Box::new(it))))
+
+        match shared.flatten().skip(unstored).find_map(|(ours, theirs)| ours.new_set(theirs)) {
+            Some(difference) => Err(RoleIncompatibility(role.into(), Box::new(difference))),
+            None => Ok(()),
+        }
     }
 
     /// Returns true if this is `stored`, except that it has a set in place of a list.
@@ -112,7 +112,10 @@ impl Format {
 
     /// Returns `None` if the bytes are malformed or too long.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Arc<Self>> {
-        (bytes.len() <= MAX_FORMAT_BYTES).then(|| schema::decode(bytes).ok().map(Arc::new))?
+        if bytes.len() > MAX_FORMAT_BYTES {
+            return None;
+        }
+        schema::decode(bytes).ok().map(Arc::new)
     }
 }
 

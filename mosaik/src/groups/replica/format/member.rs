@@ -91,7 +91,10 @@ impl fmt::Display for NotYet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the write needs {}, and the group has not switched to it yet", self.needs)?;
         let separators = [": "].into_iter().chain(std::iter::repeat(", "));
-        self.holds.iter().zip(separators).try_for_each(|(hold, it)| write!(f, "{it}{hold}"))
+        self.holds
+            .iter()
+            .zip(separators)
+            .try_for_each(|(hold, separator)| write!(f, "{separator}{hold}"))
     }
 }
 

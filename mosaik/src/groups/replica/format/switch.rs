@@ -91,7 +91,7 @@ impl SwitchView {
     /// Returns the voters whose own format is the agreed one.
     pub(crate) fn unchanged_voters(&self) -> Vec<PeerId> {
         let is_unchanged =
-            |claim: &Option<FormatClaim>| claim.is_some_and(|it| it.own == self.agreed);
+            |claim: &Option<FormatClaim>| claim.is_some_and(|claim| claim.own == self.agreed);
         let unchanged = self.writers.iter().filter(|(_, claim)| is_unchanged(claim));
         unchanged.map(|(peer, _)| *peer).filter(|peer| self.voters.contains(peer)).collect()
     }
@@ -100,10 +100,11 @@ impl SwitchView {
         let claims = || self.writers.iter().filter_map(|(peer, claim)| Some((*peer, (*claim)?)));
         // A member that has yet to learn of the last switch has older types.
         let is_behind = |claim: &FormatClaim| claim.log.is_some_and(|log| log.agreed == claim.own);
-        let newer = || claims().filter(|(_, it)| it.own != self.agreed && !is_behind(it));
+        let newer = || claims().filter(|(_, claim)| claim.own != self.agreed && !is_behind(claim));
         let Some((_, target)) = newer().max_by_key(|(peer, _)| *peer == self.me) else {
             return SwitchDecision::Stay;
         };
+
         // A member without formats bonds only with those that have its types.
         let own = claims().find(|(peer, _)| *peer == self.me).map(|(_, claim)| claim.own);
         let has_target = |claim: Option<FormatClaim>| match claim {
@@ -112,6 +113,7 @@ impl SwitchView {
         };
         let ready = self.writers.iter().filter(|(_, claim)| has_target(*claim));
         let ready: Vec<_> = ready.map(|(peer, _)| *peer).collect();
+
         let mut holds = Vec::new();
         let writers: BTreeSet<_> = self.writers.iter().map(|(peer, _)| *peer).collect();
         for peer in writers.union(&self.voters).copied().filter(|peer| !ready.contains(peer)) {
@@ -119,6 +121,7 @@ impl SwitchView {
             let reason = if is_bonded { HoldReason::OtherTypes } else { HoldReason::Unreachable };
             holds.push(UpgradeHold { peer, reason });
         }
+
         let votes = ready
             .iter()
             .filter(|peer| self.voters.contains(*peer) && !self.restarted.contains(*peer))
@@ -126,24 +129,29 @@ impl SwitchView {
         if target.migrates && votes >= majority(self.voters.len()) {
             holds.clear();
         }
+
         let failed = newer().filter(|(_, claim)| claim.has_failed_trial);
         holds.extend(
             failed.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::MigrationFails }),
         );
+
         if !self.is_requested {
             let by_hand =
-                claims().filter(|(_, it)| it.upgrade == Upgrade::ByHand && !target.migrates);
+                claims().filter(|(_, claim)| claim.upgrade == Upgrade::ByHand && !target.migrates);
             holds.extend(by_hand.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::ByHand }));
-            let awaits = |it: &FormatClaim| usize::from(it.awaited_voters) > self.voters.len();
+            let awaits =
+                |claim: &FormatClaim| usize::from(claim.awaited_voters) > self.voters.len();
             let reformed = claims().find(|(_, claim)| awaits(claim));
             holds.extend(
                 reformed.map(|(peer, _)| UpgradeHold { peer, reason: HoldReason::LostMembers }),
             );
         }
+
         #[cfg(any(test, feature = "faults"))]
         if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SwitchesEarly) {
             holds.clear();
         }
+
         if holds.is_empty() { SwitchDecision::Switch(ready) } else { SwitchDecision::Wait(holds) }
     }
 }
@@ -155,8 +163,8 @@ mod tests {
 
     #[test]
     fn member_that_has_not_applied_the_switch_yet_makes_no_further_one_due() {
-        let [old, new] = [1, 2].map(|it| FormatId([it; 8]));
-        let [me, late] = [1, 2].map(|it| iroh::SecretKey::from_bytes(&[it; 32]).public());
+        let [old, new] = [1, 2].map(|byte| FormatId([byte; 8]));
+        let [me, late] = [1, 2].map(|seed| iroh::SecretKey::from_bytes(&[seed; 32]).public());
         let claim = |own, agreed| FormatClaim {
             own,
             log: Some(LogClaim { base: old, agreed, generation: u8::from(agreed == new) }),

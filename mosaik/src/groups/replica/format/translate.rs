@@ -94,7 +94,8 @@ pub(crate) fn converted(
     convert: impl FnOnce(&mut BytesMut) -> ConvertResult,
 ) -> Result<Bytes, ConvertError> {
     let mut out = BytesMut::new();
-    convert(&mut out).map(|()| out.freeze())
+    convert(&mut out)?;
+    Ok(out.freeze())
 }
 
 impl Translation {
@@ -124,7 +125,10 @@ impl Translation {
         commands: &[Bytes],
         fidelity: Fidelity,
     ) -> Result<Vec<Bytes>, ConvertError> {
-        commands.iter().map(|it| converted(|out| self.sent_command(it, fidelity, out))).collect()
+        commands
+            .iter()
+            .map(|command| converted(|out| self.sent_command(command, fidelity, out)))
+            .collect()
     }
 
     /// Converts the reply to a call whose commands are in the reader's format.
@@ -156,38 +160,52 @@ impl Translation {
 /// The roles of the layouts of a state machine.
 const ROLES: [&str; 3] = ["command", "response", "state"];
 
-/// Translates a `#[group_state]`, whose commands, responses and state are serde types. It also has the
-/// layout of the reader's state.
-struct MachineTranslator([Conversion; 3], Arc<Layout>);
+/// Translates a `#[group_state]`, whose commands, responses and state are serde types.
+struct MachineTranslator {
+    command: Conversion,
+    response: Conversion,
+    state: Conversion,
+    /// The layout of the reader's state.
+    state_layout: Arc<Layout>,
+}
 
 /// The [`Translate`] of state machines.
 pub(crate) fn translate_machine(
     reader: &Format,
     writer: &Format,
 ) -> Result<Translation, RoleIncompatibility> {
-    let conversion = |at: usize| {
-        let [reader, writer] = [reader, writer].map(|it| it.parts.first()?.layouts.get(at));
-        let verdict = reader.zip(writer).map_or_else(
-            || Err(Incompatibility::of_kinds("the type", "known", "unknown")),
-            |(reader, writer)| reader.can_read(writer),
-        );
-        verdict.map_err(|it| RoleIncompatibility(ROLES[at].into(), Box::new(it)))
+    Ok(Translation(Arc::new(MachineTranslator {
+        command: plan_conversion(reader, writer, 0)?,
+        response: plan_conversion(reader, writer, 1)?,
+        state: plan_conversion(reader, writer, 2)?.for_state(),
+        state_layout: Arc::clone(&reader.parts[0].layouts[2]),
+    })))
+}
+
+/// Plans the conversion of the type that has the role at this position of [`ROLES`].
+fn plan_conversion(
+    reader: &Format,
+    writer: &Format,
+    at: usize,
+) -> Result<Conversion, RoleIncompatibility> {
+    let verdict = match [reader, writer].map(|format| format.parts.first()?.layouts.get(at)) {
+        [Some(reader), Some(writer)] => reader.can_read(writer),
+        _ => Err(Incompatibility::of_kinds("the type", "known", "unknown")),
     };
-    let conversions = [conversion(0)?, conversion(1)?, conversion(2)?.for_state()];
-    let state = Arc::clone(&reader.parts[0].layouts[2]);
-    Ok(Translation(Arc::new(MachineTranslator(conversions, state))))
+    verdict.map_err(|difference| RoleIncompatibility(ROLES[at].into(), Box::new(difference)))
 }
 
 impl Translator for MachineTranslator {
     fn command(&self, command: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult {
-        match OutboxCommand::decode(command) {
-            None => return self.0[0].convert(command, fidelity, out),
-            Some(it) if self.1.has_field(&it.outbox) => out.extend_from_slice(command),
-            Some(OutboxCommand { outbox, .. }) => {
-                let limit = ReadLimit { path: format!("`{outbox}`"), kind: ReadLimitKind::Field };
-                return Err(ConvertError::Exceeds(Box::new(limit)));
-            }
+        let Some(OutboxCommand { outbox, .. }) = OutboxCommand::decode(command) else {
+            return self.command.convert(command, fidelity, out);
+        };
+        if !self.state_layout.has_field(&outbox) {
+            let limit = ReadLimit { path: format!("`{outbox}`"), kind: ReadLimitKind::Field };
+            return Err(ConvertError::Exceeds(Box::new(limit)));
         }
+
+        out.extend_from_slice(command);
         Ok(())
     }
 
@@ -196,19 +214,23 @@ impl Translator for MachineTranslator {
             out.extend_from_slice(response);
             return Ok(());
         }
-        self.0[1].convert(response, Fidelity::Lossy, out)
+        self.response.convert(response, Fidelity::Lossy, out)
     }
 
     fn state(&self, state: &[u8], fidelity: Fidelity, out: &mut BytesMut) -> ConvertResult {
-        self.0[2].convert(state, fidelity, out)
+        self.state.convert(state, fidelity, out)
     }
 
     fn first_limit(&self) -> Option<(&str, &ReadLimit)> {
-        ROLES.into_iter().zip(&self.0).find_map(|(role, it)| Some((role, it.limits().first()?)))
+        let conversions = [&self.command, &self.response, &self.state];
+        ROLES
+            .into_iter()
+            .zip(conversions)
+            .find_map(|(role, conversion)| Some((role, conversion.limits().first()?)))
     }
 
     fn unversioned_limit(&self) -> Option<&ReadLimit> {
-        self.0[2]
+        self.state
             .limits()
             .iter()
             .find(|limit| matches!(limit.kind, ReadLimitKind::Variant | ReadLimitKind::Range))

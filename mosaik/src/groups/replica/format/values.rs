@@ -28,13 +28,18 @@ pub(crate) struct MachineValues {
 
 impl ValueCheck for MachineValues {
     fn command(&self, command: &[u8]) -> Result<(), String> {
-        let schema = self.command.as_ref().filter(|_| OutboxCommand::decode(command).is_none());
+        let Some(schema) = &self.command else { return Ok(()) };
+        if OutboxCommand::decode(command).is_some() {
+            return Ok(());
+        }
+
         // A panic is the command's result, as one in `apply` is.
-        schema.and_then(|it| guarded(|| it.check(command)).ok()).unwrap_or(Ok(()))
+        guarded(|| schema.check(command)).unwrap_or(Ok(()))
     }
 
     fn state(&self, state: &[u8]) -> Result<(), String> {
-        self.state.as_ref().map_or(Ok(()), |it| guarded(|| it.check(state)).flatten())
+        let Some(schema) = &self.state else { return Ok(()) };
+        guarded(|| schema.check(state)).flatten()
     }
 
     fn state_has_lock(&self) -> bool {
