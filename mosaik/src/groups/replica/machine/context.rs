@@ -90,7 +90,9 @@ impl ApplyContext {
     /// Starts a log entry whose `commands` commands follow `before`. `time_us` is the leader's
     /// timestamp.
     pub(crate) fn begin(&mut self, before: Cursor, term: Term, commands: u32, time_us: u64) {
-        (self.before, self.first, self.is_timer) = (before, None, false);
+        self.before = before;
+        self.first = None;
+        self.is_timer = false;
         self.index = before.index().next();
         self.log = Cursor(term, before.index() + commands);
         self.time = date(time_us);
@@ -108,7 +110,8 @@ impl ApplyContext {
 
     /// Sets the agreed version, and whether the agreed format is the machine's own.
     pub(crate) fn set_format(&mut self, version: u32, is_upgraded: bool) {
-        (self.version, self.is_upgraded) = (version, is_upgraded);
+        self.version = version;
+        self.is_upgraded = is_upgraded;
     }
 
     /// Sets the caller of the following commands.
@@ -118,7 +121,8 @@ impl ApplyContext {
 
     /// Marks the command of this log entry as a timer's.
     pub(crate) fn set_timer(&mut self) {
-        (self.caller, self.is_timer) = (unknown_caller(), true);
+        self.caller = unknown_caller();
+        self.is_timer = true;
     }
 
     pub(crate) const fn is_timer(&self) -> bool {

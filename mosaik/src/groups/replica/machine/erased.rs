@@ -149,7 +149,8 @@ pub(crate) trait FrozenMachine: Send + Sync {
 
     /// Appends what [`Self::encode`] returns.
     fn encode_into(&self, out: &mut RopeBuilder) -> Result<(), EncodeError> {
-        self.encode().map(|state| out.share(state))
+        out.share(self.encode()?);
+        Ok(())
     }
 
     fn digest(&self) -> Result<Digest, EncodeError>;

@@ -35,29 +35,32 @@ use crate::{
 const COMMANDS_PER_SLICE: u32 = 64;
 
 /// An immutable state, and the trust zone that it is encoded for.
-struct FrozenState<M>(Arc<M>, Option<&'static ZoneLabel>);
+struct FrozenState<M> {
+    state: Arc<M>,
+    zone: Option<&'static ZoneLabel>,
+}
 
 impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        let encode = || sealed::within(self.1, || self.0.snapshot());
+        let encode = || sealed::within(self.zone, || self.state.snapshot());
         guarded(encode).unwrap_or(Err(EncodeError::Refused))
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
-        let digest = || sealed::locally(|| M::digest(&self.0));
+        let digest = || sealed::locally(|| M::digest(&self.state));
         guarded(digest).unwrap_or(Err(EncodeError::Refused))
     }
 
     fn deep_copy(&self) -> Option<Box<dyn FrozenMachine>> {
         let bytes = self.encode().ok()?;
-        let decode = || sealed::within(self.1, || round_trip::restore::<M>(&bytes));
+        let decode = || sealed::within(self.zone, || round_trip::restore::<M>(&bytes));
         let Ok(Ok(copy)) = guarded(decode) else { return None };
-        Some(Box::new(Self(Arc::new(copy), self.1)))
+        Some(Box::new(Self { state: Arc::new(copy), zone: self.zone }))
     }
 
     fn rebuild(&self) -> Option<Vec<Bytes>> {
-        let encode = |command| sealed::within(self.1, || schema::encode(&command)).ok();
-        guarded(|| M::rebuild(&self.0)?.into_iter().map(encode).collect()).ok()?
+        let encode = |command| sealed::within(self.zone, || schema::encode(&command)).ok();
+        guarded(|| M::rebuild(&self.state)?.into_iter().map(encode).collect()).ok()?
     }
 }
 
@@ -191,22 +194,13 @@ impl<M: StateMachine> MachineHost<M> {
     ) -> Result<bool, String> {
         let owned = guarded(|| self.unshare());
         let mut view = self.published.change();
-        let apply = || {
-            let machine = Arc::make_mut(&mut view.state);
-            let mut applied = 0;
-            while applied < COMMANDS_PER_SLICE {
-                let Some(call) = calls.next() else { return false };
-                applied = applied.saturating_add(call.count_left());
-                let index = ctx.index();
-                on_response(
-                    index,
-                    apply_call(machine, call, ctx, (&mut self.scratch, self.zone)),
-                    &[],
-                );
-            }
-            true
-        };
-        let more = owned.and_then(|()| guarded(apply));
+        let more = owned.and_then(|()| {
+            guarded(|| {
+                let machine = Arc::make_mut(&mut view.state);
+                apply_calls(machine, calls, ctx, on_response, (&mut self.scratch, self.zone))
+            })
+        });
+
         let seen = std::mem::replace(&mut view.index, ctx.index().prev());
         if more.is_err() {
             self.torn_after.get_or_insert(seen);
@@ -228,6 +222,7 @@ impl<M: StateMachine> MachineHost<M> {
             let index = ctx.index();
             let commands: Vec<_> = call.flatten().collect();
             let inputs = recorder.inputs(self.freeze().digest().ok(), &commands, ctx);
+
             let mut responses = Vec::new();
             let applied = self.apply_slice(&mut call, ctx, &mut |index, response, note| {
                 if let MachineResponse::Applied(reply) = &response {
@@ -237,6 +232,7 @@ impl<M: StateMachine> MachineHost<M> {
                 }
                 on_response(index, response, note);
             });
+
             let results = match applied {
                 Ok(_) => {
                     let state = RecordedValue::of_state::<M>(&*self.freeze());
@@ -244,7 +240,8 @@ impl<M: StateMachine> MachineHost<M> {
                 }
                 Err(_) => CallResults::Panicked,
             };
-            let methods: Vec<_> = commands.iter().map(|it| self.method_name(it)).collect();
+            let methods: Vec<_> =
+                commands.iter().map(|command| self.method_name(command)).collect();
             recorder.record(inputs, index, &methods, results);
             applied.map_err(|message| MachinePanic { index, message })?;
         }
@@ -261,6 +258,26 @@ impl<M: StateMachine> MachineHost<M> {
     }
 }
 
+/// Applies the calls of one slice; returns false when none is left.
+fn apply_calls<M: StateMachine>(
+    machine: &mut M,
+    calls: &mut CallsReader<'_>,
+    ctx: &mut ApplyContext,
+    on_response: ResponseSink<'_>,
+    (scratch, zone): (&mut BytesMut, Option<&'static ZoneLabel>),
+) -> bool {
+    let mut applied = 0;
+    while applied < COMMANDS_PER_SLICE {
+        let Some(call) = calls.next() else { return false };
+        applied = applied.saturating_add(call.count_left());
+
+        let index = ctx.index();
+        let response = apply_call(machine, call, ctx, (&mut *scratch, zone));
+        on_response(index, response, &[]);
+    }
+    true
+}
+
 /// Applies one call, and advances `ctx` past its commands.
 fn apply_call<M: StateMachine>(
     machine: &mut M,
@@ -272,7 +289,7 @@ fn apply_call<M: StateMachine>(
     if call.count_left() != 1 {
         return apply_many(machine, call, ctx, (scratch, zone));
     }
-    let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
+
     let command = call.next();
     if let Some(response) = command.and_then(|command| outbox::apply(machine, command, ctx)) {
         ctx.advance();
@@ -281,10 +298,13 @@ fn apply_call<M: StateMachine>(
             &schema::encode(&response).unwrap_or_default(),
         ));
     }
+
+    let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
     let apply = |command| outbox::with_time(machine, ctx, |machine| machine.apply(command, ctx));
     let response = command.and_then(decode).map(apply);
     let encode = |response| sealed::within(zone, || schema::encode_into(&response, scratch));
     let encoded = response.map(encode);
+
     // Advances last, so a panic in decoding, applying or encoding is attributed to this command.
     ctx.advance();
     match encoded {
@@ -302,15 +322,20 @@ fn apply_many<M: StateMachine>(
     (scratch, zone): (&mut BytesMut, Option<&'static ZoneLabel>),
 ) -> MachineResponse {
     let count = call.count_left();
+
     // The batch is applied only if all its commands decode.
     let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
     let commands: Option<Vec<M::Command>> = call.map(decode).collect();
-    let apply = |commands| outbox::with_time(machine, ctx, |it| it.apply_batch(commands, ctx));
+
+    let apply =
+        |commands| outbox::with_time(machine, ctx, |machine| machine.apply_batch(commands, ctx));
+
     let response = match commands.map(apply) {
         None => MachineResponse::Undecodable,
         Some(responses) if responses.len() != count as usize => MachineResponse::Unencodable,
         Some(responses) => sealed::within(zone, || encode_all(&responses, scratch)),
     };
+
     ctx.skip(count);
     response
 }
@@ -338,6 +363,7 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         if let Some(recorder) = self.recorder.clone() {
             return self.apply_recorded(&recorder, calls, ctx, on_response);
         }
+
         loop {
             match self.apply_slice(&mut calls, ctx, on_response) {
                 Ok(true) => {}
@@ -355,7 +381,7 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
     }
 
     fn freeze(&self) -> Box<dyn FrozenMachine> {
-        Box::new(FrozenState(self.published.view().state.clone(), self.zone))
+        Box::new(FrozenState { state: self.published.view().state.clone(), zone: self.zone })
     }
 
     fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError> {
@@ -391,8 +417,10 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
     }
 
     fn return_value<'a>(&self, response: &'a [u8]) -> &'a [u8] {
-        let variant = varint::take_u32(response).ok().filter(|_| !M::__methods().is_empty());
-        variant.map_or(response, |(_, value)| value)
+        match varint::take_u32(response) {
+            Ok((_, value)) if !M::__methods().is_empty() => value,
+            _ => response,
+        }
     }
 
     /// Each member encodes a hash map in a different order.
@@ -410,16 +438,18 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         let Some(on_upgrade) = M::__on_upgrade() else { return Ok(()) };
         let state = self.published.view().state.clone();
         let index = self.published.index();
+
         let upgraded = guarded(|| {
             let mut state = M::clone(&state);
             on_upgrade(&mut state);
             state
-        });
-        upgraded.map(|state| self.replace(Arc::new(state), index))
+        })?;
+        self.replace(Arc::new(upgraded), index);
+        Ok(())
     }
 
     fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
-        Some(Arc::new(FrozenState(self.start.clone(), self.zone)))
+        Some(Arc::new(FrozenState { state: self.start.clone(), zone: self.zone }))
     }
 }
 

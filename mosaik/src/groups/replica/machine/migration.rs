@@ -18,7 +18,7 @@ use crate::{
 /// previous code until a majority of the voters has the new one. The group then converts its state at
 /// one index of the log, on all members.
 #[derive(derive_more::Debug)]
-#[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|it| it.format.version())))]
+#[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|step| step.format.version())))]
 pub struct Migration<M> {
     /// Oldest first.
     pub(crate) earlier: Vec<EarlierVersion>,
@@ -31,8 +31,10 @@ impl<M: StateMachine> Migration<M> {
     /// migration too, older states pass through both.
     pub fn new<Previous: StateMachine>(previous: Previous, convert: fn(Previous) -> M) -> Self {
         // A machine that migrates from its own type would recurse without end.
-        let chain = (TypeId::of::<Previous>() != TypeId::of::<M>()).then(Previous::migration);
-        let mut earlier = chain.flatten().map(|chain| chain.earlier).unwrap_or_default();
+        let is_own_type = TypeId::of::<Previous>() == TypeId::of::<M>();
+        let chain = if is_own_type { None } else { Previous::migration() };
+        let mut earlier = chain.map(|chain| chain.earlier).unwrap_or_default();
+
         earlier.push(EarlierVersion {
             values: values_of::<Previous>(),
             format: Arc::new(format_of::<Previous>(previous.version(), previous.schema())),
@@ -72,6 +74,7 @@ fn format_of<M: StateMachine>(version: u32, schema: UniqueId) -> Format {
             [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>(), state];
         FormatPart::new("", "group", &schemas)
     });
+
     let format = Format::new(MachineFormat::new(version, schema, fingerprint), [part]);
     let compatible_with = M::__compatible_with().unwrap_or(format.version());
     Format { compatible_with, has_hook: M::__on_upgrade().is_some(), ..format }

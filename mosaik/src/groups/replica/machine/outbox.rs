@@ -100,7 +100,10 @@ pub(crate) fn apply<M: StateMachine>(
     command: &[u8],
     ctx: &ApplyContext,
 ) -> Option<OutboxResponse> {
-    M::__outboxes().first()?;
+    if M::__outboxes().is_empty() {
+        return None;
+    }
+
     let OutboxCommand { outbox, operation } = OutboxCommand::decode(command)?;
     let field = M::__outboxes().iter().find(|field| field.names.contains(&&outbox[..]))?;
     let is_allowed = ctx.is_timer() || !matches!(operation, OutboxOperation::Trim { .. });

@@ -46,12 +46,11 @@ impl CallResults {
                 Self::Applied { responses, state },
                 Self::Applied { responses: others, state: other },
             ) => {
-                let mut pairs = responses.iter().zip(others).enumerate();
-                let of_state = state.difference(other, "state", is_sealed);
-                of_state.map(|text| (None, text)).or_else(|| {
-                    pairs.find_map(|(at, (one, other))| {
-                        Some((Some(at), one.difference(other, "response", is_sealed)?))
-                    })
+                if let Some(text) = state.difference(other, "state", is_sealed) {
+                    return Some((None, text));
+                }
+                responses.iter().zip(others).enumerate().find_map(|(at, (one, other))| {
+                    Some((Some(at), one.difference(other, "response", is_sealed)?))
                 })
             }
             _ => Some((None, "it panics on only one".into())),
@@ -82,6 +81,7 @@ impl RecordedResults {
         {
             self.bytes -= self.calls.remove(&oldest).map_or(0, |(_, results)| results.size());
         }
+
         self.bytes += results.size();
         self.calls.insert(inputs, (member, results));
         self.oldest_first.push_back(inputs);
@@ -103,6 +103,7 @@ impl CallRecorder {
             program,
             last_index: AtomicU64::new(0),
         });
+
         self.0.lock().members.push(Arc::downgrade(&member));
         member
     }
@@ -160,9 +161,11 @@ impl MemberRecorder {
     ) {
         let record = &mut *self.recorder.0.lock();
         self.last_index.store(index.0, Relaxed);
+
         let Some((peer, first)) = record.calls.get(&inputs) else {
             return record.insert(inputs, self.local, results);
         };
+
         record.has_compared = true;
         if record.difference.is_none()
             && let Some((at, difference)) = first.difference(&results, self.config.zone.is_some())
@@ -183,6 +186,7 @@ fn describe_commands(first: u64, methods: &[String], at: Option<usize>) -> Strin
     if let Some(at) = at.or((methods.len() == 1).then_some(0)) {
         return format!("command {} (`{}`)", first + at as u64, methods[at]);
     }
+
     let last = first + methods.len() as u64 - 1;
     let mut methods = methods.to_vec();
     methods.sort();

@@ -56,6 +56,7 @@ impl CommandRng {
         let Some((first, last)) = first.zip(last).filter(|(first, last)| first <= last) else {
             panic!("a random number cannot be drawn from an empty range");
         };
+
         let mask = u64::MAX.unbounded_shr((last - first).leading_zeros());
         loop {
             let offset = u64::from_le_bytes(self.bytes()) & mask;

@@ -32,6 +32,7 @@ fn is_as_written<M: StateMachine>(state: &M, bytes: &[u8]) -> bool {
     if is_alike(bytes, &encoded) {
         return true;
     }
+
     let Ok(twice) = M::restore(&encoded) else { return false };
     let is_same = twice.snapshot().map_or(true, |again| is_alike(&encoded, &again));
     is_same || state.digest().is_ok_and(|digest| twice.digest() == Ok(digest))

@@ -44,12 +44,17 @@ impl RecordedValue {
 
     /// Describes the first difference. The contents of a trust zone are not shown.
     pub(super) fn difference(&self, other: &Self, name: &str, is_sealed: bool) -> Option<String> {
-        (self.digest != other.digest).then(|| {
-            let values = self.decode().zip(other.decode()).filter(|_| !is_sealed);
-            values
-                .and_then(|(one, other)| first_difference(name, Some(&one), Some(&other)))
-                .unwrap_or_else(|| format!("the digests of the {name} differ"))
-        })
+        if self.digest == other.digest {
+            return None;
+        }
+
+        let field = match (self.decode(), other.decode()) {
+            (Some(one), Some(other)) if !is_sealed => {
+                first_difference(name, Some(&one), Some(&other))
+            }
+            _ => None,
+        };
+        Some(field.unwrap_or_else(|| format!("the digests of the {name} differ")))
     }
 
     fn decode(&self) -> Option<DynamicValue> {
@@ -66,20 +71,22 @@ fn first_difference(
     match (one, other) {
         _ if one == other => None,
         (Some(DynamicValue::Object(one)), Some(DynamicValue::Object(other))) => {
-            let [ones, others]: [HashMap<_, _>; 2] =
-                [one, other].map(|fields| fields.iter().map(|(name, it)| (name, it)).collect());
+            let [ones, others]: [HashMap<_, _>; 2] = [one, other]
+                .map(|fields| fields.iter().map(|(name, value)| (name, value)).collect());
             one.iter().chain(other).find_map(|(name, _)| {
                 let path = format!("{path}.{name}");
                 first_difference(&path, ones.get(name).copied(), others.get(name).copied())
             })
         }
-        (Some(DynamicValue::List(one)), Some(DynamicValue::List(other))) => (0..one
-            .len()
-            .max(other.len()))
-            .find_map(|at| first_difference(&format!("{path}[{at}]"), one.get(at), other.get(at))),
+        (Some(DynamicValue::List(one)), Some(DynamicValue::List(other))) => {
+            let longest = one.len().max(other.len());
+            (0..longest).find_map(|at| {
+                first_difference(&format!("{path}[{at}]"), one.get(at), other.get(at))
+            })
+        }
         _ => {
             let [one, other] =
-                [one, other].map(|it| it.map_or("absent".into(), |it| it.to_string()));
+                [one, other].map(|side| side.map_or("absent".into(), |value| value.to_string()));
             Some(format!("`{path}` is {one:.200} on one, and {other:.200} on the other"))
         }
     }
