@@ -86,7 +86,11 @@ impl ReplayBatch {
         let is_valid = self.callers.len().max(self.gaps.len()) <= MAX_BATCH_SESSIONS
             && self.gaps.iter().all(is_range)
             && sessions.all(|session| self.callers.contains_key(&session));
-        u32::try_from(RecordedCall::count_commands(&self.calls).filter(|_| is_valid)?).ok()
+        if !is_valid {
+            return None;
+        }
+
+        u32::try_from(RecordedCall::count_commands(&self.calls)?).ok()
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -144,10 +148,12 @@ impl BatchBuilder {
         if gap.sequences.is_empty() {
             return;
         }
+
         // Gaps are applied first, and must not overtake the calls of their session. A rebuild has its own.
         if !gap.is_rebuilt && self.open.callers.contains_key(&gap.session) {
             self.flush();
         }
+
         self.open.callers.insert(gap.session, caller);
         self.open.gaps.push(gap);
     }

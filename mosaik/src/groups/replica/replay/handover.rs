@@ -69,6 +69,7 @@ impl Handover {
                 == theirs.lineage.root().unwrap_or(terms.to);
         let planner = HandoverPlanner { state, ours, theirs, terms };
         let mut batches = planner.replay();
+
         // A reader's old copy must not overwrite a group that its writers have begun anew.
         let is_welcome = !batches.has_gaps() && (is_related || !terms.is_observer);
         if !(is_welcome || terms.has_lost && terms.replays) {
@@ -78,6 +79,7 @@ impl Handover {
                 Self::Refuse
             };
         }
+
         if planner.is_replayable() {
             if batches.has_gaps() && !is_related {
                 batches = planner.rebuild().unwrap_or(batches);
@@ -115,6 +117,7 @@ impl HandoverPlanner<'_> {
     fn replay(&self) -> BatchBuilder {
         let mut batches = self.builder(self.ours.index);
         let mut missing = self.ours.missing_in(self.theirs);
+
         for call in self.state.history.journal.calls().take_while(|_| self.is_replayable()) {
             let RecordedCall { session, sequence, .. } = call;
             let due = missing.get_mut(&session).filter(|due| due.sequences.contains(&sequence));
@@ -126,9 +129,11 @@ impl HandoverPlanner<'_> {
                 }
                 None => due.is_some() && !self.theirs.forgotten.may_include(call.time_us),
             };
-            let Some(encoded) = is_wanted.then(|| BatchBuilder::encode(&call)).flatten() else {
+            if !is_wanted {
                 continue;
-            };
+            }
+            let Some(encoded) = BatchBuilder::encode(&call) else { continue };
+
             if let Some(due) = due {
                 let sequences = std::mem::replace(&mut due.sequences.start, sequence + 1)..sequence;
                 batches.push_gap(
@@ -136,6 +141,7 @@ impl HandoverPlanner<'_> {
                     CallGap { session, sequences, is_rebuilt: false },
                 );
             }
+
             batches.push(session, self.caller(session), &encoded);
             if sequence < self.theirs.next(session) {
                 batches.only_compare(session, sequence);
@@ -144,6 +150,7 @@ impl HandoverPlanner<'_> {
                 batches.mark_unconfirmed(session, sequence);
             }
         }
+
         for (session, due) in missing {
             let gap = CallGap { session, sequences: due.sequences, is_rebuilt: false };
             batches.push_gap(self.caller(session), gap);
@@ -172,6 +179,7 @@ impl HandoverPlanner<'_> {
     ) -> Option<()> {
         let vector: Vec<_> = self.ours.marks.iter().map(|(id, mark)| (id, mark.next)).collect();
         let session = SessionId::derive(&(vector, owner.map(|owner| (owner, self.terms.from))));
+
         for (sequence, command) in
             (1..).zip(commands).filter(|(at, _)| *at >= self.theirs.next(session))
         {

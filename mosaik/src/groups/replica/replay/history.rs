@@ -68,7 +68,8 @@ impl CallHistory {
     }
 
     pub(crate) fn reform(&mut self, parent: IncarnationId, now_us: u64) {
-        (self.lineage, self.reformed_us) = (self.lineage.with(parent), Some(now_us));
+        self.lineage = self.lineage.with(parent);
+        self.reformed_us = Some(now_us);
     }
 
     pub(crate) fn mark(&self, session: SessionId) -> Option<&SessionMark> {
@@ -102,10 +103,11 @@ impl CallHistory {
         commands: u64,
         now_us: u64,
     ) {
-        let first = sequences.start;
         if self.marks.len() >= MAX_MERGED_MARKS && !self.marks.contains_key(&session) {
             self.forget_oldest();
         }
+
+        let first = sequences.start;
         let new = SessionMark {
             first,
             next: first,
@@ -115,6 +117,7 @@ impl CallHistory {
             used_us: 0,
         };
         let (_, mark) = self.marks.entry(session).or_insert((caller, new));
+
         mark.next = sequences.end;
         mark.commands = mark.commands.saturating_add(commands);
         mark.used_us = mark.used_us.max(now_us);
@@ -164,9 +167,9 @@ impl CallHistory {
         if self.journal.bytes() > replay_limit {
             self.reformed_us.take_if(|at| at.saturating_add(FULL_JOURNAL_US) < now_us);
         }
-        self.shrink_journal(
-            replay_limit / if self.reformed_us.is_some() { 1 } else { USUAL_SHARE },
-        );
+        let share = if self.reformed_us.is_some() { 1 } else { USUAL_SHARE };
+        self.shrink_journal(replay_limit / share);
+
         let is_old =
             |report: &ReplayReport| report.id.time_us.saturating_add(REPORT_LIFE_US) < now_us;
         while self.reports.front().is_some_and(is_old) {

@@ -91,18 +91,28 @@ impl<'a> RecordedCall<'a> {
         let (time_us, rest) = rest.split_first_chunk()?;
         let (sequence, rest) = varint::take_u64(rest).ok()?;
         let (index, mut rest) = varint::take_u64(rest).ok()?;
-        let call = Self {
+        let commands = take_bytes(&mut rest)?;
+        let note = take_bytes(&mut rest)?;
+        let first = take_response(&mut rest)?;
+        let revised = match rest {
+            [0, after @ ..] => {
+                rest = after;
+                None
+            }
+            _ => Some(take_response(&mut rest)?),
+        };
+
+        *input = rest;
+        Some(Self {
             session: SessionId(u64::from_le_bytes(*session)),
             time_us: u64::from_le_bytes(*time_us),
             sequence,
             index: Index(index),
-            commands: take_bytes(&mut rest)?,
-            note: take_bytes(&mut rest)?,
-            first: take_response(&mut rest)??,
-            revised: take_response(&mut rest)?,
-        };
-        *input = rest;
-        Some(call)
+            commands,
+            note,
+            first,
+            revised,
+        })
     }
 
     /// Iterates over consecutive encoded calls.
@@ -151,15 +161,15 @@ fn put_response(out: &mut Vec<u8>, response: Option<RecordedResponse<'_>>) {
     }
 }
 
-fn take_response<'a>(input: &mut &'a [u8]) -> Option<Option<RecordedResponse<'a>>> {
-    Some(match input.split_off_first()? {
-        0 => None,
+/// Reads a response that must be present.
+fn take_response<'a>(input: &mut &'a [u8]) -> Option<RecordedResponse<'a>> {
+    match input.split_off_first()? {
         1 => Some(RecordedResponse::Unrequested),
         2 => Some(RecordedResponse::Refused),
         3 => Some(RecordedResponse::Unencodable),
         4 => Some(RecordedResponse::Applied(take_bytes(input)?)),
-        _ => return None,
-    })
+        _ => None,
+    }
 }
 
 /// Encoded calls in the order in which they were applied.
@@ -192,10 +202,12 @@ impl CallJournal {
         if self.frozen.is_empty() && !self.open.is_empty() {
             self.freeze();
         }
+
         let chunk = self.frozen.front_mut()?;
         let mut rest = &chunk[..];
         let RecordedCall { session, sequence, time_us, .. } = RecordedCall::take(&mut rest)?;
         let size = chunk.len() - rest.len();
+
         chunk.advance(size);
         self.frozen_bytes -= size;
         if chunk.is_empty() {
@@ -250,12 +262,14 @@ impl RecordedCall<'_> {
             [] => Bytes::new(),
             note => converted(|out| translation.note(&commands[0], note, out))?,
         };
+
         let reply = |response| match response {
             Some(RecordedResponse::Applied(reply)) => translation.reply(&commands, reply).ok(),
             _ => None,
         };
         let first = reply(Some(self.first));
         let revised = reply(self.revised);
+
         Ok(take(&RecordedCall {
             commands: &encode_commands(&commands),
             note: &note,

@@ -57,8 +57,10 @@ impl ReplayReport {
 
     /// Returns about the memory that the report takes.
     pub(super) fn bytes(&self) -> usize {
-        let content =
-            self.changed.iter().map(|it| it.command.len() + it.before.len() + it.after.len());
+        let content = self
+            .changed
+            .iter()
+            .map(|change| change.command.len() + change.before.len() + change.after.len());
         size_of::<Self>()
             + size_of_val(&self.changed[..])
             + size_of_val(&self.dropped[..])

@@ -74,13 +74,12 @@ impl HistorySummary {
     pub(super) fn missing_in(&self, other: &Self) -> BTreeMap<SessionId, MissingCalls> {
         // The time tells a common past from a session that was replayed since.
         let is_identical = |(session, mark): (&SessionId, &SessionMark)| {
-            other
-                .marks
-                .get(session)
-                .is_some_and(|it| (it.next, it.used_us) == (mark.next, mark.used_us))
+            let theirs = other.marks.get(session);
+            theirs.is_some_and(|theirs| theirs.next == mark.next && theirs.used_us == mark.used_us)
         };
         let is_forgotten_common =
             self.forgotten == other.forgotten || self.marks.iter().any(is_identical);
+
         let mut missing = BTreeMap::new();
         for (session, mark) in &self.marks {
             let theirs = other.marks.get(session);
@@ -89,12 +88,14 @@ impl HistorySummary {
             if sequences.is_empty() || is_old && is_forgotten_common {
                 continue;
             }
+
             // An old session counts as replayable, since the other's journal may know it.
             let unrecorded = mark.recorded_from.saturating_sub(sequences.start);
             let commands = mark.commands.saturating_sub(theirs.map_or(0, |theirs| theirs.commands));
             let commands = commands.max(sequences.end - sequences.start);
             missing.insert(*session, MissingCalls { sequences, commands, unrecorded });
         }
+
         let session = SessionId::derive(&self.forgotten);
         let count = self.forgotten.count;
         if count > 0 && !is_forgotten_common && !other.marks.contains_key(&session) {

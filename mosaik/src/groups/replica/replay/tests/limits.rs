@@ -75,7 +75,7 @@ fn a_report_lists_every_change_but_keeps_a_limited_size_of_responses() {
             zone: None,
         });
     }
-    let is_kept = report.changed.iter().map(|it| it.after::<String>().is_ok());
+    let is_kept = report.changed.iter().map(|change| change.after::<String>().is_ok());
     assert_eq!(Vec::from_iter(is_kept), [true, true, false]);
 }
 
@@ -110,7 +110,10 @@ fn calls_of_forgotten_sessions_are_never_applied_again() {
     let mut winner = winner.reformed(4);
     winner.push(7000, [0]);
     let before = winner.numbers();
-    assert_eq!(winner.absorb(&late).dropped.iter().map(|it| it.calls).sum::<u64>(), most + 5);
+    assert_eq!(
+        winner.absorb(&late).dropped.iter().map(|dropped| dropped.calls).sum::<u64>(),
+        most + 5
+    );
     assert_eq!(winner.numbers(), before);
 }
 

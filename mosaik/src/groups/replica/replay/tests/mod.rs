@@ -54,7 +54,7 @@ impl StateMachine for NumberList {
     fn apply(&mut self, edit: Edit, ctx: &ApplyContext) -> Option<u64> {
         let (Edit::Push(number) | Edit::PushFirst(number)) = edit else {
             let wanted = ctx.replayed().unwrap_or(self.0.first().copied())?;
-            return Some(self.0.remove(self.0.iter().position(|it| *it == wanted)?));
+            return Some(self.0.remove(self.0.iter().position(|number| *number == wanted)?));
         };
         self.0.push(number);
         if edit == Edit::PushFirst(number) && self.0.len() > 1 {
@@ -141,7 +141,7 @@ impl Half {
     fn log(&mut self, item: LogPayload) {
         self.log.entries.push((Term(1), item.clone()));
         if let Step::Rebuild(panicked) = self.replica.apply(Term(1), &item, &mut Vec::new()) {
-            let snapshot = self.log.snapshot.as_ref().map(|it| it.to_bytes());
+            let snapshot = self.log.snapshot.as_ref().map(|rope| rope.to_bytes());
             let (snapshot, entries) = (snapshot.as_deref(), &self.log.entries);
             self.replica.rebuild(panicked, snapshot, entries, &mut Vec::new()).unwrap();
         }

@@ -86,8 +86,8 @@ proptest! {
         let (popped, mut twice) = (run(&mut winner, 2, &ours), run(&mut loser, 3, &theirs));
         twice.retain(|number| popped.contains(number));
         let report = winner.absorb(&loser);
-        let change = |it: &ChangedCommand| (it.command(), it.before(), it.after());
-        let expected = twice.iter().map(|it| (Ok(Edit::Pop), Ok(Some(*it)), Ok(None::<u64>)));
+        let change = |changed: &ChangedCommand| (changed.command(), changed.before(), changed.after());
+        let expected = twice.iter().map(|number| (Ok(Edit::Pop), Ok(Some(*number)), Ok(None::<u64>)));
         prop_assert_eq!(Vec::from_iter(report.changed.iter().map(change)), Vec::from_iter(expected));
         prop_assert_eq!(report.same as usize + twice.len(), theirs.concat().len());
     }
