@@ -154,12 +154,17 @@ pub(super) fn items() -> Vec<LogPayload> {
 }
 
 pub(crate) fn decoders() -> Vec<Decoder> {
-    let mut items_decoder = Decoder::new("groups/item", |bytes| {
+    vec![item_decoder(), history_decoder(), run_decoder(), snapshot_decoder()]
+}
+
+fn item_decoder() -> Decoder {
+    let mut decoder = Decoder::new("groups/item", |bytes| {
         let item = LogPayload(Bytes::copy_from_slice(bytes));
         let mut replica = replica();
         let mut out = Vec::new();
         let open = Control::OpenSession { session: SESSION, peer: peer() };
         let _ = replica.apply(Term(1), &LogPayload::control(0, &open), &mut out);
+
         match replica.apply(Term(1), &item, &mut out) {
             Step::Done => {}
             Step::Rebuild(panicked) => {
@@ -169,6 +174,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         }
         item.content().is_some()
     });
+
     let start = Journal { batches: 7, ..Journal::default() };
     let start = StartState::of(&*MachineHost::new(start).freeze()).into_iter();
     let starts: Vec<LogPayload> =
@@ -176,26 +182,38 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let batches = handover(&HistorySummary::default());
     let replays: Vec<_> =
         batches.iter().filter_map(|batch| LogPayload::replay(9, batch, 1_u64.into(), 0)).collect();
-    let mut summaries = Decoder::new("groups/history", |bytes| {
+    let mixed = [traced_calls(), run(3, &[&[Line::Write(3)]])];
+
+    decoder.samples =
+        items().iter().chain(&starts).chain(&replays).map(|item| item.0.to_vec()).collect();
+    decoder.samples.push(LogPayload::of_runs(3, &mixed).0.to_vec());
+    decoder.samples.extend(service_items().iter().map(|item| item.0.to_vec()));
+    decoder.samples.push(key_limits_item().0.to_vec());
+    decoder
+}
+
+fn history_decoder() -> Decoder {
+    let mut decoder = Decoder::new("groups/history", |bytes| {
         schema::decode(bytes).map(|theirs| handover(&theirs)).is_ok()
     });
-    summaries.samples.extend(schema::encode(&applied().summary()).map(Vec::from));
-    items_decoder.samples =
-        items().iter().chain(&starts).chain(&replays).map(|item| item.0.to_vec()).collect();
-    let traced = traced_run(1, &[&[Line::Write(1)], &[Line::Write(2)]], &[&[], &trace()]);
-    let mixed = [traced.clone(), run(3, &[&[Line::Write(3)]])];
-    items_decoder.samples.push(LogPayload::of_runs(3, &mixed).0.to_vec());
-    items_decoder.samples.extend(service_items().iter().map(|item| item.0.to_vec()));
-    let runs = Decoder::new("groups/run", |bytes| {
+    decoder.samples.extend(schema::encode(&applied().summary()).map(Vec::from));
+    decoder
+}
+
+fn run_decoder() -> Decoder {
+    Decoder::new("groups/run", |bytes| {
         let run = EncodedRun::parse(Bytes::copy_from_slice(bytes));
         let traces = run.as_ref().and_then(EncodedRun::view).map(|run| run.traces);
         traces.into_iter().flatten().for_each(|trace| drop(TraceContext::decode(trace)));
         run.is_some()
     })
-    .sample(traced.bytes().to_vec())
+    .sample(traced_calls().bytes().to_vec())
     .sample(run(1, &[&[Line::Write(1)], &[Line::Write(2), Line::Panic]]).bytes().to_vec())
-    .sample(run(u64::MAX - 9, &[&[Line::Write(u32::MAX)]]).bytes().to_vec());
-    let mut snapshots = Decoder::new("groups/snapshot", |bytes| {
+    .sample(run(u64::MAX - 9, &[&[Line::Write(u32::MAX)]]).bytes().to_vec())
+}
+
+fn snapshot_decoder() -> Decoder {
+    let mut decoder = Decoder::new("groups/snapshot", |bytes| {
         let mut replica = replica();
         let mut out = Vec::<ApplyOutcome>::new();
         let restored = replica.restore(bytes, &mut out).is_ok();
@@ -204,21 +222,30 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         }
         restored
     });
+
     let mut replica = replica();
     let reset = LogPayload::control(13, &Control::SetAhead { ahead_us: 4 });
     let freeze = LogPayload::control(14, &Control::SetFrozen(true));
     for item in items().into_iter().chain(service_items()).chain([reset, freeze]) {
         let _ = replica.apply(Term(1), &item, &mut Vec::new());
-        snapshots.samples.extend(replica.freeze().encode().map(|it| it.to_bytes().to_vec()));
+        decoder.samples.extend(replica.freeze().encode().map(|rope| rope.to_bytes().to_vec()));
     }
-    let limits = Control::SetKeyLimits(super::KeyLimits { bytes: 1000, keep_us: 1000 });
+
     replica.reset();
-    for item in [LogPayload::control(1, &limits)].into_iter().chain(service_items()) {
+    for item in [key_limits_item()].into_iter().chain(service_items()) {
         let _ = replica.apply(Term(1), &item, &mut Vec::new());
     }
-    items_decoder.samples.push(LogPayload::control(1, &limits).0.to_vec());
-    snapshots.samples.extend(replica.freeze().encode().map(|it| it.to_bytes().to_vec()));
-    vec![items_decoder, summaries, runs, snapshots]
+    decoder.samples.extend(replica.freeze().encode().map(|rope| rope.to_bytes().to_vec()));
+    decoder
+}
+
+/// Returns a run of two calls, of which the second has a trace context.
+fn traced_calls() -> EncodedRun {
+    traced_run(1, &[&[Line::Write(1)], &[Line::Write(2)]], &[&[], &trace()])
+}
+
+fn key_limits_item() -> LogPayload {
+    LogPayload::control(1, &Control::SetKeyLimits(super::KeyLimits { bytes: 1000, keep_us: 1000 }))
 }
 
 /// Returns entries of a client, a key and a timer.
@@ -231,6 +258,7 @@ pub(super) fn service_items() -> [LogPayload; 3] {
         digest: [7; 16],
         keep_us: 1000,
     });
+
     [
         LogPayload::control(10, &Control::OpenClientSession { session, peer: peer() }),
         LogPayload::of_runs(11, &[keyed.finish()]),

@@ -148,8 +148,12 @@ impl LogPayload {
 
     /// Returns the number of indices that the entry skips before its first command.
     pub(crate) fn skipped(&self) -> u64 {
-        let body = self.0.get(HEAD_BYTES..).filter(|_| self.is_replay());
-        let word = body.and_then(<[u8]>::first_chunk).map_or(0, |it| u64::from_le_bytes(*it));
+        if !self.is_replay() {
+            return 0;
+        }
+
+        let bytes = self.0.get(HEAD_BYTES..).and_then(<[u8]>::first_chunk);
+        let word = bytes.map_or(0, |bytes| u64::from_le_bytes(*bytes));
         split_generation(word).0.min(MAX_INDICES)
     }
 
@@ -158,7 +162,10 @@ impl LogPayload {
     }
 
     pub(crate) fn results_body(&self) -> Option<&[u8]> {
-        self.0.get(HEAD_BYTES..).filter(|_| self.0.first() == Some(&RESULTS))
+        if self.0.first() != Some(&RESULTS) {
+            return None;
+        }
+        self.0.get(HEAD_BYTES..)
     }
 
     /// Returns true if the entry runs the user's code.

@@ -145,7 +145,8 @@ impl Replica {
 
     /// Makes the replica keep a journal of its calls.
     pub(crate) fn with_replay(mut self, limit: usize, zone: Option<&'static ZoneLabel>) -> Self {
-        (self.replay_limit, self.zone) = (limit, zone);
+        self.replay_limit = limit;
+        self.zone = zone;
         self
     }
 
@@ -165,7 +166,7 @@ impl Replica {
     }
 
     fn is_frozen(&self) -> bool {
-        self.status.marks.is_some_and(|it| it.is_frozen)
+        self.status.marks.is_some_and(|marks| marks.is_frozen)
     }
 
     pub(crate) fn origin(&self) -> StateOrigin {
@@ -202,6 +203,7 @@ impl Replica {
         if let Some(savepoint) = &mut self.savepoint {
             savepoint.push(term, item);
         }
+
         let commands = item.commands();
         let binding = self.machine.binding();
         self.ctx.set_format(binding.agreed.version(), binding.up.is_none());
@@ -214,12 +216,14 @@ impl Replica {
             self.status.time_us,
         );
         self.ctx.set_ahead(self.status.ahead_us);
+
         let step = match item.content() {
             Some(DecodedPayload::Commands(runs)) => {
                 self.begin_commands(runs);
                 if let Some(services) = &mut self.status.services {
                     services.keys.expire(self.status.time_us, commands);
                 }
+
                 let earlier = out.len();
                 if let Err(panicked) = trace::hide_current(|| self.apply_runs(runs, out)) {
                     out.truncate(earlier);
@@ -249,9 +253,11 @@ impl Replica {
             }
             None => Step::Done,
         };
+
         if self.is_refused() {
             return Step::Begin;
         }
+
         self.status.history.trim(self.replay_limit, self.status.time_us);
         if let indices @ 1.. = item.indices() {
             self.status.applied = Cursor(term, before.index() + indices);
@@ -261,14 +267,17 @@ impl Replica {
 
     /// Returns true if this program cannot follow the log. [`Replica::begin`] then gives the reason.
     fn is_refused(&mut self) -> bool {
-        let refusal = self.machine.refusal().cloned();
-        refusal.map(|it| self.replacement = Some(StateReplacement::Refused(it))).is_some()
+        let Some(refusal) = self.machine.refusal().cloned() else { return false };
+        self.replacement = Some(StateReplacement::Refused(refusal));
+        true
     }
 
     /// Ends the time in which a backup may be restored, unless all calls are background ones.
     fn begin_commands(&mut self, runs: Runs<'_>) {
         let mut commands = runs.flat_map(|run| run.calls).flatten();
-        if !self.status.origin.has_commands && commands.any(|it| !self.machine.is_background(it)) {
+        if !self.status.origin.has_commands
+            && commands.any(|command| !self.machine.is_background(command))
+        {
             self.end_restoring();
         }
     }
@@ -293,7 +302,7 @@ impl Replica {
 
     fn reports_to(&self, session: SessionId) -> bool {
         self.listening.is_none_or(|listening| listening == session)
-            || self.status.sessions.open.get(&session).is_some_and(|it| it.is_client)
+            || self.status.sessions.open.get(&session).is_some_and(|session| session.is_client)
     }
 
     fn control(&mut self, control: Control, out: &mut Vec<ApplyOutcome>) -> Step {
@@ -380,10 +389,15 @@ impl Replica {
     ) -> Result<(), RestoreError> {
         let (status, machine) = snapshot::split(bytes)?;
         let logged = status.switches.agreed().cloned();
-        let format = logged.map_or_else(|| self.machine.format_of(status.version), Ok)?;
+        let format = match logged {
+            Some(format) => format,
+            None => self.machine.format_of(status.version)?,
+        };
+
         self.machine.load(&format, machine, status.applied.index())?;
         self.sharing.on_restored(machine.len());
         self.begin_with(status);
+
         if let Some(session) = self.listening {
             self.recall(session, out);
         }
@@ -415,6 +429,7 @@ impl Replica {
             let last = session.lowest - 1;
             out.push(ApplyOutcome::new(id, last, Index::zero(), ApplyOutcomeKind::Forgotten));
         }
+
         for (sequence, kept) in (session.lowest..).zip(&session.kept) {
             let kind = ApplyOutcomeKind::Repeated(kept.response.clone());
             out.push(ApplyOutcome::new(id, sequence, kept.index, kind));

@@ -38,6 +38,7 @@ pub(crate) fn apply_log(
     if let Some(snapshot) = snapshot {
         replica.restore(snapshot, &mut outcomes)?;
     }
+
     for (at, (term, entry)) in entries.iter().enumerate() {
         outcomes.clear();
         match replica.apply(*term, entry, &mut outcomes) {
@@ -48,6 +49,7 @@ pub(crate) fn apply_log(
             }
         }
     }
+
     replica.publish();
     Ok(replica.freeze())
 }

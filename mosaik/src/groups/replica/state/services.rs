@@ -51,6 +51,7 @@ impl ServiceState {
         if !has_hashed_keys {
             return Ok((state, rest));
         }
+
         let (hashed, rest) = schema::take(rest)?;
         state.keys.hashed = Some(hashed);
         Ok((state, rest))
@@ -65,6 +66,7 @@ impl ServiceState {
         if self.periods.get(&timer).is_some_and(|last| *last >= start_us) {
             return false;
         }
+
         self.periods.insert(timer, start_us);
         if self.periods.len() > MAX_PERIODIC {
             let oldest = self.periods.iter().min_by_key(|(_, start_us)| **start_us);

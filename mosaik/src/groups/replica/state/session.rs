@@ -124,18 +124,22 @@ pub(super) struct Sessions {
 impl Sessions {
     /// Opens a member's session, and ends the member's other sessions, whose processes are gone.
     pub(super) fn open(&mut self, id: SessionId, peer: PeerId, now: Index) -> OpenSessionOutcome {
-        self.reopen(id, peer, now).unwrap_or_else(|| {
-            let mut ended = self.end_all(peer);
-            ended.extend(self.end_idlest(MAX_SESSIONS, |it| !it.is_client));
-            self.open.insert(id, ClientSessionState::new(peer, 1, now));
-            OpenSessionOutcome::Open { ended }
-        })
+        if let Some(outcome) = self.reopen(id, peer, now) {
+            return outcome;
+        }
+
+        let mut ended = self.end_all(peer);
+        ended.extend(self.end_idlest(MAX_SESSIONS, |session| !session.is_client));
+        self.open.insert(id, ClientSessionState::new(peer, 1, now));
+        OpenSessionOutcome::Open { ended }
     }
 
     pub(super) fn open_client(&mut self, id: SessionId, peer: PeerId, now: Index) {
         if self.reopen(id, peer, now).is_none() {
-            self.end_idlest(MAX_SESSIONS_OF_CLIENT, |it| it.is_client && it.peer == peer);
-            self.end_idlest(MAX_CLIENT_SESSIONS, |it| it.is_client);
+            self.end_idlest(MAX_SESSIONS_OF_CLIENT, |session| {
+                session.is_client && session.peer == peer
+            });
+            self.end_idlest(MAX_CLIENT_SESSIONS, |session| session.is_client);
             let session = ClientSessionState::new(peer, 1, now);
             self.open.insert(id, ClientSessionState { is_client: true, ..session });
         }
@@ -168,14 +172,17 @@ impl Sessions {
 
     /// Keeps the responses of all clients within their limit, after this session has got new ones.
     pub(super) fn limit_client_bytes(&mut self, id: SessionId) {
-        let is_large = |it: &ClientSessionState| {
-            it.is_client && it.bytes > MAX_CLIENT_BYTES / MAX_CLIENT_SESSIONS
+        let is_large = |session: &ClientSessionState| {
+            session.is_client && session.bytes > MAX_CLIENT_BYTES / MAX_CLIENT_SESSIONS
         };
         if !self.open.get(&id).is_some_and(is_large) {
             return;
         }
-        let mut large: Vec<_> = self.open.values_mut().filter(|it| is_large(it)).collect();
+
+        let mut large: Vec<_> =
+            self.open.values_mut().filter(|session| is_large(session)).collect();
         large.sort_by_key(|session| std::cmp::Reverse(session.used));
+
         let mut bytes = 0;
         for session in large {
             bytes += session.bytes;
@@ -327,7 +334,7 @@ mod tests {
             sessions.limit_client_bytes(id);
         }
         let lost = sessions.open.iter().filter(|(_, session)| session.kept.is_empty());
-        assert_eq!(lost.map(|(id, it)| (id.0, it.next())).collect::<Vec<_>>(), [(0, 2)]);
+        assert_eq!(lost.map(|(id, session)| (id.0, session.next())).collect::<Vec<_>>(), [(0, 2)]);
     }
 
     #[test]

@@ -209,24 +209,28 @@ impl ReplicaStatus {
                 (clients, Some(state))
             }
         };
+
         let fits = head.sessions.len() <= MAX_SESSIONS
             && clients.len() <= MAX_CLIENT_SESSIONS
             && head.ended.len() <= MAX_ENDED;
         if !fits {
             return None;
         }
+
         let mut sessions = Sessions { ended: VecDeque::from(head.ended), ..Sessions::default() };
         let members = head.sessions.into_iter().map(|record| (record, false));
-        for (record, is_client) in members.chain(clients.into_iter().map(|it| (it, true))) {
+        for (record, is_client) in members.chain(clients.into_iter().map(|record| (record, true))) {
             let in_order = record.lowest > 0 && record.lowest < u64::MAX - MAX_RESPONSES as u64;
             if record.kept.len() > MAX_RESPONSES || !in_order {
                 return None;
             }
+
             let mut session = ClientSessionState::new(record.peer, record.lowest, record.used);
             session.is_client = is_client;
             record.kept.into_iter().for_each(|kept| session.keep(kept.index, kept.response));
             sessions.open.insert(record.id, session);
         }
+
         Some(Self {
             applied: head.applied,
             time_us: head.time_us,
@@ -385,6 +389,7 @@ impl FrozenReplica {
                 head = head.derive(Digest::hash(&checksum.to_le_bytes()));
             }
         }
+
         if self.status.ahead_us > 0 {
             head = head.derive(Digest::hash(&self.status.ahead_us.to_le_bytes()));
         }
@@ -393,8 +398,9 @@ impl FrozenReplica {
 
     /// Returns a hash of the responses that sessions and keys keep.
     pub(crate) fn responses_digest(&self) -> Result<Digest, EncodeError> {
-        let sessions = self.status.sessions.open.values().flat_map(|it| &it.kept);
-        let keys = self.status.services.iter().flat_map(|it| it.keys.responses());
+        let sessions = self.status.sessions.open.values().flat_map(|session| &session.kept);
+        let keys = self.status.services.iter().flat_map(|services| services.keys.responses());
+
         let mut hasher = blake3::Hasher::new();
         let mut encoded = BytesMut::new();
         for response in sessions.map(|kept| kept.response.clone()).chain(keys) {
@@ -402,8 +408,9 @@ impl FrozenReplica {
             schema::encode_into(&response, &mut encoded)?;
             hasher.update(&encoded);
         }
+
         if let Some([_, checksum]) =
-            self.status.services.as_ref().and_then(|it| it.keys.checksums())
+            self.status.services.as_ref().and_then(|services| services.keys.checksums())
         {
             hasher.update(&checksum.to_le_bytes());
         }
@@ -414,20 +421,20 @@ impl FrozenReplica {
 /// Returns the index of a snapshot's last command, the machine's version and bytes, and whether the
 /// snapshot holds keys of calls, periods of timers or a date that was set back.
 pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes, bool), RestoreError> {
-    split(snapshot).map(|(status, machine)| {
-        let has_services = status.services.is_some_and(|services| !services.is_empty());
-        (
-            status.applied.index(),
-            status.version,
-            snapshot.slice_ref(machine),
-            has_services || status.ahead_us > 0,
-        )
-    })
+    let (status, machine) = split(snapshot)?;
+    let has_services = status.services.is_some_and(|services| !services.is_empty());
+    Ok((
+        status.applied.index(),
+        status.version,
+        snapshot.slice_ref(machine),
+        has_services || status.ahead_us > 0,
+    ))
 }
 
 /// Returns the format of a snapshot that follows a switch.
 pub(crate) fn logged_format(snapshot: &[u8]) -> Option<Arc<Format>> {
-    split_switches(snapshot).ok()?.1.agreed().cloned()
+    let (_, switches, _) = split_switches(snapshot).ok()?;
+    switches.agreed().cloned()
 }
 
 /// Returns a snapshot for a trial of the machine's part. Hashed keys would only cost memory and time there.
@@ -487,11 +494,12 @@ pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError
 
     if !layout.has_history {
         status.history = CallHistory::unknown(status.applied.index(), status.time_us);
-        for (id, session) in status.sessions.open.iter().filter(|(_, it)| it.next() > 1) {
+        for (id, session) in status.sessions.open.iter().filter(|(_, session)| session.next() > 1) {
             status.history.include_gap((*id, session.peer), 1..session.next(), status.time_us);
         }
         return Ok((status, rest));
     }
+
     let (history, machine) = section(rest).ok_or(RestoreError::Malformed)?;
     status.history = CallHistory::decode(history).ok_or(RestoreError::Malformed)?;
     Ok((status, machine))

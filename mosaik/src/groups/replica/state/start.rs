@@ -67,18 +67,7 @@ impl StartState {
     ) -> Self {
         let has_services = !services.is_empty();
         let indices = index.next().0;
-        let with_services = || {
-            let mut out = RopeBuilder::default();
-            if services.has_hashed_keys() {
-                out.buffer().put(HAS_HASHED_KEYS);
-            }
-            // Plain data cannot fail to be encoded.
-            let encoded = services.encode_into(&mut out);
-            debug_assert_eq!(encoded, Ok(()));
-            out.share(state.clone());
-            out.finish().to_bytes()
-        };
-        let bytes = if has_services { with_services() } else { state };
+        let bytes = if has_services { with_services(&services, state) } else { state };
         Self { digest: Digest::hash(&bytes), bytes, version, indices, generation, has_services }
     }
 
@@ -95,10 +84,10 @@ impl StartState {
         if !self.has_services {
             return Some((None, &self.bytes));
         }
+
         let bytes = self.bytes.strip_prefix(HAS_HASHED_KEYS).unwrap_or(&self.bytes);
-        ServiceState::take(bytes, self.has_hashed_keys())
-            .ok()
-            .map(|(services, state)| (Some(services), state))
+        let (services, state) = ServiceState::take(bytes, self.has_hashed_keys()).ok()?;
+        Some((Some(services), state))
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -119,10 +108,12 @@ impl StartState {
     pub(crate) fn parts(&self) -> impl Iterator<Item = Bytes> + '_ {
         let parts = self.bytes.len().div_ceil(PART_BYTES).max(1);
         let parts = u32::try_from(parts).ok().filter(|parts| *parts <= MAX_PARTS).unwrap_or(0);
+
         (0..parts).map(move |number| {
             let begin = number as usize * PART_BYTES;
             let end = self.bytes.len().min(begin + PART_BYTES);
             let part = &self.bytes[begin..end];
+
             let mut body = BytesMut::with_capacity(HEAD_BYTES + part.len());
             body.put_slice(self.digest.as_bytes());
             body.put_u32_le(number);
@@ -135,6 +126,20 @@ impl StartState {
             body.freeze()
         })
     }
+}
+
+/// Puts the state of the services before that of the machine.
+fn with_services(services: &ServiceState, state: Bytes) -> Bytes {
+    let mut out = RopeBuilder::default();
+    if services.has_hashed_keys() {
+        out.buffer().put(HAS_HASHED_KEYS);
+    }
+    // Plain data cannot fail to be encoded.
+    let encoded = services.encode_into(&mut out);
+    debug_assert_eq!(encoded, Ok(()));
+
+    out.share(state);
+    out.finish().to_bytes()
 }
 
 /// The part of a start state in one log entry.
@@ -159,8 +164,9 @@ impl<'a> StartPart<'a> {
         let version = bytes.try_get_u32_le().ok()?;
         let indices = bytes.try_get_u64_le().ok()?;
         let (indices, generation) = split_generation(indices);
-        let (generation, has_services) =
-            (generation & !HAS_SERVICES, generation & HAS_SERVICES != 0);
+        let has_services = generation & HAS_SERVICES != 0;
+        let generation = generation & !HAS_SERVICES;
+
         let is_possible = number < parts
             && parts <= MAX_PARTS
             && bytes.len() <= PART_BYTES
@@ -198,11 +204,13 @@ impl StartStateAssembler {
             *self = Self::default();
             return None;
         }
+
         self.bytes.extend_from_slice(part.bytes);
         self.next += 1;
         if self.next < part.parts {
             return None;
         }
+
         let bytes = std::mem::take(self).bytes.freeze();
         Some(StartState {
             digest: part.digest,

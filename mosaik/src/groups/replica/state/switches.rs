@@ -55,7 +55,10 @@ impl FormatSwitches {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (generation, count): (u8, usize) = schema::decode_prefix(bytes).ok()?;
-        ((1..=MAX_GENERATION).contains(&generation) && (1..=KEPT).contains(&count)).then_some(())?;
+        if !(1..=MAX_GENERATION).contains(&generation) || !(1..=KEPT).contains(&count) {
+            return None;
+        }
+
         let (_, formats): (u8, Vec<(Index, Bytes)>) = schema::decode(bytes).ok()?;
         let formats = formats.into_iter().map(|(at, format)| Some((at, Format::decode(&format)?)));
         Some(Self { generation, formats: formats.collect::<Option<_>>()? })

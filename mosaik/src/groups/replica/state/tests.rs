@@ -362,7 +362,9 @@ fn response_order_does_not_change_the_state_digest() {
             run.push(&crate::schema::encode(&number).unwrap());
         }
         let responses = apply(&mut replica, &LogPayload::of_runs(0, &[run.finish()]));
-        assert!(responses.iter().all(|it| matches!(it.kind, ApplyOutcomeKind::Executed(_))));
+        assert!(
+            responses.iter().all(|outcome| matches!(outcome.kind, ApplyOutcomeKind::Executed(_)))
+        );
         digests.push(replica.freeze().digest().unwrap());
     }
     digests.dedup();

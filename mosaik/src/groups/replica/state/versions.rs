@@ -108,13 +108,16 @@ impl VersionedMachine {
     fn bind(&self, format: &Arc<Format>) -> Result<FormatBinding, RestoreError> {
         // A logged format lacks the sets that the base was given when its directory was opened.
         let format = if self.base.only_adds_sets_to(format) { &self.base } else { format };
-        self.declared.bind_state(format).map_err(|it| RestoreError::Format(format.version(), it))
+        self.declared
+            .bind_state(format)
+            .map_err(|refusal| RestoreError::Format(format.version(), refusal))
     }
 
     fn set_binding(&mut self, binding: FormatBinding) {
         let binding = Arc::new(binding);
         self.set_format(&binding);
-        (self.binding, self.refusal) = (binding, None);
+        self.binding = binding;
+        self.refusal = None;
     }
 
     /// Replaces the state with one in any format that this program holds. An error changes nothing.
@@ -153,17 +156,24 @@ impl VersionedMachine {
     ) -> Result<(), RestoreError> {
         let mut outdated = binding.earlier.map(|at| (self.declared.earlier[at].host)());
         let machine = outdated.as_mut().unwrap_or(&mut self.current);
-        let loaded = machine.load(&binding, state, index, is_same);
-        let unreadable = || {
-            let values = (!binding.is_partial).then(|| self.declared.values_of(&binding))?;
-            sealed::locally(|| values.state(state)).err().map(RestoreError::Unreadable)
-        };
-        loaded.map_err(|error| {
-            refusal_of(&**machine, &binding).or_else(unreadable).unwrap_or(error.into())
-        })?;
+        if let Err(error) = machine.load(&binding, state, index, is_same) {
+            let refusal = refusal_of(&**machine, &binding);
+            let refusal = refusal.or_else(|| self.unreadable_value(&binding, state));
+            return Err(refusal.unwrap_or(error.into()));
+        }
+
         self.outdated = outdated;
         self.set_binding(binding);
         Ok(())
+    }
+
+    /// Names a value in a state that this program's types refuse.
+    fn unreadable_value(&self, binding: &FormatBinding, state: &[u8]) -> Option<RestoreError> {
+        if binding.is_partial {
+            return None;
+        }
+        let values = self.declared.values_of(binding);
+        sealed::locally(|| values.state(state)).err().map(RestoreError::Unreadable)
     }
 
     /// Refuses to go on if this program's types do not accept all of these calls, as the leader's have.
@@ -177,7 +187,7 @@ impl VersionedMachine {
     ) {
         let mut accepted = (first.0..)
             .zip(calls.flatten())
-            .filter(|(_, it)| !it.is_empty() && CommandRefusal::of(it).is_none());
+            .filter(|(_, command)| !command.is_empty() && CommandRefusal::of(command).is_none());
         let error = accepted.find_map(|(index, command)| {
             let error = self.declared.check_command(&self.binding, command).err()?;
             Some(format!("in command {index}, {error}"))
@@ -198,7 +208,8 @@ impl VersionedMachine {
     ) {
         let declared = self.declared.clone();
         let agreed = self.binding.agreed.clone();
-        let mut earlier = formats.filter_map(|it| declared.translation(it, &agreed).ok()?);
+        let mut earlier =
+            formats.filter_map(|format| declared.translation(format, &agreed).ok()?);
         (**self).set_earlier_formats(&mut earlier);
     }
 
@@ -216,32 +227,39 @@ impl VersionedMachine {
                 format!("the log holds a switch to {to} with `on_upgrade`: run that program once");
             return Err(RestoreError::Migration(advice));
         }
+
         let failed = |error: &dyn std::fmt::Display| RestoreError::Migration(error.to_string());
         if from.is_partial || next.is_partial {
             // The reader's own types would lose a part of the state, and give other defaults.
-            let refused = |it| RestoreError::Format(to.version(), it);
+            let refused = |refusal| RestoreError::Format(to.version(), refusal);
             if !DeclaredFormats::shares_commands(to, &from.agreed) {
                 return Err(refused(FormatRefusal::Opaque));
             }
+
             let agreed = self.in_agreed_format((**self).freeze());
             let mut state = agreed.encode().map_err(|error| failed(&error))?;
             if let Some(step) = self.declared.translation(to, &from.agreed).map_err(refused)? {
-                state = step.whole_state(&state, Fidelity::Lossless).map_err(|it| failed(&it))?;
+                state =
+                    step.whole_state(&state, Fidelity::Lossless).map_err(|error| failed(&error))?;
             }
             return self.load_agreed(next, &state, index, true).map(|()| None);
         }
+
         if !self.can_exceed_format() && **to == *self.declared.own && !self.is_outdated() {
             self.set_binding(next);
             return Ok(None);
         }
+
         let own = (**self).freeze().encode().map_err(|error| failed(&error))?;
         let (mut state, excess) = self.confine(own, to).map_err(|error| failed(&error))?;
-        let versions = [&*from, &next].map(|it| self.declared.holder(it).version());
+        let versions = [&*from, &next].map(|binding| self.declared.holder(binding).version());
         state = migrate(&self.declared.earlier, state, versions[0], versions[1])
             .map_err(RestoreError::Migration)?;
         self.load_own(next, &state, index, versions[0] == versions[1])?;
+
         if to.has_hook {
-            self.on_upgrade().map_err(|it| failed(&format!("`on_upgrade` has panicked: {it}")))?;
+            self.on_upgrade()
+                .map_err(|message| failed(&format!("`on_upgrade` has panicked: {message}")))?;
         }
         Ok(excess)
     }
@@ -261,14 +279,19 @@ impl VersionedMachine {
         };
         // A variant or a number that the format lacks has no default.
         let Some(mut state) = state else { return Ok((own, excess)) };
+
         // The defaults of the logged format count, and not those of a later declaration.
         let holder = self.declared.holder(&self.binding);
         let through = (self.declared.translate)(to, agreed).ok();
-        let through = through.filter(|_| DeclaredFormats::shares_commands(to, holder));
-        let steps = match through.zip((self.declared.translate)(holder, to).ok()) {
-            Some((first, second)) if second.first_limit().is_none() => vec![first, second],
+        let back = (self.declared.translate)(holder, to).ok();
+        let shares_commands = DeclaredFormats::shares_commands(to, holder);
+        let steps = match through.zip(back) {
+            Some((first, second)) if shares_commands && second.first_limit().is_none() => {
+                vec![first, second]
+            }
             _ => vec![up.clone()],
         };
+
         for step in steps {
             state = step.whole_state(&state, Fidelity::Lossless)?;
         }
@@ -287,6 +310,7 @@ impl VersionedMachine {
         if let Some(translations) = self.binding.machine_translations() {
             return apply_translated(&mut **machine, translations, calls, ctx, on_response);
         }
+
         let applied = machine.apply(calls, ctx, on_response);
         if self.binding.is_partial {
             self.refusal = refusal_of(&**machine, &self.binding);
@@ -304,7 +328,11 @@ impl VersionedMachine {
 
     /// Like [`Self::in_agreed_format`], with a digest that members with different types can compare.
     pub(super) fn comparable(&self, state: Box<dyn FrozenMachine>) -> Box<dyn FrozenMachine> {
-        Box::new(ComparedState(state, self.binding.clone(), self.can_exceed_format()))
+        Box::new(ComparedState {
+            state,
+            binding: self.binding.clone(),
+            is_serde_value: self.can_exceed_format(),
+        })
     }
 
     pub(super) fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
@@ -324,6 +352,7 @@ impl VersionedMachine {
         let Some(up) = &self.binding.up else {
             return (Bytes::copy_from_slice(command), responses.map(Bytes::copy_from_slice));
         };
+
         let command = up.commands([command], Fidelity::Lossy).unwrap_or_default().concat();
         let response = |response| {
             let mut out = BytesMut::new();
@@ -335,7 +364,7 @@ impl VersionedMachine {
 }
 
 fn refusal_of(machine: &dyn ErasedMachine, binding: &FormatBinding) -> Option<RestoreError> {
-    machine.refusal().map(|it| RestoreError::Format(binding.agreed.version(), it))
+    machine.refusal().map(|refusal| RestoreError::Format(binding.agreed.version(), refusal))
 }
 
 #[cold]
@@ -347,12 +376,13 @@ fn apply_translated(
     on_response: ResponseSink<'_>,
 ) -> Result<(), MachinePanic> {
     for call in calls {
-        let own = up.commands(call, Fidelity::Lossless).map(|it| encode_commands(&it));
+        let own = up.commands(call, Fidelity::Lossless).map(|commands| encode_commands(&commands));
         let Some(own) = own.as_deref().ok().and_then(CallsReader::one) else {
             on_response(ctx.index(), MachineResponse::Undecodable, &[]);
             ctx.skip(call.count_left());
             continue;
         };
+
         let commands: Vec<_> = call.collect();
         machine.apply(own, ctx, &mut |index, response, note| {
             let response = match response {
@@ -361,6 +391,7 @@ fn apply_translated(
                     .map_or(MachineResponse::Unencodable, MachineResponse::Applied),
                 other => other,
             };
+
             let mut agreed_note = BytesMut::new();
             if !note.is_empty() && down.note(commands[0], note, &mut agreed_note).is_err() {
                 agreed_note.clear();
@@ -401,27 +432,33 @@ impl FrozenMachine for TranslatedState {
     }
 }
 
-/// A state whose digest is that of its sorted encoding in the agreed format. The flag is true if the
-/// state is one serde value, whose maps may be in any order.
-struct ComparedState(Box<dyn FrozenMachine>, Arc<FormatBinding>, bool);
+/// A state whose digest is that of its sorted encoding in the agreed format.
+struct ComparedState {
+    state: Box<dyn FrozenMachine>,
+    binding: Arc<FormatBinding>,
+    /// True if the state is one serde value, whose maps may be in any order.
+    is_serde_value: bool,
+}
 
 impl FrozenMachine for ComparedState {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        let own = self.0.encode()?;
-        let Some((_, down)) = self.1.machine_translations() else { return Ok(own) };
+        let own = self.state.encode()?;
+        let Some((_, down)) = self.binding.machine_translations() else { return Ok(own) };
         down.whole_state(&own, Fidelity::Lossless).map_err(unreadable)
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
         let state = self.encode()?;
-        let layout = self.1.agreed.parts.first().and_then(|part| part.layouts.last());
-        match layout.filter(|_| self.2) {
+        if !self.is_serde_value {
+            return Ok(Digest::hash(&state));
+        }
+
+        match self.binding.agreed.parts.first().and_then(|part| part.layouts.last()) {
             Some(layout) => {
                 Ok(Digest::hash(&layout.sorted(&state).map_err(|_| EncodeError::Refused)?))
             }
             // The snapshots of a hand-written machine need not be equal.
-            None if self.2 => self.0.digest(),
-            None => Ok(Digest::hash(&state)),
+            None => self.state.digest(),
         }
     }
 

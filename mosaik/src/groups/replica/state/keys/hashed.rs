@@ -1,5 +1,7 @@
 //! Keys with a hash of their commands, within limits that the log sets.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -71,6 +73,7 @@ impl KeyRecord for HashedKey {
             0 => totals.callers.remove(&self.caller),
             own => totals.callers.insert(self.caller, own),
         };
+
         // Plain data cannot fail to be encoded.
         let parts =
             [schema::encode(&(digest, self.expires_us)), schema::encode(&(digest, &self.response))];
@@ -173,13 +176,11 @@ impl HashedKeys {
     ) -> Option<MachineResponse> {
         let lost = Some(MachineResponse::Unencodable);
         let age = usize::from(self.switches.wrapping_sub(first.switches));
-        let earlier = self
-            .formats
-            .get(..age)
-            .and_then(|all| all.iter().map(|it| Format::decode(it)).collect::<Option<Vec<_>>>());
-        let Some(earlier) = earlier.filter(|_| age == 0 || call.refusal().is_none()) else {
+        let Some(earlier) = self.latest_formats(age) else { return lost };
+        if age > 0 && call.refusal().is_some() {
             return lost;
-        };
+        }
+
         let mut commands = Vec::from_iter(call.flatten().map(Bytes::copy_from_slice));
         let mut steps = Vec::new();
         let mut newer = format;
@@ -194,11 +195,18 @@ impl HashedKeys {
             steps.push((up, std::mem::replace(&mut commands, converted)));
             newer = older;
         }
-        (hash_call(commands.iter().map(AsRef::as_ref), newer) == first.call).then(|| {
-            steps.iter().rfold(first.response.clone(), |response, (up, commands)| {
-                up.kept_response(commands, &response)
-            })
-        })
+
+        if hash_call(commands.iter().map(AsRef::as_ref), newer) != first.call {
+            return None;
+        }
+        Some(steps.iter().rfold(first.response.clone(), |response, (up, commands)| {
+            up.kept_response(commands, &response)
+        }))
+    }
+
+    /// Returns the formats before the last `count` switches, newest first, if all are kept.
+    fn latest_formats(&self, count: usize) -> Option<Vec<Arc<Format>>> {
+        self.formats.get(..count)?.iter().map(|encoded| Format::decode(encoded)).collect()
     }
 }
 

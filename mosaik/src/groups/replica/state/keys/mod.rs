@@ -75,7 +75,7 @@ impl KeyTable {
     }
 
     pub(super) fn usage(&self) -> KeyUsage {
-        let hashed = self.hashed.as_ref().map(|it| (it.limits, it.keys.totals.clone()));
+        let hashed = self.hashed.as_ref().map(|hashed| (hashed.limits, hashed.keys.totals.clone()));
         KeyUsage { count: self.len(), whole_bytes: self.whole.totals, hashed }
     }
 
@@ -104,6 +104,7 @@ impl KeyTable {
                 return is_full.then_some(MachineResponse::KeysFull);
             }
         };
+
         // A marker does not show whether only the order of a map differs.
         let may_be_same = matches!(call.commands.refusal(), Some(CommandRefusal::KeepsPanicking));
         repeated.or((!may_be_same).then_some(MachineResponse::KeyReused))
@@ -118,6 +119,7 @@ impl KeyTable {
         if !matches!(response, MachineResponse::Applied(_) | MachineResponse::Unencodable) {
             return;
         }
+
         let response = response.clone();
         match &mut self.hashed {
             Some(hashed) => hashed.insert(call, response),
@@ -149,6 +151,7 @@ impl KeyTable {
             .iter()
             .map(|(digest, key)| (digest, key.translate(translation.as_ref())))
             .collect();
+
         if let Some(hashed) = &mut self.hashed {
             hashed.on_switch(translation.map(|_| from));
         }
@@ -157,6 +160,7 @@ impl KeyTable {
     /// Removes the expired keys, and replaces the commands of the others with their hashes.
     pub(super) fn scrub(&mut self, scope: ScrubScope, format: &Format, now_us: u64) {
         self.expire(now_us, u32::try_from(self.len()).unwrap_or(u32::MAX));
+
         let hashed = self.hashed.get_or_insert_with(|| Box::new(HashedKeys::new(scope.limits)));
         for (digest, key) in std::mem::take(&mut self.whole).iter() {
             match CallsReader::one(&key.call) {
@@ -165,6 +169,7 @@ impl KeyTable {
                 None => self.whole.insert(digest, key),
             }
         }
+
         if scope.forgets_keys {
             hashed.forget_responses();
         }
@@ -183,7 +188,7 @@ impl KeyTable {
 
     /// Returns the checksums of the hashed keys, without and with their responses.
     pub(super) fn checksums(&self) -> Option<[i64; 2]> {
-        self.hashed.as_ref().map(|it| it.keys.totals.checksums)
+        self.hashed.as_ref().map(|hashed| hashed.keys.totals.checksums)
     }
 }
 
@@ -208,12 +213,11 @@ impl KeyUsage {
     /// Returns the percentage at 100 of which keys are refused, and the caller that gets there first.
     pub(crate) fn fill(&self) -> (u64, Option<CallerTag>) {
         let Some((limits, totals)) = &self.hashed else {
-            return (
-                (self.count / (MAX_KEYS / 100)).max(self.whole_bytes / (MAX_KEY_BYTES / 100))
-                    as u64,
-                None,
-            );
+            let by_count = self.count / (MAX_KEYS / 100);
+            let by_bytes = self.whole_bytes / (MAX_KEY_BYTES / 100);
+            return (by_count.max(by_bytes) as u64, None);
         };
+
         let largest = totals.callers.iter().max_by_key(|(_, bytes)| **bytes);
         let bytes = totals.bytes + largest.map_or(0, |(_, bytes)| *bytes);
         (bytes * 100 / limits.bytes.max(1), largest.map(|(caller, _)| *caller))

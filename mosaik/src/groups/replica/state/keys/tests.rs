@@ -105,7 +105,7 @@ fn each_caller_leaves_half_of_what_is_free() {
     let [_, mut table] = tables();
     let kept = [0, 1000, 2000].map(|first| {
         (first..first + 1000)
-            .take_while(|it| call(&mut table, *it, b"a", applied(0), 0).is_none())
+            .take_while(|key| call(&mut table, *key, b"a", applied(0), 0).is_none())
             .count()
     });
     assert_eq!(kept, [500, 250, 125]);

@@ -1,6 +1,6 @@
 //! Keys with their whole commands, which a group keeps until it has hashed keys.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::{command_layout, records::KeyRecord};
@@ -64,17 +64,22 @@ impl WholeKey {
 
 /// Each caller encodes a hash map in a different order.
 fn is_same_call(one: &[u8], other: &[u8], format: &Format) -> bool {
-    let sorted = |call| {
-        let layout = command_layout(format)?;
-        let commands = CallsReader::one(call)?.next()?;
-        commands.map(|command| layout.sorted(command).ok()).collect::<Option<Vec<_>>>()
-    };
-    // A leader refuses a command without looking whether it is a repetition.
-    let as_refused = || {
-        let refusal = CallsReader::one(other)?.refusal()?;
-        Some(encode_call(&refusal.marker(CallsReader::one(one)?.next()?.next()?)))
-    };
     one == other
-        || as_refused().is_some_and(|one| one == other)
-        || sorted(one).is_some_and(|one| Some(one) == sorted(other))
+        || refused_like(one, other).is_some_and(|one| one == other)
+        || sorted_commands(one, format)
+            .is_some_and(|one| Some(one) == sorted_commands(other, format))
+}
+
+/// Returns `call` as it would be logged with the refusal of `refused`. A leader refuses a command
+/// without looking whether it is a repetition.
+fn refused_like(call: &[u8], refused: &[u8]) -> Option<Vec<u8>> {
+    let refusal = CallsReader::one(refused)?.refusal()?;
+    let command = CallsReader::one(call)?.next()?.next()?;
+    Some(encode_call(&refusal.marker(command)))
+}
+
+fn sorted_commands(call: &[u8], format: &Format) -> Option<Vec<BytesMut>> {
+    let layout = command_layout(format)?;
+    let commands = CallsReader::one(call)?.next()?;
+    commands.map(|command| layout.sorted(command).ok()).collect()
 }

@@ -60,6 +60,7 @@ impl Replica {
             mut traces,
             mut keys,
         } = run;
+
         let Some(session) = sessions.open.get_mut(&id) else {
             // It may be a client's.
             out.push(ApplyOutcome::new(id, first, Index::zero(), ApplyOutcomeKind::UnknownSession));
@@ -68,6 +69,7 @@ impl Replica {
         };
         session.used = ctx.log_position().index();
         session.release(lowest_outstanding);
+
         let due = session.next();
         if first > due {
             if is_reported {
@@ -77,6 +79,7 @@ impl Replica {
             ctx.skip(calls.count_commands());
             return Ok(());
         }
+
         for sequence in first..due {
             let Some(call) = calls.next() else { break };
             traces.next();
@@ -87,6 +90,7 @@ impl Replica {
             }
             ctx.skip(call.count_left());
         }
+
         // The caller encodes the calls of another generation again.
         if generation != switches.generation {
             if is_reported {
@@ -105,6 +109,7 @@ impl Replica {
             history.include((id, session.peer), due..due + count, commands, *time_us);
         }
         history.confirm(id, session.lowest);
+
         let first_index = self.ctx.index();
         self.apply_calls(id, calls, (traces, keys), out)?;
         if self.refused >= first_index {
@@ -134,7 +139,11 @@ impl Replica {
         let caller = session.peer;
         ctx.set_caller(caller);
         let is_traced = spans::may_be_enabled() && traces.has_context();
-        let span_ids = span_ids.filter(|_| is_traced).map(|ids| ids.with_peer(&session.peer));
+        let span_ids = match *span_ids {
+            Some(ids) if is_traced => Some(ids.with_peer(&session.peer)),
+            _ => None,
+        };
+
         let mut keep = |index, response: MachineResponse, note: &[u8]| {
             if let Some(commands) = recorded.as_mut().and_then(CallsReader::next_encoded) {
                 let call = RecordedCall {
@@ -158,6 +167,7 @@ impl Replica {
             }
             session.keep(index, response);
         };
+
         if span_ids.is_none()
             && !is_frozen
             && keys.is_empty()
@@ -166,6 +176,7 @@ impl Replica {
         {
             return machine.apply(calls, ctx, &mut keep);
         }
+
         let format = machine.binding().agreed.clone();
         while let Some(call) = calls.split_first() {
             let _span = span_ids.and_then(|ids| enter_span(&ids, ctx.index(), traces.next()?));
@@ -179,20 +190,24 @@ impl Replica {
                 now_us: *time_us,
             });
             let mut keyed = key.map(|key| (key, &mut services.get_or_insert_default().keys));
-            let panic = panics.range(ctx.index()..ctx.index() + commands).next();
-            let settled =
-                panic.map(|(_, it)| MachineResponse::panicked(it.clone())).or_else(|| {
-                    // A caller without the ticket must not get another's response.
-                    let is_allowed = !matches!(call.refusal(), Some(CommandRefusal::NotAllowed));
-                    let (key, table) = keyed.as_ref().filter(|_| is_allowed)?;
-                    table.check(key, machine.declared())
-                });
-            let settled = settled.or_else(|| is_frozen.then(|| CommandRefusal::Frozen.response()));
-            if let Some(response) = settled.or_else(|| Some(call.refusal()?.response())) {
+
+            let settled = match panics.range(ctx.index()..ctx.index() + commands).next() {
+                Some((_, message)) => Some(MachineResponse::panicked(message.clone())),
+                // A caller without the ticket must not get another's response.
+                None if matches!(call.refusal(), Some(CommandRefusal::NotAllowed)) => None,
+                None => {
+                    keyed.as_ref().and_then(|(key, table)| table.check(key, machine.declared()))
+                }
+            };
+            let settled = settled
+                .or_else(|| is_frozen.then(|| CommandRefusal::Frozen.response()))
+                .or_else(|| call.refusal().map(CommandRefusal::response));
+            if let Some(response) = settled {
                 keep(ctx.index(), response, &[]);
                 ctx.skip(commands);
                 continue;
             }
+
             machine.apply(call, ctx, &mut |index, response, note| {
                 if let Some((key, table)) = &mut keyed {
                     table.record(key, &response);
@@ -218,11 +233,13 @@ impl Replica {
         {
             return Ok(());
         }
+
         let services = self.status.services.get_or_insert_default();
         let is_due = period.is_none_or(|period| services.begin_period(period));
         if !is_due || self.panics.contains_key(&self.ctx.index()) {
             return Ok(());
         }
+
         self.ctx.set_timer();
         self.machine.apply(call, &mut self.ctx, &mut |_, _, _| {})
     }

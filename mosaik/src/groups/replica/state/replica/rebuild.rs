@@ -79,10 +79,12 @@ impl Replica {
             let (mut savepoint, machine) =
                 savepoint.ok_or(RestoreError::PanicsAgain(panicked.index))?;
             let (term, last) = savepoint.entries.pop().ok_or(RestoreError::Malformed)?;
+
             let torn = machine.rewind(savepoint.state, savepoint.status.applied.index());
             self.status = savepoint.status;
             self.refused = savepoint.refused;
             saved_at = saved_at.min(self.index());
+
             self.reapply_unless_shared(&savepoint.entries, state_bytes)?;
             if self.sharing.is_shared() {
                 skipped.push(panicked.clone());
@@ -98,6 +100,7 @@ impl Replica {
                 self.save();
             }
             skipped.push(panicked);
+
             let Step::Rebuild(next) = self.apply(term, &last, out) else {
                 discard(torn);
                 return Ok(Some((saved_at, skipped)));
@@ -123,11 +126,13 @@ impl Replica {
         loop {
             self.skip(&panicked)?;
             skipped.push(panicked);
+
             match snapshot {
                 Some(snapshot) => self.restore(snapshot, &mut Vec::new())?,
                 None => self.reset(),
             }
             self.panics = self.panics.split_off(&self.index());
+
             self.reapply(earlier)?;
             match self.apply(*term, last, out) {
                 Step::Rebuild(next) => panicked = next,
@@ -182,6 +187,7 @@ impl Replica {
                 self.status.time_us = self.status.time_us.max(item.time_us());
                 continue;
             }
+
             repeated.clear();
             match self.apply(*term, item, &mut repeated) {
                 Step::Done => {}

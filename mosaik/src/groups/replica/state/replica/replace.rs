@@ -58,6 +58,7 @@ impl Replica {
         {
             return Step::Done;
         }
+
         self.replacement = self.assembly.add(part).map(StateReplacement::Backup);
         if self.replacement.is_some() { Step::Replace } else { Step::Done }
     }
@@ -74,7 +75,8 @@ impl Replica {
 
     fn convert(&mut self, replacement: StateReplacement) -> Step {
         self.publish();
-        (self.assembly, self.replacement) = (Default::default(), Some(replacement));
+        self.assembly = Default::default();
+        self.replacement = Some(replacement);
         Step::Replace
     }
 
@@ -82,12 +84,14 @@ impl Replica {
     fn switch(&mut self, to: &Arc<Format>) -> Result<Arc<Format>, RestoreError> {
         let from = self.machine.binding().agreed.clone();
         self.excess = self.machine.switch(to, self.status.applied.index())?;
+
         let translation = self.machine.declared().command_translation(to, &from);
         match &translation {
             Some(translation) => self.status.history.translate_journal(translation),
             // The new machine cannot apply the commands of the previous one.
             None => self.status.history.shrink_journal(0),
         }
+
         if let Some(services) = &mut self.status.services {
             services.keys.switch(&from, to, self.machine.declared());
         }
@@ -113,6 +117,7 @@ impl Replica {
     pub(crate) fn begin(&mut self) -> Result<bool, RestoreError> {
         let index = self.index();
         self.savepoint = None;
+
         match self.replacement.take() {
             Some(StateReplacement::Start(start)) => return self.adopt_start(&start),
             Some(StateReplacement::Switch(to)) => {
@@ -124,31 +129,38 @@ impl Replica {
             }
             Some(StateReplacement::Scrub(scope)) => self.scrub(scope),
             Some(StateReplacement::Refused(error)) => return Err(error),
-            // A backup that the machine refuses must not stop the group.
-            Some(StateReplacement::Backup(backup)) => {
-                let agreed = self.machine.binding().agreed.clone();
-                let loaded =
-                    backup.split().ok_or(RestoreError::Malformed).and_then(|(services, state)| {
-                        self.machine.load(&agreed, state, index).map(|()| services)
-                    });
-                match loaded {
-                    Ok(services) => {
-                        // The periods in which timers have run on the replaced state do not count.
-                        let emptied = self.status.services.as_ref().map(|_| Default::default());
-                        self.status.services = services.or(emptied);
-                        self.status.origin.restored = Some(backup.digest());
-                        // It counts as a call, or this state would seem to have nothing to lose.
-                        let owner = (SessionId::derive(&backup.digest()), unknown_caller());
-                        self.status.history.include_gap(owner, 1..2, self.status.time_us);
-                    }
-                    // The types of the member that restores it have accepted it.
-                    Err(error) if error.is_of_types() => return Err(error),
-                    Err(error) => tracing::warn!(%error, "the state machine refused a backup"),
-                }
-            }
+            Some(StateReplacement::Backup(backup)) => self.adopt_backup(&backup, index)?,
             None => {}
         }
         Ok(false)
+    }
+
+    /// Replaces the state with a backup. One that the machine refuses must not stop the group.
+    fn adopt_backup(&mut self, backup: &StartState, index: Index) -> Result<(), RestoreError> {
+        let agreed = self.machine.binding().agreed.clone();
+        let loaded = match backup.split() {
+            Some((services, state)) => self.machine.load(&agreed, state, index).map(|()| services),
+            None => Err(RestoreError::Malformed),
+        };
+        let services = match loaded {
+            Ok(services) => services,
+            // The types of the member that restores it have accepted it.
+            Err(error) if error.is_of_types() => return Err(error),
+            Err(error) => {
+                tracing::warn!(%error, "the state machine refused a backup");
+                return Ok(());
+            }
+        };
+
+        // The periods in which timers have run on the replaced state do not count.
+        let emptied = self.status.services.as_ref().map(|_| Default::default());
+        self.status.services = services.or(emptied);
+        self.status.origin.restored = Some(backup.digest());
+
+        // It counts as a call, or this state would seem to have nothing to lose.
+        let owner = (SessionId::derive(&backup.digest()), unknown_caller());
+        self.status.history.include_gap(owner, 1..2, self.status.time_us);
+        Ok(())
     }
 
     fn scrub(&mut self, scope: ScrubScope) {
@@ -156,10 +168,12 @@ impl Replica {
         let marks = status.marks.get_or_insert_default();
         marks.scrubbed_us = status.time_us.max(marks.scrubbed_us.saturating_add(1));
         status.history.scrub();
+
         for session in status.sessions.open.values_mut() {
-            let earlier = session.kept.partition_point(|it| it.index <= scope.responses_until);
+            let earlier = session.kept.partition_point(|kept| kept.index <= scope.responses_until);
             session.release(session.lowest + earlier as u64);
         }
+
         if let Some(services) = &mut status.services {
             services.keys.scrub(scope, &self.machine.binding().agreed, status.time_us);
         }
@@ -172,6 +186,7 @@ impl Replica {
         let migrates = binding.earlier.is_some();
         let is_same_version = is_comparable && start.version == binding.agreed.version();
         let is_own = is_same_version && own.encode().is_ok_and(|own| own == start.bytes);
+
         if is_own {
             // Keeps the fields of the start value that are not encoded.
             self.machine.reset();
@@ -180,12 +195,13 @@ impl Replica {
             match self.machine.load(&format, &start.bytes, Index::zero()) {
                 // No member has ever read it, so each has begun with its own.
                 Err(RestoreError::StoredWithoutJson) => self.machine.reset(),
-                Err(_) if migrates && own.encode().is_ok_and(|it| it == start.bytes) => {
+                Err(_) if migrates && own.encode().is_ok_and(|own| own == start.bytes) => {
                     self.machine.reset()
                 }
                 loaded => loaded?,
             }
         }
+
         self.status.began = Some(start.digest());
         // Compares digests, since each member encodes a hash map in a different order.
         Ok(is_comparable

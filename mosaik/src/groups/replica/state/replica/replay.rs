@@ -44,6 +44,7 @@ impl Replica {
             !self.lacks(batch, &call)
                 && self.unconfirmed(&call).is_none_or(|ours| call.response() == (&ours).into())
         };
+
         batch.floor <= self.index()
             && batch.resumed.is_none_or(|session| self.status.sessions.open.contains_key(&session))
             && batch.gaps.iter().all(|gap| gap.sequences.end <= next(gap.session))
@@ -69,19 +70,24 @@ impl Replica {
         if self.is_closed() {
             return Ok(());
         }
+
         self.machine.set_earlier_formats(self.status.switches.formats());
         let caller = |session| batch.callers.get(&session).copied();
-        if let Some((session, peer)) = batch.resumed.and_then(|it| Some((it, caller(it)?))) {
+        if let Some((session, peer)) =
+            batch.resumed.and_then(|session| Some((session, caller(session)?)))
+        {
             let next = self.history().next(session);
             let now = self.index();
             self.status.sessions.resume(session, peer, next, now);
         }
+
         let id = ReportId { time_us: self.status.time_us, digest: SessionId::derive(batch).0 };
         let mut report = ReplayReport { id, ..ReplayReport::default() };
-        for (gap, caller) in batch.gaps.iter().filter_map(|it| Some((it, caller(it.session)?))) {
+        for (gap, caller) in batch.gaps.iter().filter_map(|gap| Some((gap, caller(gap.session)?))) {
             report.dropped.extend(self.skip_gap(gap, caller));
         }
-        for (call, caller) in batch.calls().filter_map(|it| Some((it, caller(it.session)?))) {
+
+        for (call, caller) in batch.calls().filter_map(|call| Some((call, caller(call.session)?))) {
             let Some(commands) = CallsReader::one(call.commands) else { continue };
             #[cfg(any(test, feature = "faults"))]
             if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SkipsReplay)
@@ -90,6 +96,7 @@ impl Replica {
                 let sequences = call.sequence..call.sequence + 1;
                 self.skip_gap(&CallGap { session, sequences, is_rebuilt: false }, caller);
             }
+
             let response = if self.lacks(batch, &call) {
                 if !batch.confirms(&call) {
                     // The caller may still wait for the response, and hand over later.
@@ -104,9 +111,13 @@ impl Replica {
                 Some(response)
             } else {
                 self.ctx.skip(commands.count_commands());
-                self.unconfirmed(&call)
-                    .inspect(|ours| _ = self.compare(&call, caller, ours, &mut report))
+                let response = self.unconfirmed(&call);
+                if let Some(ours) = &response {
+                    self.compare(&call, caller, ours, &mut report);
+                }
+                response
             };
+
             // A half that only has a copy of the call must not prevent a comparison with the caller's.
             if batch.confirms(&call)
                 || response.is_some_and(|ours| call.response() != (&ours).into())
@@ -114,6 +125,7 @@ impl Replica {
                 self.status.history.confirm(call.session, call.sequence + 1);
             }
         }
+
         if !report.is_empty() {
             self.status.history.add_report(report);
             self.has_new_report = true;
@@ -125,6 +137,7 @@ impl Replica {
         let sequences =
             gap.sequences.start.max(self.history().next(gap.session))..gap.sequences.end;
         let calls = sequences.end.checked_sub(sequences.start).filter(|calls| *calls > 0)?;
+
         if let Some(session) = self.status.sessions.open.get_mut(&gap.session) {
             session.continue_at(sequences.end);
         }
@@ -143,9 +156,11 @@ impl Replica {
         let index = self.ctx.index();
         let count = commands.count_commands();
         self.end_restoring();
+
         let mut response = MachineResponse::Undecodable;
         if let Some((_, message)) = self.panics.range(index..index + count).next() {
-            (response, self.refused) = (MachineResponse::panicked(message.clone()), index);
+            response = MachineResponse::panicked(message.clone());
+            self.refused = index;
             self.ctx.skip(count);
         } else if call.response() == RecordedResponse::Refused {
             self.ctx.skip(count);
@@ -160,10 +175,12 @@ impl Replica {
             self.ctx.set_first_execution(first);
             self.machine.apply(commands, &mut self.ctx, &mut |_, applied, _| response = applied)?;
         }
+
         if let Some(session) = self.status.sessions.open.get_mut(&call.session) {
             session.continue_at(call.sequence);
             session.keep(index, response.clone());
         }
+
         let history = &mut self.status.history;
         let now_us = self.status.time_us.max(call.time_us.saturating_add(1));
         history.include(
@@ -172,6 +189,7 @@ impl Replica {
             count.into(),
             now_us,
         );
+
         let revised = Some((&response).into()).filter(|revised| *revised != call.first);
         history.record(&RecordedCall { revised, ..*call }, self.replay_limit);
         Ok(response)
@@ -189,7 +207,7 @@ impl Replica {
             time_us: call.time_us,
             responses: responses(call.first, count)
                 .into_iter()
-                .map(|it| self.reportable(it))
+                .map(|response| self.reportable(response))
                 .collect(),
             note: Bytes::copy_from_slice(call.note),
             has_distinct_jobs: batch.has_distinct_jobs(),
@@ -215,25 +233,31 @@ impl Replica {
             let reason = DropReason::Refused { index: call.index };
             report.dropped.push(DroppedCalls { caller, calls: 1, reason });
         }
+
+        if after == RecordedResponse::Refused || call.first == RecordedResponse::Unrequested {
+            return 0;
+        }
         let commands = CallsReader::one(call.commands).and_then(|mut calls| calls.next());
-        let is_compared =
-            after != RecordedResponse::Refused && call.first != RecordedResponse::Unrequested;
-        let Some(commands) = commands.filter(|_| is_compared) else { return 0 };
+        let Some(commands) = commands else { return 0 };
+
         let was_refused = before == RecordedResponse::Refused;
-        let [before, after] = [before, after].map(|it| responses(it, commands.count_left()));
+        let [before, after] =
+            [before, after].map(|response| responses(response, commands.count_left()));
         let mut same = 0;
         for (at, command) in commands.enumerate() {
             let [before, after] =
-                [&before, &after].map(|it| it.get(at).copied().unwrap_or_default());
+                [&before, &after].map(|side| side.get(at).copied().unwrap_or_default());
             if !was_refused && before == after {
                 same += 1;
                 continue;
             }
+
             let (command, [before, after]) = self.machine.to_own(command, [before, after]);
             if !was_refused && self.machine.is_same_response(&before, &after) {
                 same += 1;
                 continue;
             }
+
             report.push_changed(ChangedCommand {
                 caller,
                 index: call.index + at as u64,
