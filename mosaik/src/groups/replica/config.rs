@@ -73,7 +73,7 @@ impl GroupConfig {
     pub(crate) fn dry_runs_and_required(
         &self,
     ) -> (Vec<&dyn TicketValidator>, Vec<&dyn TicketValidator>) {
-        self.validators.iter().map(AsRef::as_ref).partition(|it| it.__is_dry_run())
+        self.validators.iter().map(AsRef::as_ref).partition(|validator| validator.__is_dry_run())
     }
 
     /// Returns true if the commands of a rival are replayed.
@@ -97,7 +97,8 @@ impl GroupConfig {
 
     /// Returns the schemas of a group or collection, each with its role.
     pub(crate) fn schemas(&self) -> impl Iterator<Item = (String, Arc<crate::schema::Schema>)> {
-        let schemas = (self.profile.schemas)().into_iter().map(|(role, it)| (role.to_owned(), it));
+        let schemas =
+            (self.profile.schemas)().into_iter().map(|(role, schema)| (role.to_owned(), schema));
         schemas.chain(self.profile.columns.iter().cloned())
     }
 
@@ -113,6 +114,7 @@ impl GroupConfig {
         let current = self.format().version;
         let format = format.or_else(|| self.formats.find(stored).cloned());
         let format = format.unwrap_or_else(|| Arc::new(Format::new(stored, [])));
+
         let difference = match self.formats.bind(&format) {
             Ok(_) => return Ok(format),
             Err(FormatRefusal::Version { .. }) => {
@@ -123,11 +125,15 @@ impl GroupConfig {
                 });
             }
             Err(refusal) => refusal.describe("here", "on disk").or_else(|| {
-                let types = types().filter(|_| stored.version == current)?;
+                let types = types()?;
+                if stored.version != current {
+                    return None;
+                }
                 let difference = TypeReport::first_difference(&self.types(), &types, "on disk")?;
                 Some(format!("{difference}; {AS_STORED}"))
             }),
         };
+
         Err(StorageError::MachineSchema { version: stored.version, is_collection, difference })
     }
 

@@ -287,12 +287,12 @@ impl<T: Clone> Outbox<T> {
             OutboxOperation::Claim { name } => {
                 let is_full =
                     self.subscribers.len() >= MAX_SUBSCRIBERS || name.len() > MAX_NAME_BYTES;
-                let new = SubscriberCursor { done: self.trimmed, holder: 0 };
-                let known = self.subscribers.get(&name).copied();
-                let Some(SubscriberCursor { done, holder }) = known.or((!is_full).then_some(new))
-                else {
-                    return OutboxResponse::Refused;
+                let SubscriberCursor { done, holder } = match self.subscribers.get(&name) {
+                    Some(known) => *known,
+                    None if is_full => return OutboxResponse::Refused,
+                    None => SubscriberCursor { done: self.trimmed, holder: 0 },
                 };
+
                 let holder = now_us.max(holder.saturating_add(1));
                 self.subscribers.insert(name, SubscriberCursor { done, holder });
                 return OutboxResponse::Claimed { done, holder };
@@ -300,8 +300,9 @@ impl<T: Clone> Outbox<T> {
             OutboxOperation::Done { name, holder, offset } => {
                 match self.claim_status(&name, holder) {
                     ClaimStatus::Held => {
-                        let cursor = self.subscribers.get_mut(&name);
-                        cursor.into_iter().for_each(|it| it.done = it.done.max(offset));
+                        if let Some(cursor) = self.subscribers.get_mut(&name) {
+                            cursor.done = cursor.done.max(offset);
+                        }
                     }
                     ClaimStatus::Displaced => return OutboxResponse::Refused,
                     ClaimStatus::Unclaimed => return OutboxResponse::Unclaimed,
@@ -363,7 +364,7 @@ mod tests {
     #[test]
     fn offsets_grow_even_if_the_time_does_not() {
         let offsets: Vec<_> =
-            pushed_at(&[10, 10, 0, 20]).iter().map(|(it, _)| it.to_string()).collect();
+            pushed_at(&[10, 10, 0, 20]).iter().map(|(offset, _)| offset.to_string()).collect();
         assert_eq!(offsets, ["10-1", "10-2", "10-3", "20-4"]);
     }
 
@@ -416,7 +417,7 @@ mod tests {
             outbox.apply(OutboxOperation::Trim { until: third }, 0);
             assert_eq!((items_after(&outbox, first), outbox.end()), (vec![40], end));
         }
-        assert_eq!([first, third].map(|it| outbox.lost_after(it)), [2, 0]);
+        assert_eq!([first, third].map(|offset| outbox.lost_after(offset)), [2, 0]);
         assert_eq!(Vec::from_iter(outbox.lags()), [("mailer", 4)]);
         // A new name has lost nothing.
         assert_eq!(claim(&mut outbox, "late").0, third);
@@ -425,10 +426,11 @@ mod tests {
     #[test]
     fn only_the_latest_holder_moves_the_cursor() {
         let mut outbox = pushed_at(&[10, 20]);
-        let (offset, name) = (outbox.offset_after(1), || "mailer".to_owned());
+        let offset = outbox.offset_after(1);
+        let name = || "mailer".to_owned();
         let [(_, first), (_, second)] = [(); 2].map(|()| claim(&mut outbox, "mailer"));
         assert_eq!(
-            [first, second, second + 1].map(|it| outbox.claim_status("mailer", it)),
+            [first, second, second + 1].map(|holder| outbox.claim_status("mailer", holder)),
             [ClaimStatus::Displaced, ClaimStatus::Held, ClaimStatus::Unclaimed]
         );
         let refused = OutboxOperation::Done { name: name(), holder: first, offset: outbox.end() };
