@@ -108,6 +108,7 @@ impl HelloSections {
         if !their_bodies.is_empty() {
             self.merge_bodies(peer, &offer, decode(their_bodies)?)?;
         }
+
         self.shared.admits(peer).map_err(|denial| match denial {
             Denial::Pending => CloseReason::TicketsPending,
             Denial::Invalid => CloseReason::NoTicket,
@@ -125,9 +126,11 @@ impl HelloSections {
             self.shared.attach_tickets(peer, tickets);
             return Ok(());
         };
+
         raw.set_tickets(tickets);
         let verified = self.shared.counted(self.shared.verify(raw));
         let entry = verified.map_err(|_| CloseReason::ProtocolViolation)?;
+
         let version = entry.update_version();
         // The peer may have changed its record since it sent the offer.
         let is_offered = version == offer.version && *entry.digest().as_bytes() == offer.digest;
@@ -135,6 +138,7 @@ impl HelloSections {
             self.shared.refusals().count(Refusal::Forged);
             return Err(CloseReason::ProtocolViolation);
         }
+
         if let Err(refusal) = self.shared.merge_own_record(entry) {
             tracing::debug!(peer = %peer.fmt_short(), %refusal, "the entry of a peer was refused");
         }

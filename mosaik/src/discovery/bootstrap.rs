@@ -81,8 +81,14 @@ impl FromStr for Bootstrap {
 pub(super) fn split_host(text: &str) -> Option<(&str, u16)> {
     let (name, port) = text.rsplit_once(':')?;
     // An IPv6 address stands in brackets, to tell its colons from the port's.
-    let name = name.strip_prefix('[').map_or(Some(name), |v6| v6.strip_suffix(']'))?;
-    Some((name, port.parse().ok()?)).filter(|_| !name.is_empty())
+    let name = match name.strip_prefix('[') {
+        Some(v6) => v6.strip_suffix(']')?,
+        None => name,
+    };
+    if name.is_empty() {
+        return None;
+    }
+    Some((name, port.parse().ok()?))
 }
 
 fn parse_id(text: &str) -> Result<PeerId, BootstrapError> {

@@ -301,6 +301,7 @@ impl ConfigBuilder {
         let labels = config.labels.iter().cloned().map(Label::into_parts).collect();
         label::check(&labels)
             .map_err(|error| ConfigBuilderError::ValidationError(error.to_string()))?;
+
         let longest = config.announce_interval.as_secs_f64();
         let longest = longest * (1.0 + f64::from(config.announce_jitter));
         let checks = [
@@ -334,6 +335,7 @@ impl ConfigBuilder {
             ),
         ];
         validate(&checks).map_err(ConfigBuilderError::ValidationError)?;
+
         Ok(config)
     }
 }

@@ -23,8 +23,9 @@ impl Description {
     /// A name alone, cut to 1 KiB.
     pub fn new(intent: impl Into<String>) -> Self {
         let mut intent = intent.into();
-        let end = (0..=MAX_INTENT_BYTES.min(intent.len())).rev();
-        intent.truncate(end.into_iter().find(|&end| intent.is_char_boundary(end)).unwrap_or(0));
+        let mut ends = (0..=MAX_INTENT_BYTES.min(intent.len())).rev();
+        let end = ends.find(|&end| intent.is_char_boundary(end)).unwrap_or(0);
+        intent.truncate(end);
         Self { intent, schema: None }
     }
 

@@ -77,31 +77,88 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })
     .sample(encoded(&raw(1)))
     .sample(encoded(&entry(2).to_raw()));
+
     let files = Decoder::new("discovery/local-file", |bytes| {
         schema::decode_prefix::<RawEntry>(bytes).is_ok_and(verifies)
     })
     .sample(encoded(&raw(1)))
     .sample([encoded(&raw(1)), b"of a later version".to_vec()].concat());
+
     let newer_runs = Decoder::new("discovery/newer-run", |proof| {
         admission::newer_run(proof).is_some_and(proves)
     })
     .sample(encoded(&SyncItem::Entry(raw(1))))
     .sample(encoded(&SyncItem::Departure(departure(3))));
+
     #[cfg(unix)]
     let names = Decoder::new("discovery/local-file-name", |bytes| {
         std::str::from_utf8(bytes).is_ok_and(|name| sources::peer_of_entry(name).is_some())
     })
     .sample(format!("{}.entry", key(1).public()));
+
     let bodies = Decoder::new("discovery/hello-bodies", |bytes| {
         let bodies = admission::decode::<admission::Bodies>(bytes);
         bodies.is_ok_and(|bodies| bodies.entry.is_none_or(verifies))
     })
     .sample(encoded(&admission::Bodies { entry: Some(raw(1)), tickets: vec![ticket()] }))
     .sample(encoded(&admission::Bodies { entry: None, tickets: Vec::new() }));
+
     let mut offers = Decoder::new("discovery/hello-offer", |bytes| {
         admission::decode::<admission::Offer>(bytes).is_ok()
     });
     offers.samples = admission::samples().iter().map(encoded).collect();
+
+    let tickets = Decoder::new("discovery/node-ticket", parses::<NodeTicket>)
+        .sample(NodeTicket::from(address(1)).to_string());
+
+    let bootstrap = Decoder::new("discovery/bootstrap", parses::<Bootstrap>)
+        .sample(format!("{}@node.example.org:4433", key(1).public()))
+        .sample(format!("{}@[::1]:4433", key(1).public()))
+        .sample(key(1).public().to_string())
+        .sample(NodeTicket::from(address(1)).to_string());
+
+    let peers_file = Decoder::new("discovery/peers-file", parses::<sources::PeersFile>)
+        .sample(format!("peer {}\ngroup {}\n", NodeTicket::from(address(1)), network()));
+
+    #[cfg(feature = "mdns")]
+    let mdns = {
+        let mut mdns = Decoder::new("discovery/mdns", sources::mdns_packets::is_read);
+        mdns.samples = sources::mdns_packets::samples(&address(1));
+        mdns
+    };
+
+    #[cfg(feature = "dht")]
+    let dht = {
+        let mut dht = Decoder::new("discovery/dht", sources::dht_records::is_read);
+        let sample = |seed| sources::dht_records::sample(&key(seed), &address(seed));
+        dht.samples = vec![sample(1), [sample(2), sample(3)].concat()];
+        dht
+    };
+
+    vec![
+        #[cfg(feature = "dht")]
+        dht,
+        #[cfg(feature = "mdns")]
+        mdns,
+        entries,
+        files,
+        #[cfg(unix)]
+        names,
+        newer_runs,
+        bodies,
+        offers,
+        sync_pages(),
+        sync_items(),
+        requests(),
+        responses(),
+        gossip_messages(),
+        tickets,
+        bootstrap,
+        peers_file,
+    ]
+}
+
+fn sync_pages() -> Decoder {
     let mut pages = Decoder::new("discovery/sync-page", |bytes| {
         schema::decode_prefix::<sync::Page>(bytes).is_ok()
     });
@@ -113,6 +170,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .iter()
     .map(encoded)
     .collect();
+    pages
+}
+
+fn sync_items() -> Decoder {
     let mut items = Decoder::new("discovery/sync-item", |bytes| {
         schema::decode_prefix::<SyncItem>(bytes).is_ok_and(proves)
     });
@@ -121,6 +182,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         encoded(&SyncItem::Beat(beat(2).into())),
         encoded(&SyncItem::Departure(departure(3))),
     ];
+    items
+}
+
+fn gossip_messages() -> Decoder {
     let mut gossip = Decoder::new("discovery/gossip", |bytes| {
         schema::decode_prefix::<gossip::GossipMessage>(bytes).is_ok()
     });
@@ -128,6 +193,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .iter()
         .map(encoded)
         .collect();
+    gossip
+}
+
+fn requests() -> Decoder {
     let mut requests = Decoder::new("discovery/question", |bytes| {
         schema::decode_prefix::<DiscoveryRequest>(bytes).is_ok()
     });
@@ -142,13 +211,18 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .iter()
     .map(encoded)
     .collect();
-    let described = Description::new("a stream").with_schema(Some(schema_of::<(u8, String)>()));
+    requests
+}
+
+fn responses() -> Decoder {
     let mut responses = Decoder::new("discovery/answer", |bytes| {
         schema::decode_prefix::<DiscoveryResponse>(bytes).is_ok_and(|response| match response {
             DiscoveryResponse::Entry(Some(raw)) => verifies(raw),
             _ => true,
         })
     });
+
+    let described = Description::new("a stream").with_schema(Some(schema_of::<(u8, String)>()));
     responses.samples = [
         DiscoveryResponse::Ack,
         DiscoveryResponse::Description(Some(described)),
@@ -159,49 +233,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .iter()
     .map(encoded)
     .collect();
-    let tickets = Decoder::new("discovery/node-ticket", parses::<NodeTicket>)
-        .sample(NodeTicket::from(address(1)).to_string());
-    let bootstrap = Decoder::new("discovery/bootstrap", parses::<Bootstrap>)
-        .sample(format!("{}@node.example.org:4433", key(1).public()))
-        .sample(format!("{}@[::1]:4433", key(1).public()))
-        .sample(key(1).public().to_string())
-        .sample(NodeTicket::from(address(1)).to_string());
-    let peers_file = Decoder::new("discovery/peers-file", parses::<sources::PeersFile>)
-        .sample(format!("peer {}\ngroup {}\n", NodeTicket::from(address(1)), network()));
-    #[cfg(feature = "mdns")]
-    let mdns = {
-        let mut mdns = Decoder::new("discovery/mdns", sources::mdns_packets::is_read);
-        mdns.samples = sources::mdns_packets::samples(&address(1));
-        mdns
-    };
-    #[cfg(feature = "dht")]
-    let dht = {
-        let mut dht = Decoder::new("discovery/dht", sources::dht_records::is_read);
-        let sample = |seed| sources::dht_records::sample(&key(seed), &address(seed));
-        dht.samples = vec![sample(1), [sample(2), sample(3)].concat()];
-        dht
-    };
-    vec![
-        #[cfg(feature = "dht")]
-        dht,
-        #[cfg(feature = "mdns")]
-        mdns,
-        entries,
-        files,
-        #[cfg(unix)]
-        names,
-        newer_runs,
-        bodies,
-        offers,
-        pages,
-        items,
-        requests,
-        responses,
-        gossip,
-        tickets,
-        bootstrap,
-        peers_file,
-    ]
+    responses
 }
 
 fn proves(item: SyncItem) -> bool {

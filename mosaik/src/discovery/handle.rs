@@ -264,10 +264,12 @@ impl Discovery {
         if to == self.shared().me() {
             return Ok(self.shared().descriptions.get(&id));
         }
+
         let link = self.reach.connect(peer).await.map_err(|error| match error {
             DialError::ShuttingDown => Error::Cancelled,
             source => Error::Unreachable { peer: to, source: source.into() },
         })?;
+
         match send_request(self.shared(), &link, &DiscoveryRequest::Describe(id)).await {
             Ok((DiscoveryResponse::Description(description), _)) => Ok(description),
             // The peer's release does not know this request.
@@ -509,6 +511,7 @@ impl Discovery {
             let leave = move || directory.leave();
             self.tasks.blocking("discovery.local.leave", leave).await;
         }
+
         let (done, departed) = oneshot::channel();
         let goodbye = async {
             if self.reach.commands.send(Command::Depart(done)).await.is_ok() {

@@ -52,6 +52,7 @@ impl Incarnation {
         if theirs < ours {
             return RunConflictAction::Nothing;
         }
+
         let is_young = now.saturating_duration_since(self.born) < YOUNG;
         match theirs.checked_add(1) {
             Some(start) if theirs <= self.abandoned_start && self.spare_renewals > 0 => {

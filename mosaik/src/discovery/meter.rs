@@ -52,6 +52,7 @@ impl Metered for DiscoveryMeter {
         let neighbors = counts.neighbors.load(Ordering::Relaxed) as u64;
         sample.add(&telemetry::CATALOG_SIZE, size);
         sample.add(&telemetry::GOSSIP_NEIGHBORS, neighbors);
+
         for (metric, counter) in [
             (&telemetry::CATALOG_SYNCS, &counts.syncs),
             (&telemetry::PEERS_DISCOVERED, &counts.discovered),
@@ -60,6 +61,7 @@ impl Metered for DiscoveryMeter {
         ] {
             sample.add(metric, counter.load(Ordering::Relaxed));
         }
+
         shared.ticket_refusals.sample(sample);
         for (reason, count) in shared.refusals().iter() {
             sample.of_reason(None, &telemetry::DISCOVERY_REFUSALS, format!("{reason:?}"), count);

@@ -92,12 +92,14 @@ impl FromStr for NodeTicket {
         if digits.len() > MAX_TEXT_BYTES {
             return Err(NodeTicketError::Text);
         }
+
         let bytes = from_base32(digits).ok_or(NodeTicketError::Text)?;
         let (content, sum) =
             bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(NodeTicketError::Checksum)?;
         if checksum(content) != *sum {
             return Err(NodeTicketError::Checksum);
         }
+
         let (id, addrs): (PeerId, Vec<TransportAddr>) =
             schema::decode(content).map_err(|_| NodeTicketError::Content)?;
         Ok(Self(EndpointAddr::from_parts(id, addrs)))
@@ -137,6 +139,7 @@ fn from_base32(text: &str) -> Option<Vec<u8>> {
             buffer &= (1 << bits) - 1;
         }
     }
+
     // The remaining bits pad the last digit and must be zero.
     (bits < 5 && buffer == 0).then_some(bytes)
 }

@@ -40,8 +40,11 @@ impl PurgedPeers {
     pub(super) fn add(&mut self, address: EndpointAddr, now: Instant) {
         if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&address.id) {
             let oldest = self.peers.iter().min_by_key(|(_, lost)| lost.since).map(|(id, _)| *id);
-            oldest.map(|id| self.peers.remove(&id));
+            if let Some(id) = oldest {
+                self.peers.remove(&id);
+            }
         }
+
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
         let next = now + backoff.pause();
         let lost = PurgedPeer { since: now, next, backoff, address };
@@ -71,7 +74,9 @@ impl PurgedPeers {
         if self.next().is_none_or(|at| at > now) {
             return Vec::new();
         }
+
         self.peers.retain(|peer, lost| lost.since + KEPT > now && !is_back(peer));
+
         let mut due = Vec::new();
         for lost in self.peers.values_mut().filter(|lost| lost.next <= now) {
             if due.len() == MAX_DIALS {

@@ -37,6 +37,7 @@ impl AddressBook {
             signed.or_else(|| state.visible.unsigned(peer).cloned())
         });
         let local = self.local_entry_of(*peer).await.map(SignedPeerEntry::into_unsigned);
+
         let newest = match (known, local) {
             (Some(known), Some(local)) if local.is_newer_than(&known) => Some(local),
             (known, local) => known.or(local),
@@ -132,6 +133,7 @@ impl PeerConnector {
                 Err(DialError::ShuttingDown) => return Err(Error::Cancelled),
                 Err(source) => return Err(Error::Unreachable { peer, source: source.into() }),
             };
+
             match sync::initiate(self.shared(), &link).await {
                 Ok(learned) => {
                     let skew = ClockSkew::between(&link);

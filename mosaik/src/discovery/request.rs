@@ -153,33 +153,40 @@ pub(super) async fn send_request(
     link: &Link,
     request: &DiscoveryRequest,
 ) -> Result<(DiscoveryResponse, Duration), DiscoveryRequestError> {
-    let exchange = async {
-        let encoded = schema::encode(request).map_err(|_| MessageError::Encoding)?;
-        let limits = ReceiveLimits { bytes: request.response_limit(), time: TIMEOUT };
-        let (bytes, took) = link.request(StreamKind::Discovery, encoded, limits).await?;
-        // Decode the payload only if the response is of the expected kind.
-        let kind: DiscoveryResponseKind = decode_message(&bytes)?;
-        if kind == DiscoveryResponseKind::Unknown {
-            return Err(DiscoveryRequestError::Unknown);
-        }
-        if kind != request.response_kind() {
-            return Err(DiscoveryRequestError::Mismatch);
-        }
-        let response: DiscoveryResponse = decode_message(&bytes)?;
-        match (request, &response) {
-            (DiscoveryRequest::Fetch(peer), DiscoveryResponse::Entry(Some(entry)))
-                if entry.peer() != Some(*peer.as_bytes()) =>
-            {
-                Err(DiscoveryRequestError::Mismatch)
-            }
-            _ => Ok((response, took)),
-        }
-    };
-    let outcome = exchange.await;
+    let outcome = round_trip(link, request).await;
     if let Some(refusal) = outcome.as_ref().err().and_then(DiscoveryRequestError::refusal) {
         shared.refusals().count(refusal);
     }
     outcome
+}
+
+/// Sends the request and returns the response that matches it, with the time it took.
+async fn round_trip(
+    link: &Link,
+    request: &DiscoveryRequest,
+) -> Result<(DiscoveryResponse, Duration), DiscoveryRequestError> {
+    let encoded = schema::encode(request).map_err(|_| MessageError::Encoding)?;
+    let limits = ReceiveLimits { bytes: request.response_limit(), time: TIMEOUT };
+    let (bytes, took) = link.request(StreamKind::Discovery, encoded, limits).await?;
+
+    // Decode the payload only if the response is of the expected kind.
+    let kind: DiscoveryResponseKind = decode_message(&bytes)?;
+    if kind == DiscoveryResponseKind::Unknown {
+        return Err(DiscoveryRequestError::Unknown);
+    }
+    if kind != request.response_kind() {
+        return Err(DiscoveryRequestError::Mismatch);
+    }
+
+    let response: DiscoveryResponse = decode_message(&bytes)?;
+    match (request, &response) {
+        (DiscoveryRequest::Fetch(peer), DiscoveryResponse::Entry(Some(entry)))
+            if entry.peer() != Some(*peer.as_bytes()) =>
+        {
+            Err(DiscoveryRequestError::Mismatch)
+        }
+        _ => Ok((response, took)),
+    }
 }
 
 /// Serves one request of a peer. Unreadable and unknown requests count as refusals.
@@ -190,8 +197,11 @@ pub(super) async fn serve(
     recv: RecvStream,
 ) {
     let count = |refusal: Option<Refusal>| {
-        refusal.into_iter().for_each(|refusal| shared.refusals().count(refusal));
+        if let Some(refusal) = refusal {
+            shared.refusals().count(refusal);
+        }
     };
+
     let limits = ReceiveLimits { bytes: REQUEST_LIMIT, time: TIMEOUT };
     let exchange = async {
         let mut exchange = Exchange::new(StreamKind::Discovery, link.clone(), (send, recv));
@@ -203,9 +213,11 @@ pub(super) async fn serve(
                 DiscoveryResponse::Unknown
             }
         };
+
         let response = schema::encode(&response).map_err(|_| CloseReason::ProtocolViolation);
         exchange.respond(response, Instant::now() + TIMEOUT).await
     };
+
     let outcome: Result<(), RequestError> = exchange.await;
     if let Err(error) = outcome {
         count(match &error {

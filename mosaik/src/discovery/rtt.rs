@@ -67,6 +67,7 @@ impl Probes {
             let _ = self.0.subscribe().wait_for(|probed| !probed.contains(&peer)).await;
             return;
         }
+
         let _guard = RttProbeGuard { probes: self, peer };
         if let Some(sample) = measure(reach, to).await {
             reach.shared().sample_rtt(&peer, sample);
@@ -90,6 +91,7 @@ async fn measure(reach: &PeerConnector, to: EndpointAddr) -> Option<Duration> {
     if let Some(rtt) = reach.transport.link(&to.id).and_then(|link| link.rtt()) {
         return Some(rtt);
     }
+
     let peer = to.id;
     let link = match reach.connect(to).await {
         Ok(link) => link,
@@ -98,6 +100,7 @@ async fn measure(reach: &PeerConnector, to: EndpointAddr) -> Option<Duration> {
             return None;
         }
     };
+
     match send_request(reach.shared(), &link, &DiscoveryRequest::Ping).await {
         Ok((_, took)) => Some(took),
         Err(error) => {

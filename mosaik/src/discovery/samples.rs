@@ -25,12 +25,14 @@ pub fn made_up_entries(
         let mut seed = [7; 32];
         seed[..8].copy_from_slice(&number.to_le_bytes());
         let key = SecretKey::from_bytes(&seed);
+
         let address = EndpointAddr::new(key.public()).with_ip_addr(([192, 0, 2, 1], 4433).into());
         let version = PeerEntryVersion::new(micros(now), micros(now));
         let entry = PeerEntry::starting(network, address, version)
             .add_tags([Tag::from_u64(number % 7), Tag::from_u64(number % 11)])
             .add_streams([StreamId::from_u64(number % 5), StreamId::from_u64(number % 3)])
             .at_version(version);
+
         let interval = Config::default().announce_interval;
         let beat = Beat::sign(&key, &tag, version, micros(now), interval);
         let signed = entry.sign(&key).expect("it is signed with its own key, and is small");

@@ -107,6 +107,7 @@ impl PeerSearch {
         {
             return Some(ExpectedPeer::Bootstrap(name.clone()));
         }
+
         if state.has_synced {
             let met_at = state.identified_at.or(self.transport.first_id_request())?;
             return (met_at.elapsed() < REDIAL_TIME).then_some(ExpectedPeer::Redial);

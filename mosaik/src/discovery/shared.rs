@@ -112,6 +112,7 @@ impl DiscoveryState {
             .add_labels(config.labels.clone());
         let tickets = config.tickets.iter().cloned();
         let entry = tickets.fold(entry, PeerEntry::add_ticket).at_version(version);
+
         let tag = rules.tag;
         let state = CatalogState::new(rules, entry.sign(&key)?);
         Ok(Self {
@@ -212,6 +213,7 @@ impl DiscoveryState {
                 self.catalog.set(guard.state.catalog());
                 guard.want_tickets_of_met(&effects.changes, &self.wanted);
             }
+
             if events == EventMode::Emit {
                 for event in &effects.events {
                     self.counts.count_event(event);
@@ -220,6 +222,7 @@ impl DiscoveryState {
             }
             result
         };
+
         for CatalogChange { peer, old, new, .. } in &effects.changes {
             let start = |entry: &Option<PeerEntry>| {
                 entry.as_ref().map_or(0, |entry| entry.update_version().start())
@@ -231,7 +234,10 @@ impl DiscoveryState {
         if let Some(start) = effects.newer_self {
             (self.on_notice)(Notice::NewStart(self.me(), start));
         }
-        effects.to_validate.iter().for_each(|peer| self.validate(peer, events));
+
+        for peer in &effects.to_validate {
+            self.validate(peer, events);
+        }
         result
     }
 
@@ -262,6 +268,7 @@ impl DiscoveryState {
         let merge = |claim, input| {
             self.change(|state, effects| state.merge_with(claim, input, now, effects))
         };
+
         let entry = match &input {
             PeerUpdate::Entry(entry) => self.gate.is_some().then(|| entry.clone()),
             PeerUpdate::Beat(_) | PeerUpdate::Departure(_) => None,
@@ -273,6 +280,7 @@ impl DiscoveryState {
         {
             merged = merge(RetentionHints { is_admitted: true, ..claim }, PeerUpdate::Entry(entry));
         }
+
         if merged == Err(Refusal::Future) {
             self.notice_skew(ClockSkew { peer, ours: date(now), theirs: date(dated) });
         }
@@ -314,12 +322,13 @@ impl DiscoveryState {
         if !entry.is_of(&self.tag) {
             return self.counted::<()>(Err(Refusal::Foreign)).is_ok();
         }
+
         let now = self.now();
         let version = entry.update_version();
         let peer = *entry.id();
-        let known = |state: &CatalogState| state.record(&peer).map(|entry| entry.update_version());
         let (before, merged) = self.change_and(EventMode::Silent, |state, effects| {
-            (known(state), state.merge(PeerUpdate::Entry(entry), now, effects))
+            let before = state.record(&peer).map(|known| known.update_version());
+            (before, state.merge(PeerUpdate::Entry(entry), now, effects))
         });
         self.counted(merged).is_ok() && before != Some(version)
     }
@@ -357,6 +366,7 @@ impl DiscoveryState {
             Some(known) if raw.is_known_as(&known) => known,
             known => raw.verify(&self.tag, |_| known)?,
         };
+
         if !entry.attach_tickets(tickets) {
             self.refusals.count(Refusal::Forged);
         }
@@ -393,6 +403,7 @@ impl DiscoveryState {
             self.catalog.set(state.catalog());
             Ok::<_, Error>(())
         })?;
+
         self.edited.notify_one();
         Ok(())
     }
@@ -419,11 +430,13 @@ impl DiscoveryState {
     fn validate(&self, peer: &PeerId, events: EventMode) {
         let Some(gate) = &self.gate else { return };
         let Some(entry) = self.read(|state| state.record(peer)) else { return };
+
         let now = self.date();
         let verdict = gate.validate(&entry, now, &self.ticket_refusals);
         self.change_and(events, |state, effects| {
             state.apply_verdict(&entry, verdict, now, effects)
         });
+
         if gate.lacks_tickets(&entry) {
             self.want_tickets(*peer);
         }
@@ -469,6 +482,7 @@ impl DiscoveryState {
             let claim = RetentionHints { is_met: true, is_admitted };
             self.change(|state, effects| state.attach_tickets(claim, peer, tickets, effects))
         };
+
         let mut attached = attach(false, tickets.clone());
         if attached == Err(Refusal::Full)
             && let Some(mut entry) = self.read(|state| state.record(peer))
@@ -478,6 +492,7 @@ impl DiscoveryState {
                 attached = attach(true, tickets);
             }
         }
+
         let _ = self.counted(attached);
     }
 

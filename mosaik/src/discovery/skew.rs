@@ -62,6 +62,7 @@ impl Skews {
         if self.reported.get(peer).is_some_and(|at| *at + REPORT_INTERVAL > now) {
             return false;
         }
+
         if self.reported.len() >= MAX_PEERS {
             self.reported.retain(|_, at| *at + REPORT_INTERVAL > now);
         }

@@ -63,17 +63,20 @@ pub(crate) fn start(parts: DiscoveryParts) -> Result<Discovery, Error> {
     let DiscoveryParts { tasks, config, gate, network_name, .. } = parts;
     let addresses = transport.addr();
     let address = addresses.borrow().clone();
+
     let (notices_sender, notices) = mpsc::channel(COMMANDS_BACKLOG);
     // A full queue may drop notices: the hello of a peer's new run also closes the old
     // connections, and the other notices recur.
     let on_notice = move |notice| {
         let _ = notices_sender.try_send(notice);
     };
+
     let start = transport.start();
     let me = secret_key.public();
     let shared =
         DiscoveryState::new(network_id, secret_key, clock, &config, start, address, on_notice)?;
     let shared = Arc::new(shared.with_gate(gate));
+
     let local = open_local_directory(&config, &network_id, me, &shared);
     let book = AddressBook { shared, local, tasks: tasks.clone() };
     let (commands, commands_received) = mpsc::channel(COMMANDS_BACKLOG);
@@ -85,6 +88,7 @@ pub(crate) fn start(parts: DiscoveryParts) -> Result<Discovery, Error> {
     let search = Arc::new(PeerSearch::new(transport.clone()));
     let reach = PeerConnector { book, transport, commands, search };
     serve(&reach, gossip.clone());
+
     let inputs = DiscoveryInputs {
         commands: commands_received,
         links: reach.transport.events(),
@@ -93,6 +97,7 @@ pub(crate) fn start(parts: DiscoveryParts) -> Result<Discovery, Error> {
     };
     let worker = Worker::new(reach.clone(), &config, random.clone(), tasks.clone(), gossip);
     tasks.spawn("discovery.worker", worker.run(inputs));
+
     let config = Arc::new(config);
     let probes = Probes::default();
     let probing = rtt::run(reach.clone(), probes.clone(), config.clone(), random);
@@ -111,6 +116,7 @@ fn open_local_directory(
     if !config.local {
         return None;
     }
+
     let directory = LocalDirectory::new(config.local_directory.as_deref(), network, me);
     match directory.keep(&shared.local()) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return None,
@@ -129,10 +135,12 @@ fn serve(reach: &PeerConnector, gossip: Gossip) {
         let book = book.clone();
         Box::pin(async move { book.lookup(&peer).await })
     }));
+
     reach.transport.serve(StreamKind::Gossip, move |link, send, recv| {
         let gossip = gossip.clone();
         async move { gossip.serve(link, send, recv).await }
     });
+
     let shared = reach.shared().clone();
     let commands = reach.commands.clone();
     let limiter = Arc::new(CatalogSyncLimiter::new());
@@ -142,6 +150,7 @@ fn serve(reach: &PeerConnector, gossip: Gossip) {
         let limiter = limiter.clone();
         async move { worker::serve_sync(&shared, &limiter, &commands, link, send, recv).await }
     });
+
     let shared = reach.shared().clone();
     reach.transport.serve(StreamKind::Discovery, move |link, send, recv| {
         let shared = shared.clone();
@@ -178,6 +187,7 @@ pub(super) fn run_sources(
     });
     #[cfg(not(feature = "dht"))]
     let dht = None;
+
     let sources = [
         local.map(|source| Box::new(source) as Box<dyn PeerSource>),
         bootstrap.map(|source| Box::new(source) as Box<dyn PeerSource>),

@@ -209,11 +209,13 @@ impl<'a> CatalogSync<'a> {
     async fn initiate(&mut self, by_parts: bool) -> Result<(), SyncError> {
         // Refresh this node's heartbeat, which is part of the summary.
         self.shared.local();
+
         let summary = if by_parts && self.shared.catalog().signed_peers_count() > MAX_SMALL {
             let digests = self.shared.read(exchange::digests);
             self.send_page(&Page::Digests(digests.to_bytes())).await?;
             self.end_round().await?;
             let parts = self.receive().await?.differing.ok_or(SyncError::OutOfTurn)?;
+
             let now = self.shared.now();
             let summary = self.shared.read(|state| exchange::summaries_of_parts(state, parts, now));
             if parts.is_empty() && summary.is_empty() {
@@ -224,16 +226,19 @@ impl<'a> CatalogSync<'a> {
         } else {
             self.shared.read(exchange::summaries)
         };
+
         let offered = summary.len();
         for page in summary.chunks(PAGE_ITEMS) {
             self.send_page(&Page::Summary(page.to_vec())).await?;
         }
         drop(summary);
         self.end_round().await?;
+
         let round = self.receive().await?;
         let wants = Want::once_each(round.wants, offered).ok_or(SyncError::TooMuch)?;
         self.send_wanted(&wants).await?;
         self.end_round().await?;
+
         self.receive().await?;
         self.writer.finish();
         Ok(())
@@ -242,6 +247,7 @@ impl<'a> CatalogSync<'a> {
     async fn accept(&mut self) -> Result<(), SyncError> {
         let mut round = self.receive().await?;
         self.shared.local();
+
         let mut parts = CatalogParts::ALL;
         if let Some(digests) = &round.digests {
             parts = self.shared.read(exchange::digests).differing(digests);
@@ -256,11 +262,13 @@ impl<'a> CatalogSync<'a> {
                 None => return Err(SyncError::OutOfTurn),
             }
         }
+
         let peer = self.peer;
         let (lacking, wants) =
             self.shared.read(|state| exchange::compare(state, &peer, &round.summary, parts));
         // Free the summary now, since sending the response may take long.
         drop(round);
+
         self.send_wanted(&lacking).await?;
         drop(lacking);
         for page in wants.chunks(PAGE_ITEMS) {
@@ -268,6 +276,7 @@ impl<'a> CatalogSync<'a> {
         }
         drop(wants);
         self.end_round().await?;
+
         self.receive().await?;
         self.end_round().await?;
         self.writer.finish();
@@ -290,6 +299,7 @@ impl<'a> CatalogSync<'a> {
             weight += item.len();
             page.push(item);
         }
+
         if page.is_empty() { Ok(()) } else { self.send_page(&Page::Items(page)).await }
     }
 
@@ -314,6 +324,7 @@ impl<'a> CatalogSync<'a> {
                 return Ok(());
             }
         };
+
         let entry_of = match &item {
             SyncItem::Entry(entry) => entry.peer(),
             SyncItem::Beat(_) | SyncItem::Departure(_) => None,
@@ -324,6 +335,7 @@ impl<'a> CatalogSync<'a> {
         {
             self.learned.extend(self.shared.read(|state| state.id_of(&peer)));
         }
+
         if merged == Err(Refusal::Forged) { Err(SyncError::Forged) } else { Ok(()) }
     }
 
@@ -354,6 +366,7 @@ impl<'a> CatalogSync<'a> {
                 page => page?.ok_or(SyncError::OutOfTurn)?,
             };
             is_begun = true;
+
             match page {
                 Page::Summary(page) => round.take_summary(page)?,
                 Page::Wants(page) => round.wants.extend(page),

@@ -185,6 +185,7 @@ impl Worker {
                 }
                 () = sleep_until(deadline) => {}
             }
+
             self.tick(Instant::now());
             self.shared.counts.neighbors(self.neighbors.count());
         }
@@ -258,14 +259,20 @@ impl Worker {
     fn on_synced(&mut self, peer: PeerId, learned: &[PeerId], now: Instant) {
         self.jobs.reach.search.on_synced();
         self.syncs.compared(peer, self.start_of(&peer), now);
+
         // The peer may have led to a part of the network that the neighbours know nothing of.
-        learned.iter().for_each(|learned| self.forward_news(learned, Some(peer)));
+        for learned in learned {
+            self.forward_news(learned, Some(peer));
+        }
         if learned.len() >= MAX_LEARNED {
-            self.neighbors_except(&peer).into_iter().for_each(|other| self.syncs.want(other, now));
+            for other in self.neighbors_except(&peer) {
+                self.syncs.want(other, now);
+            }
         }
         if self.transport().link(&peer).is_some_and(|link| link.version() < gossip::SINCE_VERSION) {
             self.syncs.want(peer, now + COMPARE_PAUSE);
         }
+
         self.choose_neighbors(now);
     }
 
@@ -282,6 +289,7 @@ impl Worker {
                 let peer = link.peer();
                 self.jobs.reach.search.on_connected();
                 self.shared.change(|state, _| state.set_met(&peer, true));
+
                 // The hello may have carried a record that the neighbours lack.
                 self.forward_news(&peer, None);
                 let stagger = if self.shared.me() < peer { Duration::ZERO } else { SYNC_STAGGER };
@@ -291,6 +299,7 @@ impl Worker {
                     now + SYNC_DELAY + stagger,
                     now,
                 );
+
                 self.own_run.compare_clocks(&link);
                 if self.own_tickets.changed_during_hello(now) {
                     self.jobs.report_tickets(link);
@@ -329,7 +338,9 @@ impl Worker {
         self.schedule.prompt(now);
         let shown = self.shared.read(|state| state.local().tickets().keys().copied().collect());
         if self.own_tickets.update(shown, now) {
-            self.transport().links().into_iter().for_each(|link| self.jobs.report_tickets(link));
+            for link in self.transport().links() {
+                self.jobs.report_tickets(link);
+            }
         }
     }
 
@@ -338,6 +349,7 @@ impl Worker {
         while address.addrs.len() > MAX_ADDRESSES {
             address.addrs.pop_last();
         }
+
         if *self.shared.catalog().local().address() == address {
             return;
         }
@@ -348,6 +360,7 @@ impl Worker {
         if let Err(error) = edited {
             tracing::warn!(%error, "the new address of this node is not announced");
         }
+
         self.chooser.on_address_change();
         self.choose_neighbors(Instant::now());
     }
@@ -374,7 +387,9 @@ impl Worker {
         if self.own_run.detect_clock_jump(now) {
             self.purged.reset_backoffs(now);
         }
+
         self.purge(now);
+
         if self.healing.is_due(now, &self.random) {
             self.choose_neighbors(now);
             if self.neighbors.count() < NEIGHBORS_MIN {
@@ -384,6 +399,7 @@ impl Worker {
         if self.chooser.next().is_some_and(|at| at <= now) {
             self.choose_neighbors(now);
         }
+
         if self.random_syncs.is_due(now, &self.random) {
             self.sync_with_random_peer(now);
         }
@@ -393,6 +409,7 @@ impl Worker {
         for (peer, wanted) in self.tickets.begin(now) {
             self.jobs.fetch_tickets(peer, wanted);
         }
+
         self.announce(now);
     }
 
@@ -405,7 +422,10 @@ impl Worker {
             let gone = effects.changes.iter().filter(|change| change.new.is_none());
             gone.filter_map(|change| Some(change.old.as_ref()?.address().clone())).collect()
         });
-        silent.into_iter().for_each(|address| self.purged.add(address, now));
+        for address in silent {
+            self.purged.add(address, now);
+        }
+
         let catalog = self.shared.catalog();
         let is_back = |peer: &PeerId| catalog.get_signed(peer).is_some();
         let jitter = |pause| self.random.jittered(pause, RETRIES_JITTER);
@@ -420,12 +440,14 @@ impl Worker {
         // Correct the connected flags after failed hellos and missed events.
         let met = self.transport().links().iter().map(Link::peer).collect();
         self.shared.change(|state, _| state.set_all_met(&met));
+
         // A new node syncs only with connected peers: they know as much and cost no dial.
         let is_steady = self.random_syncs.is_steady();
         let is_eligible = |peer: &PeerId| is_steady || self.transport().link(peer).is_some();
         for peer in random_peers(&self.shared.catalog(), 1, is_eligible, &self.random) {
             self.syncs.want(peer, now);
         }
+
         // A candidate may belong to a partition that no known peer has seen.
         if is_steady {
             self.contact_candidates();
@@ -438,6 +460,7 @@ impl Worker {
             self.random.jittered(interval, self.announce_jitter)
         };
         let Some(due) = self.schedule.due(now, interval) else { return };
+
         // Signs a new heartbeat, if the last one is old.
         self.shared.local();
         let news = match due {

@@ -44,17 +44,18 @@ impl CatalogCapacity {
         if self.keys.get(&peer).copied() == key {
             return;
         }
+
         let old = match key {
             Some(key) => self.keys.insert(peer, key),
             None => self.keys.remove(&peer),
         };
-        if let Some(old) = old {
+        if let Some(old @ (_, Reverse(size))) = old {
             self.order.remove(&(old, peer));
-            self.bytes -= old.1.0;
+            self.bytes -= size;
         }
-        if let Some(key) = key {
+        if let Some(key @ (_, Reverse(size))) = key {
             self.order.insert((key, peer));
-            self.bytes += key.1.0;
+            self.bytes += size;
         }
     }
 
@@ -70,10 +71,11 @@ impl CatalogCapacity {
         limits: CatalogLimits,
     ) -> Option<Vec<PeerId>> {
         let own = self.keys.get(peer);
-        let mut bytes = self.bytes - own.map_or(0, |key| key.1.0) + size;
+        let mut bytes = self.bytes - own.map_or(0, |(_, Reverse(held))| *held) + size;
         let mut peers = self.keys.len() + usize::from(own.is_none());
         let claim = (priority, Reverse(size));
         let mut victims = Vec::new();
+
         // Traces take no bytes, so they are dropped only if there are too many peers.
         let first = if peers > limits.peers {
             RetentionPriority::Trace
@@ -84,13 +86,15 @@ impl CatalogCapacity {
             if bytes <= limits.bytes && peers <= limits.peers || *key >= claim {
                 break;
             }
-            let is_of_use = peers > limits.peers || key.1.0 > 0;
+            let (_, Reverse(freed)) = *key;
+            let is_of_use = peers > limits.peers || freed > 0;
             if victim != peer && is_of_use {
-                bytes -= key.1.0;
+                bytes -= freed;
                 peers -= 1;
                 victims.push(*victim);
             }
         }
+
         (bytes <= limits.bytes && peers <= limits.peers).then_some(victims)
     }
 }

@@ -138,6 +138,7 @@ pub(crate) fn gossip_item(state: &CatalogState, peer: &PeerId, news: News) -> Op
         Some(known) => (known.entry(), known.beat(), known.departure()),
         None => return None,
     };
+
     match (entry.filter(|entry| entry.is_gossiped()), beat, departure) {
         (Some(entry), beat, _) if news == News::Record || beat.is_none() => {
             Some(SyncItem::Entry(entry.clone().with_beat(beat.cloned()).to_raw()))
@@ -164,6 +165,7 @@ pub(crate) fn compare(
         theirs.iter().map(|summary| (&summary.peer, summary)).collect();
     let mine = summaries(state);
     let step = state.beat_step();
+
     let lacking = mine
         .iter()
         .filter(|mine| match by_peer.get(&mine.peer) {
@@ -173,6 +175,7 @@ pub(crate) fn compare(
         })
         .collect();
     let lacking = newest_first(lacking, &by_peer);
+
     let mine: HashMap<&RawPeerId, &Summary> =
         mine.iter().map(|summary| (&summary.peer, summary)).collect();
     let wanted = theirs
@@ -184,6 +187,7 @@ pub(crate) fn compare(
         })
         .collect();
     let wants = newest_first(wanted, &mine);
+
     (lacking, wants)
 }
 
@@ -192,6 +196,7 @@ pub(crate) fn wanted_item(state: &CatalogState, want: &Want) -> Option<SyncItem>
     let me = state.local().id();
     let is_own = want.peer == *me.as_bytes();
     let peer = if is_own { me } else { state.known().get_key_value(&want.peer)?.0 };
+
     if let Some(record) = state.record(peer) {
         return Some(match record.beat() {
             Some(beat) if Some(record.update_version()) == want.version => {
@@ -203,6 +208,7 @@ pub(crate) fn wanted_item(state: &CatalogState, want: &Want) -> Option<SyncItem>
             _ => SyncItem::Entry(record.to_raw()),
         });
     }
+
     let departure = state.known().get(peer)?.departure()?;
     Some(SyncItem::Departure(Raw::from(departure.clone())))
 }
@@ -264,11 +270,13 @@ impl CatalogParts {
 /// network's size, which a new node learns as records arrive.
 fn newest_first(mut better: Vec<&Summary>, known: &HashMap<&RawPeerId, &Summary>) -> Vec<Want> {
     better.sort_unstable_by_key(|summary| Reverse(summary.alive_at()));
-    let want = |summary: &&Summary| Want {
-        peer: summary.peer,
-        version: known.get(&summary.peer).and_then(|known| known.entry_version()),
-    };
-    better.iter().map(want).collect()
+    better
+        .iter()
+        .map(|summary| Want {
+            peer: summary.peer,
+            version: known.get(&summary.peer).and_then(|known| known.entry_version()),
+        })
+        .collect()
 }
 
 impl Summary {

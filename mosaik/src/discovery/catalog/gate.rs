@@ -41,6 +41,7 @@ impl PeerAdmissions {
         if matter != Some(GateStatus::matter(entry)) {
             return false;
         }
+
         let granted = verdict.renew(known.pass.granted.ok(), now);
         let review_at = micros(match granted {
             Ok(Expiration::At(date)) => date.min(now + REVIEW_INTERVAL),
@@ -49,6 +50,7 @@ impl PeerAdmissions {
         if let Err(denial) = granted {
             tracing::debug!(peer = %peer.fmt_short(), ?denial, "peer not admitted");
         }
+
         self.cancel_review(peer, known);
         self.reviews.insert((review_at, peer));
         known.pass = GateStatus { granted, validated: matter, review_at: Some(review_at) };
@@ -68,7 +70,9 @@ impl PeerAdmissions {
 
     /// Takes a peer whose admission has expired or is due for review.
     pub(super) fn pop_due(&mut self, now: u64) -> Option<PeerId> {
-        self.next_review().filter(|date| *date <= now)?;
+        if self.next_review()? > now {
+            return None;
+        }
         self.reviews.pop_first().map(|(_, peer)| peer)
     }
 
@@ -81,8 +85,9 @@ impl PeerAdmissions {
         if !self.gated {
             return Ok(());
         }
-        let until =
-            known.filter(|known| known.entry().is_some()).ok_or(Denial::Pending)?.pass.granted?;
+
+        let known = known.filter(|known| known.entry().is_some()).ok_or(Denial::Pending)?;
+        let until = known.pass.granted?;
         if until.is_expired_at(now) { Err(Denial::Invalid) } else { Ok(()) }
     }
 

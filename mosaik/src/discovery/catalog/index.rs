@@ -46,9 +46,12 @@ impl PeerIndex {
         let sender = self.watched.entry(thing).or_insert_with(|| {
             let having = catalog.peers().filter(|entry| (self.things)(entry).contains(&thing));
             let mut peers = IndexedPeers::default();
-            having.for_each(|entry| peers.insert(*entry.id(), IndexedRecord::new(entry.clone())));
+            for entry in having {
+                peers.insert(*entry.id(), IndexedRecord::new(entry.clone()));
+            }
             watch::Sender::new(peers)
         });
+
         let receiver = sender.subscribe();
         let seen = IndexedPeers::default();
         PeerDeltas {
@@ -66,13 +69,14 @@ impl PeerIndex {
         if self.watched.is_empty() {
             return;
         }
+
         let none = BTreeSet::new();
         let [old, new] = [&change.old, &change.new]
             .map(|entry| entry.as_ref().map_or(&none, |entry| (self.things)(entry)));
         for thing in old.union(new) {
             let Some(sender) = self.watched.get(thing) else { continue };
             let has_it = new.contains(thing) && !change.hidden;
-            let entry = change.new.as_ref().filter(|_| has_it);
+            let entry = if has_it { change.new.as_ref() } else { None };
             sender.send_modify(|peers| {
                 let measured = peers.get(&change.peer).map_or(0, |listed| listed.measured);
                 let measured = measured.wrapping_add(u32::from(change.measured));
@@ -145,7 +149,8 @@ impl PeerDeltas {
     pub(crate) async fn next(&mut self) -> Option<Vec<PeerDelta>> {
         loop {
             if self.begun {
-                let local = OptionFuture::from(self.local.as_mut().map(|it| it.0.changed()));
+                let local =
+                    OptionFuture::from(self.local.as_mut().map(|(record, _)| record.changed()));
                 let second =
                     OptionFuture::from(self.second.as_mut().map(|(_, peers)| peers.changed()));
                 tokio::select! {
@@ -155,6 +160,7 @@ impl PeerDeltas {
                     Some(changed) = second => changed.ok()?,
                 }
             }
+
             let first = !std::mem::replace(&mut self.begun, true);
             let mut deltas = self.catch_up();
             deltas.extend(self.local_delta());
@@ -170,6 +176,7 @@ impl PeerDeltas {
         let things = (self.things)(&record);
         let has_second = self.second.as_ref().is_some_and(|(thing, _)| things.contains(thing));
         let now = (has_second || things.contains(&self.thing)).then_some(record);
+
         match (std::mem::replace(listed, now.clone()), now) {
             (None, Some(now)) => Some(PeerDelta::Added(now)),
             (Some(before), Some(now)) if before != now => Some(PeerDelta::Updated(now)),
@@ -198,6 +205,7 @@ impl PeerDeltas {
                 DiffItem::Remove(peer, _) => PeerDelta::Removed(*peer),
             })
             .collect();
+
         self.seen = now;
         deltas
     }

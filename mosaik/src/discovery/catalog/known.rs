@@ -116,6 +116,7 @@ impl CatalogPeer {
         if Some(entry.update_version()) <= self.departed_version() {
             return PeerMergeOutcome::Older;
         }
+
         match &self.entry {
             Some(known) if *known == entry => {
                 self.attach_tickets(entry.tickets().values().cloned());
@@ -143,6 +144,7 @@ impl CatalogPeer {
         if Some(beat.version()) <= self.departed_version() {
             return PeerMergeOutcome::Older;
         }
+
         match &self.beat {
             Some(known) if *known == beat => PeerMergeOutcome::Known,
             Some(known) if !beat.supersedes(known) => PeerMergeOutcome::Older,
@@ -159,6 +161,7 @@ impl CatalogPeer {
             Some(known) if !departure.supersedes(known) => return PeerMergeOutcome::Older,
             _ => {}
         }
+
         let ended = departure.version();
         self.departed = Some(departure);
         self.entry.take_if(|entry| entry.update_version() <= ended);
@@ -185,6 +188,7 @@ impl CatalogPeer {
             alive_at: self.alive_at(),
             interval: self.beat.as_ref().map_or(0, Beat::interval),
         };
+
         let gossiped = &self.gossiped;
         let news = if (known.entry, &known.departed) != (gossiped.entry, &gossiped.departed) {
             News::Record
@@ -196,6 +200,7 @@ impl CatalogPeer {
         } else {
             return None;
         };
+
         self.gossiped = known;
         self.spent_until = self.spent_until(now, rules).saturating_add(rules.gossip_pause());
         Some(news)

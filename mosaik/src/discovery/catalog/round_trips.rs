@@ -33,6 +33,7 @@ impl RoundTrips {
         let mut is_news = true;
         let estimate = self.estimates.entry(*peer).and_modify(|known| is_news = known.take(sample));
         let rtt = estimate.or_insert_with(|| Estimate::of(sample)).smoothed();
+
         let is_slow = max_rtt.is_some_and(|max| rtt > max);
         let was_slow = match is_slow {
             true => self.slow.insert(*peer).is_some(),

@@ -174,6 +174,7 @@ impl CatalogState {
             return Err(Refusal::OwnId);
         }
         input.check_dates(now, &self.rules, self.size())?;
+
         let mut known = self.known.get(&peer).cloned().unwrap_or_default();
         known.is_met |= claim.is_met;
         let joined = match input {
@@ -188,11 +189,13 @@ impl CatalogState {
             PeerUpdate::Departure(departure) => known.join_departure(departure),
         };
         let missing = known.is_missing();
+
         self.evict_for(&peer, &known, claim.is_admitted, effects)?;
         self.known.insert(peer, known);
         self.queue_expiry(peer);
         self.update_capacity(peer);
         self.update_visible(peer, effects);
+
         match joined {
             PeerMergeOutcome::Older => Err(Refusal::Stale),
             _ if missing => Ok(CatalogMergeOutcome::Missing(peer)),
@@ -235,6 +238,7 @@ impl CatalogState {
         let limits = CatalogLimits { bytes: self.rules.max_bytes, peers: MAX_PEERS };
         let priority = self.admissions.priority(known, is_admitted);
         let victims = self.capacity.victims(peer, priority, known.entry_bytes(), limits);
+
         for victim in victims.ok_or(Refusal::Full)? {
             if let Some(known) = self.known.remove(&victim) {
                 tracing::debug!(peer = %victim.fmt_short(), "catalog is full; dropping the peer");
@@ -308,6 +312,7 @@ impl CatalogState {
                 self.update_visible(peer, effects);
             }
         }
+
         let size = self.size();
         while let Some(Reverse((time, peer))) = self.expiries.peek().copied()
             && time < now
@@ -317,6 +322,7 @@ impl CatalogState {
             if known.queued != Some(time) {
                 continue;
             }
+
             known.queued = None;
             if known.expire(now, &self.rules, size).is_none() {
                 self.known.remove(&peer);
@@ -355,6 +361,7 @@ impl CatalogState {
             self.known.remove(&peer);
             return;
         };
+
         if known.queued.is_none_or(|queued| deadline < queued) {
             known.queued = Some(deadline);
             self.expiries.push(Reverse((deadline, peer)));
@@ -368,6 +375,7 @@ impl CatalogState {
             effects.to_validate.push(peer);
             return;
         }
+
         let known = self.known.get(&peer).filter(|known| self.admissions.is_admitted(known));
         let new = known.and_then(CatalogPeer::entry);
         self.visible.set_signed(peer, new, effects);
@@ -395,9 +403,11 @@ impl CatalogState {
         let Some(mut known) = self.known.get(peer).cloned() else {
             return Err(Refusal::Stale);
         };
+
         known.is_met |= claim.is_met;
         let all_named = known.attach_tickets(tickets);
         self.evict_for(peer, &known, claim.is_admitted, effects)?;
+
         if let Some(before) = self.known.get_mut(peer) {
             *before = known;
         }

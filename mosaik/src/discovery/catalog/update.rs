@@ -66,6 +66,7 @@ impl PeerUpdate {
             Self::Beat(beat) => (beat.time(), rules.patience(interval(Some(beat)), size)),
             Self::Departure(departure) => (departure.time(), rules.memory(size)),
         };
+
         if self.latest_date() > rules.latest(now) {
             Err(Refusal::Future)
         } else if alive.saturating_add(patience) < now {

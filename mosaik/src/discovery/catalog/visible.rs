@@ -56,25 +56,31 @@ impl VisiblePeers {
         if is_same {
             return;
         }
+
         let old = old.map(|entry| entry.entry().clone());
-        if let Some(name) = old.as_ref().filter(|_| new.is_none()).and_then(|it| it.label("name")) {
+        if new.is_none()
+            && let Some(name) = old.as_ref().and_then(|entry| entry.label("name"))
+        {
             self.departed_names.push_back((peer, name.into()));
             if self.departed_names.len() > MAX_NAMES {
                 self.departed_names.pop_front();
             }
         }
+
         let new = new.cloned();
         effects.events.push(match (&old, &new) {
             (None, Some(entry)) => Event::PeerDiscovered(entry.entry().clone()),
             (Some(_), Some(entry)) => Event::PeerUpdated(entry.entry().clone()),
             (_, None) => Event::PeerDeparted(peer),
         });
+
         let replaced = match new.is_some() {
             true => self.unsigned.remove(&peer),
             false => None,
         };
         let shown = new.as_ref().map(|entry| entry.entry().clone());
         effects.changes.push(self.change(peer, old.or(replaced), shown));
+
         if new.is_none() {
             self.rtts.remove(&peer);
         }
@@ -95,6 +101,7 @@ impl VisiblePeers {
         if self.signed.contains_key(&peer) || self.unsigned.get(&peer) == Some(&entry) {
             return false;
         }
+
         let entry = entry.with_network_id(network);
         let old = self.unsigned.insert(peer, entry.clone());
         effects.changes.push(self.change(peer, old, Some(entry)));

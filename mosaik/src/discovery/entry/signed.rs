@@ -56,10 +56,12 @@ impl SignedPeerEntry {
             return Err(Error::TicketsTooLarge { size, limit: MAX_TICKETS_BYTES });
         }
         label::check(entry.labels())?;
+
         let bytes = Bytes::from(entry.encode());
         if bytes.len() > MAX_ENTRY_BYTES {
             return Err(Error::TooLarge { size: bytes.len(), limit: MAX_ENTRY_BYTES });
         }
+
         let digest = blake3::hash(&bytes);
         let signature = key.sign(&signed_message(&digest));
         Ok(Self { entry, bytes, digest, signature, beat: None })
@@ -179,6 +181,7 @@ impl RawEntry {
         if entry.address().addrs.len() > MAX_ADDRESSES {
             return Err(Refusal::Oversized);
         }
+
         let known = known(entry.id());
         let known_beat = known.as_ref().and_then(SignedPeerEntry::beat);
         let beat = match (self.beat, known_beat) {
@@ -190,6 +193,7 @@ impl RawEntry {
         if beat.as_ref().is_some_and(|beat| beat.peer() != entry.id()) {
             return Err(Refusal::Forged);
         }
+
         let digest = blake3::hash(&self.bytes);
         if let Some(known) = known
             && known.digest == digest
@@ -197,6 +201,7 @@ impl RawEntry {
         {
             return Ok(known.with_beat(beat));
         }
+
         verify_signature(&entry, &digest, &self.signature)?;
         Ok(SignedPeerEntry { entry, bytes: self.bytes, digest, signature: self.signature, beat })
     }
@@ -220,6 +225,7 @@ impl RawEntry {
         if self.bytes.len() > MAX_ENTRY_BYTES {
             return Err(Refusal::Oversized);
         }
+
         // Bytes beyond the known fields are those of a later version. An older record
         // ends before the labels: the zeros read as no labels, and no functions.
         let bytes = [&self.bytes[..], &[0, 0]].concat();
@@ -228,6 +234,7 @@ impl RawEntry {
         let entry = former_starts
             .into_iter()
             .fold(PeerEntry::from_body(body), PeerEntry::with_former_start);
+
         if entry.has_too_large_tickets() {
             return Err(Refusal::Oversized);
         }

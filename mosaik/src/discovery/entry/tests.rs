@@ -47,8 +47,9 @@ fn ticket(class: &str, data: Vec<u8>) -> Ticket {
 fn tickets_come_and_go_and_count_the_version_up_only_when_they_do() {
     let first = entry(1);
     let (a, b, other) = (ticket("a", vec![1]), ticket("a", vec![2]), ticket("b", vec![1]));
-    let all =
-        [&a, &b, &other].into_iter().fold(first.clone(), |entry, it| entry.add_ticket(it.clone()));
+    let all = [&a, &b, &other]
+        .into_iter()
+        .fold(first.clone(), |entry, ticket| entry.add_ticket(ticket.clone()));
     assert!(all.is_newer_than(&first));
     assert!(!all.clone().add_ticket(a.clone()).is_newer_than(&all));
     assert_eq!((all.tickets().len(), all.tickets_of(a.class).count()), (3, 2));

@@ -35,10 +35,12 @@ fn inspect_news(shared: &DiscoveryState, item: &SyncItem) -> Result<PeerId, Refu
     if matches!(item, SyncItem::Entry(raw) if raw.has_tickets()) {
         return Err(Refusal::Malformed);
     }
+
     let peer = item.peer().ok_or(Refusal::Malformed)?;
     let known = shared.read(|state| state.id_of(&peer));
     // Prefer the catalog's copy of the id, because validating a key is slow.
     let peer = known.or_else(|| PeerId::from_bytes(&peer).ok()).ok_or(Refusal::Malformed)?;
+
     let now = shared.now();
     let may_gossip = shared.read(|state| state.may_gossip(&peer, now));
     if may_gossip { Ok(peer) } else { Err(Refusal::Flooded) }

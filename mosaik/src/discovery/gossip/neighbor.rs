@@ -90,6 +90,7 @@ impl Gossip {
         if link.version() < SINCE_VERSION {
             return Err(ChooseError::OlderProtocol);
         }
+
         let requesting = async {
             let (send, recv) = link.open(StreamKind::Gossip).await?;
             let mut writer = MessageWriter::new(send);
@@ -102,6 +103,7 @@ impl Gossip {
         };
         let (writer, reader) =
             timeout(RESPONSE_TIMEOUT, requesting).await.unwrap_or(Err(ChooseError::TimedOut))?;
+
         // If the peer has sent its own `Join` meanwhile, its stream is used instead.
         if let Some(outbox) = guard.agreed() {
             // When the worker is gone, the node is shutting down.
@@ -119,9 +121,11 @@ impl Gossip {
         if link.version() < SINCE_VERSION {
             return writer.reset(CloseReason::UnsupportedVersion);
         }
+
         let Ok(first) = timeout(READ_TIMEOUT, reader.next::<GossipMessage>()).await else {
             return writer.reset(CloseReason::Timeout);
         };
+
         match first {
             Ok(Some(GossipMessage::Join)) => match self.neighbors.accept(peer) {
                 Ok((_guard, outbox)) => {
@@ -201,6 +205,7 @@ impl Gossip {
                     weight = 0;
                 }
             }
+
             if !page.is_empty() {
                 send(&mut writer, page).await?;
             }
@@ -218,6 +223,7 @@ impl Gossip {
                 self.shared.refusals().count(Refusal::Flooded);
                 continue;
             }
+
             match decode_message(&item) {
                 Ok(item) => self.take_item(from, outbox, item).await,
                 Err(error) => self.count(&error),
@@ -233,10 +239,12 @@ impl Gossip {
             SyncItem::Beat(_) => News::Beat,
             SyncItem::Entry(_) | SyncItem::Departure(_) => News::Record,
         };
+
         // `merge_gossip` has counted the refusal.
         let Ok(GossipOutcome { peer, merged, news }) = merge_gossip(&self.shared, item) else {
             return;
         };
+
         if let Some(outbox) = outbox {
             outbox.remove(&peer, shown);
         }
@@ -253,8 +261,9 @@ impl Gossip {
     }
 
     fn count(&self, error: &MessageError) {
-        let refusal = Refusal::of_message(error);
-        refusal.into_iter().for_each(|refusal| self.shared.refusals().count(refusal));
+        if let Some(refusal) = Refusal::of_message(error) {
+            self.shared.refusals().count(refusal);
+        }
     }
 }
 

@@ -95,8 +95,10 @@ impl Neighbors {
     /// Registers an outgoing `Join`. Returns `None` if the peer is in the table already.
     pub(super) fn request(self: &Arc<Self>, peer: PeerId) -> Option<NeighborGuard> {
         let mut table = self.table.lock();
-        let is_new = !table.neighbors.contains_key(&peer);
-        is_new.then(|| self.enter(&mut table, peer, true, None))
+        if table.neighbors.contains_key(&peer) {
+            return None;
+        }
+        Some(self.enter(&mut table, peer, true, None))
     }
 
     /// Accepts or refuses a peer's `Join`.
@@ -115,6 +117,7 @@ impl Neighbors {
             None if table.neighbors.len() >= MAX_NEIGHBORS => return Err(CloseReason::NoCapacity),
             None => {}
         }
+
         let outbox = Arc::new(Outbox::new(self.beats_pause));
         Ok((self.enter(&mut table, peer, false, Some(outbox.clone())), outbox))
     }
@@ -146,10 +149,12 @@ impl NeighborGuard {
     pub(super) fn agreed(&self) -> Option<Arc<Outbox>> {
         let mut table = self.neighbors.table.lock();
         let neighbor = table.neighbors.get_mut(&self.peer)?;
-        (neighbor.stream == self.stream).then(|| {
-            let outbox = Arc::new(Outbox::new(self.neighbors.beats_pause));
-            neighbor.outbox.insert(outbox).clone()
-        })
+        if neighbor.stream != self.stream {
+            return None;
+        }
+
+        let outbox = Arc::new(Outbox::new(self.neighbors.beats_pause));
+        Some(neighbor.outbox.insert(outbox).clone())
     }
 }
 

@@ -57,6 +57,7 @@ impl AnnounceSchedule {
         if is_beat_due {
             self.beat_at = now + beat_interval();
         }
+
         if self.changes_at.take_if(|at| *at <= now).is_some() {
             if let Some(at) = self.next_change(now) {
                 self.changes_at = Some(at);
@@ -66,6 +67,7 @@ impl AnnounceSchedule {
             self.spent_until = Some(spent + CHANGES_PAUSE);
             return Some(DueAnnouncement::Entry);
         }
+
         is_beat_due.then_some(DueAnnouncement::Beat)
     }
 

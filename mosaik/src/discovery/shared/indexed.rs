@@ -103,6 +103,7 @@ impl IndexedCatalog {
         let is_alive = |beat: &Beat| {
             beat.version() == version && is_recent(beat.time()) && !self.state.has_outgrown(beat)
         };
+
         // A new record serves as a heartbeat, unless peers need the stretched interval or must
         // fetch the record.
         let is_enough = local.beat().is_none()
@@ -112,6 +113,7 @@ impl IndexedCatalog {
         if is_enough || local.beat().is_some_and(is_alive) {
             return local.clone();
         }
+
         let beat = Beat::sign(key, tag, version, now, interval);
         let local = local.clone().with_beat(Some(beat));
         self.state.set_local(local.clone());

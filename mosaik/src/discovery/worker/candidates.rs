@@ -89,6 +89,7 @@ impl Candidates {
         if found.get(&peer).is_some_and(|known| known.address == address) {
             return;
         }
+
         // Drop a random one: a peer could choose its id to exploit any fixed order.
         if found.len() >= MAX_CANDIDATES
             && !found.contains_key(&peer)
@@ -112,6 +113,7 @@ impl Candidates {
             .filter(|(peer, _)| !self.contacting.contains_key(*peer) && is_wanted(peer))
             .map(|(_, candidate)| candidate);
         let wanted: Vec<_> = wanted.collect();
+
         let least = wanted.iter().map(|candidate| candidate.failures).min()?;
         let best: Vec<_> = wanted.iter().filter(|one| one.failures == least).collect();
         best.get(random.below(best.len())).map(|candidate| candidate.address.clone())
@@ -139,9 +141,9 @@ impl Candidates {
     /// A peer was contacted.
     pub(super) fn reached(&mut self, peer: &PeerId) {
         self.contacting.remove(peer);
-        self.found.values_mut().filter_map(|found| found.get_mut(peer)).for_each(|candidate| {
+        for candidate in self.found.values_mut().filter_map(|found| found.get_mut(peer)) {
             candidate.failures = 0;
-        });
+        }
     }
 
     /// A peer could not be contacted.

@@ -59,6 +59,7 @@ pub(super) async fn fetch(reach: &PeerConnector, peer: PeerId, from: PeerId) -> 
         if !shared.read(|state| state.is_missing(&peer)) {
             return true;
         }
+
         let Some(link) = reach.transport.link(&from) else { return false };
         match send_request(shared, &link, &DiscoveryRequest::Fetch(peer)).await {
             Ok((response, _)) => {
@@ -69,6 +70,7 @@ pub(super) async fn fetch(reach: &PeerConnector, peer: PeerId, from: PeerId) -> 
                 return false;
             }
         }
+
         if !shared.read(|state| state.is_missing(&peer)) {
             return true;
         }

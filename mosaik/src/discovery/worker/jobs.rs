@@ -130,6 +130,7 @@ impl Jobs {
         // Not only the neighbours: a new node has none yet, but its connected peers know it.
         let mut notified = BTreeSet::new();
         let mut goodbyes = FuturesUnordered::new();
+
         loop {
             // Peers that admitted this node a moment ago know it as well.
             let links = transport.links().into_iter().filter(|link| notified.insert(link.peer()));
@@ -137,6 +138,7 @@ impl Jobs {
             if hellos_done && goodbyes.is_empty() {
                 return;
             }
+
             tokio::select! {
                 () = &mut hellos, if !hellos_done => hellos_done = true,
                 Some(()) = goodbyes.next() => {}

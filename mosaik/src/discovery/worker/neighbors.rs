@@ -46,6 +46,7 @@ impl NeighborChooser {
         if missing == 0 {
             return Vec::new();
         }
+
         self.backoffs.expire(now);
         let is_free =
             |peer: &PeerId| !neighbors.contains(peer) && !self.backoffs.contains(peer, now);

@@ -60,11 +60,13 @@ impl OwnRun {
     /// Returns true if the clock jumped back by more than `max_time_drift`. The record is then signed
     /// again, because peers refuse the earlier one.
     pub(super) fn detect_clock_jump(&mut self, now: Instant) -> bool {
-        let (at, before) = std::mem::replace(&mut self.dated, (now, self.shared.now()));
+        let date = self.shared.now();
+        let (at, before) = std::mem::replace(&mut self.dated, (now, date));
         let expected = before.saturating_add(span_micros(now.saturating_duration_since(at)));
-        if self.dated.1.saturating_add(self.shared.max_time_drift()) >= expected {
+        if date.saturating_add(self.shared.max_time_drift()) >= expected {
             return false;
         }
+
         tracing::info!("the clock was set back: this node signs its entry again");
         self.sign_again();
         true

@@ -81,8 +81,9 @@ fn share(peers: &mut HashMap<PeerId, CatalogSyncQuota>, peer: PeerId) -> &Catalo
     let now = Instant::now();
     // Forget peers with no sync in progress and a full quota.
     peers.retain(|_, share| share.paid_at > now || Arc::strong_count(&share.one) > 1);
-    let new = || CatalogSyncQuota { one: Arc::new(Semaphore::new(1)), paid_at: now };
-    peers.entry(peer).or_insert_with(new)
+    peers
+        .entry(peer)
+        .or_insert_with(|| CatalogSyncQuota { one: Arc::new(Semaphore::new(1)), paid_at: now })
 }
 
 /// Charges one sync to a peer's quota. Returns the time at which it may begin.

@@ -109,6 +109,7 @@ pub(in crate::discovery) async fn serve_sync(
         send.reset(CloseReason::NoCapacity);
         return;
     };
+
     match sync::accept(shared, limiter, &link, send, recv).await {
         Ok(learned) => {
             let _ = commands.send(Command::SyncedBy(peer, learned)).await;

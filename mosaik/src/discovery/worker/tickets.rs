@@ -126,6 +126,7 @@ impl TicketFetches {
         if !attempt.wanted.tickets || !is_lacking {
             return;
         }
+
         let pause = attempt.backoff.pause();
         let again = ScheduledTicketFetch {
             at: now + pause,
@@ -133,6 +134,7 @@ impl TicketFetches {
             version: attempt.version,
             backoff: attempt.backoff,
         };
+
         let due = self.due.entry(peer).or_insert(again);
         // A fetch requested meanwhile is scheduled already. If it is only for the record, add the
         // tickets and keep their backoff.
@@ -164,6 +166,7 @@ impl TicketFetches {
         let mut due: Vec<_> = due.map(|(peer, due)| (due.next_pause(), due.at, *peer)).collect();
         // Shortest backoff first, so that unresponsive peers do not delay the others.
         due.sort_unstable();
+
         let mut begun = Vec::new();
         for (_, _, peer) in due.into_iter().take(free) {
             if let Some(due) = self.due.remove(&peer) {
@@ -187,6 +190,7 @@ pub(super) async fn fetch(
         let (response, _) = send_request(shared, link, &DiscoveryRequest::Fetch(peer)).await?;
         take_fetched(shared, response);
     }
+
     let ids = shared.lacking_tickets(&peer);
     if wanted.tickets
         && !ids.is_empty()

@@ -66,10 +66,12 @@ impl MainlineClient {
         if let Some(dht) = &self.open {
             return Ok(dht.clone());
         }
+
         let nodes = match (&self.known[..], &self.bootstrap[..]) {
             ([], []) => DEFAULT_BOOTSTRAP_NODES.map(String::from).to_vec(),
             ([], nodes) | (nodes, _) => nodes.to_vec(),
         };
+
         let (opened, opens) = oneshot::channel();
         // Name resolution may hang, which on a runtime thread would keep the program from exiting.
         thread::Builder::new().name("mosaik-dht-open".into()).spawn(move || {
@@ -81,12 +83,14 @@ impl MainlineClient {
                     Err(cause) => unusable.push((node, cause)),
                 }
             }
+
             let dht = match unusable.first() {
                 Some((_, cause)) if addresses.is_empty() => Err(DhtError::Unusable(cause.clone())),
                 _ => start(&addresses),
             };
             let _ = opened.send((dht, unusable));
         })?;
+
         let (dht, unusable) = opens.await.map_err(|_| DhtError::Unreachable)?;
         for (node, cause) in unusable {
             if self.bootstrap.contains(&node) && self.reported.insert(node) {
@@ -105,6 +109,7 @@ impl MainlineClient {
         if let Some(table) = &self.in_memory {
             return table.read(seeds).await;
         }
+
         let dht = self.open().await?;
         try_join_all(seeds.iter().map(|seed| read(&dht, seed))).await
     }
@@ -115,6 +120,7 @@ impl MainlineClient {
         if let Some(table) = &self.in_memory {
             return table.write(seed, value).await;
         }
+
         let Ok(dht) = self.open().await else { return false };
         let signer = SigningKey::from_bytes(seed);
         let item = MutableItem::new(signer, &value.value, value.sequence, None);
@@ -170,6 +176,7 @@ async fn read(dht: &AsyncDht, seed: &[u8; 32]) -> Result<Vec<StoredValue>, DhtEr
         let is_answered = lookup.outcome.recv().await.responded() > 0;
         return if is_answered { Ok(values) } else { Err(DhtError::Unreachable) };
     };
+
     let rest = lookup.items.take_until(sleep(MORE_VALUES));
     let mut items = pin!(stream::iter([first]).chain(rest));
     while let Some(item) = items.next().await {

@@ -141,6 +141,7 @@ impl DhtSource {
         let mut addresses = reach.transport.addr();
         let mut catalog = reach.shared().catalog_watch();
         sleep(self.random.jittered(FIRST, JITTER)).await;
+
         loop {
             let peers = u32::try_from(reach.peer_count()).unwrap_or(u32::MAX);
             if peers > 0 {
@@ -150,6 +151,7 @@ impl DhtSource {
                     () = until_alone(&mut catalog) => self.pauses = LookupPauses::FIRST,
                 }
             }
+
             // A node reachable only from this machine does not use the public DHT.
             let is_own = self.is_own;
             let is_of_use = |address: &EndpointAddr| is_own || is_beyond_machine(address);
@@ -160,11 +162,13 @@ impl DhtSource {
                     return;
                 }
             }
+
             let address = addresses.borrow_and_update().clone();
             let lookup = AssertUnwindSafe(self.lookup(reach, &address)).catch_unwind().await;
             reach.search.set_awaits_dht(false);
             let pause =
                 self.pause_after(lookup.unwrap_or_else(|panic| Err(broken(&*panic))), reach).await;
+
             let has_peers = reach.peer_count() > 0;
             tokio::select! {
                 () = sleep(self.random.jittered(pause, JITTER)) => {}
@@ -199,6 +203,7 @@ impl DhtSource {
             self.client.reset();
             return pause;
         }
+
         let pause = self.pauses.after_success(reach.peer_count());
         if pause > CLOSED_PAUSE
             && AssertUnwindSafe(self.client.close()).catch_unwind().await.is_err()
@@ -226,11 +231,13 @@ impl DhtSource {
             let number = 1 + self.random.below(usize::from(SLOTS) - 1) as u8;
             positions.push(SlotNumber { hour: now, number });
         }
+
         while !positions.is_empty() {
-            let slot = |position: &SlotNumber| {
-                DhtSlot::new(reach.shared().network_id(), position.hour, position.number)
-            };
-            let slots: Vec<_> = positions.iter().map(slot).collect();
+            let network = reach.shared().network_id();
+            let slots: Vec<_> = positions
+                .iter()
+                .map(|position| DhtSlot::new(network, position.hour, position.number))
+                .collect();
             let seeds: Vec<_> = slots.iter().map(|slot| slot.seed).collect();
             let stored = self.client.read(&seeds).await?;
             if reach.search.awaits_dht() {
@@ -271,10 +278,13 @@ impl DhtSource {
         let newest = values.iter().max_by_key(|value| value.sequence);
         let stored = newest.and_then(|value| slot.open(&value.value, now)).unwrap_or_default();
         let others = others(reach, slot, values, now);
-        let is_there = stored.iter().any(|it| it.agrees_with(&own) && it.age(now) < REFRESH);
+
+        let is_there =
+            stored.iter().any(|record| record.agrees_with(&own) && record.age(now) < REFRESH);
         if is_there || !(reach.peer_count() == 0 || has_capacity(&others, &own)) {
             return;
         }
+
         let records: Vec<_> = std::iter::once(own).chain(others).collect();
         let next = newest.map_or(0, |value| value.sequence.saturating_add(1));
         let value = StoredValue {

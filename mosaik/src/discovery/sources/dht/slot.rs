@@ -62,18 +62,11 @@ impl DhtSlot {
     /// The slot with this number in the hour of this date.
     pub(super) fn new(network: &NetworkId, date: DateTime<Utc>, number: u8) -> Self {
         let hour = date.timestamp().div_euclid(3600).to_le_bytes();
-        let derive = |context, parts: &[&[u8]]| {
-            let mut hasher = blake3::Hasher::new_derive_key(context);
-            hasher.update(network.as_bytes());
-            for part in parts {
-                hasher.update(part);
-            }
-            *hasher.finalize().as_bytes()
-        };
+        let of_slot: [&[u8]; 2] = [&hour, &[number]];
         Self {
-            seed: derive("mosaik 2026 discovery: key pair of a DHT slot", &[&hour, &[number]]),
-            cipher: derive("mosaik 2026 discovery: cipher of a DHT slot", &[&hour, &[number]]),
-            network: derive("mosaik 2026 discovery: record in a DHT slot", &[]),
+            seed: derive_key("mosaik 2026 discovery: key pair of a DHT slot", network, &of_slot),
+            cipher: derive_key("mosaik 2026 discovery: cipher of a DHT slot", network, &of_slot),
+            network: derive_key("mosaik 2026 discovery: record in a DHT slot", network, &[]),
         }
     }
 
@@ -83,11 +76,12 @@ impl DhtSlot {
         let (nonce, sealed) = value.split_at_checked(NONCE_BYTES)?;
         let cipher = Aes256Gcm::new(GenericArray::from_slice(&self.cipher));
         let plain = cipher.decrypt(GenericArray::from_slice(nonce), sealed).ok()?;
+
         let mut records = Vec::new();
         let mut rest = &plain[..];
         while let Some((record, after)) = DhtRecord::split(rest) {
             rest = after;
-            records.extend(record.filter(|it| it.verifies(self) && it.is_current(now)));
+            records.extend(record.filter(|record| record.verifies(self) && record.is_current(now)));
         }
         Some(records)
     }
@@ -100,6 +94,7 @@ impl DhtSlot {
                 record.write(&mut plain);
             }
         }
+
         let nonce: [u8; NONCE_BYTES] = random.bytes();
         let cipher = Aes256Gcm::new(GenericArray::from_slice(&self.cipher));
         // It fails for 64 GiB and more.
@@ -145,7 +140,7 @@ impl DhtRecord {
 
     /// The node's address, without those to which nothing can be sent.
     pub(super) fn address(&self) -> EndpointAddr {
-        let usable = self.content.addresses.iter().filter(|it| is_usable(it)).take(MAX_ADDRESSES);
+        let usable = self.content.addresses.iter().filter(|ip| is_usable(ip)).take(MAX_ADDRESSES);
         let address = usable.fold(EndpointAddr::new(self.id), |to, ip| to.with_ip_addr(*ip));
         let relay = self.content.relay.as_ref().and_then(|url| url.parse::<RelayUrl>().ok());
         relay.into_iter().fold(address, EndpointAddr::with_relay_url)
@@ -157,8 +152,9 @@ impl DhtRecord {
 
     /// Returns true if both name the same addresses.
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
-        let at = |it: &Self| (it.id, it.content.addresses.clone(), it.content.relay.clone());
-        at(self) == at(other)
+        self.id == other.id
+            && self.content.addresses == other.content.addresses
+            && self.content.relay == other.content.relay
     }
 
     pub(super) fn size(&self) -> usize {
@@ -179,13 +175,14 @@ impl DhtRecord {
         let (body, rest) = rest.split_at_checked(usize::from(*length))?;
         let (id, rest) = rest.split_first_chunk::<ID_BYTES>()?;
         let (signature, rest) = rest.split_first_chunk::<SIGNATURE_BYTES>()?;
-        let read = || {
-            let id = PeerId::from_bytes(id).ok()?;
-            // A later release may append to it.
-            let content = crate::schema::decode_prefix(body).ok()?;
-            Some(Self { id, content, body: body.to_vec(), signature: *signature })
-        };
-        Some((read(), rest))
+        Some((Self::decode(body, id, signature), rest))
+    }
+
+    fn decode(body: &[u8], id: &[u8; ID_BYTES], signature: &[u8; SIGNATURE_BYTES]) -> Option<Self> {
+        let id = PeerId::from_bytes(id).ok()?;
+        // A later release may append to it.
+        let content = crate::schema::decode_prefix(body).ok()?;
+        Some(Self { id, content, body: body.to_vec(), signature: *signature })
     }
 
     fn verifies(&self, slot: &DhtSlot) -> bool {
@@ -215,6 +212,7 @@ impl RecordBody {
             addresses.retain(|address| scope(address) != AddressScope::Machine);
         }
         addresses.truncate(MAX_ADDRESSES);
+
         let relay = node.relay_urls().next().map(ToString::to_string);
         let relay = relay.filter(|url| url.len() <= MAX_URL_BYTES);
         Self { minute: minute(now), addresses, relay }
@@ -233,6 +231,15 @@ pub(super) fn merge(mut records: Vec<DhtRecord>, me: PeerId) -> Vec<DhtRecord> {
 pub(super) fn has_capacity(records: &[DhtRecord], own: &DhtRecord) -> bool {
     let taken: usize = records.iter().map(DhtRecord::size).sum();
     taken + own.size() <= MAX_VALUE_BYTES - NONCE_BYTES - TAG_BYTES
+}
+
+fn derive_key(context: &str, network: &NetworkId, parts: &[&[u8]]) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new_derive_key(context);
+    hasher.update(network.as_bytes());
+    for part in parts {
+        hasher.update(part);
+    }
+    *hasher.finalize().as_bytes()
 }
 
 fn signed_message(slot: &DhtSlot, id: &PeerId, body: &[u8]) -> Vec<u8> {

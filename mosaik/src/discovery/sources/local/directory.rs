@@ -70,6 +70,7 @@ impl LocalDirectory {
             }
             registrations.held.clone()
         };
+
         let mut is_held = false;
         let mut failed = None;
         for (at, registration) in held.into_iter().enumerate() {
@@ -78,6 +79,7 @@ impl LocalDirectory {
                 Err(error) => failed = Some(error),
             }
         }
+
         match failed {
             Some(error) if !is_held => Err(error),
             _ => Ok(()),
@@ -90,9 +92,11 @@ impl LocalDirectory {
         registration: Option<Arc<LocalRegistration>>,
         entry: &SignedPeerEntry,
     ) -> io::Result<RegistrationStatus> {
-        let mut kept = registration
-            .as_ref()
-            .map_or(Ok(RegistrationStatus::Gone), |registration| registration.keep(entry))?;
+        let mut kept = match &registration {
+            Some(registration) => registration.keep(entry)?,
+            None => RegistrationStatus::Gone,
+        };
+
         if kept == RegistrationStatus::Gone {
             let registration =
                 Arc::new(LocalRegistration::open(&self.bases[at], &self.name, self.me)?);

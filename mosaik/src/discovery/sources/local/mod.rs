@@ -63,6 +63,7 @@ async fn run(directory: Arc<LocalDirectory>, mut rng: StdRng, reach: PeerConnect
     let mut catalog = reach.shared().catalog_watch();
     let mut newcomers: VecDeque<(Instant, PeerId)> = VecDeque::new();
     let mut published = reach.shared().catalog().local().address().clone();
+
     loop {
         tokio::select! {
             () = sleep_until(next_pass) => {

@@ -101,6 +101,7 @@ impl LocalRegistration {
         let lock = OnceLock::new();
         let published = Mutex::default();
         let mut this = Self { path, name, parent, directory, me, lock, published };
+
         for attempt in 0..OPEN_TRIES {
             match this.take_own_lock() {
                 // The last node in the directory has just left and removed it.
@@ -126,10 +127,12 @@ impl LocalRegistration {
                 taken => taken?,
             }
         }
+
         let Some(lock) = self.lock.get() else { return Ok(RegistrationStatus::Doubled) };
         if !self.is_at(lock, &lock_name(&self.me)) {
             return Ok(RegistrationStatus::Gone);
         }
+
         let is_published = {
             let published = self.published.lock();
             published.as_ref() == Some(entry.address())
@@ -165,6 +168,7 @@ impl LocalRegistration {
         if !self.is_held() {
             return Ok(());
         }
+
         let bytes = postcard::to_stdvec(&entry.to_raw_with_tickets()).map_err(io::Error::other)?;
         let temporary = format!("{}.tmp", self.me);
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC;
@@ -175,6 +179,7 @@ impl LocalRegistration {
         if written.is_err() {
             self.remove(&temporary);
         }
+
         let mut published = self.published.lock();
         *published = written.is_ok().then(|| entry.address().clone());
         written
@@ -197,6 +202,7 @@ impl LocalRegistration {
         if *peer == self.me {
             return None;
         }
+
         let bytes = match self.read(&entry_name(peer)) {
             Ok(bytes) => bytes?,
             Err(error) => {
@@ -208,6 +214,7 @@ impl LocalRegistration {
         if !self.is_alive(peer, shared) {
             return None;
         }
+
         let entry = schema::decode_prefix::<RawEntry>(&bytes)
             .map_err(|_| Refusal::Malformed)
             .and_then(|raw| shared.verify(raw))
@@ -232,6 +239,7 @@ impl LocalRegistration {
                 continue;
             };
             let Ok(lock) = self.open_file(name, OFlags::RDWR) else { continue };
+
             let modified = lock.metadata().and_then(|metadata| metadata.modified());
             let age = modified.ok().and_then(|modified| modified.elapsed().ok());
             if age.is_some_and(|age| age > tombstone::KEPT)
@@ -246,7 +254,7 @@ impl LocalRegistration {
 
     /// Returns the start of the run that wrote a peer's record.
     fn start_of(&self, peer: &PeerId, shared: &DiscoveryState) -> Option<u64> {
-        let bytes = self.read(&entry_name(peer)).ok()??;
+        let Ok(Some(bytes)) = self.read(&entry_name(peer)) else { return None };
         let entry = shared.verify(schema::decode_prefix::<RawEntry>(&bytes).ok()?).ok()?;
         (entry.id() == peer).then(|| entry.update_version().start())
     }
@@ -265,6 +273,7 @@ impl LocalRegistration {
                 return false;
             }
         };
+
         match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
             Err(_) => true,
             Ok(()) => {
@@ -286,6 +295,7 @@ impl LocalRegistration {
         if !self.is_held() {
             return;
         }
+
         self.remove(&entry_name(&self.me));
         self.remove(&lock_name(&self.me));
         match unlinkat(&self.parent, &self.name, AtFlags::REMOVEDIR) {
@@ -329,6 +339,7 @@ impl LocalRegistration {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error),
         };
+
         let mut bytes = Vec::new();
         file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
         if bytes.len() > MAX_FILE_BYTES {
@@ -406,6 +417,7 @@ fn open_private(parent: impl rustix::fd::AsFd, path: &Path) -> io::Result<OwnedF
         Ok(()) | Err(Errno::EXIST) => openat(&parent, path, flags, Mode::empty()),
         Err(error) => Err(error),
     };
+
     let mut opened = create_and_open();
     for _ in 0..OPEN_TRIES {
         // Between the two calls a node that left may have removed it.
@@ -415,6 +427,7 @@ fn open_private(parent: impl rustix::fd::AsFd, path: &Path) -> io::Result<OwnedF
         opened = create_and_open();
     }
     let directory = opened?;
+
     let stat = fstat(&directory)?;
     let others = Mode::RWXG | Mode::RWXO;
     let is_open_to_others = Mode::from_raw_mode(stat.st_mode).intersects(others);

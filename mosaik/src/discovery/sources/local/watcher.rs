@@ -17,20 +17,8 @@ pub(super) struct DirectoryWatcher {
 impl DirectoryWatcher {
     pub(super) fn new(changed: mpsc::Sender<PeerId>) -> Self {
         let handler = move |event: notify::Result<Event>| {
-            let Ok(event) = event else { return };
-            let is_written = match event.kind {
-                // Ignore the periodic timestamp refresh.
-                EventKind::Modify(ModifyKind::Metadata(_)) => false,
-                EventKind::Create(_) | EventKind::Modify(_) => true,
-                _ => false,
-            };
-            if !is_written {
-                return;
-            }
-            let names = event.paths.iter().filter_map(|path| path.file_name()?.to_str());
-            for peer in names.filter_map(peer_of_entry) {
-                // If the queue is full, the next scan finds the peer.
-                let _ = changed.try_send(peer);
+            if let Ok(event) = event {
+                report_written(&event, &changed);
             }
         };
         let watcher = notify::recommended_watcher(handler);
@@ -43,15 +31,13 @@ impl DirectoryWatcher {
     /// Watches exactly these directories. Returns false if one cannot be watched.
     pub(super) fn follow(&mut self, registrations: Vec<Arc<LocalRegistration>>) -> bool {
         let Some(watcher) = &mut self.watcher else { return false };
-        let is_in = |registration: &Arc<LocalRegistration>,
-                     registrations: &[Arc<LocalRegistration>]| {
-            registrations.iter().any(|other| Arc::ptr_eq(other, registration))
-        };
+
         for gone in self.watched.extract_if(.., |registration| !is_in(registration, &registrations))
         {
             // A directory that was removed is not watched any more.
             let _ = watcher.unwatch(gone.path());
         }
+
         let mut are_all_watched = true;
         for registration in registrations {
             if is_in(&registration, &self.watched) {
@@ -67,4 +53,27 @@ impl DirectoryWatcher {
         }
         are_all_watched
     }
+}
+
+/// Reports the peers whose records the event has written.
+fn report_written(event: &Event, changed: &mpsc::Sender<PeerId>) {
+    let is_written = match event.kind {
+        // Ignore the periodic timestamp refresh.
+        EventKind::Modify(ModifyKind::Metadata(_)) => false,
+        EventKind::Create(_) | EventKind::Modify(_) => true,
+        _ => false,
+    };
+    if !is_written {
+        return;
+    }
+
+    let names = event.paths.iter().filter_map(|path| path.file_name()?.to_str());
+    for peer in names.filter_map(peer_of_entry) {
+        // If the queue is full, the next scan finds the peer.
+        let _ = changed.try_send(peer);
+    }
+}
+
+fn is_in(registration: &Arc<LocalRegistration>, registrations: &[Arc<LocalRegistration>]) -> bool {
+    registrations.iter().any(|other| Arc::ptr_eq(other, registration))
 }

@@ -74,6 +74,7 @@ impl MdnsService {
         packet.metadata.authoritative = true;
         let pointer = RData::PTR(PTR(instance.clone()));
         packet.add_answer(Record::from_rdata(self.name.clone(), TTL, pointer));
+
         let mut ports: BTreeMap<u16, Vec<IpAddr>> = BTreeMap::new();
         for address in node.ip_addrs() {
             ports.entry(address.port()).or_default().push(address.ip());
@@ -90,6 +91,7 @@ impl MdnsService {
                 packet.add_additional(Record::from_rdata(host.clone(), TTL, address));
             }
         }
+
         let relay = node.relay_urls().next().map(|relay| format!("{RELAY}{relay}").into_bytes());
         // An address that is too long for an attribute is left out.
         if let Some(Ok(attributes)) = relay.map(|relay| TXT::try_new(iter::once(relay))) {
@@ -108,6 +110,7 @@ impl MdnsService {
         if packet.queries.iter().any(is_queried) {
             return Some(MdnsMessage::Question);
         }
+
         let nodes = self.nodes(&packet);
         (!nodes.is_empty()).then_some(MdnsMessage::Answer(nodes))
     }
@@ -117,6 +120,7 @@ impl MdnsService {
             let records = packet.answers.iter().chain(&packet.additionals);
             records.filter(|record| is_internet(record.dns_class))
         };
+
         // Each host name maps to one node, however often it appears.
         let mut hosts: BTreeMap<&Name, (PeerId, u16)> = BTreeMap::new();
         let mut nodes: BTreeMap<PeerId, EndpointAddr> = BTreeMap::new();
@@ -129,14 +133,15 @@ impl MdnsService {
                 }
                 RData::TXT(attributes) => {
                     let attributes = attributes.txt_data.iter();
-                    let relays = attributes.filter_map(|it| {
-                        std::str::from_utf8(it).ok()?.strip_prefix(RELAY)?.parse().ok()
+                    let relays = attributes.filter_map(|attribute| {
+                        std::str::from_utf8(attribute).ok()?.strip_prefix(RELAY)?.parse().ok()
                     });
                     relays.take(1).for_each(|relay| *node = node.clone().with_relay_url(relay));
                 }
                 _ => {}
             }
         }
+
         for record in records() {
             let address: IpAddr = match &record.data {
                 RData::A(address) => address.0.into(),
@@ -149,6 +154,7 @@ impl MdnsService {
                 *node = node.clone().with_ip_addr((address, *port).into());
             }
         }
+
         nodes.into_values().filter(|node| !node.is_empty()).collect()
     }
 
@@ -256,10 +262,12 @@ mod tests {
         let answer = service().response(&at(node(1), &["192.0.2.1:4433"]));
         let packet = Packet::from_vec(&answer).unwrap();
         let id = to_base32(node(1).id.as_bytes());
-        let texts: Vec<_> = packet.answers.iter().map(|it| it.name.to_string()).collect();
+        let texts: Vec<_> = packet.answers.iter().map(|record| record.name.to_string()).collect();
         let instance = format!("{id}._0123456789abcdef._udp.local.");
         assert_eq!(texts, ["_0123456789abcdef._udp.local.", &instance]);
         assert_eq!(packet.additionals[0].name.to_string(), format!("{id}-4433.local."));
-        assert!(packet.answers.iter().all(|it| it.dns_class == DNSClass::IN && it.ttl > 0));
+        assert!(
+            packet.answers.iter().all(|record| record.dns_class == DNSClass::IN && record.ttl > 0)
+        );
     }
 }

@@ -62,6 +62,7 @@ impl PeerSource for MdnsSource {
             let service = MdnsService::new(&mdns_label(reach.shared().network_id()));
             let mut rng = self.0;
             let mut addresses = reach.transport.addr();
+
             while let Some(lan) = next_lan(&mut addresses).await {
                 let served = match Sockets::open() {
                     Ok(sockets) => {
@@ -99,6 +100,7 @@ impl MdnsResponder<'_> {
         let mut schedule = MdnsSchedule::new(Instant::now(), self.delay());
         let mut rescan = Instant::now() + RETRY;
         let mut buffer = vec![0; message::MAX_BYTES];
+
         loop {
             tokio::select! {
                 received = self.sockets.receive(&mut buffer) => {

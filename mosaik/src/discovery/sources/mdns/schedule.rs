@@ -70,6 +70,7 @@ impl MdnsSchedule {
             question: self.question_at <= now,
             answer: self.answer_at.is_some_and(|at| at <= now),
         };
+
         if due.question {
             self.question_at = now + self.backoff.pause();
         }

@@ -70,6 +70,7 @@ impl Sockets {
                 }
             }
         }
+
         if let Some(v6) = &self.v6
             && let Some(address) = lan.iter().find(|address| address.is_ipv6())
         {
@@ -104,6 +105,7 @@ fn open(domain: Domain, address: SocketAddr) -> io::Result<UdpSocket> {
     // Some programs on this port set only `SO_REUSEADDR`, and some set both options.
     #[cfg(unix)]
     socket.set_reuse_port(true)?;
+
     if domain == Domain::IPV6 {
         socket.set_only_v6(true)?;
         socket.set_multicast_loop_v6(true)?;
@@ -112,6 +114,7 @@ fn open(domain: Domain, address: SocketAddr) -> io::Result<UdpSocket> {
         socket.set_multicast_loop_v4(true)?;
         socket.set_multicast_ttl_v4(255)?;
     }
+
     socket.bind(&address.into())?;
     socket.set_nonblocking(true)?;
     UdpSocket::from_std(socket.into())

@@ -58,7 +58,8 @@ impl RememberedSource {
             }
 
             if file != stored {
-                let (path, text) = (self.path.clone(), file.to_string());
+                let path = self.path.clone();
+                let text = file.to_string();
                 let write = move || disk::write_line(&path, text.trim_end());
                 match reach.book.tasks.blocking("discovery.remembered.write", write).await {
                     Some(Ok(())) => stored = file,
