@@ -36,12 +36,13 @@ pub(super) async fn accept_connections(transport: Transport) {
     let id_requests = Arc::new(Semaphore::new(MAX_ID_REQUESTS));
     while let Some(incoming) = transport.0.endpoint.accept().await {
         let incoming = match incoming {
-            IncomingConnection::Iroh(it) if it.id_protocol().is_some() => {
-                send_id(&transport, *it, &id_requests);
+            IncomingConnection::Iroh(request) if request.id_protocol().is_some() => {
+                send_id(&transport, *request, &id_requests);
                 continue;
             }
             other => other,
         };
+
         let begun = Instant::now();
         if handshakes.is_crowded() && !incoming.is_validated() {
             // A possibly spoofed address gets no permit until it passes a QUIC retry, which
@@ -54,6 +55,7 @@ pub(super) async fn accept_connections(transport: Transport) {
             transport.0.counts.refused(CloseReason::NoCapacity);
             continue;
         };
+
         let this = transport.clone();
         transport.0.tasks.spawn("transport.incoming", async move {
             let established = timeout(this.0.config.hello_timeout, incoming.establish());
@@ -64,6 +66,7 @@ pub(super) async fn accept_connections(transport: Transport) {
                     return this.0.counts.refused(CloseReason::Timeout);
                 }
             };
+
             this.0.counts.opened();
             match lane {
                 LaneKind::Control => accept_control(&this, connection, begun, permit).await,
@@ -75,11 +78,14 @@ pub(super) async fn accept_connections(transport: Transport) {
 
 /// Responds to this network's request for the id. A forged address gets only a retry, a tenth of the request.
 fn send_id(transport: &Transport, request: IrohIncoming, permits: &Arc<Semaphore>) {
-    let is_of_network = transport.0.id_requests.receive(&request);
-    match permits.clone().try_acquire_owned().ok().filter(|_| is_of_network) {
-        None => request.ignore(),
-        Some(_) if !request.is_validated() => request.retry(),
-        Some(permit) => {
+    if !transport.0.id_requests.receive(&request) {
+        return request.ignore();
+    }
+
+    match permits.clone().try_acquire_owned() {
+        Err(_) => request.ignore(),
+        Ok(_) if !request.is_validated() => request.retry(),
+        Ok(permit) => {
             transport.0.tasks.spawn("transport.id", async move {
                 drop(tokio::join!(
                     timeout(ID_RESPONSE_TIME, request.establish()),
@@ -104,6 +110,7 @@ async fn accept_control(
         Err(CloseReason::NoCapacity)
     };
     drop(permit);
+
     match greeted {
         Ok(session) => session.run().await,
         Err(reason) => refuse_connection(transport, &connection, reason),
@@ -123,14 +130,19 @@ fn evict_idle_for(transport: &Transport, peer: &PeerId) -> bool {
     if max_peers == 0 {
         return false;
     }
+
     let links = peers.links();
     drop(peers);
     // Closing a link a second time frees no capacity.
     let open = links.iter().filter(|link| !link.is_closed());
     let unused = open.filter_map(|link| Some((link.unused_since()?, link)));
-    let longest = unused.min_by_key(|(since, _)| *since);
-    let gives_way = longest.filter(|(since, _)| since.elapsed() >= unused_after / GIVES_WAY);
-    gives_way.inspect(|(_, link)| link.close(CloseReason::Idle)).is_some()
+    match unused.min_by_key(|(since, _)| *since) {
+        Some((since, link)) if since.elapsed() >= unused_after / GIVES_WAY => {
+            link.close(CloseReason::Idle);
+            true
+        }
+        _ => false,
+    }
 }
 
 /// Admits a side lane that presents the token issued on its control connection.
@@ -141,12 +153,15 @@ async fn accept_side(
     permit: HandshakePermit,
 ) {
     let reading = timeout(transport.0.config.hello_timeout, read_token(&connection));
-    let token = permit.during(reading).await;
-    let redeemed = token.and_then(Result::ok).flatten().and_then(|(token, confirm)| {
-        let link = transport.0.tokens.redeem(&token, side, &connection.remote_id())?;
-        Some((link, confirm))
-    });
+    let redeemed = match permit.during(reading).await {
+        Some(Ok(Some((token, confirm)))) => {
+            let link = transport.0.tokens.redeem(&token, side, &connection.remote_id());
+            link.map(|link| (link, confirm))
+        }
+        _ => None,
+    };
     drop(permit);
+
     match redeemed {
         Some((link, mut confirm)) => {
             confirm.finish();

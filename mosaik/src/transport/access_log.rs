@@ -42,6 +42,7 @@ impl AccessLog {
         let key = (peer, validator.to_owned());
         let is_new = records.remove(&key).is_none();
         let Some(reason) = failure else { return false };
+
         if records.len() >= MAX_RECORDS
             && let Some(oldest) =
                 records.iter().min_by_key(|(_, (at, _))| *at).map(|(key, _)| key.clone())

@@ -31,6 +31,7 @@ impl AddressHistory {
         let current = address.ip_addrs().map(|address| address.ip().to_canonical());
         self.current = current.filter(|ip| !ip.is_loopback()).collect();
         self.changes += 1;
+
         if self.came.len() > REMEMBERED {
             self.came.retain(|ip, _| self.current.contains(ip));
         }
@@ -43,9 +44,9 @@ impl AddressHistory {
     /// that vanished without a successor may return, as when a cable is briefly unplugged.
     fn has_successor(&self, ip: IpAddr) -> bool {
         let came = self.came.get(&ip).copied().unwrap_or_default();
-        let successor =
-            |it: &IpAddr| it.is_ipv4() == ip.is_ipv4() && self.came.get(it) > Some(&came);
-        self.current.iter().any(successor)
+        self.current
+            .iter()
+            .any(|other| other.is_ipv4() == ip.is_ipv4() && self.came.get(other) > Some(&came))
     }
 }
 
@@ -54,6 +55,7 @@ pub(super) async fn follow_address_changes(transport: Transport) {
     let mut address = transport.addr();
     let mut history = AddressHistory::default();
     history.update(&address.borrow_and_update());
+
     while address.changed().await.is_ok() {
         history.update(&address.borrow_and_update());
         // The endpoint does not report all of the machine's addresses.

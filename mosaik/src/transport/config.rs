@@ -91,9 +91,11 @@ impl Config {
         if let Some((name, _)) = times.into_iter().find(|(_, time)| *time < SHORTEST) {
             return Err(ConfigError::TooSmall { name, least: "1 ms" });
         }
+
         if self.max_handshakes == 0 {
             return Err(ConfigError::TooSmall { name: "max_handshakes", least: "1" });
         }
+
         let Self { keep_alive, idle_timeout, .. } = *self;
         if keep_alive >= idle_timeout {
             return Err(ConfigError::KeepAliveTooLate { keep_alive, idle_timeout });

@@ -41,7 +41,8 @@ pub(super) async fn dialled(transport: &Transport, to: EndpointAddr) -> Result<L
     let outcome = match outcome_of(dialling).await {
         // That dial may have ended before it tried our addresses.
         Err(DialError::TimedOut | DialError::NoAddress | DialError::Failed(_)) if !ours => {
-            outcome_of(join_or_start(transport, &to).0).await
+            let (dialling, _) = join_or_start(transport, &to);
+            outcome_of(dialling).await
         }
         outcome => outcome,
     };
@@ -76,6 +77,7 @@ async fn dial(transport: &Transport, target: &Mutex<EndpointAddr>) -> Result<Lin
     let peer = target.lock().id;
     // Subscribed before the dial, so that a link that goes up meanwhile is not missed.
     let mut events = transport.0.events.subscribe();
+
     let attempt = async {
         let to = known_addresses(transport, target).await;
         // Wait at most half the timeout, so that queued dials do not all start just as their
@@ -84,6 +86,7 @@ async fn dial(transport: &Transport, target: &Mutex<EndpointAddr>) -> Result<Lin
         let Ok(_permit) = permit else { return Err(DialError::TimedOut) };
         connect_and_greet(transport, to, target).await
     };
+
     match timeout(limit, attempt).await {
         Ok(Err(DialError::Refused(CloseReason::Duplicate))) => {}
         Ok(outcome) => return outcome,

@@ -16,6 +16,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         schema::decode_prefix::<hello::HelloMessage>(bytes).is_ok()
     });
     hello.samples = hello::samples().iter().map(encoded).collect();
+
     let signals = Decoder::new("transport/signal", |bytes| {
         schema::decode_prefix::<hello::LaneSignal>(bytes).is_ok()
     })
@@ -23,16 +24,19 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Bulk, [7; 16])))
     .sample(encoded(&hello::LaneSignal::requesting(SideLaneKind::Log)))
     .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Log, [7; 16])));
+
     let whole: Vec<u8> = hello.samples.iter().flat_map(|body| framed(body)).collect();
     let messages = Decoder::new("transport/message", |bytes| messages(bytes).is_some())
         .sample(whole)
         .sample(framed(&[]))
         .sample(framed(&[1; LIMIT]));
+
     let headers = Decoder::new("transport/slot-header", |bytes| {
         bytes.first_chunk().is_some_and(|header| slots::slot_of(*header).is_some())
     })
     .sample([1, 7, 0, 0, 0, 0, 0, 0, 0])
     .sample([1, 255, 255, 255, 255, 255, 255, 255, 255]);
+
     vec![messages, hello, signals, headers]
 }
 

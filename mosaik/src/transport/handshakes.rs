@@ -63,6 +63,7 @@ impl HandshakeLimiter {
             let number = inner.choose_victim(from, now)?;
             inner.pending.remove(&number)?.gives_way.cancel();
         }
+
         let number = inner.next;
         inner.next += 1;
         let gives_way = CancellationToken::new();
@@ -84,11 +85,13 @@ impl HandshakeTable {
         for taken in self.pending.values() {
             *held.entry(taken.from).or_default() += 1;
         }
+
         let (crowd, most) = held.iter().max_by_key(|(_, count)| **count)?;
         if held.get(&newcomer).copied().unwrap_or(0) + 1 < *most {
             let of_crowd = self.pending.iter().find(|(_, taken)| taken.from == *crowd);
             return of_crowd.map(|(number, _)| *number);
         }
+
         let (number, oldest) = self.pending.first_key_value()?;
         (oldest.since + UNDISTURBED <= now).then_some(*number)
     }

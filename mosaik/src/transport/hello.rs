@@ -227,10 +227,12 @@ pub(super) async fn greet(
     let reader = MessageReader::new(recv, OPENING_LIMIT);
     let writer = MessageWriter::new(send);
     let mut round_trip = HelloExchange { party, conn, reader, writer, has_refused: false };
+
     let outcome = match role {
         HelloRole::Dialler => round_trip.dial().await,
         HelloRole::Acceptor => round_trip.accept().await,
     };
+
     match outcome {
         Ok(claim) => {
             Ok(CompletedHello { claim, reader: round_trip.reader, writer: round_trip.writer })
@@ -256,9 +258,11 @@ impl HelloExchange<'_> {
     async fn dial(&mut self) -> Result<HelloClaim, CloseReason> {
         let (opening, newer) =
             self.party.keyring.prove(|key| self.opening(HelloRole::Dialler, key));
-        self.send_message(&HelloMessage::Opening(opening, None, newer.map(|it| it.mac))).await?;
+        self.send_message(&HelloMessage::Opening(opening, None, newer.map(|newer| newer.mac)))
+            .await?;
         let (opening, verdict, _) = self.receive_opening(HelloRole::Acceptor).await?;
         self.conn.allow(FlowLimits::PROVEN);
+
         let claim = self.claim(&opening);
         let (verdict, ours) = match verdict {
             Some(ConnectionVerdict::Keep) => (self.party.registry.accept_verdict(&claim), None),
@@ -269,6 +273,7 @@ impl HelloExchange<'_> {
             }
         };
         self.enforce_verdict(verdict, &claim).await?;
+
         self.reader.set_limit(BODIES_LIMIT);
         self.offer_and_admit(claim.peer, ours, None).await?;
         Ok(claim)
@@ -277,6 +282,7 @@ impl HelloExchange<'_> {
     async fn accept(&mut self) -> Result<HelloClaim, CloseReason> {
         let (opening, _, key) = self.receive_opening(HelloRole::Dialler).await?;
         self.conn.allow(FlowLimits::PROVEN);
+
         let claim = self.claim(&opening);
         let verdict = self.decides().then(|| self.party.registry.decide(&claim));
         self.send_message(&HelloMessage::Opening(
@@ -288,6 +294,7 @@ impl HelloExchange<'_> {
         if let Some(verdict) = verdict {
             self.enforce_verdict(verdict, &claim).await?;
         }
+
         self.reader.set_limit(BODIES_LIMIT);
         let undecided = verdict.is_none().then_some(&claim);
         self.offer_and_admit(claim.peer, None, undecided).await?;
@@ -346,6 +353,7 @@ impl HelloExchange<'_> {
         let HelloMessage::Opening(opening, verdict, newer) = self.receive_message().await? else {
             return Err(CloseReason::ProtocolViolation);
         };
+
         let peer = self.conn.remote_id();
         let binding = self.conn.channel_binding(Binding::Hello);
         let is_proved = |key| {
@@ -355,6 +363,7 @@ impl HelloExchange<'_> {
         };
         let key =
             self.party.keyring.verify(peer, is_proved).ok_or(CloseReason::DifferentNetwork)?;
+
         tracing::debug!(peer = %peer.fmt_short(), opening.version, opening.capabilities, "hello");
         Ok((opening, verdict, key))
     }
@@ -396,6 +405,7 @@ impl HelloExchange<'_> {
         let HelloMessage::Offer(theirs, offer) = self.receive_message().await? else {
             return Err(CloseReason::ProtocolViolation);
         };
+
         if let Some(claim) = undecided {
             match theirs {
                 Some(ConnectionVerdict::Keep) => {
@@ -406,6 +416,7 @@ impl HelloExchange<'_> {
                 None => return Err(CloseReason::ProtocolViolation),
             }
         }
+
         self.send_message(&HelloMessage::Bodies(admission.bodies(peer, &offer)?)).await?;
         let bodies = match timeout(BODIES_TIMEOUT, self.receive_message()).await {
             Ok(Ok(HelloMessage::Bodies(bodies))) => bodies,
@@ -413,6 +424,7 @@ impl HelloExchange<'_> {
             Ok(Err(reason)) => return Err(reason),
             Err(_) => Bytes::new(),
         };
+
         if let Err(reason) = admission.admit(peer, &offer, &bodies) {
             self.has_refused = true;
             self.send_message(&HelloMessage::Refused(reason.code())).await?;

@@ -55,12 +55,13 @@ impl RotatedKeys {
     }
 
     fn parse(content: &str) -> io::Result<Self> {
-        let lines = content.split(['\n', '\r']).map(text::clean).filter(|it| !it.is_empty());
+        let lines = content.split(['\n', '\r']).map(text::clean).filter(|line| !line.is_empty());
         let is_original = |line: &str| line.eq_ignore_ascii_case("original");
         // A misspelling of that word would be a key that anyone can guess.
         let is_key = |line: &str| {
             line.len() > 10 || strsim::osa_distance(&line.to_lowercase(), "original") > 2
         };
+
         let advice = "write the new key on its first line, and at most the previous one or the word `original` on a second";
         match Vec::from_iter(lines)[..] {
             [key] if is_key(key) => Ok(Self::new(key)),
@@ -121,7 +122,7 @@ impl Keyring {
     pub(crate) async fn bound(&self) {
         if let Some((_, used)) = &self.0 {
             // Cannot fail: `used` owns the sender.
-            let _ = used.is_bound.subscribe().wait_for(|it| *it).await;
+            let _ = used.is_bound.subscribe().wait_for(|is_bound| *is_bound).await;
         }
     }
 
@@ -131,14 +132,16 @@ impl Keyring {
 
     /// Returns a public name for a group's current key, unless that is the original one.
     pub(crate) fn fingerprint(&self, group: &Digest) -> Option<Digest> {
-        let AccessKey::Rotated(key) = self.0.as_ref()?.0.current else { return None };
+        let (keys, _) = self.0.as_ref()?;
+        let AccessKey::Rotated(key) = keys.current else { return None };
         let mut hasher =
             blake3::Hasher::new_derive_key("mosaik 2027-01 fingerprint of a rotated key");
         Some(Digest::from_hasher(hasher.update(key.as_bytes()).update(group.as_bytes())))
     }
 
     pub(crate) fn previous(&self) -> Option<AccessKey> {
-        self.0.as_ref()?.0.previous
+        let (keys, _) = self.0.as_ref()?;
+        keys.previous
     }
 
     /// Returns the proof of the oldest key, which is all that an older node reads, and that of a newer.
@@ -161,16 +164,14 @@ impl Keyring {
         let Some((keys, used)) = &self.0 else {
             return Some(AccessKey::Original).filter(|key| is_proved(*key));
         };
+
         let proved = [keys.current].into_iter().chain(keys.previous).find(|key| is_proved(*key));
-        used.peers.record(
-            peer,
-            "",
-            match proved {
-                Some(key) if key == keys.current => None,
-                Some(_) => Some("uses the previous key"),
-                None => Some("is refused for an outdated or wrong key"),
-            },
-        );
+        let failure = match proved {
+            Some(key) if key == keys.current => None,
+            Some(_) => Some("uses the previous key"),
+            None => Some("is refused for an outdated or wrong key"),
+        };
+        used.peers.record(peer, "", failure);
         proved
     }
 

@@ -41,7 +41,8 @@ impl Default for LastingRequests {
     fn default() -> Self {
         let [outgoing_calls, calls_served, others_served] =
             [(); 3].map(|()| Arc::new(Semaphore::new(MAX_OPEN_CALLS)));
-        let (quotas, extra) = Default::default();
+        let quotas = AtomicU32::new(0);
+        let extra = AtomicU32::new(0);
         Self { outgoing_calls, calls_served, others_served, quotas, extra }
     }
 }
@@ -74,11 +75,13 @@ impl Exchange {
             _ => &lasting.others_served,
         };
         let permit = served.clone().try_acquire_owned().ok()?;
+
         // The cast is safe: the number is at most four times `MAX_OPEN_CALLS`.
         let extra = (lasting.served() * 2).next_power_of_two().max(256) as u32;
         if lasting.extra.fetch_max(extra, Relaxed) < extra {
             self.link().allow_streams();
         }
+
         self.release_quota();
         Some(permit)
     }
@@ -87,7 +90,9 @@ impl Exchange {
     /// [accepted](Self::accept_lasting) the request; a peer that does not do so refuses requests
     /// beyond its quota with `NoCapacity`.
     pub(crate) fn release_quota(&self) {
-        self.quota_guard().inspect(|guard| guard.set_permit(None));
+        if let Some(guard) = self.quota_guard() {
+            guard.set_permit(None);
+        }
     }
 
     /// Receives the first message of a response, of at most `limit` bytes.
@@ -96,14 +101,18 @@ impl Exchange {
         let kind = self.kind();
         // Requests in the first half of the quota keep their permits, and need no timer.
         let is_crowded = link.0.shares.of(kind).available_permits() < kind.share() / 2;
-        let guard = self.quota_guard().filter(|_| is_crowded);
-        let guard = guard.filter(|_| link.supports(Capability::LastingRequests)).cloned();
+        let may_release = is_crowded && link.supports(Capability::LastingRequests);
+        let guard = if may_release { self.quota_guard().cloned() } else { None };
+
         let mut response = pin!(self.receive(limit));
         let early = match &guard {
             Some(_) => timeout(LASTING, response.as_mut()).await.ok(),
             None => None,
         };
-        guard.inspect(|guard| guard.set_permit(None));
+        if let Some(guard) = guard {
+            guard.set_permit(None);
+        }
+
         let response = match early {
             Some(response) => response,
             None => response.await,

@@ -185,6 +185,7 @@ impl Link {
             }
             return Err(OpenError::NoCapacity);
         }
+
         let mut has_permit = false;
         let opening = async {
             if permit.is_none() {
@@ -196,6 +197,7 @@ impl Link {
             let (send, recv) = self.0.connection.open_bi().await?;
             Ok((send.holding(hold.clone()), recv.holding(hold)))
         };
+
         let opened = timeout(self.0.open_timeout, pin!(opening)).await;
         opened.unwrap_or(Err(match has_permit {
             true => OpenError::Lost(CloseReason::Timeout),
@@ -208,7 +210,9 @@ impl Link {
         if !self.is_closed() {
             let _ = self.0.closed_by_us.set(reason);
         }
-        SideLaneKind::ALL.into_iter().for_each(|side| self.0.side(side).close(reason));
+        for side in SideLaneKind::ALL {
+            self.0.side(side).close(reason);
+        }
         self.0.connection.close(reason);
     }
 
@@ -302,8 +306,9 @@ impl LinkUsage {
 
     /// The time at which the link became unused; `None` while it is in use.
     fn unused_since(&self) -> Option<Instant> {
-        let is_unused = self.count.load(Ordering::Acquire) == 0;
-        let last_end = || Duration::from_nanos(self.last_end_ns.load(Ordering::Acquire));
-        is_unused.then(|| self.begun + last_end())
+        if self.count.load(Ordering::Acquire) != 0 {
+            return None;
+        }
+        Some(self.begun + Duration::from_nanos(self.last_end_ns.load(Ordering::Acquire)))
     }
 }

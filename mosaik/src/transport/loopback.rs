@@ -18,6 +18,7 @@ pub(super) fn open_loopback(transport: &Transport) -> Link {
     let net = SimNet::new(0, SimConfig { latency, ..SimConfig::default() });
     let id = transport.id();
     let lane = || <[_; 2]>::from(SimConnection::pair(&net, id, id)).map(Connection::Sim);
+
     let claim = HelloClaim {
         peer: id,
         version: VERSION,
@@ -27,13 +28,18 @@ pub(super) fn open_loopback(transport: &Transport) -> Link {
         holds: None,
         clocks: Clocks::default(),
     };
+
     // No signal is needed, since the bulk lane is open from the start.
     let [near, far] = lane().map(|control| {
         let signals = mpsc::channel(1).0;
         let tokens = transport.0.tokens.clone();
         Link::new(claim.clone(), control, None, signals, tokens, transport.0.config.dial_timeout)
     });
-    let (this, link, [near_bulk, far_bulk]) = (transport.clone(), near.clone(), lane());
+
+    let [near_bulk, far_bulk] = lane();
+
+    let this = transport.clone();
+    let link = near.clone();
     transport.0.tasks.spawn("transport.loopback", async move {
         futures::join!(
             near.serve_lane(SideLaneKind::Bulk, &this, near_bulk),

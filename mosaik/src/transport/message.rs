@@ -45,6 +45,7 @@ pub(crate) fn decode_opening<T: DeserializeOwned>(
     if theirs == ours {
         return decode_message(bytes).map_err(violation);
     }
+
     if !WARNED.swap(true, Ordering::Relaxed) {
         tracing::warn!(
             protocol,
@@ -137,6 +138,7 @@ impl MessageWriter {
         if !self.tail.is_empty() {
             self.chunks.push(std::mem::take(&mut self.tail).freeze());
         }
+
         while !self.chunks.is_empty() {
             let mut rest = &mut self.chunks[..];
             ready!(self.stream.poll_write_chunks(cx, &mut rest))?;
@@ -227,6 +229,7 @@ impl MessageReader {
                     }
                 }
             }
+
             if !poll_fn(|cx| self.poll_more(cx)).await? {
                 return Ok(None);
             }
@@ -239,9 +242,11 @@ impl MessageReader {
             let read = self.stream.poll_read_chunks(cx, std::slice::from_mut(&mut self.arrived));
             return Poll::Ready(Ok(ready!(read)?.is_some()));
         }
+
         let mut chunks = [const { Bytes::new() }; READ_CHUNKS];
         let read = ready!(self.stream.poll_read_chunks(cx, &mut chunks))?;
         let chunks = &chunks[..read.ok_or(MessageError::Truncated)?];
+
         // Copied once; from then on it grows in place.
         let mut joined = BytesMut::from(std::mem::take(&mut self.arrived));
         joined.reserve(chunks.iter().map(Bytes::len).sum());
@@ -274,6 +279,7 @@ pub(super) fn take_message(
     if arrived.len() < prefix + length {
         return Ok(None);
     }
+
     arrived.advance(prefix);
     let message = arrived.split_to(length);
     if arrived.is_empty() {

@@ -57,6 +57,7 @@ impl Metered for TransportMeter {
         sample.add(&telemetry::CONNECTIONS_OPENED, opened);
         self.counts.refused.sample(sample, &telemetry::CONNECTIONS_REFUSED, None);
         self.counts.streams_refused.sample(sample, &telemetry::STREAMS_REFUSED, None);
+
         if let Some(metrics) = &self.socket {
             let socket = &metrics.socket;
             let sent = [&socket.send_ipv4, &socket.send_ipv6, &socket.send_relay];

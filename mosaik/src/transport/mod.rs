@@ -363,6 +363,7 @@ impl Transport {
     pub(crate) async fn close(&self) {
         let connections = self.0.peers.lock().connections();
         self.close_links(CloseReason::GracefulShutdown);
+
         let acknowledged = async {
             for connection in &connections {
                 connection.close_acknowledged().await;
@@ -400,6 +401,7 @@ impl Transport {
         if let Some(link) = self.link(&to.id) {
             return Ok(link);
         }
+
         let mut events = self.0.events.subscribe();
         let peer = to.id;
         tokio::select! {
@@ -449,6 +451,7 @@ impl Transport {
         let peer: PeerId = to.id;
         let connection = self.0.endpoint.connect(to, lane).await?;
         self.0.counts.opened();
+
         // QUIC authenticates the id that was dialled; a mismatch would be a defect of the backend.
         if connection.remote_id() == peer {
             Ok(connection)

@@ -113,6 +113,7 @@ impl ConnectionTable {
         if entry.start > claim.start {
             return ConnectionVerdict::Superseded;
         }
+
         match &entry.admitted {
             // The peer could not yet name a connection that was admitted after this one began, or
             // just before: its end of the hello may have completed later.

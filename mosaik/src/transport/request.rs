@@ -179,9 +179,12 @@ impl Exchange {
     ) -> Result<(), RequestError> {
         self.unsent.reserve(FIRST_BYTES);
         self.unsent.extend_from_slice(&[self.kind as u8]);
-        head.into_iter().for_each(|head| self.push_short(head));
+        if let Some(head) = head {
+            self.push_short(head);
+        }
         self.push(request).await?;
         self.flush().await?;
+
         if self.link.0.shares.are_others_open(self.kind) {
             self.link.0.batcher.yield_to_writers();
         }
@@ -217,6 +220,7 @@ impl Exchange {
         let mut slot = self.link.reserve_bulk();
         self.push_short(&slot.id().to_le_bytes());
         self.flush().await?;
+
         let bulk = tokio::select! {
             bulk = slot.stream() => bulk.map_err(lost)?,
             // A peer that will not send the stream resets the exchange with a reason.
@@ -256,6 +260,7 @@ impl Exchange {
             self.push_short(&message);
             return if self.unsent.len() < SHORT_BYTES { Ok(()) } else { self.flush().await };
         }
+
         let sending = Box::pin(async {
             let length = u32::try_from(message.len()).map_err(|_| MessageError::Encoding)?;
             put_length(&mut self.unsent, length);
@@ -280,6 +285,7 @@ impl Exchange {
         }
         let unsent = self.unsent.split().freeze();
         let Err(error) = self.send.write_all_chunks(&mut [unsent]).await else { return Ok(()) };
+
         // Refused before it was fully written: only the receiving half may carry the reason.
         Err(match self.reader.next_bytes().await {
             Err(why) => why.into(),

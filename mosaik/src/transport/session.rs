@@ -145,6 +145,7 @@ async fn greet_bounded(
         registry: &candidate,
         admission: &**admission,
     };
+
     let greeting = hello::greet(&party, connection, role);
     timeout(transport.0.config.hello_timeout, pin!(greeting))
         .await
@@ -168,9 +169,11 @@ fn admit(
         transport.0.tokens.clone(),
         transport.0.config.dial_timeout,
     );
+
     if !transport.0.peers.lock().admit(&claim, link.clone()) {
         return Err(CloseReason::Duplicate);
     }
+
     transport.allow_streams(&link);
     // Nobody listening is fine.
     let _ = transport.0.events.send(LinkEvent::Up(link.clone()));
@@ -197,14 +200,17 @@ impl ControlSession {
     pub(super) async fn run(self) {
         let Self { transport, link, reader, writer, signals } = self;
         let unused_after = transport.0.config.unused_after;
+
         // A separate task, so that a request does not wait while the futures below are polled.
         let accepting = accept_streams(transport.clone(), link.clone());
         let tasks = transport.0.tasks.for_peer(&link.peer());
         tasks.spawn("transport.streams", accepting);
+
         let batching = tasks.child();
         let _ends_with_session = batching.cancel_on_drop();
         let batched = link.clone();
         batching.spawn("transport.batcher", async move { batched.0.batcher.run().await });
+
         tokio::select! {
             () = send_signals(writer, signals) => {}
             () = receive_signals(&transport, &link, reader) => {}
@@ -212,6 +218,7 @@ impl ControlSession {
             () = link.dial_granted(SideLaneKind::Log, &transport) => {}
             () = link.unused(unused_after) => link.close(CloseReason::Idle),
         }
+
         // Whatever ended it: a link without its signals or streams is of no use.
         link.close(CloseReason::UnexpectedClose);
         let reason = link.closed().await;
@@ -233,6 +240,7 @@ pub(super) async fn accept_streams(transport: Transport, link: Link) {
         tasks.begin("transport.stream", async move {
             serve_stream(&transport, link, send, recv, &shares).await;
         });
+
         begun += 1;
         if begun % BEGUN_TOGETHER == 0 {
             yield_now().await;
@@ -256,18 +264,20 @@ async fn serve_stream(
         recv.stop(CloseReason::ProtocolViolation);
         return transport.0.counts.stream_refused(CloseReason::ProtocolViolation);
     };
+
     let Ok(share) = shares.of(kind).clone().try_acquire_owned() else {
         send.reset(CloseReason::NoCapacity);
         recv.stop(CloseReason::NoCapacity);
         return transport.0.counts.stream_refused(CloseReason::NoCapacity);
     };
+
     hold.set_permit(Some(share));
     handler(link, send.holding(hold.clone()), recv.holding(hold.clone())).await;
     hold.set_permit(None);
 }
 
 async fn read_kind(recv: &mut RecvStream) -> Option<StreamKind> {
-    let mut chunk = recv.read_chunk().await.ok()??;
+    let Ok(Some(mut chunk)) = recv.read_chunk().await else { return None };
     let kind = StreamKind::from_byte(*chunk.first()?);
     chunk.advance(1);
     recv.unread(chunk);
@@ -289,6 +299,7 @@ async fn receive_signals(transport: &Transport, link: &Link, mut reader: Message
         link.close(CloseReason::ProtocolViolation);
     };
     let requested_by_dialler = link.0.dialled.is_none();
+
     loop {
         match reader.next::<LaneSignal>().await.map(|signal| signal.map(LaneSignal::request)) {
             Ok(Some((side, None))) if requested_by_dialler => {

@@ -81,6 +81,7 @@ impl SideLane {
             SideLaneKind::Bulk => (1, streams),
             SideLaneKind::Log => (streams, 0),
         };
+
         connection.allow(FlowLimits {
             bi_streams,
             uni_streams,
@@ -121,6 +122,7 @@ impl SideLane {
     /// Accepts the peer's streams until the lane closes.
     async fn serve(&self, counts: &TransportCounters, connection: Connection) {
         self.open(&connection);
+
         let mut headers = FuturesUnordered::new();
         let with_header = |mut arrival: SideLaneStream| async move {
             let header = timeout(HEADER_TIMEOUT, arrival.read_header()).await;
@@ -148,6 +150,7 @@ impl SideLane {
                 }
             }
         }
+
         self.lane
             .send_if_modified(|lane| lane.take_if(|connection| connection.is_closed()).is_some());
     }
@@ -174,12 +177,14 @@ impl Link {
             if let Some(connection) = this.connection() {
                 return Ok(connection);
             }
+
             if this.is_request_due() {
                 match self.0.dialled {
                     Some(_) => self.signal(LaneSignal::requesting(side)).await?,
                     None => self.grant_lane(side).await?,
                 }
             }
+
             tokio::select! {
                 // The sender lives in this link.
                 _ = lane.changed() => {}
@@ -224,6 +229,7 @@ impl Link {
         while offered.changed().await.is_ok() {
             let token = *offered.borrow_and_update();
             let (Some(token), None) = (token, self.0.side(side).connection()) else { continue };
+
             // Boxed: most links never need all of their lanes.
             let dial = Box::pin(dial_side(transport, addr.clone(), side, token));
             if let Ok(Some(connection)) = timeout(OPEN_TIMEOUT, dial).await {
@@ -265,6 +271,7 @@ async fn dial_side(
     let (mut send, mut recv) = connection.open_bi().await.ok()?;
     send.write_all_chunks(&mut [Bytes::copy_from_slice(&token)]).await.ok()?;
     send.finish();
+
     // The acceptor finishes its half to confirm the token. No stream is opened before that.
     match recv.read_chunk().await {
         Ok(None) => Some(connection),

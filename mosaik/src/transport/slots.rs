@@ -14,7 +14,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{
     close::CloseReason,
     connection::{Connection, SideLaneKind},
-    error::{OpenError, StreamError},
+    error::OpenError,
     link::{Link, LinkGuard},
     stream::{RecvStream, SendStream},
 };
@@ -145,7 +145,7 @@ impl SideLaneStream {
         let mut header = [0; HEADER];
         let mut filled = 0;
         while filled < HEADER {
-            let mut chunk = self.recv.read_chunk().await.ok()??;
+            let Ok(Some(mut chunk)) = self.recv.read_chunk().await else { return None };
             let part = chunk.split_to(chunk.len().min(HEADER - filled));
             header[filled..filled + part.len()].copy_from_slice(&part);
             filled += part.len();
@@ -166,10 +166,9 @@ impl SideLaneStream {
 pub(super) async fn write_header(send: &mut SendStream, id: u64) -> Result<(), OpenError> {
     let mut header = [DATA; HEADER];
     header[1..].copy_from_slice(&id.to_le_bytes());
-    let lost = |error: StreamError| {
-        OpenError::Lost(error.reason().unwrap_or(CloseReason::UnexpectedClose))
-    };
-    send.write_all_chunks(&mut [Bytes::copy_from_slice(&header)]).await.map_err(lost)
+    send.write_all_chunks(&mut [Bytes::copy_from_slice(&header)])
+        .await
+        .map_err(|error| OpenError::Lost(error.reason().unwrap_or(CloseReason::UnexpectedClose)))
 }
 
 /// Parses the slot id from a header.

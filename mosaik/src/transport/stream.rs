@@ -174,6 +174,7 @@ impl RecvStream {
                 Poll::Ready(Ok::<_, StreamError>(read))
             });
             let is_over = read.await?.is_none();
+
             match body.len().cmp(&length) {
                 Ordering::Greater => return Err(MessageError::Malformed),
                 Ordering::Equal if is_over => return Ok(body.freeze()),

@@ -37,6 +37,7 @@ impl Tokens {
         let fresh = self.random.bytes();
         let mut given = self.given.lock();
         given.retain(|_, known| known.link.strong_count() > 0);
+
         let is_of = |known: &IssuedLaneToken| {
             known.side == side && std::ptr::eq(known.link.as_ptr(), Arc::as_ptr(link))
         };

@@ -63,6 +63,7 @@ impl AddressServer {
                 return builder.address_lookup(DnsAddressLookup::builder(domain.clone()));
             }
         };
+
         let publisher = PkarrPublisher::builder(url.clone().into());
         builder
             .address_lookup(
@@ -92,6 +93,7 @@ impl FromStr for AddressServer {
             let protocol = is_domain(domain).then(|| Protocol::Dns(domain.to_lowercase()));
             return protocol.map(Self).ok_or_else(|| AddressServerError(text.to_owned()));
         }
+
         // The id of a node follows as one more segment.
         let url = text.trim_end_matches('/').parse::<RelayUrl>().ok();
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));

@@ -49,18 +49,22 @@ struct Secrets {
 
 impl Secrets {
     fn of(connection: &endpoint::Connection) -> Result<Self, NoSecrets> {
-        let export = |binding: Binding| {
-            let mut secret = [0; 32];
-            let label = binding.label().as_bytes();
-            let exported = connection.export_keying_material(&mut secret, label, b"");
-            exported.map(|()| secret).map_err(|_| NoSecrets)
-        };
         Ok(Self {
-            hello: export(Binding::Hello)?,
-            name: export(Binding::Name)?,
-            group: export(Binding::Group)?,
+            hello: export_secret(connection, Binding::Hello)?,
+            name: export_secret(connection, Binding::Name)?,
+            group: export_secret(connection, Binding::Group)?,
         })
     }
+}
+
+fn export_secret(
+    connection: &endpoint::Connection,
+    binding: Binding,
+) -> Result<[u8; 32], NoSecrets> {
+    let mut secret = [0; 32];
+    let label = binding.label().as_bytes();
+    connection.export_keying_material(&mut secret, label, b"").map_err(|_| NoSecrets)?;
+    Ok(secret)
 }
 
 impl IrohConnection {
@@ -120,6 +124,7 @@ impl IrohConnection {
         if paths.iter().any(|path| path.is_relay()) {
             return None;
         }
+
         let selected = paths.iter().find(endpoint::Path::is_selected)?;
         match selected.local_addr() {
             LocalTransportAddr::Ip(ip) => ip.map(|ip| ip.to_canonical()),

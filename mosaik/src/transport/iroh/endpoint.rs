@@ -51,6 +51,7 @@ impl IrohEndpoint {
             .bind()
             .await
             .map_err(|error| BindError::Bind(format!("{error:#}")))?;
+
         let addr = follow_addr(&inner, &options, tasks);
         let sides = Arc::new(SideLaneConfigs::new(&inner, config));
         let bound = Arc::new(BoundEndpoint::new(inner));
@@ -224,8 +225,10 @@ fn follow_addr(
         addr.addrs.extend(advertise.iter().cloned());
         addr
     };
+
     let mut watcher = inner.watch_addr();
     let (sender, receiver) = watch::channel(complete(watcher.get()));
+
     tasks.spawn("transport.addr", async move {
         while let Ok(addr) = watcher.updated().await {
             sender.send_if_modified(|known| {

@@ -106,6 +106,7 @@ impl IdRequests {
         let config = noq::ClientConfig::new(Arc::new(
             QuicClientConfig::try_from(tls).map_err(io::Error::other)?,
         ));
+
         let local = match address.ip() {
             ip if ip.is_loopback() => ip,
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -123,6 +124,7 @@ impl IdRequests {
                 Some(()) = OptionFuture::from(interval.map(sleep)) => {}
             }
         };
+
         reader.0.get().copied().ok_or_else(|| {
             ended.map_or_else(io::Error::other, |_| io::ErrorKind::InvalidData.into())
         })

@@ -79,6 +79,7 @@ pub(super) fn builder(
             reason: format!("{error:#}"),
         })?;
     }
+
     let advertised = options.advertise.iter().copied();
     Ok(advertised
         .fold(builder, endpoint::Builder::external_addr)
@@ -113,6 +114,7 @@ pub(super) fn quic_config(config: &Config, lane: LaneKind) -> QuicTransportConfi
     // A time-out beyond QUIC's range (146 years in ms) means none.
     let idle = IdleTimeout::try_from(config.idle_timeout).ok();
     let keep_alive = config.keep_alive.min(SLOWEST_KEEP_ALIVE);
+
     // No `ack_frequency_config`: noq 1.4 writes that frame without checking the space, and panics.
     QuicTransportConfig::builder()
         .max_concurrent_bidi_streams(VarInt::from_u32(stranger.bi_streams))

@@ -71,24 +71,26 @@ pub(in crate::transport) async fn machine_addresses() -> BTreeSet<IpAddr> {
 async fn subnets() -> Vec<Subnet> {
     let state = interfaces::State::new().await;
     let with_default = state.default_route_interface.as_deref();
-    let of = |interface: &interfaces::Interface| {
+
+    let mut subnets = Vec::new();
+    for interface in state.interfaces.values() {
         let has_default_route = with_default == Some(interface.name());
-        let subnet = move |net: interfaces::IpNet| {
+        for net in interface.addrs() {
             let prefix = match net {
                 interfaces::IpNet::V4(net) => net.prefix_len(),
                 interfaces::IpNet::V6 { net, .. } => net.prefix_len(),
             };
-            Subnet { address: net.addr(), prefix, has_default_route }
-        };
-        interface.addrs().map(subnet).collect::<Vec<_>>()
-    };
-    state.interfaces.values().flat_map(of).collect()
+            subnets.push(Subnet { address: net.addr(), prefix, has_default_route });
+        }
+    }
+    subnets
 }
 
 fn of_family(addresses: &[SocketAddr], subnets: &[Subnet]) -> Result<Vec<Socket>, BindError> {
     if let [address] = addresses {
         return Ok(vec![Socket { address: *address, prefix: 0, is_default: true }]);
     }
+
     let mut seen = BTreeSet::new();
     let mut sockets = Vec::with_capacity(addresses.len());
     for address in addresses {
@@ -103,6 +105,7 @@ fn of_family(addresses: &[SocketAddr], subnets: &[Subnet]) -> Result<Vec<Socket>
         }
         sockets.push(socket(*address, subnets));
     }
+
     // Prefer a non-loopback socket as the default: loopback reaches no other machine.
     let rank = |socket: &Socket| (socket.is_default, !socket.address.ip().is_loopback());
     sockets.sort_by_key(rank);

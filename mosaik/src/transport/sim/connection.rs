@@ -88,6 +88,7 @@ impl SimConnectionState {
             Some(since) => since.min(now),
             None => now + path.latency(),
         });
+
         self.pipes[side]
             .lock()
             .iter()
@@ -121,6 +122,7 @@ impl SimConnectionState {
     pub(super) fn delay(&self, side: usize, since: Instant, again: Instant) {
         let pipes: Vec<_> = self.pipes[side].lock().iter().filter_map(Weak::upgrade).collect();
         pipes.iter().for_each(|pipe| pipe.delay(since, again));
+
         let pipes: Vec<_> = self.pipes[1 - side].lock().iter().filter_map(Weak::upgrade).collect();
         pipes.iter().for_each(|pipe| pipe.delay_stop(since, again));
         self.queues[1 - side].bi.delay(since, again);
@@ -321,16 +323,19 @@ fn close(end: &ConnectionEnd, reason: CloseReason) {
     if end.closed_now().is_some() {
         return;
     }
+
     let ConnectionEnd { shared, side } = end.clone();
     let close_arrival = end.arrival();
     shared.close_side(side, CloseReason::Cancelled);
     let net = shared.net.clone();
     net.record(&shared.ids[side], &shared.ids[1 - side], Event::Closed);
+
     if runtime::Handle::try_current().is_err() {
         // Dropped outside a runtime, where no delay can be simulated.
         shared.close_side(1 - side, reason);
         return;
     }
+
     net.clone().tasks().spawn("sim.close", async move {
         let silent = Instant::now() + net.config().idle_timeout;
         sleep_until(close_arrival).await;

@@ -49,6 +49,7 @@ impl SimEndpoint {
         if to.id == self.id {
             return Err(DialError::Myself);
         }
+
         let there = self.net.path(self.id, to.id);
         let back = self.net.path(to.id, self.id);
         let attempt = async {
@@ -86,6 +87,7 @@ async fn travel(path: &Arc<Mutex<Path>>) {
             sleep(RESEND).await;
             continue;
         };
+
         sleep_until(at).await;
         // Lost if the path died before it came through.
         if with(path, |path| path.has_arrived(at, Instant::now())) {

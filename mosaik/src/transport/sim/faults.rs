@@ -67,6 +67,7 @@ impl SimNet {
         if self.remove(&id, |_| true) {
             self.record(&id, &id, Event::Crashed);
         }
+
         let connections = self.world.lock().connections();
         for connection in connections {
             if let Some(side) = connection.side_of(id) {
@@ -86,6 +87,7 @@ impl SimNet {
         if change == PathChange::None {
             return;
         }
+
         let connections = self.world.lock().connections();
         for connection in connections {
             let Some(side) = connection.side_of(to) else { continue };

@@ -153,6 +153,7 @@ impl SimNet {
         if let Some(path) = world.paths.get(&(from, to)) {
             return path.clone();
         }
+
         let counters = world.counters.entry(from).or_default().clone();
         let path = Path::new(
             self.draw_latency(from, to),
@@ -226,6 +227,7 @@ impl SimNet {
         let counters = world.counters.entry(far.remote_id()).or_default();
         counters.dialled();
         drop(world);
+
         self.record(&far.remote_id(), &to, Event::Dialled);
         incoming.send((lane, far)).is_ok()
     }

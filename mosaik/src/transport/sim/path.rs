@@ -84,6 +84,7 @@ impl Path {
         if self.quality.loss <= 0.0 || self.quality.is_dead() {
             return Duration::ZERO;
         }
+
         let limit = (self.quality.loss * 1e6) as usize;
         let most = (0..bytes.div_ceil(PACKET_BYTES).max(1))
             .map(|_| (0..LOSSES_MAX).take_while(|_| self.random.below(1_000_000) < limit).count())

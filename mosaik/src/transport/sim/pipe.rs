@@ -101,6 +101,7 @@ impl SimSendStream {
         if let Some(reason) = self.end.closed_now() {
             return Poll::Ready(Err(StreamError::Lost(reason)));
         }
+
         let mut state = self.pipe.0.lock();
         if let Some(reason) = self.timer.stopped(&mut state, &self.end, cx) {
             return Poll::Ready(Err(StreamError::Stopped(reason)));
@@ -108,11 +109,13 @@ impl SimSendStream {
         if state.end.is_some() {
             return Poll::Ready(Err(StreamError::Closed));
         }
+
         let credit = WINDOW.saturating_sub(state.unread);
         if credit == 0 && !bufs.is_empty() {
             state.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
+
         let chunks = take_up_to(bufs, credit);
         let written = chunks.iter().map(Bytes::len).sum();
         if written > 0 {
@@ -120,9 +123,12 @@ impl SimSendStream {
             state.unread += written;
             state.chunks.extend(chunks.into_iter().map(|chunk| (arrival, chunk)));
         }
+
         let reader = state.reader.take();
         drop(state);
-        reader.into_iter().for_each(Waker::wake);
+        if let Some(reader) = reader {
+            reader.wake();
+        }
         Poll::Ready(Ok(written))
     }
 
@@ -138,6 +144,7 @@ impl SimSendStream {
         if self.end.closed_now().is_some() {
             return;
         }
+
         let mut state = self.pipe.0.lock();
         let arrival = self.end.arrival();
         // A reset need not wait for the data that it discards.
@@ -190,6 +197,7 @@ impl SimRecvStream {
             if let Some(reason) = self.end.closed_now() {
                 return Poll::Ready(Err(StreamError::Lost(reason)));
             }
+
             let now = Instant::now();
             let is_here = |at: Instant| at <= now && !self.end.holds(at);
             let mut state = self.pipe.0.lock();
@@ -199,6 +207,7 @@ impl SimRecvStream {
                 self.done = true;
                 return Poll::Ready(Err(StreamError::Reset(reason)));
             }
+
             let mut read = 0;
             while read < bufs.len() && state.chunks.front().is_some_and(|(at, _)| is_here(*at)) {
                 let Some((_, chunk)) = state.chunks.pop_front() else { break };
@@ -209,15 +218,19 @@ impl SimRecvStream {
             if read > 0 {
                 let writer = state.writer.take();
                 drop(state);
-                writer.into_iter().for_each(Waker::wake);
+                if let Some(writer) = writer {
+                    writer.wake();
+                }
                 return Poll::Ready(Ok(Some(read)));
             }
+
             let chunk = state.chunks.front().map(|(at, _)| *at);
             let end = state.end.map(|(at, _)| at);
             if chunk.is_none() && end.is_some_and(is_here) {
                 self.done = true;
                 return Poll::Ready(Ok(None));
             }
+
             state.reader = Some(cx.waker().clone());
             drop(state);
             // Blocked data needs no timer: the path's recovery wakes the reader.

@@ -25,9 +25,9 @@ impl<T> Arrivals<T> {
     pub(super) fn push(&self, at: Instant, item: T) {
         let mut items = self.items.lock();
         // As in QUIC, a stream that arrives opens those that were opened before it.
-        items.iter_mut().rev().take_while(|(before, _)| *before > at).for_each(|(before, _)| {
+        for (before, _) in items.iter_mut().rev().take_while(|(before, _)| *before > at) {
             *before = at;
-        });
+        }
         items.push_back((at, item));
         drop(items);
         self.changed.notify_one();
@@ -51,6 +51,7 @@ impl<T> Arrivals<T> {
                     at => at.filter(|at| !path.holds(*at)),
                 }
             };
+
             match next {
                 None => self.changed.notified().await,
                 Some(at) => tokio::select! {
