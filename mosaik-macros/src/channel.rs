@@ -150,6 +150,7 @@ impl Channel {
                 )
             }
         };
+
         let declaration = match &self.id {
             ChannelId::OfSelf(_) => return None,
             ChannelId::OfDatum => quote! {
@@ -233,13 +234,14 @@ impl Channel {
 
     fn inherent(&self) -> TokenStream {
         let consts = self.consts();
-        let producer = self.producer.as_ref().filter(|_| self.constructors);
-        let producer = producer.map(|_| self.producer_constructors());
-        let consumer = self.consumer.as_ref().filter(|_| self.constructors);
-        let consumer = consumer.map(|_| self.consumer_constructors());
+        let has_producer = self.constructors && self.producer.is_some();
+        let has_consumer = self.constructors && self.consumer.is_some();
+        let producer = has_producer.then(|| self.producer_constructors());
+        let consumer = has_consumer.then(|| self.consumer_constructors());
         if consts.is_empty() && producer.is_none() && consumer.is_none() {
             return TokenStream::new();
         }
+
         let name = &self.name;
         let generics = self.bounded();
         let (impl_generics, type_generics, bounds) = generics.split_for_impl();
@@ -258,6 +260,7 @@ impl Channel {
         let (ChannelId::OfSelf(intent) | ChannelId::Named(intent)) = &self.id else {
             return TokenStream::new();
         };
+
         let private = self.krate.private();
         let vis = &self.vis;
         let text = intent.text_tokens(&self.krate);
@@ -269,6 +272,7 @@ impl Channel {
                 #vis const STREAM_ID: #private::StreamId = #id;
             }
         });
+
         quote! {
             /// The name of this stream.
             #vis const INTENT: &'static #private::str = #text;
@@ -334,6 +338,7 @@ impl Channel {
         let network = network();
         let streams = Ident::new("__streams", Span::mixed_site());
         let (state, calls) = self.declared(&end.calls(&private), end.zone.as_ref());
+
         quote! {
             #[automatically_derived]
             #[allow(deprecated)]
@@ -375,6 +380,7 @@ impl Channel {
         let network = network();
         let streams = Ident::new("__streams", Span::mixed_site());
         let (state, calls) = self.declared(&end.calls(), end.zone.as_ref());
+
         quote! {
             #[automatically_derived]
             #[allow(deprecated)]

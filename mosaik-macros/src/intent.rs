@@ -26,11 +26,12 @@ impl Intent {
         name: &Ident,
         errors: &mut Errors,
     ) -> Self {
-        given
-            .and_then(|text| {
-                Some(Self::Literal { text: text.clone(), id: Id::read(text, what, errors)? })
-            })
-            .unwrap_or_else(|| Self::Default { name: name.unraw().to_string() })
+        if let Some(text) = given
+            && let Some(id) = Id::read(text, what, errors)
+        {
+            return Self::Literal { text: text.clone(), id };
+        }
+        Self::Default { name: name.unraw().to_string() }
     }
 
     /// The name as text, in const.

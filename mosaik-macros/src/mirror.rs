@@ -47,7 +47,7 @@ pub(crate) fn is_needed(item: &DeriveInput) -> bool {
 
 fn is_plain(attrs: &[Attribute]) -> bool {
     serde_metas(attrs).all(|meta| PLAIN.iter().any(|name| meta.path().is_ident(name)))
-        && !attrs.iter().any(|it| it.path().is_ident("cfg") || it.path().is_ident("cfg_attr"))
+        && !attrs.iter().any(|attr| attr.path().is_ident("cfg") || attr.path().is_ident("cfg_attr"))
 }
 
 fn checked_types(item: &DeriveInput) -> Vec<&Type> {
@@ -56,17 +56,20 @@ fn checked_types(item: &DeriveInput) -> Vec<&Type> {
         Data::Enum(data) => data
             .variants
             .iter()
-            .filter(|it| is_plain(&it.attrs))
-            .flat_map(|it| &it.fields)
+            .filter(|variant| is_plain(&variant.attrs))
+            .flat_map(|variant| &variant.fields)
             .collect(),
         Data::Union(_) => Vec::new(),
     };
+
     // A bound with a lifetime can be ambiguous, and serde cannot parse `$crate`.
-    let is_checked = |it: &&Field| {
-        is_plain(&it.attrs)
-            && !mentions(it.ty.to_token_stream(), &|it| it == "static" || it == "$crate")
-    };
-    fields.into_iter().filter(is_checked).map(|it| &it.ty).collect()
+    let is_unsupported = |word: &str| word == "static" || word == "$crate";
+    fields
+        .into_iter()
+        .filter(|field| is_plain(&field.attrs))
+        .map(|field| &field.ty)
+        .filter(|ty| !mentions(ty.to_token_stream(), &is_unsupported))
+        .collect()
 }
 
 impl Mirror {
@@ -75,20 +78,22 @@ impl Mirror {
         let private = krate.private();
         let serde = krate.serde();
         let name = &item.ident;
+
         let has = |key: &str| serde_metas(&item.attrs).any(|meta| meta.path().is_ident(key));
         let set_crate = (!has("crate")).then(|| quote!(#[serde(crate = #serde)]));
         let text = name.to_string();
         let rename = (!has("rename")).then(|| text.trim_start_matches("r#")).into_iter();
         let copy = self.copy(item, krate);
         let impls = self.impls(item, krate);
+
         // Any other `allow` could conflict with the user's `forbid`.
-        let mut lints = Vec::from_iter(
-            item.attrs.iter().filter_map(|it| allowed(&it.meta)).map(|it| quote!(#[#it])),
-        );
+        let lints = item.attrs.iter().filter_map(|attr| allowed(&attr.meta));
+        let mut lints = Vec::from_iter(lints.map(|lint| quote!(#[#lint])));
         if mentions(item.to_token_stream(), &|word| word == "deprecated") {
             lints.push(quote!(#[allow(deprecated)]));
         }
         let mark = matches!(self, Self::Json).then(|| quote!(#[__mosaik_json]));
+
         quote! {
             #[derive(#private::__SerdeAttributes)]
             #set_crate
@@ -123,7 +128,8 @@ impl Mirror {
     }
 
     fn copy(&self, item: &DeriveInput, krate: &CratePath) -> DeriveInput {
-        let (name, (_, types, _)) = (&item.ident, item.generics.split_for_impl());
+        let name = &item.ident;
+        let (_, types, _) = item.generics.split_for_impl();
         let mut copy = DeriveInput { ident: parse_quote!(__MosaikMirror), ..item.clone() };
         NameSelf(&parse_quote!(#name #types)).visit_derive_input_mut(&mut copy);
         SerdeOnly.visit_derive_input_mut(&mut copy);
@@ -131,6 +137,7 @@ impl Mirror {
         if let syn::Visibility::Public(token) = &mut copy.vis {
             *token = Default::default();
         }
+
         let bounds = self.bounds(item, krate);
         if !bounds.is_empty() {
             // Not on the copy itself, whose every mention would repeat the error.
@@ -146,14 +153,21 @@ impl Mirror {
         let serde = quote!(#private::serde);
         let core = quote!(#private::core);
         let mirror = quote!(#private::mirror);
+
         let mut generics = item.generics.clone();
-        generics.type_params_mut().for_each(|it| it.bounds.push(parse_quote!(#mirror::Data)));
-        let mut checked = generics.clone();
-        let mut with_input = generics.clone();
-        checked.make_where_clause().predicates.extend(self.bounds(item, krate));
-        with_input.params.insert(0, parse_quote!('__de));
+        for parameter in generics.type_params_mut() {
+            parameter.bounds.push(parse_quote!(#mirror::Data));
+        }
         let (parameters, types, bounds) = generics.split_for_impl();
-        let (checked, (with_input, ..)) = (checked.where_clause, with_input.split_for_impl());
+
+        let mut checked = generics.clone();
+        checked.make_where_clause().predicates.extend(self.bounds(item, krate));
+        let checked = checked.where_clause;
+
+        let mut with_input = generics.clone();
+        with_input.params.insert(0, parse_quote!('__de));
+        let (with_input, ..) = with_input.split_for_impl();
+
         let (write, read) = match self {
             Self::Json => (quote!(serialize_json), quote!(deserialize_json)),
             _ => (quote!(serialize), quote!(deserialize)),
@@ -170,6 +184,7 @@ impl Mirror {
             }
         });
         let checked_copy = quote_spanned!(name.span()=> __MosaikMirror);
+
         quote! {
             impl #parameters #mirror::Mirror<#name #types> for __MosaikMirror #types #checked {
                 fn write<__S: #serde::Serializer>(__value: &#name #types, __out: __S) -> #core::result::Result<__S::Ok, __S::Error> {
@@ -215,7 +230,11 @@ struct SerdeOnly;
 
 impl VisitMut for SerdeOnly {
     fn visit_attributes_mut(&mut self, attrs: &mut Vec<Attribute>) {
-        attrs.retain_mut(|attr| for_serde(&attr.meta).map(|meta| attr.meta = meta).is_some());
+        attrs.retain_mut(|attr| {
+            let Some(meta) = for_serde(&attr.meta) else { return false };
+            attr.meta = meta;
+            true
+        });
     }
 
     fn visit_variant_mut(&mut self, variant: &mut syn::Variant) {
@@ -231,11 +250,13 @@ fn allowed(meta: &Meta) -> Option<Meta> {
 
 fn for_serde(meta: &Meta) -> Option<Meta> {
     let list = meta.require_list().ok()?;
-    if !list.path.is_ident("cfg_attr") {
-        return (list.path.is_ident("serde") || list.path.is_ident("cfg"))
-            .then(|| meta.clone())
-            .or_else(|| allowed(meta));
+    if list.path.is_ident("serde") || list.path.is_ident("cfg") {
+        return Some(meta.clone());
     }
+    if !list.path.is_ident("cfg_attr") {
+        return allowed(meta);
+    }
+
     let parts = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok()?;
     let when = parts.first()?;
     let kept = Vec::from_iter(parts.iter().skip(1).filter_map(for_serde));
@@ -250,14 +271,14 @@ pub(crate) fn take_derives(item: &mut DeriveInput) -> TokenStream {
         else {
             continue;
         };
-        let is_serde = |it: &Path| {
-            it.segments
-                .last()
-                .is_some_and(|it| it.ident == "Serialize" || it.ident == "Deserialize")
-        };
-        let (serde, others): (Vec<_>, Vec<_>) = paths.into_iter().partition(is_serde);
+        let (serde, others): (Vec<_>, Vec<_>) = paths.into_iter().partition(is_serde_derive);
         *attr = parse_quote!(#[derive(#(#others),*)]);
         taken.extend(serde);
     }
     quote!(#(const _: () = { #[allow(unused_imports)] use #taken as _; };)*)
+}
+
+fn is_serde_derive(path: &Path) -> bool {
+    let last = path.segments.last();
+    last.is_some_and(|last| last.ident == "Serialize" || last.ident == "Deserialize")
 }

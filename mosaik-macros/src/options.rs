@@ -164,12 +164,14 @@ impl Options {
             self.literal(lit, spec, errors);
             return Ok(());
         }
+
         let first = self.entries.is_empty() && self.intent.is_none();
         let fork = input.fork();
         let name = fork.call(Ident::parse_any).ok();
         let ends = fork.is_empty() || fork.peek(Token![,]);
         let key = name.as_ref().and_then(|name| spec.keys.iter().find(|key| name == key.name));
         let looks_like_option = ends || fork.peek(Token![=]) || fork.peek(token::Paren);
+
         match (name, key) {
             (Some(_), Some(key)) if looks_like_option => self.option(input, key, spec, errors),
             // A bare name in the first place was meant as the intent.
@@ -222,6 +224,7 @@ impl Options {
             return skip_value(input);
         }
         self.mentioned.push(name.clone());
+
         let assigned = input.peek(Token![=]);
         let value = match key.kind {
             Kind::Flag if !assigned && !input.peek(token::Paren) => Value::Flag,
@@ -250,6 +253,7 @@ impl Options {
                 return skip_value(input);
             }
         };
+
         self.entries.push((name, value));
         Ok(())
     }

@@ -51,14 +51,17 @@ impl Derives {
         if input.attrs.iter().any(is_json) {
             return Self { serialize: false, deserialize: false, form: Form::Json };
         }
+
         check_attributes(input, errors);
         skipped_variants::check(input, krate, errors);
+
         let derived = derived_names(&input.attrs);
         let enabled = enabled && !is_derived_above(&input.attrs, krate);
         let missing = |name: &str| enabled && !derived.iter().any(|known| known == name);
         let serialize = missing("Serialize");
         let deserialize = missing("Deserialize");
         let set_crate = !serde_metas(&input.attrs).any(|meta| meta.path().is_ident("crate"));
+
         let before = errors.count();
         if enabled {
             for field in fields(&input.data) {
@@ -72,6 +75,7 @@ impl Derives {
                  mosaik by a path that begins with `::`",
             );
         }
+
         let form = match errors.count() == before {
             true => Form::Derived { set_crate },
             false => Form::StandIns,
@@ -81,16 +85,20 @@ impl Derives {
 
     /// The item with what it lacks.
     pub(crate) fn apply(&self, item: &TypeItem, krate: &CratePath) -> TokenStream {
-        let counted =
-            skipped_variants::count(item, krate).filter(|_| !matches!(self.form, Form::Json));
+        let counted = match self.form {
+            Form::Json => None,
+            _ => skipped_variants::count(item, krate),
+        };
         let tokens = counted.as_ref().unwrap_or(&item.tokens);
         if !self.serialize && !self.deserialize {
             return tokens.clone();
         }
+
         // Read anew: the item has lost the groups around what came from `macro_rules!`.
         let Ok(mut input) = syn::parse2::<DeriveInput>(tokens.clone()) else {
             return tokens.clone();
         };
+
         match self.form {
             Form::Json => {
                 let uses = mirror::take_derives(&mut input);
@@ -126,6 +134,7 @@ impl Derives {
         let private = krate.private();
         let name = &item.ident;
         let (impl_generics, type_generics, bounds) = item.generics.split_for_impl();
+
         let serialize = self.serialize.then(|| {
             quote! {
                 impl #impl_generics #private::serde::Serialize for #name #type_generics #bounds {
@@ -138,6 +147,7 @@ impl Derives {
                 }
             }
         });
+
         let mut generics = item.generics.clone();
         generics.params.insert(0, parse_quote!('__de));
         let (impl_generics, ..) = generics.split_for_impl();
@@ -154,6 +164,7 @@ impl Derives {
                 }
             }
         });
+
         quote!(#serialize #deserialize)
     }
 }
@@ -161,9 +172,9 @@ impl Derives {
 /// Returns true for `#[mosaik::data(json)]`, and for the mark that it leaves to the attributes below it.
 fn is_json(attr: &Attribute) -> bool {
     let is_data = attr.path().segments.last().is_some_and(|last| last.ident == "data");
-    let options = attr.meta.require_list().into_iter().flat_map(|list| list.tokens.clone());
+    let mut options = attr.meta.require_list().into_iter().flat_map(|list| list.tokens.clone());
     attr.path().is_ident("__mosaik_json")
-        || is_data && { options }.any(|it| it.to_string() == "json")
+        || is_data && options.any(|option| option.to_string() == "json")
 }
 
 /// The item without the attributes that only serde's derives understand.
@@ -244,14 +255,18 @@ fn check_attributes(input: &DeriveInput, errors: &mut Errors) {
             errors.at(&meta, cannot_carry(path, "enums travel by the number of their variant"));
         }
     }
+
     if let Data::Enum(data) = &input.data {
         for variant in &data.variants {
-            for meta in serde_metas(&variant.attrs).filter(|m| m.path().is_ident("untagged")) {
+            for meta in
+                serde_metas(&variant.attrs).filter(|meta| meta.path().is_ident("untagged"))
+            {
                 let why = "enums travel by the number of their variant";
                 errors.at(&meta, cannot_carry(meta.path(), why));
             }
         }
     }
+
     for field in fields(&input.data) {
         let metas = serde_metas(&field.attrs).collect::<Vec<_>>();
         let has = |name: &str| metas.iter().any(|meta| meta.path().is_ident(name));
@@ -283,7 +298,7 @@ fn cannot_carry(attribute: &Path, why: &str) -> String {
 /// Types that serde would refuse with errors far from the field.
 fn check_field(field: &Field, errors: &mut Errors) {
     let by_hand = ["skip", "with", "serialize_with", "deserialize_with", "skip_serializing"];
-    if serde_metas(&field.attrs).any(|meta| by_hand.iter().any(|n| meta.path().is_ident(n))) {
+    if serde_metas(&field.attrs).any(|meta| by_hand.iter().any(|name| meta.path().is_ident(name))) {
         return;
     }
     FieldCheck(errors).visit_type_mut(&mut field.ty.clone());

@@ -33,9 +33,11 @@ pub(crate) fn count(item: &TypeItem, krate: &CratePath) -> Option<TokenStream> {
     if uncounted.is_empty() {
         return None;
     }
+
     // Read anew: the item has lost the groups around what came from `macro_rules!`.
     let mut input = syn::parse2::<DeriveInput>(item.tokens.clone()).ok()?;
     let Data::Enum(data) = &mut input.data else { return None };
+
     for at in uncounted {
         let variant = &mut data.variants[at];
         let refuse = LitStr::new(&krate.skipped(), variant.ident.span());
@@ -78,8 +80,12 @@ fn counted(meta: &Meta, refuse: &LitStr) -> Meta {
     let Meta::List(list) = meta else { return meta.clone() };
     let is_serde = list.path.is_ident("serde");
     let is_cfg = list.path.is_ident("cfg_attr");
+    if !is_serde && !is_cfg {
+        return meta.clone();
+    }
     let nested = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated);
-    let (true, Ok(nested)) = (is_serde || is_cfg, nested) else { return meta.clone() };
+    let Ok(nested) = nested else { return meta.clone() };
+
     let mut list = list.clone();
     let mut metas = Punctuated::<Meta, Token![,]>::new();
     for meta in nested {
@@ -94,6 +100,7 @@ fn counted(meta: &Meta, refuse: &LitStr) -> Meta {
             metas.push(meta);
         }
     }
+
     list.tokens = metas.into_token_stream();
     Meta::List(list)
 }

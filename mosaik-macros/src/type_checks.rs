@@ -15,7 +15,9 @@ const STANDARD: &str = "bool char f32 f64 i8 i16 i32 i64 i128 isize u8 u16 u32 u
     Vec VecDeque Box BTreeMap BTreeSet HashMap HashSet Duration Outbox";
 
 pub(crate) fn may_lack_serde(ty: &impl ToTokens) -> bool {
-    mentions(ty.to_token_stream(), &|word| !STANDARD.split_whitespace().any(|it| it == word))
+    mentions(ty.to_token_stream(), &|word| {
+        !STANDARD.split_whitespace().any(|standard| standard == word)
+    })
 }
 
 /// Returns true if a word or a literal in the tokens is the one.
@@ -45,12 +47,16 @@ impl TypeChecks {
         if !may_lack_serde(ty) {
             return ty.to_token_stream();
         }
+
         let check = format_ident!("{check}");
         let call = quote!(#check::<#ty>());
-        let known = self.checks.iter().position(|it| it.to_string() == call.to_string());
-        let module = &self.module;
+        let known = self.checks.iter().position(|earlier| earlier.to_string() == call.to_string());
         let name = self.name(known.unwrap_or(self.checks.len()));
-        self.checks.extend(known.is_none().then_some(call));
+        if known.is_none() {
+            self.checks.push(call);
+        }
+
+        let module = &self.module;
         quote!(#module::Checked<#ty, #name>)
     }
 

@@ -19,10 +19,11 @@ pub(crate) struct TypeItem {
 impl TypeItem {
     /// `None` after an error: the item then passes through as it is.
     pub(crate) fn read(tokens: TokenStream, attribute: &str, errors: &mut Errors) -> Option<Self> {
-        if let Some(keyword) = other_keyword(&tokens) {
+        if let Ok(Some(keyword)) = other_keyword.parse2(tokens.clone()) {
             errors.at(keyword, format!("`#[{attribute}]` goes on a struct or an enum"));
             return None;
         }
+
         match syn::parse2::<DeriveInput>(tokens.clone()) {
             Ok(mut input) => {
                 Ungroup.visit_derive_input_mut(&mut input);
@@ -37,16 +38,14 @@ impl TypeItem {
 }
 
 /// Returns the token in the position of `struct` or `enum`, if it is something else.
-fn other_keyword(tokens: &TokenStream) -> Option<proc_macro2::TokenTree> {
-    let keyword = |input: ParseStream| {
-        input.call(Attribute::parse_outer)?;
-        input.parse::<Visibility>()?;
-        let is_type = input.peek(Token![struct]) || input.peek(Token![enum]);
-        let word = input.parse::<proc_macro2::TokenTree>()?;
-        input.parse::<TokenStream>()?;
-        Ok((!is_type).then_some(word))
-    };
-    keyword.parse2(tokens.clone()).ok().flatten()
+fn other_keyword(input: ParseStream) -> syn::Result<Option<proc_macro2::TokenTree>> {
+    input.call(Attribute::parse_outer)?;
+    input.parse::<Visibility>()?;
+
+    let is_type = input.peek(Token![struct]) || input.peek(Token![enum]);
+    let word = input.parse::<proc_macro2::TokenTree>()?;
+    input.parse::<TokenStream>()?;
+    Ok((!is_type).then_some(word))
 }
 
 /// `$t:ty` of a `macro_rules!` macro arrives inside an invisible group, which hides what it is.
@@ -71,6 +70,7 @@ impl NameSelf<'_> {
         if qself.is_some() || path.segments.len() < 2 || !of_self {
             return;
         }
+
         let span = Span::call_site();
         *qself = Some(QSelf {
             lt_token: Token![<](span),

@@ -13,6 +13,7 @@ pub(crate) fn variant(of: &Ident, prefix: &str) -> Ident {
         variant.extend(letters.next().into_iter().flat_map(char::to_uppercase));
         variant.push_str(letters.as_str());
     }
+
     match variant.chars().next() {
         Some(first) if !first.is_ascii_digit() && variant != "Self" => {
             Ident::new(&variant, of.span())

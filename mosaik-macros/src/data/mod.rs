@@ -29,6 +29,7 @@ pub(crate) fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
         }
         None => item,
     };
+
     let errors = errors.into_tokens();
     quote!(#expanded #errors)
 }

@@ -22,6 +22,7 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
              instead of `&str`",
         );
     }
+
     let derives = if input.is_json {
         Derives::JSON
     } else {

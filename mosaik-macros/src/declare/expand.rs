@@ -34,6 +34,7 @@ pub(crate) fn marker(
     });
     let fields = (!generics.params.is_empty())
         .then(|| quote!((#private::core::marker::PhantomData<fn() -> (#(#mentioned,)*)>)));
+
     quote! {
         #(#attrs)*
         #[allow(non_camel_case_types, missing_debug_implementations, missing_copy_implementations)]

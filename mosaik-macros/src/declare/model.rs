@@ -23,11 +23,13 @@ pub(super) fn model(declaration: Declaration, errors: &mut Errors) -> Model {
     for entry in declaration.entries {
         ends.apply(entry, declaration.side, errors);
     }
+
     let name = declaration.name;
     let id = match declaration.id {
         Some(expr) => channel_id(expr, &name, errors),
         None => ChannelId::OfDatum,
     };
+
     let has = |side| declaration.side.is_none_or(|only| only == side);
     let channel = Channel {
         krate: declaration.krate,
@@ -67,6 +69,7 @@ impl Ends {
     fn apply(&mut self, entry: Entry, only: Option<Side>, errors: &mut Errors) {
         let Entry { side, key, value } = entry;
         let Some(sides) = configured(&key, side.as_ref(), only, errors) else { return };
+
         let callable = |name, example, errors: &mut Errors| {
             values::callable(&value, name, example, errors).cloned()
         };
@@ -75,6 +78,7 @@ impl Ends {
         };
         let producer = &mut self.producer;
         let consumer = &mut self.consumer;
+
         match key.to_string().as_str() {
             "require" => {
                 let example = "require: |peer| peer.tags().contains(&TRUSTED)";
@@ -163,6 +167,7 @@ fn configured(
             return None;
         }
     };
+
     if let (Some(owner), Some((written, word))) = (owner, side)
         && owner != *written
     {
@@ -170,6 +175,7 @@ fn configured(
         errors.at(word, format!("`{key}` configures the {owner}: remove `{word}`"));
         return None;
     }
+
     let all = ends.map_or_else(|| vec![Side::Producer, Side::Consumer], |end| vec![end]);
     if let (Some(only), Some(end)) = (only, ends)
         && only != end

@@ -79,14 +79,7 @@ pub(crate) struct Entry {
 /// `None` after an error in the part that names things. An error among the entries is reported,
 /// and those before it stand.
 pub(crate) fn parse(what: What, tokens: TokenStream, errors: &mut Errors) -> Option<Declaration> {
-    let whole = |input: ParseStream| {
-        let mut declaration = head(what, input)?;
-        if let Err(error) = tail(what, input, &mut declaration) {
-            errors.push(error);
-            input.parse::<TokenStream>()?;
-        }
-        Ok(declaration)
-    };
+    let whole = |input: ParseStream| head_and_tail(what, input, errors);
     match whole.parse2(tokens) {
         Ok(declaration) => Some(declaration),
         Err(error) => {
@@ -96,9 +89,19 @@ pub(crate) fn parse(what: What, tokens: TokenStream, errors: &mut Errors) -> Opt
     }
 }
 
+fn head_and_tail(what: What, input: ParseStream, errors: &mut Errors) -> Result<Declaration> {
+    let mut declaration = head(what, input)?;
+    if let Err(error) = tail(what, input, &mut declaration) {
+        errors.push(error);
+        input.parse::<TokenStream>()?;
+    }
+    Ok(declaration)
+}
+
 fn head(what: What, input: ParseStream) -> Result<Declaration> {
     let path = input.call(Path::parse_mod_style)?;
     input.parse::<Token![,]>()?;
+
     let attrs = input.call(Attribute::parse_outer)?;
     let vis = input.parse()?;
     // A name may be a side word itself: only a word before the name is a side.
@@ -107,6 +110,7 @@ fn head(what: What, input: ParseStream) -> Result<Declaration> {
     } else {
         None
     };
+
     let name = input.parse()?;
     let generics = input.parse()?;
     input.parse::<Token![=]>()?;
@@ -118,6 +122,7 @@ fn head(what: What, input: ParseStream) -> Result<Declaration> {
             Some(input.parse()?)
         }
     };
+
     let krate = CratePath::new(Some(&path));
     let id = None;
     let entries = Vec::new();
@@ -130,6 +135,7 @@ fn tail(what: What, input: ParseStream, declaration: &mut Declaration) -> Result
         if input.is_empty() {
             break;
         }
+
         if starts_entry(what, input) {
             let side = if starts_key(input) { None } else { take_side(what, input)? };
             let key = input.parse()?;

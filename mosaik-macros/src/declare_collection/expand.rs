@@ -43,6 +43,7 @@ fn client(declaration: &Declaration) -> Option<TokenStream> {
     let config = config(declaration);
     let generics = bounded(declaration);
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
+
     Some(quote! {
         #[automatically_derived]
         impl #impl_generics #private::collections::ConnectStruct for #name #type_generics #bounds {
@@ -65,6 +66,7 @@ fn lockable_impl(declaration: &Declaration) -> TokenStream {
         CollectionId::Named(_, text) => quote!(#text),
         CollectionId::Expr(_) | CollectionId::Unknown => type_name(name),
     };
+
     let generics = bounded(declaration);
     let config = versioned_config(declaration);
     let declaration =
@@ -77,6 +79,7 @@ fn side(declaration: &Declaration, side: Side) -> TokenStream {
     let Declaration { krate, name, generics, collection, .. } = declaration;
     let private = krate.private();
     let network = Ident::new("network", Span::mixed_site());
+
     let (low, high) = match side {
         Side::Reader => ("reader", "Reader"),
         Side::Writer => ("writer", "Writer"),
@@ -86,10 +89,12 @@ fn side(declaration: &Declaration, side: Side) -> TokenStream {
     let with_config = format_ident!("{low}_with_config");
     let handle = format_ident!("{high}");
     let declared = format_ident!("Collection{high}");
+
     let id = id(declaration);
     let config = config(declaration);
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
     let opened = quote!(<#collection as #private::collections::CollectionFromDef>::#handle);
+
     let public = declaration.side.is_none_or(|only| only == side);
     let vis = if public { quote!() } else { quote!(pub(crate)) };
     let doc = match side {
@@ -122,6 +127,7 @@ fn side(declaration: &Declaration, side: Side) -> TokenStream {
             )
         }
     };
+
     if public {
         quote! {
             #[automatically_derived]
@@ -163,6 +169,7 @@ fn config(declaration: &Declaration) -> TokenStream {
         CollectionId::Expr(_) | CollectionId::Unknown => None,
     }
     .into_iter();
+
     quote! {
         #versioned
             #(.require_ticket(#require_ticket))*
@@ -185,6 +192,7 @@ fn versioned_config(declaration: &Declaration) -> TokenStream {
         let from = quote!(#private::core::primitive::u32::saturating_sub(#version, #back));
         Some(quote!(.with_migration::<#previous, #next>(#from, #convert)))
     });
+
     let version = version.iter();
     quote! {
         <#private::collections::CollectionConfig as #private::core::default::Default>::default()

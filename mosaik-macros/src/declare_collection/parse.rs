@@ -56,14 +56,7 @@ pub(super) enum CollectionId {
 
 /// `None` after an error in the part that names things.
 pub(super) fn parse(tokens: TokenStream, errors: &mut Errors) -> Option<Declaration> {
-    let whole = |input: ParseStream| {
-        let mut declaration = head(input)?;
-        if let Err(error) = tail(input, &mut declaration, errors) {
-            errors.push(error);
-            input.parse::<TokenStream>()?;
-        }
-        Ok(declaration)
-    };
+    let whole = |input: ParseStream| head_and_tail(input, errors);
     match whole.parse2(tokens) {
         Ok(declaration) => Some(declaration),
         Err(error) => {
@@ -73,16 +66,27 @@ pub(super) fn parse(tokens: TokenStream, errors: &mut Errors) -> Option<Declarat
     }
 }
 
+fn head_and_tail(input: ParseStream, errors: &mut Errors) -> Result<Declaration> {
+    let mut declaration = head(input)?;
+    if let Err(error) = tail(input, &mut declaration, errors) {
+        errors.push(error);
+        input.parse::<TokenStream>()?;
+    }
+    Ok(declaration)
+}
+
 fn head(input: ParseStream) -> Result<Declaration> {
     let path = input.call(Path::parse_mod_style)?;
     input.parse::<Token![,]>()?;
+
     let attrs = input.call(Attribute::parse_outer)?;
     let vis = input.parse()?;
     // A name may be a side word itself: only a word before the name is a side.
-    let side = side_word(input).filter(|_| input.peek2(syn::Ident));
+    let side = if input.peek2(syn::Ident) { side_word(input) } else { None };
     if side.is_some() {
         input.parse::<Ident>()?;
     }
+
     let name = input.parse()?;
     let generics = input.parse()?;
     input.parse::<Token![=]>()?;
@@ -122,13 +126,16 @@ fn tail(input: ParseStream, declaration: &mut Declaration, errors: &mut Errors) 
         );
         return Ok(());
     }
+
     input.parse::<Token![,]>()?;
     declaration.id = id(&input.parse()?, errors);
+
     while !input.is_empty() {
         input.parse::<Token![,]>()?;
         if input.is_empty() {
             break;
         }
+
         let key = input.parse::<Ident>()?;
         input.parse::<Token![:]>()?;
         if key == "migrate" {
@@ -142,25 +149,25 @@ fn tail(input: ParseStream, declaration: &mut Declaration, errors: &mut Errors) 
             })?);
             continue;
         }
+
         let value = input.parse::<Expr>()?;
-        if key == "require_ticket" {
-            let validator = values::validator(&value, "require_ticket", REQUIRE_TICKET, errors);
-            declaration.require_ticket.extend(validator.cloned());
-        } else if key == "zone" {
-            declaration.zone = values::zone(&value, "zone: \"billing\"", errors).cloned();
-        } else if key == "ready" {
-            declaration.ready = values::boolean(&value, "ready", errors);
-        } else if key == "upgrade" {
-            declaration.upgrade = options::upgrade(&value, errors);
-        } else if key == "keep" {
-            declaration.keep.extend(limit(&value, errors));
-        } else if key == "version" {
-            declaration.version = options::version(&value, errors);
-        } else {
-            let known = "require_ticket, zone, ready, keep, upgrade, version, migrate";
-            errors.at(&key, format!("unknown option `{key}`; expected: {known}"));
+        match key.to_string().as_str() {
+            "require_ticket" => {
+                let validator = values::validator(&value, "require_ticket", REQUIRE_TICKET, errors);
+                declaration.require_ticket.extend(validator.cloned());
+            }
+            "zone" => declaration.zone = values::zone(&value, "zone: \"billing\"", errors).cloned(),
+            "ready" => declaration.ready = values::boolean(&value, "ready", errors),
+            "upgrade" => declaration.upgrade = options::upgrade(&value, errors),
+            "keep" => declaration.keep.extend(limit(&value, errors)),
+            "version" => declaration.version = options::version(&value, errors),
+            _ => {
+                let known = "require_ticket, zone, ready, keep, upgrade, version, migrate";
+                errors.at(&key, format!("unknown option `{key}`; expected: {known}"));
+            }
         }
     }
+
     if let (None, Some((_, convert))) = (&declaration.version, declaration.migrations.last()) {
         errors.at(convert, "`migrate` needs a version above the previous one: add `version: 1`");
     }

@@ -5,18 +5,21 @@ use quote::quote;
 
 use super::model::{FunctionId, Model, Options};
 use crate::{
-    declare::{marker, parse::Side},
+    declare::{
+        marker,
+        parse::{Declaration, Side},
+    },
     function::serving,
     lockable::{lockable, type_name},
 };
 
 pub(super) fn expand(model: &Model) -> TokenStream {
-    let it = &model.declaration;
-    let marker = marker(&it.krate, &it.attrs, &it.vis, &it.name, &it.generics);
-    let is_declared = |side| it.side.is_none_or(|only| only == side);
+    let Declaration { krate, attrs, vis, name, generics, side: only, .. } = &model.declaration;
+    let marker = marker(krate, attrs, vis, name, generics);
+    let is_declared = |side| only.is_none_or(|only| only == side);
     let handler = is_declared(Side::Handler).then(|| handler(model));
     let caller = is_declared(Side::Caller).then(|| caller(model));
-    let lockable = lockable(&it.krate, &it.name, &it.generics, &lock_declaration(model));
+    let lockable = lockable(krate, name, generics, &lock_declaration(model));
     quote!(#marker #handler #caller #lockable)
 }
 
@@ -59,12 +62,14 @@ fn handler(model: &Model) -> TokenStream {
     let request = &declaration.datum;
     let private = declaration.krate.private();
     let (impl_generics, type_generics, bounds) = declaration.generics.split_for_impl();
+
     let Options { require_of_caller, caller_tickets, handler_tickets, .. } = options;
     let max_concurrent = options.max_concurrent.iter();
     let named = named(model);
     let zone = options.zone.iter();
     let serves = serving(&private, request, response, error);
-    let [network, serve] = ["network", "serve"].map(|it| Ident::new(it, Span::mixed_site()));
+    let [network, serve] = ["network", "serve"].map(|name| Ident::new(name, Span::mixed_site()));
+
     quote! {
         #[automatically_derived]
         #[allow(deprecated, private_interfaces)]
@@ -102,12 +107,14 @@ fn caller(model: &Model) -> TokenStream {
     let request = &declaration.datum;
     let private = declaration.krate.private();
     let (impl_generics, type_generics, bounds) = declaration.generics.split_for_impl();
+
     let Options { require_of_handler, caller_tickets, handler_tickets, .. } = options;
     let timeout = options.timeout.iter();
     let online_when = options.online_when.iter();
     let zone = options.zone.iter();
     let network = Ident::new("network", Span::mixed_site());
     let named = named(model);
+
     quote! {
         #[automatically_derived]
         #[allow(deprecated, private_interfaces)]

@@ -50,6 +50,7 @@ pub(super) fn model(mut declaration: Declaration, errors: &mut Errors) -> Model 
     for entry in std::mem::take(&mut declaration.entries) {
         options.apply(entry, errors);
     }
+
     let name = &declaration.name;
     let id = match declaration.id.take() {
         Some(expr) => match values::literal(&expr) {
@@ -65,6 +66,7 @@ pub(super) fn model(mut declaration: Declaration, errors: &mut Errors) -> Model 
         },
         None => FunctionId::OfTypes,
     };
+
     // It was parsed as that of a function.
     let returned = declaration.returned.take().unwrap_or_else(|| parse_quote!(()));
     let (response, error) = parts(returned);
@@ -91,6 +93,7 @@ impl Options {
         let Entry { side, key, value } = entry;
         let written = side.as_ref().map(|(side, _)| *side);
         let concerns = |side: Side| written.is_none_or(|written| written == side);
+
         match key.to_string().as_str() {
             "require" => {
                 let example = "require: |peer| peer.tags().contains(&TRUSTED)";

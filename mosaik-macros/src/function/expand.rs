@@ -12,6 +12,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     if !model.sound {
         return function.unsound(&Ident::new("__mosaik_function", Span::mixed_site()));
     }
+
     let vis = &function.vis;
     let name = &function.sig.ident;
     let private = model.krate.private();
@@ -22,6 +23,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         // It has to be, whatever it does.
         quote!(#(#attrs)* #[allow(clippy::unused_async)] #vis #sig #body)
     });
+
     let intent = model.intent.text_tokens(&model.krate);
     let id = model.intent.id_tokens(&model.krate);
     let mut checks = TypeChecks::new(name, &model.krate);
@@ -30,12 +32,14 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let serve_with = serve_with(model, &types);
     let callers = callers(model, &types);
     let traits = traits(model, &types);
+
     let Types { request, response, error, .. } = &types;
     let declaration = quote! {
         #private::lock::LockDeclaration::function::<#request, #response, #error>(Self::INTENT, Self::ID)
     };
     let lockable = lockable(&model.krate, name, &Generics::default(), &declaration);
     let doc = format!("Serves and calls the function `{name}`.");
+
     quote! {
         #itself
 
@@ -84,6 +88,7 @@ impl Types {
             [one] => quote!(#one),
             all => quote!((#(#all,)*)),
         };
+
         let (response, error, item) = match &model.returns {
             Returns::Value(ty) => (sent(ty), None, None),
             Returns::Result(ty) => {
@@ -96,6 +101,7 @@ impl Types {
                 (quote!(#private::functions::Streamed<#item>), error, Some(item))
             }
         };
+
         let error = match model.errors_as_text {
             true => quote!(#private::functions::ErrorText),
             false => error.map_or_else(|| quote!(()), |error| sent(&error)),
@@ -116,11 +122,13 @@ fn serve(model: &Model, types: &Types) -> Option<TokenStream> {
     if !model.has_body {
         return None;
     }
+
     let private = model.krate.private();
     let vis = &model.function.vis;
     let name = &model.function.sig.ident;
     let request = &types.request;
     let handler = types.end(&private, "Handler");
+
     let local = |name: &str| Ident::new(name, Span::mixed_site());
     let [whole, context] = ["request", "context"].map(local);
     let parts: Vec<Ident> = (0..model.arguments.len())
@@ -130,6 +138,7 @@ fn serve(model: &Model, types: &Types) -> Option<TokenStream> {
         [one] => quote!(let #one = #whole;),
         all => quote!(let (#(#all,)*) = #whole;),
     };
+
     let given = model.has_context.then(|| quote!(#context));
     let returned = quote!(#name(#(#parts,)* #given).await);
     let outcome = match &model.returns {
@@ -143,6 +152,7 @@ fn serve(model: &Model, types: &Types) -> Option<TokenStream> {
             quote!(#private::functions::Outcome::into_result(#returned) #as_text)
         }
     };
+
     Some(quote! {
         /// Serves the function until the handle is dropped.
         ///
@@ -191,6 +201,7 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
     let require_ticket = &model.require_ticket;
     let concurrency = model.concurrency.iter();
     let zone = model.zone.iter();
+
     // Each item is sent as it comes.
     let (parameter, returned, serve, bound) = match item {
         None => (None, quote!(#response), quote!(serve), None),
@@ -202,6 +213,7 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
         }
     };
     let serves = serving(&private, request, &returned, error);
+
     quote! {
         /// Serves the function with a closure of the same form, until the handle is dropped.
         ///
@@ -240,6 +252,7 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
         quote!(.with_call_timeout(#private::core::time::Duration::from_millis(#millis)))
     });
     let idempotent = model.idempotent.then(|| quote!(.idempotent()));
+
     quote! {
         /// Returns a caller, which reaches any node that serves the function.
         #[must_use]
@@ -277,6 +290,7 @@ fn traits(model: &Model, types: &Types) -> TokenStream {
     let handler = types.end(&private, "Handler");
     let caller = types.end(&private, "Caller");
     let serves = serving(&private, request, response, error);
+
     let served = item.is_none().then(|| {
         quote! {
             #[automatically_derived]
@@ -299,6 +313,7 @@ fn traits(model: &Model, types: &Types) -> TokenStream {
             }
         }
     });
+
     quote! {
         #served
 

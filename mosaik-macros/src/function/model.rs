@@ -47,8 +47,10 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     let before = errors.count();
     let function = input.function;
     function.check(ATTRIBUTE, FORM, errors);
+
     let name = &function.sig.ident;
     let intent = Intent::of(input.intent.as_ref(), "intent", name, errors);
+
     let mut arguments: Vec<Type> = function.parameters().into_iter().cloned().collect();
     let has_context = arguments.last().is_some_and(|ty| is_called(ty, "CallContext"));
     if has_context {
@@ -57,11 +59,13 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     for ty in &arguments {
         refuse_what_is_no_data(ty, "a parameter", errors);
     }
+
     let output = match function.output() {
         ReturnType::Default => parse_quote!(()),
         ReturnType::Type(_, ty) => (**ty).clone(),
     };
     let returns = returns(output, input.errors_as_text, errors);
+
     for input in &function.sig.inputs {
         if let FnArg::Typed(typed) = input
             && is_called(&typed.ty, "CallContext")
@@ -70,11 +74,13 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
             errors.at(input, "the `CallContext` is the last parameter");
         }
     }
+
     if input.errors_as_text
         && matches!(returns, Returns::Value(_) | Returns::Stream { is_result: false, .. })
     {
         errors.at(&function.sig.output, "`errors` is for functions that return a `Result`");
     }
+
     let has_body = !function.body.to_string().starts_with(';');
     Model {
         krate: input.krate,
@@ -98,7 +104,7 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
 
 /// Returns true if the last segment of a type's path is this name.
 fn is_called(ty: &Type, name: &str) -> bool {
-    matches!(ty, Type::Path(path) if path.path.segments.last().is_some_and(|it| it.ident == name))
+    matches!(ty, Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == name))
 }
 
 fn returns(output: Type, errors_as_text: bool, errors: &mut Errors) -> Returns {
@@ -110,10 +116,12 @@ fn returns(output: Type, errors_as_text: bool, errors: &mut Errors) -> Returns {
         refuse_what_is_no_data(&output, "what a function returns", errors);
         return Returns::Value(output);
     }
+
     let arguments = arguments_of(&output);
     let Some(item) = arguments.first().and_then(|first| item_of_stream(first)) else {
         return Returns::Result(output);
     };
+
     let error = arguments.get(1).map(|error| Box::new((*error).clone()));
     if error.is_none() && !errors_as_text {
         errors.at(
@@ -151,7 +159,7 @@ fn item_of_stream(ty: &Type) -> Option<Type> {
             return None;
         };
         args.iter().find_map(|argument| match argument {
-            GenericArgument::AssocType(it) if it.ident == "Item" => Some(it.ty.clone()),
+            GenericArgument::AssocType(assoc) if assoc.ident == "Item" => Some(assoc.ty.clone()),
             _ => None,
         })
     })

@@ -64,41 +64,28 @@ pub(super) fn parse(
 ) -> Option<Input> {
     let options = Options::read(attribute, &SPEC, errors);
     let function = EntryFn::read(item, ATTRIBUTE, FORM, errors)?;
+
     let timeout = options.expr("timeout").and_then(|expr| values::duration(expr, TIMEOUT, errors));
     let concurrency = options
         .expr("concurrency")
         .and_then(|expr| values::count(expr, "concurrency", CONCURRENCY, errors).cloned());
     let idempotent =
         options.expr("idempotent").and_then(|expr| values::boolean(expr, "idempotent", errors));
-    let validator = |expr, errors: &mut Errors| {
-        values::validator(expr, "require_ticket", REQUIRE_TICKET, errors).cloned()
-    };
-    let require_ticket =
-        options.exprs("require_ticket").filter_map(|expr| validator(expr, errors)).collect();
-    let predicate =
-        |expr, errors: &mut Errors| values::callable(expr, "require", REQUIRE, errors).cloned();
-    let require = options.exprs("require").filter_map(|expr| predicate(expr, errors)).collect();
-    let preference = |expr: &Expr, errors: &mut Errors| {
-        let is_literal = values::literal(expr).is_some();
-        if is_literal {
-            errors.at(
-                expr,
-                format!("`prefer` is a `mosaik::functions::Preference`: write `{PREFER}`"),
-            );
-        }
-        (!is_literal).then(|| expr.clone())
-    };
+
+    let require_ticket = options
+        .exprs("require_ticket")
+        .filter_map(|expr| {
+            values::validator(expr, "require_ticket", REQUIRE_TICKET, errors).cloned()
+        })
+        .collect();
+    let require = options
+        .exprs("require")
+        .filter_map(|expr| values::callable(expr, "require", REQUIRE, errors).cloned())
+        .collect();
     let prefer = options.exprs("prefer").filter_map(|expr| preference(expr, errors)).collect();
-    let errors_as_text = options.expr("errors").is_some_and(|expr| {
-        let text = values::text(expr, ERRORS, errors);
-        if let Some(text) = text.filter(|text| text.value() != "text") {
-            errors.at(
-                text,
-                "`errors` is `\"text\"`, or left out if the function's error has serde's traits",
-            );
-        }
-        text.is_some()
-    });
+
+    let errors_as_text = options.expr("errors").is_some_and(|expr| errors_as_text(expr, errors));
+
     Some(Input {
         krate: CratePath::new(options.crate_path()),
         intent: options.intent.clone(),
@@ -112,4 +99,24 @@ pub(super) fn parse(
         errors_as_text,
         function,
     })
+}
+
+fn preference(expr: &Expr, errors: &mut Errors) -> Option<Expr> {
+    if values::literal(expr).is_none() {
+        return Some(expr.clone());
+    }
+    errors.at(expr, format!("`prefer` is a `mosaik::functions::Preference`: write `{PREFER}`"));
+    None
+}
+
+/// Reads the value of `errors`. Any string counts, also one that is reported.
+fn errors_as_text(expr: &Expr, errors: &mut Errors) -> bool {
+    let Some(text) = values::text(expr, ERRORS, errors) else { return false };
+    if text.value() != "text" {
+        errors.at(
+            text,
+            "`errors` is `\"text\"`, or left out if the function's error has serde's traits",
+        );
+    }
+    true
 }

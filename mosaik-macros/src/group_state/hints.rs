@@ -18,6 +18,7 @@ pub(super) fn missing_methods<'a>(
         method
     });
     let methods = std::collections::BTreeSet::from_iter(methods);
+
     quote! {
         #[doc(hidden)]
         #[allow(dead_code, non_camel_case_types, unreachable_pub, clippy::all, clippy::pedantic)]
@@ -35,6 +36,7 @@ pub(super) fn only_block(state: &Ident, generated: &TokenStream) -> TokenStream 
     let name = format_ident!(
         "{state}_has_two_group_state_impl_blocks__keep_one_and_call_plain_impl_blocks_from_it"
     );
+
     let site = proc_macro::is_available().then(proc_macro::Span::call_site);
     // The name of a macro must not meet that of an outer scope, so this is only for the top of a file.
     let Some((site, text)) = site.zip(site.and_then(file_if_at_top_level)) else {
@@ -46,6 +48,7 @@ pub(super) fn only_block(state: &Ident, generated: &TokenStream) -> TokenStream 
             #generated
         };
     };
+
     // A hash of its path would differ between checkouts.
     let file = &blake3::hash(text.as_bytes()).to_hex()[..8];
     let name = format_ident!("{name}__{file}");
@@ -62,7 +65,11 @@ pub(super) fn only_block(state: &Ident, generated: &TokenStream) -> TokenStream 
 
 /// A macro does not learn its scope, so this goes by the indentation, if the file has one throughout.
 fn file_if_at_top_level(site: proc_macro::Span) -> Option<String> {
-    let text = std::fs::read_to_string(site.local_file().filter(|_| site.column() == 1)?).ok()?;
+    if site.column() != 1 {
+        return None;
+    }
+    let text = std::fs::read_to_string(site.local_file()?).ok()?;
+
     let lines = || text.lines().filter(|line| !line.is_empty());
     let opens = |line: &str| {
         line.matches('{').count() > line.matches('}').count() && !line.starts_with("//")

@@ -34,6 +34,7 @@ pub(crate) fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStr
             item
         }
     };
+
     let errors = errors.into_tokens();
     quote!(#expanded #errors)
 }
@@ -46,18 +47,21 @@ enum Kind {
 }
 
 fn kind(item: &TokenStream) -> Kind {
-    let keyword = |input: ParseStream| {
-        input.call(Attribute::parse_outer)?;
-        input.parse::<Visibility>()?;
-        let is_type = input.peek(Token![struct]) || input.peek(Token![enum]);
-        let is_methods = input.peek(Token![impl]) || input.peek(Token![unsafe]);
-        let word = input.parse::<TokenTree>()?;
-        input.parse::<TokenStream>()?;
-        Ok(match (is_type, is_methods) {
-            (true, _) => Kind::Type,
-            (_, true) => Kind::Methods,
-            _ => Kind::Other(Some(word)),
-        })
-    };
-    keyword.parse2(item.clone()).unwrap_or_else(|_| Kind::Other(item.clone().into_iter().next()))
+    parse_kind.parse2(item.clone()).unwrap_or_else(|_| Kind::Other(item.clone().into_iter().next()))
+}
+
+fn parse_kind(input: ParseStream) -> syn::Result<Kind> {
+    input.call(Attribute::parse_outer)?;
+    input.parse::<Visibility>()?;
+
+    let is_type = input.peek(Token![struct]) || input.peek(Token![enum]);
+    let is_methods = input.peek(Token![impl]) || input.peek(Token![unsafe]);
+    let word = input.parse::<TokenTree>()?;
+    input.parse::<TokenStream>()?;
+
+    Ok(match (is_type, is_methods) {
+        (true, _) => Kind::Type,
+        (_, true) => Kind::Methods,
+        _ => Kind::Other(Some(word)),
+    })
 }

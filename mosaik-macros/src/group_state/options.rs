@@ -118,12 +118,14 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
     let count = |name, example, errors: &mut Errors| {
         values::count(options.expr(name)?, name, example, errors).cloned()
     };
+
     let max_voters = count("max_voters", MAX_VOTERS, errors);
     // One in a wrong form is reported already.
     if options.lacks("quorum") {
         errors.at_span(Span::call_site(), TWO_WAYS);
     }
     let quorum = quorum(&options, max_voters.as_ref(), errors);
+
     let settings = Settings {
         rebuild: rebuild(&options, &quorum, errors),
         expected_founders: expected_founders(&options, &quorum, errors),
@@ -170,6 +172,7 @@ pub(crate) fn validators(
 /// Reads the list above an `impl` block, where only the crate's path may stand.
 pub(super) fn of_methods(tokens: TokenStream, errors: &mut Errors) -> CratePath {
     let options = Options::read(tokens, &SPEC, errors);
+
     if let Some(intent) = &options.intent {
         errors.at(intent, "the name stands above the type, not above its methods; remove it here");
     }
@@ -190,6 +193,7 @@ pub(crate) fn quorum(options: &Options, max_voters: Option<&Expr>, errors: &mut 
     let Some(count) = options.expr("quorum").filter(|expr| !is_elastic(expr, errors)) else {
         return Quorum::Elastic { keeps_winner: rivals == Some(true) };
     };
+
     if rivals.is_some() {
         errors.at(
             options.key("on_rivals"),
@@ -255,6 +259,7 @@ fn founders(int: &LitInt, max_voters: Option<&Expr>, errors: &mut Errors) {
         Some(_) => None,
     };
     let Ok(count) = int.base10_parse::<u64>() else { return };
+
     if count == 0 {
         errors.at(int, format!("a quorum is at least 1: write `{QUORUM}`"));
     } else if count.is_multiple_of(2) {
@@ -295,6 +300,7 @@ fn rebuild(options: &Options, quorum: &Quorum, errors: &mut Errors) -> Option<Ex
         );
         return None;
     }
+
     if matches!(quorum, Quorum::Strict(_) | Quorum::Elastic { keeps_winner: true }) {
         errors.at(expr, "`rebuild` is used only by an elastic group that replays; remove it");
     }
@@ -320,6 +326,7 @@ pub(crate) fn migrate(options: &Options, errors: &mut Errors) -> Option<Expr> {
         );
         return None;
     }
+
     if options.expr("version").is_none() {
         errors
             .at(expr, format!("`migrate` needs a version above the previous one: add `{VERSION}`"));
@@ -338,6 +345,7 @@ fn compatible_with(options: &Options, errors: &mut Errors) -> Option<Expr> {
         errors.at(expr, format!("`compatible_with` is a version: write `{COMPATIBLE_WITH}`"));
         return None;
     }
+
     let own = options.expr("version").map_or(Some(0), number);
     if number(expr).zip(own).is_some_and(|(lowest, own)| lowest >= own) {
         let advice = format!("write `{VERSION}, {COMPATIBLE_WITH}`");

@@ -29,30 +29,37 @@ fn has_variables(text: &str) -> bool {
 
 /// `None` after an error.
 pub(super) fn parse(tokens: TokenStream, errors: &mut Errors) -> Option<Input> {
-    let front = |input: ParseStream| {
-        let path = input.call(Path::parse_mod_style)?;
-        input.parse::<Token![,]>()?;
-        let name = input.parse::<Ident>()?;
-        input.parse::<Token![,]>()?;
-        Ok((path, name, input.parse::<TokenStream>()?))
-    };
-    let (path, name, rest) = front.parse2(tokens).map_err(|error| errors.push(error)).ok()?;
-    let text = match syn::parse2::<LitStr>(rest.clone()) {
-        Ok(text) => text,
-        Err(_) => {
-            let message = format!("`{name}!` takes one string literal: `{name}!(\"prices\")`");
-            if rest.is_empty() {
-                errors.at_span(Span::call_site(), message);
-            } else {
-                errors.at(rest, message);
-            }
+    let (path, name, rest) = match front.parse2(tokens) {
+        Ok(parts) => parts,
+        Err(error) => {
+            errors.push(error);
             return None;
         }
     };
+
+    let Ok(text) = syn::parse2::<LitStr>(rest.clone()) else {
+        let message = format!("`{name}!` takes one string literal: `{name}!(\"prices\")`");
+        if rest.is_empty() {
+            errors.at_span(Span::call_site(), message);
+        } else {
+            errors.at(rest, message);
+        }
+        return None;
+    };
+
     let what = if name == "tag" { "tag" } else { "id" };
     let text = match name == "tag" && has_variables(&text.value()) {
         true => Text::Formatted(text),
         false => Text::Known(Id::read(&text, what, errors)?),
     };
     Some(Input { krate: CratePath::new(Some(&path)), text })
+}
+
+/// Returns the path of mosaik, the name of the calling macro, and the user's tokens.
+fn front(input: ParseStream) -> syn::Result<(Path, Ident, TokenStream)> {
+    let path = input.call(Path::parse_mod_style)?;
+    input.parse::<Token![,]>()?;
+    let name = input.parse::<Ident>()?;
+    input.parse::<Token![,]>()?;
+    Ok((path, name, input.parse::<TokenStream>()?))
 }

@@ -12,10 +12,12 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     if !model.sound {
         return model.function.unsound(&inner_name);
     }
+
     let inner = model.function.inner(&inner_name);
     let attrs = &model.function.attrs;
     let vis = &model.function.vis;
     let name = &model.function.sig.ident;
+
     let program = program(model);
     let parameters = model.function.parameters();
     let run = match parameters[..] {
@@ -25,6 +27,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
             quote!(run_with_args::<#network, #args, _>(#program, #inner_name))
         }
     };
+
     quote! {
         #(#attrs)*
         #vis fn #name() -> #private::std::process::ExitCode {
@@ -40,6 +43,7 @@ fn program(model: &Model) -> TokenStream {
         Some(name) => quote!(#name),
         None => quote!(#private::core::env!("CARGO_PKG_NAME")),
     };
+
     let threads = model.worker_threads.iter();
     let current_thread = model.current_thread.then(|| quote!(.current_thread()));
     let offline = model.offline.iter();
@@ -53,6 +57,7 @@ fn program(model: &Model) -> TokenStream {
         Label::Literal(name, value) => quote!((#name, #value)),
         Label::Expr(expr) => quote!(#expr),
     });
+
     quote! {
         #private::main::Program::new(#network)
             #(.worker_threads(#threads))*

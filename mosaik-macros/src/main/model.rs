@@ -43,6 +43,7 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         );
     }
     let sound = errors.count() == before;
+
     let network = input.network.filter(|name| Id::read(name, "name", errors).is_some());
     let current_thread = input.flavor.as_ref().is_some_and(|flavor| {
         let value = flavor.value();
@@ -51,15 +52,17 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         }
         value == "current_thread"
     });
-    let worker_threads = input.worker_threads.filter(|threads| {
-        if current_thread {
+    let worker_threads = match input.worker_threads {
+        Some(threads) if current_thread => {
             errors.at(
                 threads,
                 "a \"current_thread\" runtime has no worker threads; remove one of the two",
             );
+            None
         }
-        !current_thread
-    });
+        threads => threads,
+    };
+
     let tags = input.tags.into_iter().filter_map(|tag| read_tag(tag, errors)).collect();
     let labels = input.labels.into_iter().filter_map(|label| read_label(label, errors)).collect();
     Model {

@@ -57,11 +57,13 @@ pub(super) fn parse(
 ) -> Option<Input> {
     let options = Options::read(attribute, &SPEC, errors);
     let function = EntryFn::read(item, ATTRIBUTE, FORM, errors)?;
+
     let worker_threads = options
         .expr("worker_threads")
         .and_then(|expr| values::count(expr, "worker_threads", WORKER_THREADS, errors).cloned());
     let flavor =
         options.expr("flavor").and_then(|expr| values::text(expr, FLAVOR, errors).cloned());
+
     let mut list = |key, example| {
         let elements = options.expr(key).map(|expr| values::array(expr, example, errors).cloned());
         elements.into_iter().flatten().collect::<Vec<_>>()
@@ -70,6 +72,7 @@ pub(super) fn parse(
     let labels = list("labels", LABELS);
     let offline = options.expr("offline").and_then(|expr| values::boolean(expr, "offline", errors));
     let log = options.expr("log").and_then(|expr| values::text(expr, LOG, errors).cloned());
+
     Some(Input {
         krate: CratePath::new(options.crate_path()),
         network: options.intent.clone(),

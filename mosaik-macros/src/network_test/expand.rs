@@ -12,6 +12,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     if !model.sound {
         return model.function.unsound(&inner_name);
     }
+
     let inner = model.function.inner(&inner_name);
     let attrs = &model.function.attrs;
     let vis = &model.function.vis;
@@ -20,12 +21,15 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let output = model.function.output();
     let nodes = Ident::new("nodes", Span::mixed_site());
     let parameters = model.function.parameters();
-    let disk_faults = model.simulation.as_ref().filter(|it| it.has_disks).map(|_| {
+
+    let has_disks = model.simulation.as_ref().is_some_and(|simulation| simulation.has_disks);
+    let disk_faults = has_disks.then(|| {
         quote! {
             #[allow(unused_imports)]
             use #private::testing::DiskFaults as _;
         }
     });
+
     quote! {
         #[#private::core::prelude::v1::test]
         #(#attrs)*
@@ -54,6 +58,7 @@ fn scenario(model: &Model) -> TokenStream {
         let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         quote!(.timeout(#private::core::time::Duration::from_millis(#millis)))
     });
+
     let name = &model.function.sig.ident;
     quote! {
         #private::testing::Scenario::new()

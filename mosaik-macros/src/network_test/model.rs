@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use proc_macro2::Ident;
-
 use super::parse::{ATTRIBUTE, FORM, Input};
 use crate::{crate_path::CratePath, entry_fn::EntryFn, errors::Errors};
 
@@ -34,19 +32,19 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         );
     }
     let sound = errors.count() == before;
-    let needs_sim = |given: Option<&(Ident, u64)>, errors: &mut Errors| {
-        if let Some((key, _)) = given.filter(|_| !input.sim) {
+
+    if !input.sim {
+        for (key, _) in input.seed.iter().chain(&input.seeds) {
             errors.at(key, format!("`{key}` needs `sim`: only simulated networks are seeded"));
         }
-    };
-    needs_sim(input.seed.as_ref(), errors);
-    needs_sim(input.seeds.as_ref(), errors);
-    if let Some(key) = input.disk.as_ref().filter(|_| !input.sim) {
-        errors.at(key, "`disk` needs `sim`: only simulated nodes have simulated disks");
+        if let Some(key) = &input.disk {
+            errors.at(key, "`disk` needs `sim`: only simulated nodes have simulated disks");
+        }
     }
     if let Some((key, 0)) = &input.seeds {
         errors.at(key, "`seeds` is the number of runs, at least 1");
     }
+
     let simulation = input.sim.then(|| Simulation {
         first_seed: input.seed.map_or(0, |(_, seed)| seed),
         runs: input.seeds.map_or(1, |(_, runs)| runs),

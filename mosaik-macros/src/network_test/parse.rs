@@ -49,6 +49,7 @@ pub(super) fn parse(
 ) -> Option<Input> {
     let options = Options::read(attribute, &SPEC, errors);
     let function = EntryFn::read(item, ATTRIBUTE, FORM, errors)?;
+
     let number = |name, example, errors: &mut Errors| {
         let value = values::integer(options.expr(name)?, example, errors)?;
         Some((options.key(name)?.clone(), value))

@@ -70,8 +70,10 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     if !item.input.generics.params.is_empty() {
         errors.at(&item.input.generics, "a replicated struct cannot be generic yet");
     }
+
     let mut checks = TypeChecks::new(&name, &krate);
     let fields = fields(&item.input.data, &name, &krate, &mut checks, errors);
+
     let bare = name.unraw();
     let attributes = item.input.attrs;
     let derives = ["Clone", "Default"].into_iter().filter(|name| !is_derived(&attributes, name));
@@ -97,8 +99,9 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
 /// The compiler would not know the attribute.
 fn without_topic(item: TokenStream) -> TokenStream {
     let Ok(mut parsed) = syn::parse2::<ItemStruct>(item.clone()) else { return item };
-    let attrs = parsed.fields.iter_mut().map(|field| &mut field.attrs);
-    attrs.for_each(|attrs| attrs.retain(|attr| !attr.path().is_ident("topic")));
+    for field in &mut parsed.fields {
+        field.attrs.retain(|attr| !attr.path().is_ident("topic"));
+    }
     quote!(#parsed)
 }
 
@@ -123,6 +126,7 @@ fn fields(
         );
         return Vec::new();
     };
+
     if named.named.is_empty() {
         errors.at(name, "a replicated struct needs a field: there is nothing to replicate");
     }
@@ -146,6 +150,7 @@ fn read(
             ),
         );
     }
+
     let mut docs = Vec::new();
     let mut keep = None::<Vec<_>>;
     for attribute in &field.attrs {
@@ -167,6 +172,7 @@ fn read(
             );
         }
     }
+
     Some(Field {
         variant: variant(&name, "Field"),
         name,
@@ -186,6 +192,7 @@ fn collection(ty: &Type, krate: &CratePath, checks: &mut TypeChecks) -> TokenStr
     {
         let private = krate.private();
         let mut segment = segment.clone();
+
         // The name of a constant behind them parses as a type too.
         let elements = match &*segment.ident.to_string() {
             "PriorityQueue" => 3,
@@ -198,6 +205,7 @@ fn collection(ty: &Type, krate: &CratePath, checks: &mut TypeChecks) -> TokenStr
                     syn::GenericArgument::Type(Type::Verbatim(checks.checked("element", element)));
             }
         }
+
         return quote!(#private::collections::#segment);
     }
     checks.checked("field", ty)
@@ -205,7 +213,7 @@ fn collection(ty: &Type, krate: &CratePath, checks: &mut TypeChecks) -> TokenStr
 
 fn only_segment(path: &Path) -> Option<&syn::PathSegment> {
     let only = path.segments.len() == 1 && path.leading_colon.is_none();
-    path.segments.first().filter(|_| only)
+    if only { path.segments.first() } else { None }
 }
 
 fn is_derived(attributes: &[Attribute], name: &str) -> bool {

@@ -77,6 +77,7 @@ pub(super) fn parse(
     let count = |name, example, errors: &mut Errors| {
         values::count(options.expr(name)?, name, example, errors).cloned()
     };
+
     let max_voters = count("max_voters", MAX_VOTERS, errors);
     let quorum = options::quorum(&options, max_voters.as_ref(), errors);
     let settings = Settings {
@@ -101,6 +102,7 @@ pub(super) fn parse(
         ready: options.expr("ready").and_then(|expr| values::boolean(expr, "ready", errors)),
         max_voters,
     };
+
     Some(Input {
         krate: CratePath::new(options.crate_path()),
         intent: options.intent.clone(),

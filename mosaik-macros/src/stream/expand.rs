@@ -32,13 +32,15 @@ fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
     let name = &channel.name;
     let generics = channel.bounded();
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
+
     let text = intent.text_tokens(&channel.krate);
     let id = intent.id_tokens(&channel.krate);
     let identity = identity_impl(name, &channel.generics, &private, id);
+
     let options = channel.datum_options();
-    let of_producer = channel.producer.iter().filter_map(|end| end.zone.as_ref());
-    let zone =
-        of_producer.chain(channel.consumer.iter().filter_map(|end| end.zone.as_ref())).next();
+    let of_producer = channel.producer.as_ref().and_then(|end| end.zone.as_ref());
+    let of_consumer = channel.consumer.as_ref().and_then(|end| end.zone.as_ref());
+    let zone = of_producer.or(of_consumer);
 
     // A generic type has no list of its instances.
     let is_registered = (options.is_some() || zone.is_some()) && generics.params.is_empty();

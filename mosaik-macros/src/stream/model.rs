@@ -30,9 +30,11 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
             "a stream type cannot borrow: use owned types, for example `String` instead of `&str`",
         );
     }
+
     let datum = input.datum.filter(|datum| is_bare(datum, &input.item, errors));
     let derives = datum.is_none().then(|| Derives::plan(item, input.serde, &input.krate, errors));
     let intent = Intent::of(input.intent.as_ref(), "intent", &name, errors);
+
     let channel = Channel {
         vis: item.vis.clone(),
         name,
@@ -55,6 +57,7 @@ fn is_bare(datum: &Datum, item: &TypeItem, errors: &mut Errors) -> bool {
     if unit && item.input.generics.params.is_empty() {
         return true;
     }
+
     let name = &item.input.ident;
     errors.at_span(
         datum.key,

@@ -74,9 +74,11 @@ pub(super) fn parse(
     let flag = |name, errors: &mut Errors| {
         options.expr(name).and_then(|expr| values::boolean(expr, name, errors)).unwrap_or(true)
     };
+
     let both = side(&options, errors);
     let of_producer = options.group("producer").map(|group| side(group, errors));
     let of_consumer = options.group("consumer").map(|group| side(group, errors));
+
     let count = |name, example, errors: &mut Errors| {
         let expr = options.expr(name)?;
         values::count(expr, name, example, errors).cloned()
@@ -86,6 +88,7 @@ pub(super) fn parse(
     let retain = count("retain", "retain = 20", errors);
     let max_consumers = count("max_consumers", "max_consumers = 8", errors);
     let zone = options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned();
+
     // A side's `require` and `require_ticket` say what that side must satisfy, so the other side
     // checks it.
     let Side { require, require_ticket, online_when } =
@@ -101,6 +104,7 @@ pub(super) fn parse(
         zone: zone.clone(),
         online_when,
     };
+
     let Side { require, require_ticket, online_when } =
         merge(&both, of_producer.as_ref(), of_consumer.as_ref());
     let includes_local = options.expr("include_local");
@@ -116,6 +120,7 @@ pub(super) fn parse(
         zone,
         online_when,
     };
+
     Some(Input {
         krate: CratePath::new(options.crate_path()),
         intent: options.intent.clone(),

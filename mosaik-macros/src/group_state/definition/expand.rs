@@ -42,6 +42,7 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let text = model.intent.text_tokens(&model.krate);
     let id = model.intent.id_tokens(&model.krate);
     let id = folded(&model.item.input.generics, &private, id);
+
     let version = model.settings.version.as_ref().map_or_else(|| quote!(0), |n| quote!(#n));
     let rebuild = model.settings.rebuild.iter();
     let state = local("state");
@@ -51,6 +52,7 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let on_upgrade = model.settings.on_upgrade.iter();
     let [hook, builder] = ["hook", "builder"].map(local);
     let outboxes = outbox_fields(model);
+
     quote! {
         #[automatically_derived]
         #[allow(deprecated)]
@@ -114,6 +116,10 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
 }
 
 fn outbox_fields(model: &Model) -> Option<TokenStream> {
+    if model.outboxes.is_empty() {
+        return None;
+    }
+
     let private = model.krate.private();
     let state = local("state");
     let fields = model.outboxes.iter().map(|OutboxField { ident, ty, names, keep, .. }| {
@@ -128,8 +134,9 @@ fn outbox_fields(model: &Model) -> Option<TokenStream> {
             }
         }
     });
-    (!model.outboxes.is_empty())
-        .then(|| quote!(const __OUTBOXES: &'static [#private::groups::OutboxField<Self>] = &[#(#fields),*];))
+    Some(
+        quote!(const __OUTBOXES: &'static [#private::groups::OutboxField<Self>] = &[#(#fields),*];),
+    )
 }
 
 /// Warns of each `Outbox` without its attribute, and explains a call of its method. The field alone is no
@@ -138,24 +145,24 @@ fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
     let private = model.krate.private();
     let input = &model.item.input;
     let Data::Struct(data) = &input.data else { return None };
-    let is_unmarked = |field: &&Field| {
-        matches!(&field.ty, Type::Path(it) if it.path.segments.last().is_some_and(|it| it.ident == "Outbox"))
-            && model.outboxes.iter().all(|it| Some(&it.ident) != field.ident.as_ref())
-            && field.attrs.iter().all(|it| !it.path().is_ident("cfg"))
-    };
-    let fields = Vec::from_iter(data.fields.iter().filter(is_unmarked));
-    fields.first()?;
+    let fields = Vec::from_iter(data.fields.iter().filter(|field| is_unmarked(model, field)));
+    if fields.is_empty() {
+        return None;
+    }
+
     let methods = hints::missing_methods(
         &format_ident!("Put_the_attribute_outbox_on_this_field_of_{}", input.ident),
         &quote!(#private::groups::Group<__T>),
         &quote!(#private::groups::StateMachine + #private::groups::Put_the_attribute_outbox_on_this_field),
         fields.iter().filter_map(|field| field.ident.as_ref()),
     );
+
     // The inherent constant exists only for mosaik's type of that name.
-    let warnings = fields
+    let warned: &[&Field] = if input.generics.params.is_empty() { &fields } else { &[] };
+    let warnings = warned
         .iter()
         .map(|Field { ty, .. }| quote_spanned!(ty.span()=> <#ty>::__WITHOUT_ATTRIBUTE));
-    let warnings = warnings.filter(|_| input.generics.params.is_empty());
+
     Some(quote! {
         #methods
 
@@ -167,17 +174,30 @@ fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
     })
 }
 
+fn is_unmarked(model: &Model, field: &Field) -> bool {
+    let Type::Path(ty) = &field.ty else { return false };
+    ty.path.segments.last().is_some_and(|last| last.ident == "Outbox")
+        && model.outboxes.iter().all(|outbox| Some(&outbox.ident) != field.ident.as_ref())
+        && field.attrs.iter().all(|attr| !attr.path().is_ident("cfg"))
+}
+
 /// Adds a method for each outbox to the handle, which the other half defines.
 fn outbox_methods(model: &Model, generics: &Generics) -> Option<TokenStream> {
+    if model.outboxes.is_empty() {
+        return None;
+    }
+
     let private = model.krate.private();
     let input = &model.item.input;
     let name = &input.ident;
     let vis = &input.vis;
     let handle = format_ident!("{}Handle", input.ident);
+
     let (_, types, _) = generics.split_for_impl();
     let mut linked = generics.clone();
     linked.params.push(parse_quote!(__L: #private::groups::GroupLink<Machine = #name #types>));
     let (impl_generics, _, bounds) = linked.split_for_impl();
+
     let methods = model.outboxes.iter().enumerate().map(|(position, outbox)| {
         let OutboxField { ident, ty, docs, .. } = outbox;
         quote! {
@@ -188,13 +208,11 @@ fn outbox_methods(model: &Model, generics: &Generics) -> Option<TokenStream> {
             }
         }
     });
-    (!model.outboxes.is_empty()).then(|| {
-        quote! {
-            #[automatically_derived]
-            #[allow(dead_code, deprecated, missing_docs, private_bounds, private_interfaces, unreachable_pub, clippy::all, clippy::pedantic)]
-            impl #impl_generics #handle<#name #types, __L> #bounds {
-                #(#methods)*
-            }
+    Some(quote! {
+        #[automatically_derived]
+        #[allow(dead_code, deprecated, missing_docs, private_bounds, private_interfaces, unreachable_pub, clippy::all, clippy::pedantic)]
+        impl #impl_generics #handle<#name #types, __L> #bounds {
+            #(#methods)*
         }
     })
 }
@@ -208,6 +226,7 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
     let [network, key, initial, builder] = ["network", "key", "initial", "builder"].map(local);
     let settings = settings(model);
+
     quote! {
         #[automatically_derived]
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
@@ -273,6 +292,7 @@ fn settings(model: &Model) -> TokenStream {
         }
         Quorum::Unknown => None,
     };
+
     let storage = settings.storage.iter();
     let ready = settings.ready.iter();
     let upgrade = settings.upgrade.iter();
@@ -283,6 +303,7 @@ fn settings(model: &Model) -> TokenStream {
     let snapshot_every = settings.snapshot_every.iter();
     let consensus = settings.consensus.iter();
     let require_ticket = &settings.require_ticket;
+
     quote! {
         #quorum
         #(.with_storage(#private::groups::Storage::#storage))*

@@ -24,6 +24,7 @@ pub(super) struct Model {
 
 pub(super) fn model(mut input: Input, errors: &mut Errors) -> Model {
     let outboxes = outbox::take(&mut input.item, &input.settings, errors);
+
     let item = &input.item.input;
     for lifetime in item.generics.lifetimes() {
         errors.at(
@@ -32,6 +33,7 @@ pub(super) fn model(mut input: Input, errors: &mut Errors) -> Model {
              `&str`",
         );
     }
+
     Model {
         sound: item.generics.lifetimes().next().is_none(),
         derives: Derives::plan(item, input.settings.serde, &input.krate, errors),

@@ -40,18 +40,25 @@ pub(super) fn take(
     let is_struct = matches!(input.data, Data::Struct(_));
     let fields: Vec<&mut Field> = match &mut input.data {
         Data::Struct(data) => data.fields.iter_mut().collect(),
-        Data::Enum(data) => data.variants.iter_mut().flat_map(|it| &mut it.fields).collect(),
+        Data::Enum(data) => {
+            data.variants.iter_mut().flat_map(|variant| &mut variant.fields).collect()
+        }
         Data::Union(_) => Vec::new(),
     };
+
     let mut outboxes = Vec::new();
     let mut is_changed = false;
     for field in fields {
-        let attrs: Vec<_> = field.attrs.extract_if(.., |it| is_ours(it, &field.ty)).collect();
+        let attrs: Vec<_> = field.attrs.extract_if(.., |attr| is_ours(attr, &field.ty)).collect();
         let Some(attr) = attrs.first() else { continue };
         is_changed = true;
-        let Some(ident) = field.ident.clone().filter(|_| is_struct) else {
-            errors.at(attr, "`#[outbox]` goes on a named field of a struct");
-            continue;
+
+        let ident = match &field.ident {
+            Some(ident) if is_struct => ident.clone(),
+            _ => {
+                errors.at(attr, "`#[outbox]` goes on a named field of a struct");
+                continue;
+            }
         };
         if matches!(settings.quorum, Quorum::Elastic { .. }) {
             errors.at(
@@ -59,9 +66,10 @@ pub(super) fn take(
                 "an outbox needs a strict group, since a replay would renumber its items: write `quorum = 3`",
             );
         }
-        if let Some(cfg) = field.attrs.iter().find(|it| it.path().is_ident("cfg")) {
+        if let Some(cfg) = field.attrs.iter().find(|attr| attr.path().is_ident("cfg")) {
             errors.at(cfg, "all members must have the outbox: remove the condition");
         }
+
         let renamed = serde_texts(field, "rename").next();
         if renames_all && renamed.is_none() {
             errors.at(attr, "with `rename_all`, name the outbox with `#[serde(rename = \"…\")]`");
@@ -70,15 +78,18 @@ pub(super) fn take(
         outboxes.push(OutboxField {
             names: [name].into_iter().chain(serde_texts(field, "alias")).collect(),
             keep: attrs.iter().flat_map(|attr| limits(attr, "outbox", errors)).collect(),
-            docs: field.attrs.iter().filter(|it| it.path().is_ident("doc")).cloned().collect(),
+            docs: field.attrs.iter().filter(|attr| attr.path().is_ident("doc")).cloned().collect(),
             ty: field.ty.clone(),
             ident,
         });
-        if settings.serde && !serde_metas(&field.attrs).any(|it| it.path().is_ident("default")) {
+
+        if settings.serde && !serde_metas(&field.attrs).any(|meta| meta.path().is_ident("default"))
+        {
             // A plain `default` would make serde require `Default` of the items.
             field.attrs.push(parse_quote!(#[serde(default = "::core::default::Default::default")]));
         }
     }
+
     if is_changed && let Some(changed) = TypeItem::read(input.into_token_stream(), "outbox", errors)
     {
         *item = changed;
@@ -116,8 +127,12 @@ pub(crate) fn limits(
             return Vec::new();
         }
     };
+
     let spec = Spec { attribute, intent: false, keys: KEYS };
-    Options::read(tokens, &spec, errors).exprs("keep").filter_map(|it| limit(it, errors)).collect()
+    Options::read(tokens, &spec, errors)
+        .exprs("keep")
+        .filter_map(|expr| limit(expr, errors))
+        .collect()
 }
 
 pub(crate) fn limit(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {
@@ -125,6 +140,7 @@ pub(crate) fn limit(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {
         let count = values::count(expr, "keep", "keep = 100_000", errors)?;
         return Some(quote!(Items(#count)));
     };
+
     let text = text.value();
     let size = [("KiB", 10), ("MiB", 20), ("GiB", 30)].into_iter().find_map(|(unit, shift)| {
         text.strip_suffix(unit)?.trim_end().parse::<u64>().ok()?.checked_mul(1 << shift)

@@ -9,23 +9,18 @@ use crate::{errors::Errors, serde_attrs::serde_metas, values::literal, variant::
 
 /// Documentation of arguments is not legal on a function; here it goes to the fields.
 pub(super) fn take_argument_docs(sig: &mut Signature) -> Vec<Vec<Attribute>> {
-    let take = |input: &mut FnArg| match input {
-        FnArg::Typed(PatType { attrs, .. }) => {
-            let docs = named(attrs, &["doc"]);
-            attrs.retain(|attr| !attr.path().is_ident("doc"));
-            docs
-        }
-        FnArg::Receiver(_) => Vec::new(),
-    };
-    sig.inputs.iter_mut().map(take).collect()
+    sig.inputs.iter_mut().map(take_docs).collect()
+}
+
+fn take_docs(input: &mut FnArg) -> Vec<Attribute> {
+    let FnArg::Typed(PatType { attrs, .. }) = input else { return Vec::new() };
+    let docs = named(attrs, &["doc"]);
+    attrs.retain(|attr| !attr.path().is_ident("doc"));
+    docs
 }
 
 /// Takes `#[serde(alias)]` off a method, and returns it for the method's variants.
 pub(super) fn take_aliases(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> Vec<Attribute> {
-    let alias = |meta: &Meta| match literal(&meta.require_name_value().ok()?.value)? {
-        Lit::Str(name) if meta.path().is_ident("alias") => name.parse::<Ident>().ok(),
-        _ => None,
-    };
     let mut aliases = Vec::new();
     for meta in take_serde(attrs) {
         match alias(&meta).map(|name| variant(&name, "Method").to_string()) {
@@ -36,29 +31,39 @@ pub(super) fn take_aliases(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> V
     aliases
 }
 
+fn alias(meta: &Meta) -> Option<Ident> {
+    match literal(&meta.require_name_value().ok()?.value)? {
+        Lit::Str(name) if meta.path().is_ident("alias") => name.parse().ok(),
+        _ => None,
+    }
+}
+
 /// Takes each `#[require_ticket(validator)]` off a method.
 pub(super) fn take_validators(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> Vec<Expr> {
-    let parse = |attr: Attribute| {
-        attr.parse_args()
-            .map_err(|_| errors.at(&attr, "name one validator: `#[require_ticket(staff())]`"))
-            .ok()
-    };
-    attrs.extract_if(.., |attr| attr.path().is_ident("require_ticket")).filter_map(parse).collect()
+    let mut validators = Vec::new();
+    for attr in attrs.extract_if(.., |attr| attr.path().is_ident("require_ticket")) {
+        match attr.parse_args() {
+            Ok(validator) => validators.push(validator),
+            Err(_) => errors.at(&attr, "name one validator: `#[require_ticket(staff())]`"),
+        }
+    }
+    validators
 }
 
 /// Takes serde's attributes off each argument, and returns them for its field.
 pub(super) fn take_argument_serde(sig: &mut Signature, errors: &mut Errors) -> Vec<Vec<Attribute>> {
-    let take = |input: &mut FnArg| {
-        let FnArg::Typed(PatType { attrs, .. }) = input else { return Vec::new() };
-        let is_known =
-            |meta: &Meta| ["alias", "default", "with"].iter().any(|it| meta.path().is_ident(it));
-        let (known, others): (Vec<_>, Vec<_>) = take_serde(attrs).into_iter().partition(is_known);
-        for meta in others {
-            errors.at(meta, "a parameter takes only serde's `alias`, `default` and `with`");
-        }
-        known.iter().map(|meta| parse_quote!(#[serde(#meta)])).collect()
-    };
-    sig.inputs.iter_mut().map(take).collect()
+    sig.inputs.iter_mut().map(|input| take_field_serde(input, errors)).collect()
+}
+
+fn take_field_serde(input: &mut FnArg, errors: &mut Errors) -> Vec<Attribute> {
+    let FnArg::Typed(PatType { attrs, .. }) = input else { return Vec::new() };
+    let is_known =
+        |meta: &Meta| ["alias", "default", "with"].iter().any(|name| meta.path().is_ident(name));
+    let (known, others): (Vec<_>, Vec<_>) = take_serde(attrs).into_iter().partition(is_known);
+    for meta in others {
+        errors.at(meta, "a parameter takes only serde's `alias`, `default` and `with`");
+    }
+    known.iter().map(|meta| parse_quote!(#[serde(#meta)])).collect()
 }
 
 fn take_serde(attrs: &mut Vec<Attribute>) -> Vec<Meta> {
@@ -104,6 +109,7 @@ fn condition(meta: &Meta) -> Option<Meta> {
     if !list.path.is_ident("cfg_attr") {
         return None;
     }
+
     let parts = list.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok()?;
     let when = parts.first()?;
     let rest = parts.iter().skip(1).filter_map(condition);

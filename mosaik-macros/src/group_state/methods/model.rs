@@ -96,6 +96,7 @@ pub(super) fn model(krate: CratePath, mut block: ImplBlock, errors: &mut Errors)
         return None;
     };
     let name = name.ident.clone();
+
     let sound = !krate.is_dollar_crate();
     if !sound {
         errors.at(
@@ -103,6 +104,7 @@ pub(super) fn model(krate: CratePath, mut block: ImplBlock, errors: &mut Errors)
             "serde takes no `$crate`: name mosaik by a path that begins with `::`",
         );
     }
+
     let state = block.self_ty.clone();
     let mut methods = Vec::new();
     for item in &mut block.items {
@@ -131,6 +133,7 @@ fn without_doubles(methods: Vec<Method>, errors: &mut Errors) -> Vec<Method> {
             kept.push(method);
             continue;
         };
+
         let name = &method.name;
         errors.at(
             name,
@@ -150,6 +153,7 @@ impl Reader<'_> {
     fn function(&self, function: &mut Function, errors: &mut Errors) -> Option<Method> {
         let mut attrs = take_argument_docs(&mut function.sig);
         self.check_name(&function.sig, errors);
+
         let before = errors.count();
         let validators = take_validators(&mut function.attrs, errors);
         if let Some(first) = validators.first()
@@ -160,6 +164,7 @@ impl Reader<'_> {
                 "only a command, a public method with `&mut self`, can require a ticket",
             );
         }
+
         let timer = timer::take(&mut function.attrs, errors);
         if timer.is_some() {
             check_timer(function, errors);
@@ -167,13 +172,18 @@ impl Reader<'_> {
         if errors.count() > before || timer.is_none() && is_private(&function.vis) {
             return None;
         }
+
         let aliases = take_aliases(&mut function.attrs, errors);
         let serde = take_argument_serde(&mut function.sig, errors);
-        attrs.iter_mut().zip(serde).for_each(|(attrs, serde)| attrs.extend(serde));
+        for (attrs, serde) in attrs.iter_mut().zip(serde) {
+            attrs.extend(serde);
+        }
+
         let receiver = function.sig.receiver()?;
         let kind = kind(receiver, errors)?;
         let timer = timer.zip(Some(receiver.self_token));
         check_signature(&function.sig, kind, errors);
+
         let (arguments, context) = self.arguments(&function.sig, attrs, kind, errors);
         let output = match &function.sig.output {
             ReturnType::Default => parse_quote!(()),
@@ -185,6 +195,7 @@ impl Reader<'_> {
         if errors.count() > before {
             return None;
         }
+
         let variant = variant(&function.sig.ident, "Method");
         let method = Method {
             kind,
@@ -201,6 +212,7 @@ impl Reader<'_> {
             output,
             timer,
         };
+
         if kind == Kind::Query {
             // The attribute forces them to be public; whether results are used is the caller's.
             function.attrs.push(parse_quote!(#[allow(clippy::must_use_candidate)]));
@@ -226,6 +238,7 @@ impl Reader<'_> {
     ) -> (Vec<Argument>, bool) {
         let what = format!("an argument of a {}", kind.noun());
         let travels = Travels { what: &what, state: self.state };
+
         let mut arguments: Vec<Argument> = Vec::new();
         let mut context = false;
         for (at, input) in sig.inputs.iter().enumerate() {
@@ -235,6 +248,7 @@ impl Reader<'_> {
                 context = true;
                 continue;
             }
+
             let field = field(pat, at, |name| {
                 let taken = arguments.iter().any(|argument| argument.field == *name);
                 taken || names_of(sig).any(|known| known == name)
@@ -255,7 +269,8 @@ fn check_timer(Function { vis, sig, .. }: &Function, errors: &mut Errors) {
         errors.at(vis, "only the group calls a timer: remove `pub`");
     }
 
-    let is_argument = |input: &FnArg| matches!(input, FnArg::Typed(it) if !is_context(&it.ty));
+    let is_argument =
+        |input: &FnArg| matches!(input, FnArg::Typed(typed) if !is_context(&typed.ty));
     if !sig.receiver().is_some_and(is_mutable) || sig.inputs.iter().any(is_argument) {
         errors.at(&sig.ident, "a timer takes `&mut self`, and at most an `&ApplyContext` besides");
     }
@@ -265,7 +280,7 @@ fn check_timer(Function { vis, sig, .. }: &Function, errors: &mut Errors) {
 }
 
 fn is_mutable(receiver: &Receiver) -> bool {
-    matches!(&*receiver.ty, Type::Reference(it) if it.mutability.is_some())
+    matches!(&*receiver.ty, Type::Reference(reference) if reference.mutability.is_some())
 }
 
 fn is_private(vis: &Visibility) -> bool {
@@ -303,6 +318,7 @@ fn check_signature(sig: &Signature, kind: Kind, errors: &mut Errors) {
             ),
         );
     }
+
     if let Some(word) = &sig.asyncness {
         errors.at(
             word,

@@ -44,6 +44,7 @@ impl Parse for ImplBlock {
         if input.peek(Token![unsafe]) {
             return Err(input.error("the methods of a group stand in a plain `impl` block"));
         }
+
         let impl_token = input.parse()?;
         let mut generics = input.parse::<Generics>()?;
         let mut self_ty = input.parse::<Type>()?;
@@ -52,6 +53,7 @@ impl Parse for ImplBlock {
             of_trait = Some(std::mem::replace(&mut self_ty, input.parse()?));
         }
         generics.where_clause = input.parse()?;
+
         let content;
         let brace = braced!(content in input);
         let inner_attrs = content.call(Attribute::parse_inner)?;

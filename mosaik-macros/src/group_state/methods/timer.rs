@@ -27,17 +27,10 @@ pub(super) enum TimerDue {
 
 /// Takes the attribute off a method. One that names neither option belongs to another macro.
 pub(super) fn take(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> Option<TimerDue> {
-    let is_option =
-        |token| matches!(token, TokenTree::Ident(word) if word == "at" || word == "every");
-    let is_timer = |attr: &mut Attribute| match &attr.meta {
-        Meta::List(list) if list.path.is_ident("timer") => {
-            list.tokens.clone().into_iter().next().is_some_and(is_option)
-        }
-        _ => false,
-    };
-    let timers: Vec<_> = attrs.extract_if(.., is_timer).collect();
+    let timers: Vec<_> = attrs.extract_if(.., |attr| is_timer(attr)).collect();
     let tokens = timers.first()?.meta.require_list().ok()?.tokens.clone();
     let options = Options::read(tokens, &SPEC, errors);
+
     match (options.expr("at"), options.expr("every"), timers.len()) {
         (Some(at), None, 1) if values::literal(at).is_some() => {
             errors
@@ -55,4 +48,11 @@ pub(super) fn take(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> Option<Ti
             None
         }
     }
+}
+
+fn is_timer(attr: &Attribute) -> bool {
+    let Meta::List(list) = &attr.meta else { return false };
+    let first = list.tokens.clone().into_iter().next();
+    list.path.is_ident("timer")
+        && matches!(first, Some(TokenTree::Ident(word)) if word == "at" || word == "every")
 }

@@ -13,6 +13,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let Model { vis, name, command, .. } = model;
     let private = model.krate.private();
     let [network, key, commands] = ["network", "key", "commands"].map(local);
+
     let accessors = (0_u32..).zip(&model.fields).map(|(number, field)| {
         let Field { name, vis, docs, ty, .. } = field;
         quote! {
@@ -25,6 +26,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
             }
         }
     });
+
     let execute = command::methods(model);
     let is_free = |name: &str| model.fields.iter().all(|field| field.name.unraw() != name);
     let execute_once = is_free("execute_once").then(|| {
@@ -47,6 +49,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
             }
         }
     });
+
     quote! {
         #[allow(dead_code, deprecated, missing_docs, private_interfaces, unreachable_pub, clippy::all, clippy::pedantic)]
         const _: () = {

@@ -12,6 +12,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let Model { vis, name, writer, command, .. } = model;
     let private = model.krate.private();
     let serde = model.krate.serde();
+
     let variants = model.fields.iter().map(|Field { variant, docs, ty, .. }| {
         quote!(#(#docs)* #variant(<#ty as #private::collections::Collection>::Command))
     });
@@ -22,11 +23,13 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         let text = variant.to_string();
         quote!(Self::#variant(_) => #text)
     });
+
     let doc = format!(
         "A write of a field of a replicated [`{name}`], as a value: it can be kept, and sent to a node \
          that has a [`{writer}`], whose `execute` carries it out."
     );
     let f = local("f");
+
     quote! {
         #[doc = #doc]
         #[derive(
@@ -67,19 +70,9 @@ pub(super) fn methods(model: &Model) -> TokenStream {
     let Model { vis, command, .. } = model;
     let private = model.krate.private();
     let [one, many] = ["command", "commands"].map(local);
-    let future = |given: TokenStream| {
-        quote! {
-            impl #private::core::future::Future<
-                Output = #private::core::result::Result<
-                    #private::collections::Version,
-                    #private::collections::Error<#given>,
-                >,
-            > + #private::core::marker::Send + #private::core::marker::Sync
-              + #private::core::marker::Unpin + 'static + use<>
-        }
-    };
-    let executed = future(quote!(#command));
-    let executed_many = future(quote!(#private::std::vec::Vec<#command>));
+    let executed = write_future(&private, &quote!(#command));
+    let executed_many = write_future(&private, &quote!(#private::std::vec::Vec<#command>));
+
     quote! {
         /// Applies a write that is given as a value, like the method of that name of the field's
         /// collection, but without its result. This call submits the write; dropping the
@@ -99,5 +92,18 @@ pub(super) fn methods(model: &Model) -> TokenStream {
         #vis fn execute_many(&self, #many: #private::std::vec::Vec<#command>) -> #executed_many {
             self.__mosaik.execute_many(#many, #command::__mosaik_part)
         }
+    }
+}
+
+/// The type of the future of a write, whose error hands back a `given`.
+fn write_future(private: &TokenStream, given: &TokenStream) -> TokenStream {
+    quote! {
+        impl #private::core::future::Future<
+            Output = #private::core::result::Result<
+                #private::collections::Version,
+                #private::collections::Error<#given>,
+            >,
+        > + #private::core::marker::Send + #private::core::marker::Sync
+        + #private::core::marker::Unpin + 'static + use<>
     }
 }

@@ -14,6 +14,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     if !model.sound {
         return model.written.clone();
     }
+
     let state = state(model);
     let open = open(model);
     let writer = writer(model);
@@ -29,20 +30,24 @@ pub(super) fn expand(model: &Model) -> TokenStream {
 
 /// Refuses a strict kind in an elastic struct. One under another name is refused when it is opened.
 fn quorum_checks(model: &Model) -> TokenStream {
+    if !matches!(model.settings.quorum, Quorum::Elastic { .. }) {
+        return TokenStream::new();
+    }
+
     let private = model.krate.private();
-    let is_elastic = matches!(model.settings.quorum, Quorum::Elastic { .. });
-    let may_be_strict = |ty: &&TokenStream| {
-        is_elastic && ["Topic", "Locks"].iter().any(|name| ty.to_string().contains(name))
-    };
-    let check = |ty: &TokenStream| {
-        quote_spanned! {ty.span()=>
-            const _: () = #private::core::assert!(
-                !#private::collections::is_strict::<#ty>(),
-                "a topic and locks need a strict struct, since their writes cannot be replayed: write `quorum = 3`",
-            );
+    let mut checks = TokenStream::new();
+    for Field { ty, .. } in &model.fields {
+        let may_be_strict = ["Topic", "Locks"].iter().any(|name| ty.to_string().contains(name));
+        if may_be_strict {
+            checks.extend(quote_spanned! {ty.span()=>
+                const _: () = #private::core::assert!(
+                    !#private::collections::is_strict::<#ty>(),
+                    "a topic and locks need a strict struct, since their writes cannot be replayed: write `quorum = 3`",
+                );
+            });
         }
-    };
-    model.fields.iter().map(|field| &field.ty).filter(may_be_strict).map(check).collect()
+    }
+    checks
 }
 
 fn lockable_impl(model: &Model) -> TokenStream {
@@ -65,6 +70,7 @@ fn state(model: &Model) -> TokenStream {
         true => quote!(#private::core::clone::Clone),
         false => quote!(#private::core::default::Default),
     });
+
     quote! {
         #(#attributes)*
         #[derive(#(#derives),*)]
@@ -80,21 +86,13 @@ fn open(model: &Model) -> TokenStream {
     let id = model.intent.id_tokens(&model.krate);
     let version = model.settings.version.as_ref().map_or_else(|| quote!(0), |n| quote!(#n));
     let config = config(model);
+
     let specs = model.fields.iter().map(|Field { name, ty, .. }| {
         let text = syn::ext::IdentExt::unraw(name).to_string();
         quote!(#private::collections::field::<#ty>(#text))
     });
-    let handles = |side: &str| {
-        let side = Ident::new(side, Span::call_site());
-        let open = &open;
-        let fields = (0_u32..).zip(&model.fields).map(move |(number, field)| {
-            let Field { name, ty, .. } = field;
-            quote!(#name: #open.#side::<#ty>(#number))
-        });
-        quote!(#(#fields,)*)
-    };
-    let writers = handles("writer");
-    let readers = handles("reader");
+    let writers = field_handles(model, &open, "writer");
+    let readers = field_handles(model, &open, "reader");
     let states = (0_u32..).zip(&model.fields).map(|(number, field)| {
         let Field { name, ty, .. } = field;
         quote!(#name: #snapshot.state::<#ty>(#number))
@@ -104,6 +102,7 @@ fn open(model: &Model) -> TokenStream {
         quote!(.push::<<#ty as #private::collections::Collection>::Kind>(#state))
     });
     let migrate = model.settings.migrate.iter();
+
     quote! {
         #[automatically_derived]
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
@@ -158,6 +157,16 @@ fn open(model: &Model) -> TokenStream {
     }
 }
 
+/// The initializers of a handle's fields. `side` names the method of `open` that makes each.
+fn field_handles(model: &Model, open: &Ident, side: &str) -> TokenStream {
+    let side = Ident::new(side, Span::call_site());
+    let fields = (0_u32..).zip(&model.fields).map(|(number, field)| {
+        let Field { name, ty, .. } = field;
+        quote!(#name: #open.#side::<#ty>(#number))
+    });
+    quote!(#(#fields,)*)
+}
+
 /// The calls on the configuration.
 fn config(model: &Model) -> TokenStream {
     let private = model.krate.private();
@@ -171,6 +180,7 @@ fn config(model: &Model) -> TokenStream {
         }
         Quorum::Elastic { keeps_winner: false } | Quorum::Unknown => None,
     };
+
     let expected_founders = settings.expected_founders.iter();
     let max_voters = settings.max_voters.iter();
     let snapshot_every = settings.snapshot_every.iter();
@@ -183,12 +193,14 @@ fn config(model: &Model) -> TokenStream {
     let ready = settings.ready.iter();
     let upgrade = settings.upgrade.iter();
     let member_timeout = settings.member_timeout.iter();
+
     let name = model.intent.text_tokens(&model.krate);
     let keep = model.fields.iter().filter_map(|Field { name, ty, keep, .. }| {
         let name = name.unraw().to_string();
         let keep = keep.as_ref()?;
         Some(quote!(.__keep::<#ty>(#name, &[#(#private::groups::Keep::#keep),*])))
     });
+
     quote! {
         <#private::collections::CollectionConfig as #private::core::default::Default>::default()
             #quorum
@@ -214,6 +226,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
     let Model { vis, name, .. } = model;
     let private = model.krate.private();
     let side = Ident::new(side, Span::call_site());
+
     let accessors = model.fields.iter().map(|Field { name, vis, docs, ty, .. }| {
         quote! {
             #(#docs)*
@@ -223,8 +236,10 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
             }
         }
     });
+
     let [look, f] = ["look", "f"].map(local);
     let of = quote!(<#name as #private::collections::ReplicatedStruct>::of);
+
     // They came later than fields of these names.
     let is_free = |name: &str| model.fields.iter().all(|field| field.name.unraw() != name);
     let events = is_free("events").then(|| {
@@ -254,6 +269,7 @@ fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
             }
         }
     });
+
     quote! {
         #[automatically_derived]
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
@@ -305,6 +321,7 @@ fn handle(model: &Model, handle: &Ident, side: &str, doc: &str) -> TokenStream {
     let fields = model.fields.iter().map(
         |Field { name, ty, .. }| quote!(#name: <#ty as #private::collections::Collection>::#side),
     );
+
     quote! {
         #[doc = #doc]
         #[derive(#private::core::clone::Clone)]
@@ -329,6 +346,7 @@ fn writer(model: &Model) -> TokenStream {
         &format!("Reads and writes a replicated [`{name}`]. Clones share the replica."),
     );
     let [run, core] = ["run", "core"].map(local);
+
     quote! {
         #handle
 
@@ -388,8 +406,10 @@ fn transaction(model: &Model) -> TokenStream {
             }
         }
     });
+
     let doc = format!("A transaction's view of a [`{name}`].");
     let [condition, message] = ["condition", "message"].map(local);
+
     quote! {
         #[doc = #doc]
         #[derive(#private::core::fmt::Debug)]

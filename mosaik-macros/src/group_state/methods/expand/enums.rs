@@ -15,10 +15,12 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     let state = &model.name;
     let doc = |what: &str| format!("The {what} of [`{state}`]; methods of its handle make them.");
     let results = |what: &str| format!("The {what} of [`{state}`].");
+
     let commands = of_kind(model, Kind::Command, request_variant);
     let queries = of_kind(model, Kind::Query, request_variant);
     let replies = of_kind(model, Kind::Command, result);
     let answers = of_kind(model, Kind::Query, result);
+
     let types = [
         item(model, &names.command, &doc("commands"), &commands),
         item(model, &names.reply, &results("replies to commands"), &replies),
@@ -66,6 +68,7 @@ fn item(
     let unused = unused(model);
     let declared = variants.iter().map(|(_, variant)| variant);
     let debug = debug(model, name, variants);
+
     let item = quote! {
         #[doc = #doc]
         #[allow(
@@ -84,10 +87,12 @@ fn item(
             #unused
         }
     };
+
     if let Some(input) = syn::parse2(item.clone()).ok().filter(mirror::is_needed) {
         let item = Mirror::Message(cloned(&input)).expand(&input, &model.krate);
         return quote!(#item #debug);
     }
+
     quote! {
         #[derive(
             #private::core::clone::Clone,
@@ -105,20 +110,25 @@ fn item(
 fn cloned(DeriveInput { ident: name, data, .. }: &DeriveInput) -> TokenStream {
     let Data::Enum(data) = data else { return TokenStream::new() };
     let arms = data.variants.iter().map(|Variant { attrs, ident, fields, .. }| {
-        let field = |(at, (member, field)): (usize, (Member, &Field))| {
-            let cfgs = cfgs(&field.attrs);
-            let value = format_ident!("__field{at}");
-            (
-                quote!(#(#cfgs)* #member: ref #value),
-                quote!(#(#cfgs)* #member: ::core::clone::Clone::clone(#value)),
-            )
-        };
-        let (taken, copied): (Vec<_>, Vec<_>) =
-            fields.members().zip(fields).enumerate().map(field).unzip();
+        let (taken, copied): (Vec<_>, Vec<_>) = fields
+            .members()
+            .zip(fields)
+            .enumerate()
+            .map(|(at, (member, field))| cloned_field(at, &member, field))
+            .unzip();
         let cfgs = cfgs(attrs);
         quote!(#(#cfgs)* #name::#ident { #(#taken),* } => #name::#ident { #(#copied),* })
     });
     quote!(match *__value { #(#arms,)* })
+}
+
+/// Returns the pattern that borrows a field, and the initializer that clones it.
+fn cloned_field(at: usize, member: &Member, field: &Field) -> (TokenStream, TokenStream) {
+    let cfgs = cfgs(&field.attrs);
+    let value = format_ident!("__field{at}");
+    let taken = quote!(#(#cfgs)* #member: ref #value);
+    let copied = quote!(#(#cfgs)* #member: ::core::clone::Clone::clone(#value));
+    (taken, copied)
 }
 
 /// serde would infer bounds that contradict those of the user.
@@ -159,6 +169,7 @@ fn debug(model: &Model, name: &Ident, variants: &[(&Method, TokenStream)]) -> To
         quote!(#(#cfgs)* Self::#variant { .. } => #text,)
     });
     let unused = unused(model).map(|_| quote!(Self::__Unused(_, never) => match never {},));
+
     quote! {
         #[automatically_derived]
         #[allow(deprecated, unreachable_code, clippy::all, clippy::pedantic)]

@@ -29,6 +29,7 @@ fn declaration(model: &Model, names: &Names) -> TokenStream {
         krate = model.krate.path().to_token_stream().to_string().replace(' ', ""),
     );
     let default = model.generics().params.is_empty().then(|| quote!(= #state));
+
     quote! {
         #[doc = #doc]
         #[allow(
@@ -53,11 +54,13 @@ fn methods(model: &Model, names: &Names) -> TokenStream {
     let mut generics = bounded(model);
     generics.params.push(parse_quote!(__L: #private::groups::GroupLink<Machine = #state>));
     let (impl_generics, _, bounds) = generics.split_for_impl();
+
     let methods = model
         .methods
         .iter()
         .filter(|method| method.timer.is_none())
         .map(|method| self::method(model, names, method));
+
     quote! {
         #[automatically_derived]
         #[allow(
@@ -89,16 +92,19 @@ fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
         Kind::Command => (quote!(command), quote!(CommandError)),
         Kind::Query => (quote!(query), quote!(QueryError)),
     };
+
     let parameters =
         arguments.iter().map(|Argument { cfgs, field, ty, .. }| quote!(#(#cfgs)* #field: #ty));
     let fields = arguments.iter().map(|Argument { cfgs, field, .. }| quote!(#(#cfgs)* #field));
+
     // Without `&self`, so that the future outlives the handle that `once` returns.
     let generics = model.generics();
     let captured = generics
         .type_params()
-        .map(|it| &it.ident)
-        .chain(generics.const_params().map(|it| &it.ident));
+        .map(|parameter| &parameter.ident)
+        .chain(generics.const_params().map(|parameter| &parameter.ident));
     let value = Ident::new("value", Span::mixed_site());
+
     quote! {
         #(#cfgs)*
         #(#docs)*
@@ -128,6 +134,7 @@ fn impls(model: &Model, names: &Names) -> TokenStream {
     let generics = bounded(model);
     let (impl_generics, _, bounds) = generics.split_for_impl();
     let any = quote!(__M: #private::groups::StateMachine, __L: #private::groups::GroupLink<Machine = __M>);
+
     quote! {
         #[automatically_derived]
         impl #impl_generics #private::groups::GroupStateImplBlock for #state #bounds {

@@ -19,6 +19,7 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     let (impl_generics, _, bounds) = generics.split_for_impl();
     let (_, types, _) = model.generics().split_for_impl();
     let state = &model.block.self_ty;
+
     let [asked, context] = ["asked", "context"].map(local);
     let apply = calls(model, names, Kind::Command, &asked, &context);
     let answers = calls(model, names, Kind::Query, &asked, &context);
@@ -29,6 +30,7 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     let other_half = quote!(<Self as #private::groups::GroupStateStruct>);
     let (deadlines, timers) = timers(model, names).unzip();
     let validators = validators(model);
+
     quote! {
         #deadlines
 
@@ -138,6 +140,7 @@ fn timers(model: &Model, names: &Names) -> Option<(TokenStream, TokenStream)> {
     let private = model.krate.private();
     let state = &model.block.self_ty;
     let command = &names.command;
+
     let mut deadlines = Vec::new();
     let mut timers = Vec::new();
     for Method { cfgs, name, variant, timer, .. } in &model.methods {
@@ -160,6 +163,7 @@ fn timers(model: &Model, names: &Names) -> Option<(TokenStream, TokenStream)> {
                 quote!(Every(#private::core::time::Duration::from_millis(#millis)))
             }
         };
+
         let name = name.unraw().to_string();
         timers.push(quote! {
             #(#cfgs)*
@@ -170,18 +174,25 @@ fn timers(model: &Model, names: &Names) -> Option<(TokenStream, TokenStream)> {
             }
         });
     }
+    if timers.is_empty() {
+        return None;
+    }
+
     let (impl_generics, _, bounds) = model.generics().split_for_impl();
+    let functions = quote!(impl #impl_generics #state #bounds { #(#deadlines)* });
     let list = quote! {
         fn __timers() -> #private::std::vec::Vec<#private::groups::Timer<Self>> {
             #private::std::vec::Vec::from([#(#timers),*])
         }
     };
-    (!timers.is_empty())
-        .then(|| (quote!(impl #impl_generics #state #bounds { #(#deadlines)* }), list))
+    Some((functions, list))
 }
 
 fn validators(model: &Model) -> Option<TokenStream> {
-    model.methods.iter().find(|method| !method.validators.is_empty())?;
+    if model.methods.iter().all(|method| method.validators.is_empty()) {
+        return None;
+    }
+
     let private = model.krate.private();
     let list = quote!(#private::std::vec::Vec);
     let each = model.of_kind(Kind::Command).map(|Method { cfgs, validators, .. }| {
@@ -200,43 +211,50 @@ fn deadline(timer: &Ident) -> Ident {
 
 /// `match asked { LedgerCommand::Deposit { amount: amount_ } => LedgerReply::Deposit(…), … }`
 fn calls(model: &Model, names: &Names, kind: Kind, asked: &Ident, context: &Ident) -> TokenStream {
-    let (question, result) = names.pair(kind);
-    let arms = model.of_kind(kind).map(|method| {
-        let Method { cfgs, name, variant, arguments, .. } = method;
-        let fields = arguments.iter().map(|Argument { cfgs, field, .. }| {
-            let value = value(field);
-            quote!(#(#cfgs)* #field: #value)
-        });
-        let values = arguments.iter().map(|Argument { cfgs, field, .. }| {
-            let value = value(field);
-            quote!(#(#cfgs)* #value)
-        });
-        let private = model.krate.private();
-        let passed = method.context.then_some(context);
-        let call = quote!(self.#name(#(#values,)* #passed));
-        let call = match &method.timer {
-            None => call,
-            Some((TimerDue::At(_), _)) => {
-                let deadline = deadline(name);
-                quote!(if #private::groups::is_due(#context, || self.#deadline()) { #call })
-            }
-            Some((TimerDue::Every(_), _)) => {
-                quote!(if #private::groups::is_timer(#context) { #call })
-            }
-        };
-        quote! {
-            #(#cfgs)*
-            #question::#variant { #(#fields,)* } => {
-                #result::#variant(#call)
-            }
-        }
-    });
+    let (question, _) = names.pair(kind);
+    let arms = model.of_kind(kind).map(|method| arm(model, names, method, context));
     let any_types = model.generics().type_params().next().is_some();
     let unused = any_types.then(|| quote!(#question::__Unused(_, never) => match never {},));
     quote! {
         match #asked {
             #(#arms)*
             #unused
+        }
+    }
+}
+
+/// The arm of [`calls`] that runs one method.
+fn arm(model: &Model, names: &Names, method: &Method, context: &Ident) -> TokenStream {
+    let private = model.krate.private();
+    let Method { cfgs, name, variant, arguments, .. } = method;
+    let (question, result) = names.pair(method.kind);
+
+    let fields = arguments.iter().map(|Argument { cfgs, field, .. }| {
+        let value = value(field);
+        quote!(#(#cfgs)* #field: #value)
+    });
+    let values = arguments.iter().map(|Argument { cfgs, field, .. }| {
+        let value = value(field);
+        quote!(#(#cfgs)* #value)
+    });
+
+    let passed = method.context.then_some(context);
+    let call = quote!(self.#name(#(#values,)* #passed));
+    let call = match &method.timer {
+        None => call,
+        Some((TimerDue::At(_), _)) => {
+            let deadline = deadline(name);
+            quote!(if #private::groups::is_due(#context, || self.#deadline()) { #call })
+        }
+        Some((TimerDue::Every(_), _)) => {
+            quote!(if #private::groups::is_timer(#context) { #call })
+        }
+    };
+
+    quote! {
+        #(#cfgs)*
+        #question::#variant { #(#fields,)* } => {
+            #result::#variant(#call)
         }
     }
 }

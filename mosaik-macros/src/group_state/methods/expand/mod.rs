@@ -63,6 +63,7 @@ fn hints(model: &Model) -> TokenStream {
         &quote!(#private::groups::StateMachine + #private::groups::Write_ClientOf_instead_of_Client),
         model.methods.iter().map(|method| &method.name),
     );
+
     quote! {
         #[allow(deprecated)]
         impl #impl_generics #private::groups::Keep_one_group_state_impl_block_and_call_plain_impl_blocks_from_it
@@ -81,6 +82,7 @@ fn bounded(model: &Model) -> Generics {
         parameter.bounds.push(parse_quote!(#private::core::marker::Sync));
         parameter.bounds.push(parse_quote!(#private::core::clone::Clone));
     }
+
     if generics.type_params().next().is_some() {
         let state = &model.block.self_ty;
         let bound = parse_quote!(#state: #private::groups::GroupStateStruct);
