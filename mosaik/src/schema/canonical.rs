@@ -112,10 +112,11 @@ impl<'a> CanonicalEncoder<'a> {
     /// Begins a compound value whose parts stay in order.
     fn compound(self) -> CompoundEncoder<'a> {
         let Self { out, format, .. } = self;
-        let count_at = (format == CanonicalForm::Digest).then(|| {
+        let mut count_at = None;
+        if format == CanonicalForm::Digest {
+            count_at = Some(out.len());
             out.put_u64_le(0);
-            out.len() - 8
-        });
+        }
         CompoundEncoder { out, format, count: 0, count_at, starts: None }
     }
 }
@@ -299,11 +300,13 @@ impl CompoundEncoder<'_> {
         if let Some(at) = count_at {
             out[at..at + 8].copy_from_slice(&count.to_le_bytes());
         }
+
         let Some(starts @ [first, ..]) = starts.as_deref() else { return };
         let ends = starts[1..].iter().copied().chain([out.len()]);
         let mut parts: Vec<&[u8]> =
             starts.iter().zip(ends).map(|(start, end)| &out[*start..end]).collect();
         parts.sort_unstable();
+
         let sorted = parts.concat();
         out[*first..].copy_from_slice(&sorted);
     }

@@ -131,6 +131,7 @@ where
             Ok(self.0)
         }
     }
+
     decoder.deserialize_seq(ListVisitor::<MAX, T>(Vec::new()))
 }
 

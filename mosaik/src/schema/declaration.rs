@@ -48,25 +48,26 @@ impl TypeReport {
         location: &str,
     ) -> Option<String> {
         let differs = |at: &usize| {
-            let [ours, theirs] =
-                [ours, theirs].map(|it| it.get(*at).map(|it| (&it.role, it.fingerprint)));
+            let ours = ours.get(*at).map(|ty| (&ty.role, ty.fingerprint));
+            let theirs = theirs.get(*at).map(|ty| (&ty.role, ty.fingerprint));
             ours != theirs
         };
         let at = (0..ours.len().max(theirs.len())).find(differs)?;
+
         Some(match (ours.get(at), theirs.get(at)) {
             (Some(ours), Some(theirs)) if ours.role == theirs.role => {
                 let schemas = ours.schema.as_ref().zip(theirs.schema.as_ref());
                 match schemas.and_then(|(ours, theirs)| ours.difference(theirs)) {
-                    Some(it) => format!(
+                    Some(difference) => format!(
                         "in the {}, {} is {} here and {} {location}",
-                        ours.role, it.path, it.left, it.right
+                        ours.role, difference.path, difference.left, difference.right
                     ),
                     None => format!("the {} has another type {location}", ours.role),
                 }
             }
             (ours, theirs) => {
-                let role = |it: Option<&Self>| {
-                    it.map_or("nothing".to_owned(), |it| format!("the {}", it.role))
+                let role = |ty: Option<&Self>| {
+                    ty.map_or("nothing".to_owned(), |ty| format!("the {}", ty.role))
                 };
                 format!("it has {} where this node has {}", role(theirs), role(ours))
             }
@@ -106,8 +107,10 @@ impl Declarations {
         types: impl IntoIterator<Item = (R, Arc<Schema>)>,
     ) -> Declaration {
         let types = Vec::from_iter(types);
-        let unreadable = types.iter().find_map(|(_, it)| it.unreadable()).map(|it| it.text.clone());
+        let unreadable =
+            types.iter().find_map(|(_, schema)| schema.unreadable()).map(|part| part.text.clone());
         let types = types.into_iter().map(|(role, schema)| self.type_report(id, role, &schema));
+
         Declaration {
             id,
             intent: intent.map(str::to_owned),
@@ -124,13 +127,18 @@ impl Declarations {
         role: impl Into<String>,
         schema: &Schema,
     ) -> TypeReport {
+        let mut report =
+            TypeReport { role: role.into(), fingerprint: schema.fingerprint(), schema: None };
+
         let is_wanted = [SchemaChoice::All, SchemaChoice::Of(id)].contains(&self.choice);
-        let size = is_wanted.then(|| schema.to_send()).flatten().map(|bytes| bytes.len());
-        let left = size.and_then(|size| self.bytes_left.checked_sub(size));
-        self.bytes_left = left.unwrap_or(self.bytes_left);
-        let fingerprint = schema.fingerprint();
-        let schema = left.map(|_| schema.clone());
-        TypeReport { role: role.into(), fingerprint, schema }
+        if is_wanted
+            && let Some(encoded) = schema.to_send()
+            && let Some(left) = self.bytes_left.checked_sub(encoded.len())
+        {
+            self.bytes_left = left;
+            report.schema = Some(schema.clone());
+        }
+        report
     }
 }
 
@@ -149,7 +157,7 @@ impl Declaration {
     /// Returns the schema of the type with this role, if it was reported.
     #[must_use]
     pub fn schema(&self, role: &str) -> Option<&Schema> {
-        self.types.iter().find(|it| it.role == role)?.schema.as_ref()
+        self.types.iter().find(|ty| ty.role == role)?.schema.as_ref()
     }
 
     pub(crate) fn option(mut self, name: &str, value: impl Display) -> Self {

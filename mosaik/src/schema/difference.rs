@@ -77,6 +77,7 @@ impl SchemaComparison<'_> {
         if self.path.len() > MAX_DEPTH {
             return None;
         }
+
         self.path.push(name.into());
         let found = compare(self);
         self.path.pop();
@@ -128,6 +129,7 @@ impl SchemaComparison<'_> {
                 return found;
             }
         }
+
         let elements = |shapes: &[Shape]| format!("a tuple of {}", shapes.len());
         if left.len() == right.len() { None } else { self.differ(elements(left), elements(right)) }
     }

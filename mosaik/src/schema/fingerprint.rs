@@ -73,6 +73,7 @@ fn classes(parts: &Parts) -> Vec<u32> {
                 same.or_default().push(ty);
             }
         }
+
         for (class, groups) in groups {
             for part in split_off_groups(&members[class as usize], groups.into_values().collect()) {
                 for ty in &part {
@@ -90,18 +91,27 @@ fn classes(parts: &Parts) -> Vec<u32> {
 /// Returns each type's initial class, which ignores the types it refers to, and those references.
 fn initial_classes(parts: &Parts) -> (Vec<u32>, Vec<Vec<u32>>) {
     let mut texts = HashMap::new();
-    let of_type = |ty: &NamedType| {
-        let mut out = Vec::new();
-        let mut mentions = Vec::new();
-        let mut number = |ty| {
-            mentions.push(ty);
-            0
-        };
-        ShapeWriter { out: &mut out, number: &mut number }.content(&ty.content);
+    let mut classes = Vec::new();
+    let mut mentions = Vec::new();
+    for ty in &parts.types {
+        let (text, mentioned) = split_mentions(ty);
         let next = texts.len() as u32;
-        (*texts.entry(out).or_insert(next), mentions)
+        classes.push(*texts.entry(text).or_insert(next));
+        mentions.push(mentioned);
+    }
+    (classes, mentions)
+}
+
+/// Returns a type's text with 0 for each type that it refers to, and those references.
+fn split_mentions(ty: &NamedType) -> (Vec<u8>, Vec<u32>) {
+    let mut out = Vec::new();
+    let mut mentions = Vec::new();
+    let mut number = |ty| {
+        mentions.push(ty);
+        0
     };
-    parts.types.iter().map(of_type).unzip()
+    ShapeWriter { out: &mut out, number: &mut number }.content(&ty.content);
+    (out, mentions)
 }
 
 /// Returns the parts of a split class that need a new number: all but the largest of `groups` and

@@ -139,9 +139,11 @@ fn schema_decoders() -> [Decoder; 2] {
         chain(100, |shape| shape),
         chain(50, option),
     ];
+
     let mut schemas = Decoder::new("schema/schema", round_trips::<Schema>);
     schemas.samples = samples.to_vec();
     schemas.refused = vec![chain(54_000, |shape| shape)];
+
     let mut differences = Decoder::new("schema/difference", |bytes| {
         let linked = schema_of::<Linked>();
         schema_of::<Tree>().difference_of(bytes);
@@ -149,6 +151,7 @@ fn schema_decoders() -> [Decoder; 2] {
     });
     differences.samples = samples.to_vec();
     differences.refused = vec![chain(1000, option), chain(54_000, option)];
+
     [schemas, differences]
 }
 
@@ -162,15 +165,18 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let empty = Decoder::new("schema/empty-elements", round_trips::<Vec<Vec<()>>>)
         .sample(encoded(&vec![vec![(); 9]; 9]))
         .sample(encoded(&vec![vec![(); 4000]]));
+
     let mut own = Decoder::new("schema/nested-encoding", round_trips::<Nested>)
         .sample(encoded(&nested(3)))
         .sample(encoded(&nested(30)))
         .sample(encoded(&Nested((0..9).map(|levels| nested(levels).into()).collect())));
     own.refused = vec![nested_bytes(5000)];
+
     let [schemas, differences] = schema_decoders();
     let ids = Decoder::new("schema/id-text", parses::<UniqueId>)
         .sample("a name")
         .sample(UniqueId::from("a name").to_string());
+
     vec![
         datum,
         nested_datum,

@@ -73,6 +73,7 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
     if out.is_human_readable() {
         return value.serialize(out);
     }
+
     let refuse =
         |error| explained(format!("a `{}` cannot be carried as JSON: {error}", type_name::<T>()));
     let text = canonical_text(value);
@@ -107,6 +108,7 @@ pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
     if input.is_human_readable() {
         return T::deserialize(input);
     }
+
     let text = JsonText::deserialize(input)?.mosaik_json;
     match is_tracer::<D>() {
         true => match json_sample() {

@@ -222,6 +222,7 @@ impl<T: Serialize> Serialize for Sealed<T> {
             tracing::warn!("{refusal}");
             return Err(ser::Error::custom(refusal));
         }
+
         let mut tuple = serializer.serialize_tuple_struct("Sealed", 1)?;
         tuple.serialize_field(&self.value)?;
         tuple.end()
@@ -254,6 +255,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Sealed<T> {
                 ));
             }
         };
+
         let value =
             deserializer.deserialize_tuple_struct("Sealed", 1, SealedVisitor(PhantomData))?;
         Ok(Self { zone, value })
@@ -311,7 +313,7 @@ mod tests {
         let value = Sealed::new(zone("shown"), "secret".to_owned());
         assert_eq!(format!("{:?} {:#?}", value, value.as_ref()).matches("secret").count(), 0);
         let before = zone("shown").declassified();
-        assert_eq!(value.map(|it| it.len()).declassify("its length is no secret"), 6);
+        assert_eq!(value.map(|text| text.len()).declassify("its length is no secret"), 6);
         assert_eq!(zone("shown").declassified(), before + 1);
     }
 }

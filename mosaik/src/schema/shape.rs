@@ -106,7 +106,7 @@ impl Schema {
 
     /// Returns [`Layout::id`], which for most types needs no layout.
     pub(crate) fn layout_id(&self) -> UniqueId {
-        let layout = self.has_numbered_variants().then(|| self.layout()).flatten();
+        let layout = if self.has_numbered_variants() { self.layout() } else { None };
         layout.map_or(self.fingerprint, |layout| layout.id())
     }
 
@@ -121,7 +121,7 @@ impl Schema {
     /// Returns the reason that the type's values do not round-trip, if any, with advice on what to
     /// change. Callers must refuse to write such values.
     pub(crate) fn fault(&self) -> Option<&str> {
-        self.unreadable().filter(|it| it.variants == 0).map(|it| &*it.text)
+        self.unreadable().filter(|part| part.variants == 0).map(|part| &*part.text)
     }
 
     /// Like [`Self::fault`], and also a part that only some values have. Sending those fails.
@@ -268,7 +268,8 @@ impl Parts {
 impl Content {
     /// Returns true for a value that travels as [JSON](super::json).
     pub(super) fn is_json(&self) -> bool {
-        let is_text = |it: &Field| it.name == TEXT_FIELD && it.shape == Shape::Leaf(Leaf::Str);
+        let is_text =
+            |field: &Field| field.name == TEXT_FIELD && field.shape == Shape::Leaf(Leaf::Str);
         matches!(self, Self::Struct(fields) if matches!(&fields[..], [only] if is_text(only)))
     }
 
@@ -336,6 +337,7 @@ impl TryFrom<Parts> for Schema {
 
     fn try_from(parts: Parts) -> Result<Self, BadSchema> {
         parts.check_size()?;
+
         let count = parts.types.len();
         let mut missing = None;
         parts.each_shape(&mut |shape| {
@@ -345,6 +347,7 @@ impl TryFrom<Parts> for Schema {
                 missing = Some(BadSchema::MissingType { index, count });
             }
         });
+
         match missing {
             Some(error) => Err(error),
             None => Ok(Self::new(parts)),

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use super::{
     dynamic::FORM_TABLE,
-    shape::{Content, Field, Leaf, Parts, Schema, Shape, VariantContent},
+    shape::{Content, Field, Leaf, Parts, Schema, Shape, Variant, VariantContent},
 };
 
 /// Displays a shape; structs and enums by their names.
@@ -26,7 +26,7 @@ impl Display for ShapeText<'_> {
             Shape::Array(count, inner) => write!(f, "[{}; {count}]", of(inner)),
             // Cut, since a peer's schema may mention a long name many times.
             Shape::Named(index) => {
-                write!(f, "{:.64}", self.1.types.get(*index as usize).map_or("?", |it| &it.name))
+                write!(f, "{:.64}", self.1.types.get(*index as usize).map_or("?", |ty| &ty.name))
             }
         }
     }
@@ -52,17 +52,32 @@ fn fields(fields: &[Field], parts: &Parts, f: &mut fmt::Formatter<'_>) -> fmt::R
     f.write_str(" }")
 }
 
+fn variants(variants: &[Variant], parts: &Parts, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    f.write_str(" { ")?;
+    for (at, variant) in variants.iter().enumerate() {
+        write!(f, "{}{}", separator(at), variant.name)?;
+        match &variant.content {
+            VariantContent::Unknown => f.write_str("(?)")?,
+            VariantContent::Unit => {}
+            VariantContent::Newtype(inner) => tuple(std::slice::from_ref(inner), parts, f)?,
+            VariantContent::Tuple(shapes) => tuple(shapes, parts, f)?,
+            VariantContent::Struct(list) => fields(list, parts, f)?,
+        }
+    }
+    f.write_str(" }")
+}
+
 /// Writes the type's name, such as `Vec<Reading>`. With `{:#}`, a line for each of its structs and
 /// enums follows. A part that is not known is `?`.
 impl Display for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = self.parts();
         write!(f, "{}", ShapeText(&parts.root, parts))?;
-        let is_detailed = f.alternate();
-        for named in parts
-            .types
-            .iter()
-            .filter(|it| is_detailed && it.name != FORM_TABLE && !it.content.is_json())
+        if !f.alternate() {
+            return Ok(());
+        }
+
+        for named in parts.types.iter().filter(|ty| ty.name != FORM_TABLE && !ty.content.is_json())
         {
             let keyword = if matches!(named.content, Content::Enum(_)) { "enum" } else { "struct" };
             write!(f, "\n{keyword} {}", named.name)?;
@@ -70,22 +85,7 @@ impl Display for Schema {
                 Content::Newtype(inner) => tuple(std::slice::from_ref(inner), parts, f)?,
                 Content::Tuple(shapes) => tuple(shapes, parts, f)?,
                 Content::Struct(list) => fields(list, parts, f)?,
-                Content::Enum(variants) => {
-                    f.write_str(" { ")?;
-                    for (at, variant) in variants.iter().enumerate() {
-                        write!(f, "{}{}", separator(at), variant.name)?;
-                        match &variant.content {
-                            VariantContent::Unknown => f.write_str("(?)")?,
-                            VariantContent::Unit => {}
-                            VariantContent::Newtype(inner) => {
-                                tuple(std::slice::from_ref(inner), parts, f)?;
-                            }
-                            VariantContent::Tuple(shapes) => tuple(shapes, parts, f)?,
-                            VariantContent::Struct(list) => fields(list, parts, f)?,
-                        }
-                    }
-                    f.write_str(" }")?;
-                }
+                Content::Enum(list) => variants(list, parts, f)?,
             }
         }
         Ok(())

@@ -90,6 +90,7 @@ impl Write for TruncatingWriter {
             self.0.push_str(text);
             return Ok(());
         }
+
         let end = (0..=capacity).rev().find(|&end| text.is_char_boundary(end)).unwrap_or(0);
         self.0.push_str(&text[..end]);
         Err(fmt::Error)

@@ -53,7 +53,7 @@ const FORMS: [TextForm; 10] = [
 pub(in crate::schema) const BARE_DECIMAL: TextForm = TextForm {
     crate_name: "",
     name: "decimal",
-    read: |bytes| codec::take::<String>(bytes).ok().filter(|it| it.0.parse::<f64>().is_ok()),
+    read: |bytes| codec::take::<String>(bytes).ok().filter(|(text, _)| text.parse::<f64>().is_ok()),
     write: |text| text.parse::<f64>().ok().and_then(|_| codec::encode(text).ok()),
 };
 
@@ -61,7 +61,9 @@ const fn address<T: Sent + Display + FromStr>(name: &'static str) -> TextForm {
     TextForm {
         crate_name: "core",
         name,
-        read: |bytes| codec::take::<T>(bytes).ok().map(|(it, rest)| (it.to_string(), rest)),
+        read: |bytes| {
+            codec::take::<T>(bytes).ok().map(|(address, rest)| (address.to_string(), rest))
+        },
         write: |text| codec::encode(&text.parse::<T>().ok()?).ok(),
     }
 }
@@ -95,25 +97,28 @@ impl TextForm {
     /// Returns the form of the Rust type with this name, or of the content of such an `Option`.
     pub(in crate::schema) fn of(rust_name: &str) -> Option<Self> {
         let content =
-            rust_name.strip_prefix("core::option::Option<").and_then(|it| it.strip_suffix('>'));
+            rust_name.strip_prefix("core::option::Option<").and_then(|rest| rest.strip_suffix('>'));
         let path = content.unwrap_or(rust_name);
-        let is_it = |it: &&Self| {
-            let modules =
-                path.strip_suffix(it.name).and_then(|path| path.strip_prefix(it.crate_name));
-            modules.is_some_and(|it| it.starts_with("::") && it.ends_with("::"))
-        };
-        FORMS.iter().find(is_it).copied()
+        FORMS.iter().find(|form| form.has_path(path)).copied()
+    }
+
+    /// Returns true if this is the path of the form's type, in any module of its crate.
+    fn has_path(&self, path: &str) -> bool {
+        let modules =
+            path.strip_suffix(self.name).and_then(|path| path.strip_prefix(self.crate_name));
+        modules.is_some_and(|modules| modules.starts_with("::") && modules.ends_with("::"))
     }
 
     /// Returns the table for shapes with these forms, unless none has one.
     pub(in crate::schema) fn table(forms: &[Option<Self>]) -> Option<NamedType> {
-        let field = |(number, form): (u32, &Option<Self>)| {
-            Some(Field {
-                name: (*form)?.name.into(),
-                shape: Shape::Array(number, Shape::Leaf(Leaf::Unit).into()),
-            })
-        };
-        let fields: Vec<_> = (0..).zip(forms).filter_map(field).collect();
+        let mut fields = Vec::new();
+        for (number, form) in (0..).zip(forms) {
+            if let Some(form) = form {
+                let shape = Shape::Array(number, Shape::Leaf(Leaf::Unit).into());
+                fields.push(Field { name: form.name.into(), shape });
+            }
+        }
+
         (!fields.is_empty())
             .then(|| NamedType { name: FORM_TABLE.into(), content: Content::Struct(fields) })
     }
@@ -121,16 +126,20 @@ impl TextForm {
 
 /// Adds the names of variants to a schema's table. Each comes with the name of its enum, and its number.
 pub(in crate::schema) fn add_variant_names(parts: &mut Parts, names: &BTreeSet<(&str, u32, &str)>) {
-    let field = |&(ty, number, name): &(&str, u32, &str)| {
+    let mut named = Vec::new();
+    for &(ty, number, name) in names {
         // Two enums may have one name.
-        let is_unique = names.iter().filter(|it| (it.0, it.1) == (ty, number)).count() == 1;
-        let types = (0..).zip(&parts.types).filter(|(_, it)| is_unique && it.name == ty);
-        Vec::from_iter(types.map(|(at, _)| Field {
-            name: name.into(),
-            shape: Shape::Array(number, Shape::Named(at).into()),
-        }))
-    };
-    let named: Vec<_> = names.iter().flat_map(field).collect();
+        let namesakes = names.iter().filter(|&&(other, at, _)| other == ty && at == number);
+        if namesakes.count() != 1 {
+            continue;
+        }
+
+        for (at, _) in (0..).zip(&parts.types).filter(|(_, known)| known.name == ty) {
+            let shape = Shape::Array(number, Shape::Named(at).into());
+            named.push(Field { name: name.into(), shape });
+        }
+    }
+
     match parts.types.last_mut() {
         Some(NamedType { name, content: Content::Struct(fields) }) if name == FORM_TABLE => {
             fields.extend(named)
@@ -155,29 +164,33 @@ pub(in crate::schema) struct TextForms {
 impl TextForms {
     pub(in crate::schema) fn of(parts: &Parts) -> Self {
         let mut forms = Self::default();
-        let table = parts.types.last().filter(|it| it.name == FORM_TABLE);
-        let Some(Content::Struct(fields)) = table.map(|it| &it.content) else { return forms };
+        let table = parts.types.last().filter(|ty| ty.name == FORM_TABLE);
+        let Some(Content::Struct(fields)) = table.map(|ty| &ty.content) else { return forms };
+
         for Field { name, shape } in fields {
             forms.work += name.len();
             if let Shape::Array(number, ty) = shape
                 && let Shape::Named(ty) = **ty
                 && let Some(Content::Enum(variants)) =
-                    parts.types.get(ty as usize).map(|it| &it.content)
-                && let Some(variant) =
-                    variants.get(*number as usize).filter(|it| it.name == number.to_string())
+                    parts.types.get(ty as usize).map(|named| &named.content)
+                && let Some(variant) = variants
+                    .get(*number as usize)
+                    .filter(|variant| variant.name == number.to_string())
             {
                 forms.variants.insert(variant, name.clone());
             }
         }
+
         let fields = fields.iter().filter(
-            |it| matches!(&it.shape, Shape::Array(_, of) if **of == Shape::Leaf(Leaf::Unit)),
+            |field| matches!(&field.shape, Shape::Array(_, of) if **of == Shape::Leaf(Leaf::Unit)),
         );
         let mut fields = fields.peekable();
         let mut number = 0;
         parts.each_shape(&mut |shape| {
             let field =
-                fields.next_if(|it| matches!(it.shape, Shape::Array(at, _) if at == number));
-            let form = field.and_then(|field| FORMS.into_iter().find(|it| it.name == field.name));
+                fields.next_if(|field| matches!(field.shape, Shape::Array(at, _) if at == number));
+            let form =
+                field.and_then(|field| FORMS.into_iter().find(|known| known.name == field.name));
             // With a crate's features, its type may be text on the wire too.
             if !matches!(shape, Shape::Option(_) | Shape::Leaf(Leaf::Str)) {
                 forms.shapes.extend(form.map(|form| (std::ptr::from_ref(shape), form)));

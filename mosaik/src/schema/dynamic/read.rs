@@ -39,11 +39,13 @@ impl Schema {
     pub(in crate::schema) fn path_at(&self, read: &[u8], error: &DecodeError) -> Option<String> {
         // Without its last byte, the refused value ends the walk.
         let input = if *error == DecodeError::SelfDescribing { read } else { read.split_last()?.1 };
+
         let parts = self.parts();
         let budget = ValueBudget::of(input).0;
         let mut reader = ValueReader::new(parts, TextForms::of(parts), input, budget);
         reader.is_locating = true;
         reader.value(&parts.root).err()?;
+
         reader.path.reverse();
         (!reader.path.is_empty() && !self.is_sealed()).then(|| shown(reader.path.join(".")))
     }
@@ -88,6 +90,7 @@ impl ValueBudget {
         let budget = Self::of(input).0.min(self.0).min(MAX_BUDGET);
         let mut reader = ValueReader::new(parts, forms, input, budget);
         let value = reader.value(shape);
+
         self.0 -= budget - reader.budget;
         *input = &input[input.len() - reader.input.len()..];
         value
@@ -180,6 +183,7 @@ impl<'a> ValueReader<'a> {
             self.input = rest;
             return Ok(DynamicValue::Text(text));
         }
+
         self.depth += 1;
         let value = match shape {
             Shape::Unknown => Err(unknown()),
@@ -246,9 +250,10 @@ impl<'a> ValueReader<'a> {
     fn list<'s>(&mut self, shapes: impl Iterator<Item = &'s Shape>) -> Result<DynamicValue> {
         let mut items = Vec::new();
         for (at, shape) in shapes.enumerate() {
-            items.extend(
-                Some(self.part(at, shape)?).filter(|_| !self.is_locating || at < KEY_PARTS),
-            );
+            let item = self.part(at, shape)?;
+            if !self.is_locating || at < KEY_PARTS {
+                items.push(item);
+            }
         }
         Ok(DynamicValue::List(items))
     }
@@ -265,8 +270,11 @@ impl<'a> ValueReader<'a> {
         for _ in 0..count {
             let key = self.value(key)?;
             let value = self.part(&key, value)?;
-            pairs.extend((!self.is_locating).then_some((key, value)));
+            if !self.is_locating {
+                pairs.push((key, value));
+            }
         }
+
         let is_scalar = |key: &DynamicValue| {
             !matches!(key, DynamicValue::Null | DynamicValue::List(_) | DynamicValue::Object(_))
         };
@@ -274,6 +282,7 @@ impl<'a> ValueReader<'a> {
             let pair = |(key, value)| DynamicValue::List(vec![key, value]);
             return Ok(DynamicValue::List(pairs.into_iter().map(pair).collect()));
         }
+
         let field = |(key, value)| match key {
             DynamicValue::Text(text) => (text, value),
             scalar => (scalar.to_string(), value),
@@ -286,6 +295,7 @@ impl<'a> ValueReader<'a> {
         let variant = variants.get(index as usize).ok_or(DecodeError::UnknownVariant { index })?;
         let name = self.forms.name(variant).to_owned();
         self.spend(size_of::<String>() + name.len())?;
+
         let content = match &variant.content {
             VariantContent::Unknown => return Err(unknown()),
             VariantContent::Unit => return Ok(DynamicValue::Text(name)),

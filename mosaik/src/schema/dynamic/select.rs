@@ -26,9 +26,10 @@ impl Schema {
     /// whose first slash is optional. Schema and bytes must be this program's own: skipping has no limit.
     pub(crate) fn select(&self, bytes: &[u8], path: &str) -> Result<DynamicValue, SelectError> {
         let steps = path.strip_prefix('/').unwrap_or(path).split_terminator('/');
-        let mut steps = steps.map(|it| it.replace("~1", "/").replace("~0", "~")).peekable();
+        let mut steps = steps.map(|step| step.replace("~1", "/").replace("~0", "~")).peekable();
         let parts = self.parts();
         let mut reader = ValueReader::new(parts, TextForms::of(parts), bytes, usize::MAX);
+
         let mut shape = &parts.root;
         while let Some(step) = steps.peek() {
             let missing = || SelectError::NoEntry(step.clone());
@@ -36,8 +37,8 @@ impl Schema {
                 Shape::Named(index) => parts
                     .types
                     .get(*index as usize)
-                    .map(|it| &it.content)
-                    .filter(|it| !it.is_json()),
+                    .map(|ty| &ty.content)
+                    .filter(|content| !content.is_json()),
                 _ => None,
             };
             shape = match (shape, content) {
@@ -51,12 +52,12 @@ impl Schema {
                     continue;
                 }
                 (_, Some(Content::Struct(fields))) => {
-                    let names = Vec::from_iter(fields.iter().map(|it| &*it.name));
+                    let names = Vec::from_iter(fields.iter().map(|field| &*field.name));
                     let at = names
                         .iter()
-                        .position(|it| it == step)
+                        .position(|name| name == step)
                         .ok_or_else(|| SelectError::NoField(step.clone(), names.join(", ")))?;
-                    fields[..at].iter().try_for_each(|it| skip(&mut reader, &it.shape))?;
+                    fields[..at].iter().try_for_each(|field| skip(&mut reader, &field.shape))?;
                     &fields[at].shape
                 }
                 (Shape::Seq(item), _) => {
@@ -80,6 +81,7 @@ impl Schema {
             };
             steps.next();
         }
+
         reader.budget = MAX_PART_BYTES;
         match reader.value(shape) {
             Err(DecodeError::TooLong) => Err(SelectError::TooLarge),
@@ -105,7 +107,9 @@ fn is_key(key: &DynamicValue, step: &str) -> bool {
 fn part(value: DynamicValue, step: String) -> Result<DynamicValue, SelectError> {
     let found = match value {
         DynamicValue::List(items) => step.parse().ok().and_then(|at| items.into_iter().nth(at)),
-        DynamicValue::Object(fields) => fields.into_iter().find(|it| it.0 == step).map(|it| it.1),
+        DynamicValue::Object(fields) => {
+            fields.into_iter().find(|(name, _)| *name == step).map(|(_, value)| value)
+        }
         _ => None,
     };
     found.ok_or(SelectError::NoEntry(step))
@@ -133,7 +137,7 @@ mod tests {
             orders: [("a".into(), Err("no".into())), ("b/c.d".into(), Ok((1, u128::MAX)))].into(),
         };
         let select = |shop: &Shop, path| {
-            schema_of::<Shop>().select(&encode(shop).unwrap(), path).map(|it| it.to_string())
+            schema_of::<Shop>().select(&encode(shop).unwrap(), path).map(|value| value.to_string())
         };
         assert_eq!(select(&shop, ""), Err(SelectError::TooLarge));
         assert_eq!(select(&shop, "orders/b~1c.d/Ok/1"), Ok(u128::MAX.to_string()));

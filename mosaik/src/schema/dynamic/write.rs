@@ -47,7 +47,7 @@ impl Schema {
         let refusal = |problem: String| ShapeError { path: "arguments".into(), problem };
         let variant = match self.parts().root {
             Shape::Named(index) => {
-                match self.parts().types.get(index as usize).map(|it| &it.content) {
+                match self.parts().types.get(index as usize).map(|ty| &ty.content) {
                     Some(Content::Enum(variants)) => variants.get(number),
                     _ => None,
                 }
@@ -55,13 +55,15 @@ impl Schema {
             _ => None,
         };
         let variant = variant.ok_or_else(|| refusal("are not described by the schema".into()))?;
+
         let content = match (&variant.content, values) {
             (VariantContent::Struct(fields), _) if values.len() > fields.len() => {
-                let names = Vec::from_iter(fields.iter().map(|it| it.name.as_str())).join(", ");
+                let names =
+                    Vec::from_iter(fields.iter().map(|field| field.name.as_str())).join(", ");
                 return Err(refusal(format!("must be at most {}: {names}", fields.len())));
             }
             (VariantContent::Struct(fields), _) => DynamicValue::Object(
-                fields.iter().map(|it| it.name.clone()).zip(values.iter().cloned()).collect(),
+                fields.iter().map(|field| field.name.clone()).zip(values.iter().cloned()).collect(),
             ),
             (_, []) => DynamicValue::Null,
             (_, [one]) => one.clone(),
@@ -107,6 +109,7 @@ impl<'a> ValueWriter<'a> {
         if self.depth > MAX_DEPTH {
             return self.refuse("is nested too deeply");
         }
+
         if let (Some(form), DynamicValue::Text(text)) = (self.forms.get(shape), value) {
             match (form.write)(text) {
                 Some(bytes) => {
@@ -118,6 +121,7 @@ impl<'a> ValueWriter<'a> {
                 None => return self.refuse(format!("must be a valid {}", form.name)),
             }
         }
+
         self.depth += 1;
         let parts: &'a Parts = self.parts;
         let misfit = |this: &Self| this.refuse(format!("must be {}", ShapeText(shape, parts)));
@@ -162,7 +166,7 @@ impl<'a> ValueWriter<'a> {
                 self.list(std::iter::repeat_n(&**inner, *count as usize), value)?;
             }
             (Shape::Named(index), _) => {
-                match parts.types.get(*index as usize).map(|it| &it.content) {
+                match parts.types.get(*index as usize).map(|ty| &ty.content) {
                     Some(content) if content.is_json() => {
                         self.put(canonical_text(value).ok()).map_or_else(|| misfit(self), Ok)?;
                     }
@@ -201,7 +205,7 @@ impl<'a> ValueWriter<'a> {
             Leaf::U128 => self.put(parse::<u128>(value)),
             // A number that is too large parses as infinite.
             Leaf::F32 => {
-                self.put(parse::<f32>(value).filter(|it| it.is_finite() || text.is_some()))
+                self.put(parse::<f32>(value).filter(|number| number.is_finite() || text.is_some()))
             }
             Leaf::F64 => self.put(parse::<f64>(value)),
             Leaf::Char => self.put(text?.parse::<char>().ok()),
@@ -224,10 +228,12 @@ impl<'a> ValueWriter<'a> {
     }
 
     fn fields(&mut self, fields: &[Field], value: &DynamicValue) -> Result {
-        let names = || fields.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+        let names =
+            || fields.iter().map(|field| field.name.as_str()).collect::<Vec<_>>().join(", ");
         let DynamicValue::Object(given) = value else {
             return self.refuse(format!("must be an object with the fields {}", names()));
         };
+
         for (at, (name, _)) in given.iter().enumerate() {
             if fields.iter().all(|field| field.name != *name) {
                 return self.refuse(format!("has no field `{name}`; its fields are {}", names()));
@@ -236,6 +242,7 @@ impl<'a> ValueWriter<'a> {
                 return self.refuse(format!("has the field `{name}` twice"));
             }
         }
+
         for Field { name, shape } in fields {
             match (given.iter().find(|(given, _)| given == name), shape) {
                 (Some((_, value)), _) => self.within(name, |this| this.value(shape, value))?,
@@ -252,12 +259,14 @@ impl<'a> ValueWriter<'a> {
             DynamicValue::Object(one) if one.len() == 1 => (Some(&one[0].0), &one[0].1),
             other => (None, other),
         };
-        let is_named =
-            |it: &Variant| name.is_some_and(|name| *name == it.name || name == self.forms.name(it));
+        let is_named = |variant: &Variant| {
+            name.is_some_and(|name| *name == variant.name || name == self.forms.name(variant))
+        };
         let Some(index) = variants.iter().position(is_named) else {
-            let names: Vec<_> = variants.iter().map(|it| self.forms.name(it)).collect();
+            let names: Vec<_> = variants.iter().map(|variant| self.forms.name(variant)).collect();
             return self.refuse(format!("must be one of the variants {}", names.join(", ")));
         };
+
         varint::put(&mut self.out, index as u64);
         self.within(&variants[index].name, |this| match &variants[index].content {
             VariantContent::Unknown => this.value(&Shape::Unknown, content),

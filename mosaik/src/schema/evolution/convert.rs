@@ -125,7 +125,10 @@ impl Integer {
             (true, false) => (number & 1 == 0).then_some(number >> 1)?,
             _ => number,
         };
-        self.fits(number).then_some(())?;
+        if !self.fits(number) {
+            return None;
+        }
+
         while self.bits > 8 && number >= 0x80 {
             out.put_u8(number as u8 | 0x80);
             number >>= 7;
@@ -140,7 +143,9 @@ impl Integer {
 impl Conversion {
     /// Makes it read the decimals that a group's state has stored without JSON.
     pub(crate) fn for_state(mut self) -> Self {
-        self.to_json.iter_mut().chain(&mut self.from_json).for_each(|it| it.reads_decimals = true);
+        for bridge in self.to_json.iter_mut().chain(&mut self.from_json) {
+            bridge.reads_decimals = true;
+        }
         self
     }
 
@@ -214,7 +219,9 @@ impl Converter<'_> {
     }
 
     fn length(&mut self, input: &mut ValueCursor<'_>) -> Result<usize, DecodeError> {
-        input.length().inspect(|length| varint::put(self.out, *length as u64))
+        let length = input.length()?;
+        varint::put(self.out, length as u64);
+        Ok(length)
     }
 
     fn step(&mut self, step: StepId, input: &mut ValueCursor<'_>) -> Result<(), ConvertError> {
@@ -238,7 +245,10 @@ impl Converter<'_> {
             }),
             Step::Map(key, value) => input.nested(|input| {
                 let count = self.length(input)?;
-                input.elements(count, |it| self.step(*key, it).and_then(|()| self.step(*value, it)))
+                input.elements(count, |input| {
+                    self.step(*key, input)?;
+                    self.step(*value, input)
+                })
             }),
             Step::Parts { parts, order: None } => {
                 input.nested(|input| parts.iter().try_for_each(|part| self.part(part, input)))
@@ -252,8 +262,10 @@ impl Converter<'_> {
             }
             Step::FromJson { node, limit } => {
                 let text = input.length().and_then(|length| input.take(length))?;
-                let read =
-                    plan.from_json.as_ref().and_then(|it| it.read_json(*node, text, self.out));
+                let read = plan
+                    .from_json
+                    .as_ref()
+                    .and_then(|bridge| bridge.read_json(*node, text, self.out));
                 read.ok_or_else(|| self.exceeds(*limit))
             }
             Step::Enum(variants) => input.nested(|input| {
@@ -298,6 +310,7 @@ impl Converter<'_> {
             self.part(part, input)?;
             bounds.push(self.out.len() - start);
         }
+
         let converted: SmallVec<[u8; 128]> = SmallVec::from_slice(&self.out[start..]);
         self.out.truncate(start);
         for &part in order {
@@ -316,12 +329,14 @@ impl Converter<'_> {
                 varint::put(self.out, index.into());
                 self.step(content, input)
             }
-            VariantStep::Unknown { content, other, limit } => {
-                let other = other.filter(|_| self.fidelity == Fidelity::Lossy);
-                let other = other.ok_or_else(|| self.exceeds(limit))?;
+            VariantStep::Unknown { content, other: Some(other), .. }
+                if self.fidelity == Fidelity::Lossy =>
+            {
                 varint::put(self.out, other.into());
-                Ok(input.value(&self.plan.writer, content).map(drop)?)
+                input.value(&self.plan.writer, content)?;
+                Ok(())
             }
+            VariantStep::Unknown { limit, .. } => Err(self.exceeds(limit)),
         }
     }
 }

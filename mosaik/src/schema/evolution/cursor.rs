@@ -43,6 +43,7 @@ impl<'a> ValueCursor<'a> {
             self.rest = rest;
             return Ok((*byte).into());
         }
+
         let (number, rest) = varint::take_u128(self.rest).map_err(|error| match error {
             VarintError::Incomplete => DecodeError::UnexpectedEnd,
             VarintError::Invalid => DecodeError::BadInteger,
@@ -155,12 +156,17 @@ impl<'a> ValueCursor<'a> {
             }
             Node::Map(key, value) => {
                 let count = cursor.length()?;
-                cursor.elements(count, |it| read(it, *key).and_then(|()| read(it, *value)))
+                cursor.elements(count, |cursor| {
+                    read(cursor, *key)?;
+                    read(cursor, *value)
+                })
             }
             Node::Tuple(parts) | Node::TupleStruct(parts) => {
                 parts.iter().try_for_each(|part| read(cursor, *part))
             }
-            Node::Struct { fields, .. } => fields.iter().try_for_each(|it| read(cursor, it.node)),
+            Node::Struct { fields, .. } => {
+                fields.iter().try_for_each(|field| read(cursor, field.node))
+            }
             Node::Enum { variants, .. } => {
                 let variant = cursor.variant(variants)?;
                 read(cursor, variant.node)
@@ -192,14 +198,16 @@ impl<'a> ValueCursor<'a> {
             Node::Map(..) => 2,
             _ => return self.parts(node, |cursor, part| cursor.sort(layout, part, out)),
         };
+
         let mut starts = Vec::new();
         self.parts(node, |cursor, part| {
             starts.push(total - cursor.rest.len());
             cursor.sort(layout, part, out)
         })?;
+
         let end = total - self.rest.len();
         let bounds: Vec<_> = starts.into_iter().step_by(parts_per_entry).chain([end]).collect();
-        let mut entries: Vec<_> = bounds.windows(2).map(|it| &out[it[0]..it[1]]).collect();
+        let mut entries: Vec<_> = bounds.windows(2).map(|pair| &out[pair[0]..pair[1]]).collect();
         entries.sort_unstable();
         let sorted = entries.concat();
         out[bounds[0]..end].copy_from_slice(&sorted);
@@ -222,11 +230,13 @@ impl Layout {
         wanted: NodeId,
     ) -> Option<Vec<Range<usize>>> {
         let Node::Struct { fields, .. } = self.node(wanted) else { return None };
+
         let mut found = None;
         // Parts after the struct may be unknown.
         let _ = ValueCursor::new(value).visit(self, self.root, &mut |id, rest| {
             found = found.or((id == wanted).then_some(rest));
         });
+
         let mut cursor = ValueCursor::new(found?);
         let position = |field: &Member| {
             let start = value.len() - cursor.rest.len();

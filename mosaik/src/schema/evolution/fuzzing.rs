@@ -73,6 +73,7 @@ pub(in crate::schema) fn decoder() -> Decoder {
     let layout = encoded(&checked_schema_of::<Written>().layout().expect("it is checked").as_ref());
     let mut decoder = Decoder::new("schema/conversion", |bytes| read(bytes).is_some())
         .sample([layout, encoded(&value)].concat());
+
     let unit = Node::Leaf(Leaf::Unit);
     let doubling = |first| (1..64).map(move |next| Node::Tuple(vec![first + next; 2]));
     let most = [0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0, 0];

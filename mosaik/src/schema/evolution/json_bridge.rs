@@ -52,14 +52,6 @@ impl JsonBridge {
 
 fn content(layout: &Layout, node: &Node) -> Content {
     let part = |node: &NodeId| Box::new(Shape::Named(*node));
-    let field = |it: &Member| Field { name: it.names[0].clone(), shape: Shape::Named(it.node) };
-    let variant = |it: &Member| Variant {
-        name: it.names[0].clone(),
-        content: match layout.node(it.node) {
-            Node::Leaf(Leaf::Unit) => VariantContent::Unit,
-            _ => VariantContent::Newtype(Shape::Named(it.node)),
-        },
-    };
     match node {
         Node::Unknown => Content::Newtype(Shape::Dynamic),
         Node::Leaf(leaf) => Content::Newtype(Shape::Leaf(*leaf)),
@@ -71,6 +63,20 @@ fn content(layout: &Layout, node: &Node) -> Content {
             Content::Tuple(parts.iter().copied().map(Shape::Named).collect())
         }
         Node::Struct { fields, .. } => Content::Struct(fields.iter().map(field).collect()),
-        Node::Enum { variants, .. } => Content::Enum(variants.iter().map(variant).collect()),
+        Node::Enum { variants, .. } => {
+            Content::Enum(variants.iter().map(|member| variant(layout, member)).collect())
+        }
     }
+}
+
+fn field(member: &Member) -> Field {
+    Field { name: member.names[0].clone(), shape: Shape::Named(member.node) }
+}
+
+fn variant(layout: &Layout, member: &Member) -> Variant {
+    let content = match layout.node(member.node) {
+        Node::Leaf(Leaf::Unit) => VariantContent::Unit,
+        _ => VariantContent::Newtype(Shape::Named(member.node)),
+    };
+    Variant { name: member.names[0].clone(), content }
 }

@@ -103,7 +103,8 @@ impl Layout {
     }
 
     pub(super) fn is_json(&self, id: NodeId) -> bool {
-        matches!(self.node(id), Node::Struct { fields, .. } if matches!(&fields[..], [it] if it.names[0] == TEXT_FIELD))
+        let Node::Struct { fields, .. } = self.node(id) else { return false };
+        matches!(&fields[..], [only] if only.names[0] == TEXT_FIELD)
     }
 
     /// Returns the first part of a path.
@@ -140,18 +141,20 @@ impl Layout {
             Node::Leaf(Leaf::Unit) => &[],
             _ => return None,
         };
-        let field = |(at, &node): (usize, &NodeId)| Member {
-            names: vec![at.to_string()],
-            node,
-            default: match self.node(node) {
-                Node::Option(_) => FieldDefault::Value(Bytes::from_static(&[0])),
-                _ => FieldDefault::Required,
-            },
-        };
-        let fields = parameters.iter().enumerate().map(field).collect();
+        let fields =
+            parameters.iter().enumerate().map(|(at, node)| self.parameter(at, *node)).collect();
+
         let mut nodes = self.nodes.clone();
         nodes.push(Node::Struct { name: "parameters".into(), fields, denies_unknown: false });
         Some(Self { id: self.id, root: self.nodes.len() as NodeId, nodes })
+    }
+
+    fn parameter(&self, at: usize, node: NodeId) -> Member {
+        let default = match self.node(node) {
+            Node::Option(_) => FieldDefault::Value(Bytes::from_static(&[0])),
+            _ => FieldDefault::Required,
+        };
+        Member { names: vec![at.to_string()], node, default }
     }
 }
 
@@ -163,7 +166,7 @@ impl Node {
             Self::Map(key, value) => vec![*key, *value],
             Self::Tuple(parts) | Self::TupleStruct(parts) => parts.clone(),
             Self::Struct { fields: members, .. } | Self::Enum { variants: members, .. } => {
-                members.iter().map(|it| it.node).collect()
+                members.iter().map(|member| member.node).collect()
             }
         }
     }
@@ -174,6 +177,7 @@ impl Node {
         let is_member = |member: &Member| {
             exists(&member.node) && !member.names.is_empty() && member.names.iter().all(is_name)
         };
+
         match self {
             Self::Unknown | Self::Leaf(_) => true,
             Self::Option(id) | Self::Seq(id) | Self::Set(id) | Self::Newtype(id) => exists(id),

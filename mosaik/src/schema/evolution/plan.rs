@@ -42,11 +42,19 @@ impl Layout {
 
     /// Returns a sequence of `writer` that this type reads as a set. Ids and bytes do not show that.
     pub(crate) fn new_set(&self, writer: &Self) -> Option<Incompatibility> {
-        let mut planner = (self != writer && self.has_set()).then(|| Planner::new(self, writer))?;
+        if self == writer || !self.has_set() {
+            return None;
+        }
+
+        let mut planner = Planner::new(self, writer);
         // Other differences are for `can_read` to report.
         let _ = planner.plan();
-        let is_new = |it: &&NodePair| {
-            matches!((self.node(it.reader), writer.node(it.writer)), (Node::Set(_), Node::Seq(_)))
+
+        let is_new = |pair: &&NodePair| {
+            matches!(
+                (self.node(pair.reader), writer.node(pair.writer)),
+                (Node::Set(_), Node::Seq(_))
+            )
         };
         let advice = "a set loses order and duplicates, so keep the type";
         Some(planner.differ(planner.pairs.iter().find(is_new)?, advice))
@@ -128,11 +136,12 @@ impl<'a> Planner<'a> {
             true => vec![Step::Copy(writer.root)],
             false => self.plan()?,
         };
+
         let bridge = |layout, uses: fn(&Step) -> bool| {
             steps.iter().any(uses).then(|| JsonBridge::new(layout))
         };
-        let to_json = bridge(self.writer, |it| matches!(it, Step::ToJson(_)));
-        let from_json = bridge(self.reader, |it| matches!(it, Step::FromJson { .. }));
+        let to_json = bridge(self.writer, |step| matches!(step, Step::ToJson(_)));
+        let from_json = bridge(self.reader, |step| matches!(step, Step::FromJson { .. }));
         Ok(Conversion { writer: writer.clone(), steps, limits: self.limits, to_json, from_json })
     }
 
@@ -143,16 +152,19 @@ impl<'a> Planner<'a> {
             self.charge(&pair)?;
             steps.push(self.step(&pair)?);
         }
+
         let mut changes = vec![false; steps.len()];
         while let Some(step) = self.changing.pop() {
             if !std::mem::replace(&mut changes[step], true) {
                 self.changing.extend(&self.users[step]);
             }
         }
+
         if let Some((key, path)) = self.keys.iter().find(|(key, _)| changes[*key]) {
             let pair = NodePair { path: path.clone(), ..self.pairs[*key] };
             return Err(self.differ(&pair, KEEP_KEY));
         }
+
         for (at, step) in steps.iter_mut().enumerate().filter(|(at, _)| !changes[*at]) {
             *step = Step::Copy(self.pairs[at].writer);
         }
@@ -160,14 +172,8 @@ impl<'a> Planner<'a> {
     }
 
     fn charge(&mut self, pair: &NodePair) -> Verdict<()> {
-        let size = |node: &Node| match node {
-            Node::Tuple(parts) | Node::TupleStruct(parts) => parts.len(),
-            Node::Struct { fields: members, .. } | Node::Enum { variants: members, .. } => {
-                members.iter().map(|member| member.names.len()).sum()
-            }
-            _ => 0,
-        };
-        let work = size(self.reader.node(pair.reader)).max(size(self.writer.node(pair.writer)));
+        let work =
+            work_of(self.reader.node(pair.reader)).max(work_of(self.writer.node(pair.writer)));
         let too_large = || self.differ(pair, "the types are too large to be compared");
         self.work_left = self.work_left.checked_sub(1 + work).ok_or_else(too_large)?;
         Ok(())
@@ -217,9 +223,13 @@ impl<'a> Planner<'a> {
         let is_cured = self.reader.is_json(pair.reader);
         let (bare, root) =
             if is_cured { (self.writer, pair.writer) } else { (self.reader, pair.reader) };
+
         let mut ahead = vec![root];
         let mut seen = HashSet::new();
-        while let Some(node) = ahead.pop().filter(|_| self.work_left > 0).map(|it| bare.node(it)) {
+        while self.work_left > 0
+            && let Some(id) = ahead.pop()
+        {
+            let node = bare.node(id);
             if *node == Node::Unknown {
                 self.changing.push(self.current);
                 return Ok(match is_cured {
@@ -229,9 +239,10 @@ impl<'a> Planner<'a> {
                     }
                 });
             }
+
             let parts = node.parts();
             self.work_left = self.work_left.saturating_sub(parts.len());
-            ahead.extend(parts.into_iter().filter(|it| seen.insert(*it)));
+            ahead.extend(parts.into_iter().filter(|part| seen.insert(*part)));
         }
         Err(self.differ(pair, self.advice_on_type()))
     }
@@ -298,7 +309,8 @@ impl<'a> Planner<'a> {
         let limit = match to.is_wider_than(from) {
             // Every value fits.
             true => usize::MAX,
-            false => from.is_wider_than(to).then(|| self.limit("", ReadLimitKind::Range))?,
+            false if from.is_wider_than(to) => self.limit("", ReadLimitKind::Range),
+            false => return None,
         };
         Some(Step::Integer { from, to, limit })
     }
@@ -306,21 +318,29 @@ impl<'a> Planner<'a> {
     /// Returns, for each of the writer's members, the reader's that shares a name with it.
     fn match_names(&self, ours: &[Member], theirs: &[Member]) -> Verdict<Vec<Option<usize>>> {
         let names = ours.iter().enumerate();
-        let by_name: HashMap<&String, usize> =
-            names.flat_map(|(at, it)| it.names.iter().map(move |name| (name, at))).collect();
+        let by_name: HashMap<&String, usize> = names
+            .flat_map(|(at, member)| member.names.iter().map(move |name| (name, at)))
+            .collect();
+
         let mut is_taken = vec![false; ours.len()];
-        let find = |member: &Member| {
+        let mut targets = Vec::new();
+        for member in theirs {
             let mut found = member.names.iter().filter_map(|name| by_name.get(name).copied());
-            let Some(first) = found.next() else { return Ok(None) };
-            if found.any(|at| at != first) || std::mem::replace(&mut is_taken[first], true) {
-                let names = |it: &Member| format!("named `{}`", it.names.join("` or `"));
-                let advice = "a name and its aliases must belong to one field or variant";
-                let path = self.path_of(&member.names[0]);
-                return Err(refusal(&path, names(&ours[first]), names(member), advice));
+            let target = found.next();
+            if let Some(first) = target
+                && (found.any(|at| at != first) || std::mem::replace(&mut is_taken[first], true))
+            {
+                return Err(self.ambiguous_name(&ours[first], member));
             }
-            Ok(Some(first))
-        };
-        theirs.iter().map(find).collect()
+            targets.push(target);
+        }
+        Ok(targets)
+    }
+
+    fn ambiguous_name(&self, ours: &Member, theirs: &Member) -> Incompatibility {
+        let names = |member: &Member| format!("named `{}`", member.names.join("` or `"));
+        let advice = "a name and its aliases must belong to one field or variant";
+        refusal(&self.path_of(&theirs.names[0]), names(ours), names(theirs), advice)
     }
 
     fn fields(
@@ -332,6 +352,7 @@ impl<'a> Planner<'a> {
         let targets = self.match_names(ours, theirs)?;
         let mut missing: Vec<_> = ours.iter().map(Some).collect();
         targets.iter().flatten().for_each(|at| missing[*at] = None);
+
         let unknown = theirs.iter().zip(&targets).filter(|(_, target)| target.is_none());
         let is_required = |field: &Member| field.default == FieldDefault::Required;
         let unknown = unknown.min_by_key(|(field, _)| !is_required(field));
@@ -348,6 +369,7 @@ impl<'a> Planner<'a> {
             }
             _ => {}
         }
+
         // Each part has its position in the reader's struct; a dropped one that of its predecessor.
         let mut parts = Vec::new();
         let mut position = 0;
@@ -356,21 +378,25 @@ impl<'a> Planner<'a> {
             parts.push((position, self.field(target.map(|at| &ours[at]), field)));
         }
         let is_in_order = parts.is_sorted_by_key(|(position, _)| *position);
-        for (position, field) in (0..).zip(missing).filter_map(|(at, it)| Some((at, it?))) {
+
+        for (position, field) in (0..).zip(missing).filter_map(|(at, added)| Some((at, added?))) {
             parts.push((position, self.fill(field)?));
         }
-        let mut order = None;
-        if is_in_order {
+
+        let order = if is_in_order {
             parts.sort_by_key(|(position, _)| *position);
+            None
         } else {
             self.changing.push(self.current);
-            order.insert(Vec::from_iter(0..parts.len())).sort_by_key(|at| parts[*at].0);
-        }
+            let mut order = Vec::from_iter(0..parts.len());
+            order.sort_by_key(|at| parts[*at].0);
+            Some(order)
+        };
         Ok(Step::Parts { parts: parts.into_iter().map(|(_, part)| part).collect(), order })
     }
 
     fn probable_rename(&self, ours: &Member, theirs: &Member) -> Incompatibility {
-        let [ours, theirs] = [ours, theirs].map(|it| format!("with `{}`", it.names[0]));
+        let [ours, theirs] = [ours, theirs].map(|member| format!("with `{}`", member.names[0]));
         refusal(&self.path_of(""), ours, theirs, ADD_ALIAS)
     }
 
@@ -444,27 +470,44 @@ impl<'a> Planner<'a> {
         let mut missing: Vec<_> = ours.iter().map(Some).collect();
         let known = targets.iter().flatten().copied().chain(other.map(|at| at as usize));
         known.for_each(|at| missing[at] = None);
-        let unknown =
-            (0..).zip(&targets).position(|(at, it)| it.is_none() && Some(at) != their_other);
+        let unknown = (0..)
+            .zip(&targets)
+            .position(|(at, target)| target.is_none() && Some(at) != their_other);
         if let (Some(added), Some(removed)) = (missing.into_iter().flatten().next(), unknown) {
             return Err(self.probable_rename(added, &theirs[removed]));
         }
+
         // Bytes that are no variant of the writer must not pass as one of the reader.
         if !targets.iter().copied().eq((0..ours.len()).map(Some)) {
             self.changing.push(self.current);
         }
-        let step = |(variant, target): (&Member, Option<usize>)| match target {
-            Some(at) => VariantStep::Convert {
-                index: at as u32,
-                content: self.part(&ours[at].names.join("/"), ours[at].node, variant.node),
-            },
-            None => VariantStep::Unknown {
-                content: variant.node,
-                other,
-                limit: self.limit(&variant.names.join("/"), ReadLimitKind::Variant),
-            },
-        };
-        Ok(Step::Enum(theirs.iter().zip(targets).map(step).collect()))
+
+        let mut steps = Vec::new();
+        for (variant, target) in theirs.iter().zip(targets) {
+            steps.push(match target {
+                Some(at) => VariantStep::Convert {
+                    index: at as u32,
+                    content: self.part(&ours[at].names.join("/"), ours[at].node, variant.node),
+                },
+                None => VariantStep::Unknown {
+                    content: variant.node,
+                    other,
+                    limit: self.limit(&variant.names.join("/"), ReadLimitKind::Variant),
+                },
+            });
+        }
+        Ok(Step::Enum(steps))
+    }
+}
+
+/// Returns the number of a node's parts and names, which count towards [`MAX_WORK`].
+fn work_of(node: &Node) -> usize {
+    match node {
+        Node::Tuple(parts) | Node::TupleStruct(parts) => parts.len(),
+        Node::Struct { fields: members, .. } | Node::Enum { variants: members, .. } => {
+            members.iter().map(|member| member.names.len()).sum()
+        }
+        _ => 0,
     }
 }
 

@@ -18,9 +18,13 @@ fn layout<T: Sent>() -> Arc<Layout> {
 }
 
 fn convert<R: Sent, W: Sent>(value: &W, fidelity: Fidelity) -> Result<R, String> {
-    let conversion = layout::<R>().can_read(&layout::<W>()).map_err(|it| it.for_reader("there"))?;
+    let conversion = layout::<R>()
+        .can_read(&layout::<W>())
+        .map_err(|difference| difference.for_reader("there"))?;
     let mut out = BytesMut::new();
-    conversion.convert(&encode(value).unwrap(), fidelity, &mut out).map_err(|it| it.to_string())?;
+    conversion
+        .convert(&encode(value).unwrap(), fidelity, &mut out)
+        .map_err(|error| error.to_string())?;
     Ok(decode(&out).unwrap())
 }
 
@@ -179,7 +183,8 @@ fn each_pair_reads_as_through_json_or_is_refused() {
         Wrapped<Base>, Wrapped<Optional>, Wrapped<Base<Reordered, u32>>
     ];
     let rng = &mut StdRng::seed_from_u64(1);
-    let pairs = versions.iter().flat_map(|reader| versions.iter().map(move |it| (reader, it)));
+    let pairs =
+        versions.iter().flat_map(|reader| versions.iter().map(move |writer| (reader, writer)));
     let accepted: Vec<_> =
         pairs.filter_map(|(reader, writer)| compare(reader, writer, rng)).collect();
     assert!(accepted.len() > 120 && accepted.iter().all(|compared| *compared > 0), "{accepted:?}");

@@ -57,11 +57,13 @@ const CONTAINERS: [&str; 5] = ["Option", "Vec", "Set", "Map", "struct"];
 pub(crate) fn write_layout(role: &str, layout: &Layout) -> Outline {
     let mut writer = LayoutWriter { layout, labels: Vec::new(), outer: Vec::new() };
     let text = format!("{role}: {}", writer.ty(layout.root));
+
     let mut types = Vec::new();
     while let Some((id, label)) = writer.labels.get(types.len()).cloned() {
         types.push((label.clone(), writer.definition(id, &label)));
     }
     types.sort_by(|(one, _), (other, _)| one.cmp(other));
+
     // Only equal ids let a type with an unknown part read itself. Others are compared part by part.
     let id = layout.nodes.contains(&Node::Unknown).then(|| format!("fingerprint {}", layout.id));
     let id = id.map(|text| Outline::new(text, Vec::new()));
@@ -85,14 +87,17 @@ pub(crate) fn read_layout(outline: &Outline) -> Result<(String, Layout), Invalid
             _ => return Err(line.invalid()),
         }
     }
+
     for (node, line) in types {
         reader.nodes[node as usize] = reader.definition(line)?;
     }
-    let (role, root) = reader.line(outline, |it| {
-        let role = it.name()?;
-        it.expect(":")?;
-        Some((role, it.ty()?))
+
+    let (role, root) = reader.line(outline, |reader| {
+        let role = reader.name()?;
+        reader.expect(":")?;
+        Some((role, reader.ty()?))
     })?;
+
     let id = id.unwrap_or_else(|| UniqueId::hash(outline.to_string().as_bytes()));
     Ok((role, Layout { id, root, nodes: reader.nodes }))
 }
@@ -103,18 +108,29 @@ fn is_plain(letter: char) -> bool {
 
 /// Returns a name as one word. Other characters become `%` and the digits of each byte.
 fn escape(name: &str) -> String {
-    let byte = |byte: u8| format!("%{byte:02x}");
-    let letter = |it: char| match is_plain(it) {
-        true => it.to_string(),
-        false => it.to_string().bytes().map(byte).collect(),
-    };
-    if name.is_empty() { "%".into() } else { name.chars().map(letter).collect() }
+    if name.is_empty() {
+        return "%".into();
+    }
+
+    let mut word = String::new();
+    for letter in name.chars() {
+        if is_plain(letter) {
+            word.push(letter);
+        } else {
+            word.extend(letter.to_string().bytes().map(|byte| format!("%{byte:02x}")));
+        }
+    }
+    word
 }
 
 fn unescape(word: &str) -> Option<String> {
+    if word == "%" {
+        return Some(String::new());
+    }
+
     let mut parts = word.split('%');
     let mut name = parts.next()?.as_bytes().to_vec();
-    for part in parts.filter(|_| word != "%") {
+    for part in parts {
         let (digits, plain) = part.split_at_checked(2)?;
         name.extend(from_hex(digits)?.into_iter().chain(plain.bytes()));
     }
@@ -138,12 +154,15 @@ impl LayoutWriter<'_> {
         if let Some(levels) = self.outer.iter().rev().position(|outer| *outer == id) {
             return format!("^{}", levels + 1);
         }
+
         self.outer.push(id);
         let text = match self.layout.node(id) {
             Node::Unknown => "?".into(),
-            Node::Leaf(leaf) => {
-                LEAVES.iter().find(|it| it.1 == *leaf).map_or("()", |it| it.0).into()
-            }
+            Node::Leaf(leaf) => LEAVES
+                .iter()
+                .find(|(_, known)| known == leaf)
+                .map_or("()", |(name, _)| *name)
+                .into(),
             Node::Option(inner) => format!("Option<{}>", self.ty(*inner)),
             Node::Seq(inner) => format!("Vec<{}>", self.ty(*inner)),
             Node::Set(inner) => format!("Set<{}>", self.ty(*inner)),
@@ -165,7 +184,7 @@ impl LayoutWriter<'_> {
 
     fn list(&mut self, parts: &[NodeId]) -> String {
         let comma = if parts.len() == 1 { "," } else { "" };
-        format!("({}{comma})", Vec::from_iter(parts.iter().map(|it| self.ty(*it))).join(", "))
+        format!("({}{comma})", Vec::from_iter(parts.iter().map(|part| self.ty(*part))).join(", "))
     }
 
     /// Numbers the types that share a name, as instances of a generic type do.
@@ -173,10 +192,11 @@ impl LayoutWriter<'_> {
         if let Some((_, label)) = self.labels.iter().find(|(known, _)| *known == id) {
             return label.clone();
         }
+
         let name = escape(name);
         let known = self.labels.iter().filter_map(|(_, label)| label.split('#').next());
-        let taken = known.chain(LEAVES.map(|it| it.0)).chain(CONTAINERS);
-        let label = match taken.filter(|it| *it == name).count() {
+        let taken = known.chain(LEAVES.map(|(name, _)| name)).chain(CONTAINERS);
+        let label = match taken.filter(|taken| *taken == name).count() {
             0 => name,
             count => format!("{name}#{}", count + 1),
         };
@@ -188,14 +208,17 @@ impl LayoutWriter<'_> {
         let Node::Enum { variants, other, .. } = self.layout.node(id) else {
             return self.content(format!("struct {label}"), id);
         };
-        let variant = |(at, variant): (u32, &Member)| {
-            let is_struct = matches!(self.layout.node(variant.node), Node::Struct { .. });
-            let braces = if is_struct { " {..}" } else { "" };
-            let mut line = self.content(names(variant) + braces, variant.node);
-            line.text += if *other == Some(at) { " other" } else { "" };
-            line
-        };
-        Outline::new(format!("enum {label}"), (0..).zip(variants).map(variant).collect())
+        let lines =
+            (0..).zip(variants).map(|(at, variant)| self.variant(variant, *other == Some(at)));
+        Outline::new(format!("enum {label}"), lines.collect())
+    }
+
+    fn variant(&mut self, variant: &Member, is_other: bool) -> Outline {
+        let is_struct = matches!(self.layout.node(variant.node), Node::Struct { .. });
+        let braces = if is_struct { " {..}" } else { "" };
+        let mut line = self.content(names(variant) + braces, variant.node);
+        line.text += if is_other { " other" } else { "" };
+        line
     }
 
     /// Appends the content of a struct or a variant to its name.
@@ -249,7 +272,10 @@ impl<'a> LayoutReader<'a> {
         read: impl FnOnce(&mut Self) -> Option<T>,
     ) -> Result<T, InvalidLine> {
         self.rest = &line.text;
-        read(self).filter(|_| self.rest.is_empty()).ok_or_else(|| line.invalid())
+        match read(self) {
+            Some(value) if self.rest.is_empty() => Ok(value),
+            _ => Err(line.invalid()),
+        }
     }
 
     fn expect(&mut self, token: &str) -> Option<()> {
@@ -263,7 +289,7 @@ impl<'a> LayoutReader<'a> {
 
     fn word(&mut self) -> Option<&'a str> {
         let start = self.rest.trim_start();
-        self.rest = start.trim_start_matches(|it| is_plain(it) || "%#".contains(it));
+        self.rest = start.trim_start_matches(|letter| is_plain(letter) || "%#".contains(letter));
         Some(&start[..start.len() - self.rest.len()]).filter(|word| !word.is_empty())
     }
 
@@ -281,17 +307,19 @@ impl<'a> LayoutReader<'a> {
     }
 
     fn definition(&mut self, line: &'a Outline) -> Result<Node, InvalidLine> {
-        let (is_struct, name, denies_unknown) = self.line(line, |it| {
-            Some((it.word()? == "struct", it.name()?, it.accept("deny_unknown_fields")))
+        let (is_struct, name, denies_unknown) = self.line(line, |reader| {
+            Some((reader.word()? == "struct", reader.name()?, reader.accept("deny_unknown_fields")))
         })?;
         if is_struct {
             return Ok(Node::Struct { name, fields: self.fields(line)?, denies_unknown });
         }
+
         let mut variants = Vec::new();
         let mut other = None;
         for (at, line) in (0..).zip(&line.children) {
-            let (names, mut content, is_other) =
-                self.line(line, |it| Some((it.names()?, it.content()?, it.accept("other"))))?;
+            let (names, mut content, is_other) = self.line(line, |reader| {
+                Some((reader.names()?, reader.content()?, reader.accept("other")))
+            })?;
             if let Node::Struct { fields, .. } = &mut content {
                 *fields = self.fields(line)?;
             }
@@ -322,14 +350,17 @@ impl<'a> LayoutReader<'a> {
         let names = self.names()?;
         self.expect(":")?;
         let node = self.ty()?;
-        let default = match self.accept("=").then(|| self.word()) {
-            None => FieldDefault::Required,
-            Some(Some("None")) => FieldDefault::Value(Bytes::from_static(&[0])),
-            Some(Some("varying")) => FieldDefault::Varying,
-            Some(Some("unknown")) => FieldDefault::Untraced,
-            Some(word) => FieldDefault::Value(from_hex(word?.strip_prefix("0x")?)?.into()),
-        };
+        let default = if self.accept("=") { self.field_default()? } else { FieldDefault::Required };
         Some(Member { names, node, default })
+    }
+
+    fn field_default(&mut self) -> Option<FieldDefault> {
+        Some(match self.word()? {
+            "None" => FieldDefault::Value(Bytes::from_static(&[0])),
+            "varying" => FieldDefault::Varying,
+            "unknown" => FieldDefault::Untraced,
+            word => FieldDefault::Value(from_hex(word.strip_prefix("0x")?)?.into()),
+        })
     }
 
     fn ty(&mut self) -> Option<NodeId> {
@@ -337,11 +368,16 @@ impl<'a> LayoutReader<'a> {
             let levels = self.word()?.parse().ok()?;
             return self.outer.get(self.outer.len().checked_sub(levels)?).copied();
         }
+
         let word = self.word();
         if let Some(id) = word.and_then(|word| self.labels.get(word)) {
             return Some(*id);
         }
-        let id = (self.outer.len() < MAX_DEPTH).then(|| self.push(Node::Unknown))?;
+
+        if self.outer.len() >= MAX_DEPTH {
+            return None;
+        }
+        let id = self.push(Node::Unknown);
         self.outer.push(id);
         self.nodes[id as usize] = self.unnamed(word)?;
         self.outer.pop()
@@ -367,7 +403,9 @@ impl<'a> LayoutReader<'a> {
                 ("Map", [key, value]) => Some(Node::Map(*key, *value)),
                 _ => None,
             },
-            Some(word) => LEAVES.iter().find(|it| it.0 == word).map(|it| Node::Leaf(it.1)),
+            Some(word) => {
+                LEAVES.iter().find(|(name, _)| *name == word).map(|(_, leaf)| Node::Leaf(*leaf))
+            }
         }
     }
 

@@ -86,11 +86,13 @@ pub(super) fn read_fields<'de, V: Visitor<'de>>(
     if as_seq {
         return visitor.visit_seq(SampleElements::new(scope, count));
     }
+
     let mut fields =
         SampleFields { scope, names, ahead: order.into_iter(), given: None, requested: false };
     let result = visitor.visit_map(&mut fields);
     let given = fields.given;
     let requested = fields.requested;
+
     let mut plan = scope.plan.borrow_mut();
     match (&result, given) {
         (Err(TraceError::DuplicateField(name)), Some(field)) => {
@@ -145,6 +147,7 @@ impl<'de> MapAccess<'de> for SampleFields<'_> {
         if probe == Some(ProbeKind::UnknownField(self.scope.group)) {
             return Err(end_probe(self.scope, seed.deserialize("\0".into_deserializer())));
         }
+
         let Some(field) = self.ahead.next() else { return Ok(None) };
         self.given = Some(field);
         let name = self.names[field as usize];
@@ -193,6 +196,7 @@ impl<'de> EnumAccess<'de> for SampleVariant<'_> {
             }
             _ => {}
         }
+
         let index = IntoDeserializer::<TraceError>::into_deserializer(self.index);
         match seed.deserialize(index) {
             Ok(variant) => Ok((variant, self)),

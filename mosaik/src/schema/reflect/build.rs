@@ -15,12 +15,14 @@ pub(super) fn schema(plan: &Plan) -> Schema {
     let mut builder =
         Builder { plan, numbers: HashMap::new(), order: Vec::new(), forms: Vec::new() };
     let root = builder.shape(PositionGroup::Root, 0);
+
     let mut types = Vec::new();
     // Each type may mention further ones, which get the next numbers.
     while let Some(&ty) = builder.order.get(types.len()) {
         let name = plan.types[ty].key.name.to_owned();
         types.push(NamedType { name, content: builder.content(ty) });
     }
+
     types.extend(TextForm::table(&builder.forms));
     Schema::new(Parts { root, types })
 }
@@ -103,8 +105,8 @@ impl Builder<'_> {
 
     fn shape(&mut self, group: PositionGroup, index: u32) -> Shape {
         let position = self.plan.find_position(group, index);
-        self.forms.push(position.and_then(|it| self.plan.positions[it].form));
-        position.map_or(Shape::Unknown, |it| self.shape_at(it))
+        self.forms.push(position.and_then(|position| self.plan.positions[position].form));
+        position.map_or(Shape::Unknown, |position| self.shape_at(position))
     }
 
     fn shape_at(&mut self, position: PositionId) -> Shape {

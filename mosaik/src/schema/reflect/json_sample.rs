@@ -47,14 +47,19 @@ enum MissingPart {
 pub(in crate::schema) fn json_sample<T: DeserializeOwned>() -> Option<T> {
     let read = |sample: &JsonSample| T::deserialize(sample).ok();
     let known = FOUND.lock().get(type_name::<T>()).cloned();
-    // Two types may have one name.
-    known.and_then(|it| it.map_or(Some(None), |it| read(&it).map(Some))).unwrap_or_else(|| {
-        let accepts =
-            |it: &JsonSample| catch_unwind(|| T::deserialize(it).is_ok()).unwrap_or(false);
-        let found = JsonSearch { accepts, attempts: 0 }.choose(&JsonSample::Null, 1);
-        FOUND.lock().insert(type_name::<T>(), found.clone());
-        read(&found?)
-    })
+    if let Some(known) = known {
+        let sample = known?;
+        // Two types may have one name.
+        if let Some(value) = read(&sample) {
+            return Some(value);
+        }
+    }
+
+    let accepts =
+        |sample: &JsonSample| catch_unwind(|| T::deserialize(sample).is_ok()).unwrap_or(false);
+    let found = JsonSearch { accepts, attempts: 0 }.choose(&JsonSample::Null, 1);
+    FOUND.lock().insert(type_name::<T>(), found.clone());
+    read(&found?)
 }
 
 struct JsonSearch {
@@ -69,7 +74,7 @@ impl JsonSearch {
         let texts = TEXTS.iter().map(|text| Text(text));
         let scalars = [Null, Bool, Number(0), Number(1)].into_iter().chain(texts);
         let mut candidates = scalars.chain([Object(Vec::new()), List(Vec::new())]);
-        candidates.find_map(|it| self.complete(document.with_last(it), values))
+        candidates.find_map(|candidate| self.complete(document.with_last(candidate), values))
     }
 
     fn complete(&mut self, document: JsonSample, values: u32) -> Option<JsonSample> {
@@ -77,10 +82,12 @@ impl JsonSearch {
         if self.attempts > MAX_ATTEMPTS || values > MAX_VALUES {
             return None;
         }
+
         MISSING.set(None);
         if (self.accepts)(&document) {
             return Some(document);
         }
+
         match MISSING.take()? {
             MissingPart::Variant(names) => names.iter().find_map(|name| {
                 let with_content = JsonSample::Object(vec![(name, JsonSample::Null)]);
@@ -99,8 +106,8 @@ impl JsonSample {
     /// Returns the nesting of the last value.
     fn depth(&self) -> usize {
         match self {
-            Self::List(items) => items.last().map_or(0, |it| it.depth() + 1),
-            Self::Object(fields) => fields.last().map_or(0, |it| it.1.depth() + 1),
+            Self::List(items) => items.last().map_or(0, |item| item.depth() + 1),
+            Self::Object(fields) => fields.last().map_or(0, |(_, value)| value.depth() + 1),
             _ => 0,
         }
     }
@@ -108,7 +115,7 @@ impl JsonSample {
     fn last_at(&mut self, depth: usize) -> Option<&mut Self> {
         (0..depth).try_fold(self, |outer, _| match outer {
             Self::List(items) => items.last_mut(),
-            Self::Object(fields) => fields.last_mut().map(|it| &mut it.1),
+            Self::Object(fields) => fields.last_mut().map(|(_, value)| value),
             _ => None,
         })
     }
@@ -125,7 +132,7 @@ impl JsonSample {
         let mut document = self.clone();
         match (document.last_at(depth)?, missing) {
             (Self::Object(fields), MissingPart::Field(name))
-                if fields.iter().all(|it| it.0 != name) =>
+                if fields.iter().all(|(known, _)| *known != name) =>
             {
                 fields.push((name, Self::Null));
             }
@@ -186,7 +193,8 @@ impl<'de> Deserializer<'de> for &JsonSample {
             JsonSample::Text(text) => visitor.visit_borrowed_str(text),
             JsonSample::List(items) => visitor.visit_seq(SeqDeserializer::new(items.iter())),
             JsonSample::Object(fields) => {
-                visitor.visit_map(MapDeserializer::new(fields.iter().map(|it| (it.0, &it.1))))
+                let fields = fields.iter().map(|(name, value)| (*name, value));
+                visitor.visit_map(MapDeserializer::new(fields))
             }
         }
     }
@@ -208,7 +216,8 @@ impl<'de> Deserializer<'de> for &JsonSample {
         match self {
             JsonSample::Text(name) => visitor.visit_enum(name.into_deserializer()),
             JsonSample::Object(fields) => {
-                let fields = MapDeserializer::new(fields.iter().map(|it| (it.0, &it.1)));
+                let fields =
+                    MapDeserializer::new(fields.iter().map(|(name, value)| (*name, value)));
                 visitor.visit_enum(MapAccessDeserializer::new(fields))
             }
             _ => self.deserialize_any(visitor),

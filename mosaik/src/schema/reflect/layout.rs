@@ -1,6 +1,6 @@
 //! Builds a type's [`Layout`] from a finished trace, and probes it for defaults and aliases.
 
-use std::{cell::RefCell, collections::HashMap};
+use std::{cell::RefCell, collections::HashMap, ops::Range};
 
 use bytes::Bytes;
 
@@ -29,6 +29,7 @@ pub(in crate::schema) fn trace_layout(schema: &Schema, code: TypeCode) -> Layout
     while plan.borrow_mut().begin_pass() {
         encoding_pass(code, &plan);
     }
+
     let mut builder = LayoutBuilder {
         plan: &plan,
         code,
@@ -38,14 +39,16 @@ pub(in crate::schema) fn trace_layout(schema: &Schema, code: TypeCode) -> Layout
         structs: Vec::new(),
     };
     builder.layout.root = builder.node(PositionGroup::Root, 0, &Route::default());
+
     // Breadth first, so that each route is short.
     let mut next = 0;
     while let Some((ty, node, route)) = builder.named.get(next).cloned() {
         builder.layout.nodes[node as usize] = builder.content(ty, node, &route);
         next += 1;
     }
+
     for traced in std::mem::take(&mut builder.structs) {
-        builder.probe_defaults(traced);
+        builder.probe_defaults(&traced);
     }
     if schema.has_numbered_variants() {
         builder.layout.id = builder.layout.id.derive(variant_names(&builder.layout));
@@ -102,11 +105,13 @@ impl LayoutBuilder<'_> {
         let Some(position) = plan.find_position(group, index) else {
             return self.share(Node::Unknown);
         };
+
         let requested = plan.positions[position].requested;
         let is_set = plan.positions[position].is_set;
         let inside = PositionGroup::Inside(position);
         let mut route = route.clone();
         route.positions.push(position);
+
         let node = match requested {
             None | Some(RequestedShape::Dynamic) => Node::Unknown,
             Some(RequestedShape::Leaf(leaf)) => Node::Leaf(leaf),
@@ -130,7 +135,8 @@ impl LayoutBuilder<'_> {
     }
 
     fn content(&mut self, ty: TypeId, node: NodeId, route: &Route) -> Node {
-        let (key, group) = (self.plan.borrow().types[ty].key, PositionGroup::Type(ty));
+        let key = self.plan.borrow().types[ty].key;
+        let group = PositionGroup::Type(ty);
         match key.form {
             Form::Newtype => Node::Newtype(self.node(group, 0, route)),
             Form::Tuple(len) => Node::TupleStruct(self.nodes(group, len, route)),
@@ -154,6 +160,7 @@ impl LayoutBuilder<'_> {
         let group = PositionGroup::Variant(ty, index);
         let mut route = route.clone();
         route.variants.push((ty, index));
+
         let requested = self.plan.borrow().types[ty].variants[index as usize].requested;
         let node = match requested {
             None => Node::Unknown,
@@ -179,12 +186,14 @@ impl LayoutBuilder<'_> {
         let field_names = self.plan.borrow_mut().fields(group).names(names);
         let fields = field_names.iter().map(|(index, _)| *index).collect();
         self.structs.push(TracedStruct { node, group, fields, route: route.clone() });
+
         let field = |(index, names)| Member {
             node: self.node(group, index, route),
             names,
             default: FieldDefault::Untraced,
         };
         let fields = field_names.into_iter().map(field).collect();
+
         let denies_unknown = self.offer(route, ProbeKind::UnknownField(group)).is_none();
         Node::Struct { name: name.into(), fields, denies_unknown }
     }
@@ -207,9 +216,13 @@ impl LayoutBuilder<'_> {
         route: &Route,
     ) -> Option<(Vec<Vec<String>>, Option<u32>)> {
         let plan = self.plan.borrow();
-        let count =
-            plan.types[ty].variants.iter().filter(|it| it.state != VariantState::Absent).count();
+        let count = plan.types[ty]
+            .variants
+            .iter()
+            .filter(|variant| variant.state != VariantState::Absent)
+            .count();
         drop(plan);
+
         let at = |index: usize| self.offer(route, ProbeKind::VariantAt(ty, index as u32));
         let other = at(names.len());
         let mut variants = Vec::new();
@@ -221,12 +234,14 @@ impl LayoutBuilder<'_> {
         if count == names.len() && variants.len() < 2 {
             return Some((names.iter().map(|name| vec![(*name).to_owned()]).collect(), None));
         }
-        let position = |taken| variants.iter().position(|it| Some(*it) == taken);
+
+        let position = |taken| variants.iter().position(|hash| Some(*hash) == taken);
         let mut grouped = vec![Vec::new(); variants.len()];
         for name in names {
             let variant = position(self.offer(route, ProbeKind::VariantNamed(ty, name)))?;
             grouped[variant].push((*name).to_owned());
         }
+
         let is_whole = (other.is_some() || variants.len() == count)
             && grouped.iter().all(|names| !names.is_empty());
         is_whole.then(|| (grouped, position(other).map(|at| at as u32)))
@@ -241,33 +256,46 @@ impl LayoutBuilder<'_> {
     }
 
     /// Builds values in which a struct lacks one field each, and reads that field from their encodings.
-    fn probe_defaults(&mut self, TracedStruct { node, group, fields, route }: TracedStruct) {
-        let build = |is_wide, field, variation| {
-            let route = Route { is_wide, ..route.clone() };
-            self.plan.borrow_mut().begin_probe(route, ProbeKind::Omit { group, field, variation });
-            let value = encoding_pass(self.code, self.plan)?;
-            Some((self.layout.fields_in(&value, node)?, value))
-        };
-        let Some(is_wide) = [false, true].into_iter().find(|it| build(*it, None, 0).is_some())
-        else {
-            return;
-        };
-        let default = |(at, field): (usize, u32)| {
-            let Some((fields, value)) = build(is_wide, Some(field), 0) else {
-                return FieldDefault::Required;
-            };
-            let first = Bytes::copy_from_slice(&value[fields[at].clone()]);
-            let variations = (1..=DEFAULT_PROBES).flat_map(|it| [0, it]);
-            let mut others = variations.filter_map(|it| build(is_wide, Some(field), it));
-            let varies = others.any(|(fields, value)| value[fields[at].clone()] != first);
-            match varies || self.is_computed(&value, node, at) == Some(true) {
-                true => FieldDefault::Varying,
-                false => FieldDefault::Value(first),
-            }
-        };
-        let defaults: Vec<_> = fields.into_iter().enumerate().map(default).collect();
-        if let Node::Struct { fields, .. } = &mut self.layout.nodes[node as usize] {
+    fn probe_defaults(&mut self, traced: &TracedStruct) {
+        let can_build = |is_wide: &bool| self.build_without(traced, *is_wide, None, 0).is_some();
+        let Some(is_wide) = [false, true].into_iter().find(can_build) else { return };
+
+        let defaults: Vec<_> =
+            (0..traced.fields.len()).map(|at| self.probe_default(traced, is_wide, at)).collect();
+        if let Node::Struct { fields, .. } = &mut self.layout.nodes[traced.node as usize] {
             fields.iter_mut().zip(defaults).for_each(|(field, default)| field.default = default);
         }
+    }
+
+    fn probe_default(&self, traced: &TracedStruct, is_wide: bool, at: usize) -> FieldDefault {
+        let build =
+            |variation| self.build_without(traced, is_wide, Some(traced.fields[at]), variation);
+        let Some((fields, value)) = build(0) else { return FieldDefault::Required };
+        let first = Bytes::copy_from_slice(&value[fields[at].clone()]);
+
+        let mut others =
+            (1..=DEFAULT_PROBES).flat_map(|variation| [0, variation]).filter_map(build);
+        let varies = others.any(|(fields, value)| value[fields[at].clone()] != first);
+        match varies || self.is_computed(&value, traced.node, at) == Some(true) {
+            true => FieldDefault::Varying,
+            false => FieldDefault::Value(first),
+        }
+    }
+
+    /// Builds a value in which a struct was not given this field. Returns the positions of the struct's
+    /// fields, and the encoding.
+    fn build_without(
+        &self,
+        traced: &TracedStruct,
+        is_wide: bool,
+        field: Option<u32>,
+        variation: u8,
+    ) -> Option<(Vec<Range<usize>>, Bytes)> {
+        let route = Route { is_wide, ..traced.route.clone() };
+        let kind = ProbeKind::Omit { group: traced.group, field, variation };
+        self.plan.borrow_mut().begin_probe(route, kind);
+
+        let value = encoding_pass(self.code, self.plan)?;
+        Some((self.layout.fields_in(&value, traced.node)?, value))
     }
 }

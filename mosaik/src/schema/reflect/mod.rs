@@ -71,6 +71,7 @@ fn cached(id: TypeId, build: BuildSample<'_>) -> Arc<Schema> {
     if let Some(schema) = TRACED.read().get(&id) {
         return Arc::clone(schema);
     }
+
     // Traced without the lock, since this runs user code. Two threads may trace at once; they get
     // the same result.
     let schema = Arc::new(learn(Plan::default(), build));

@@ -147,6 +147,7 @@ impl Plan {
         if std::mem::replace(&mut self.varies, true) {
             return false;
         }
+
         self.types.iter_mut().flat_map(|ty| &mut ty.variants).for_each(VariantPlan::allow_retry);
         self.progress = true;
         self.begin_pass()
@@ -160,6 +161,7 @@ impl Plan {
                 self.variant_stuck(ty, variant);
             }
         }
+
         let worth_while = self.pass == 0 || self.progress || !revisited.is_empty();
         self.pass += 1;
         self.progress = false;
@@ -275,6 +277,7 @@ impl Plan {
         if sample >= samples {
             return None;
         }
+
         let sample = (sample + self.variation(position)) % samples;
         self.given = Some(LastSample { position, time: self.time, sample, samples });
         Some(sample)
@@ -314,20 +317,26 @@ impl Plan {
 
     /// Supplies 1 for each small number beside `last`, once: a date refuses day 0 wherever that stands.
     fn replace_zeros_beside(&mut self, last: PositionId) {
-        let group = self.position_ids.iter().find(|it| *it.1 == last).map(|((group, _), _)| *group);
-        let is_zero = |it: &PositionId| {
-            let TracedPosition { requested, sample, .. } = self.positions[*it];
-            sample.is_none()
-                && matches!(requested, Some(RequestedShape::Leaf(Leaf::U8 | Leaf::U16 | Leaf::U32)))
-        };
+        let group = self
+            .position_ids
+            .iter()
+            .find(|(_, position)| **position == last)
+            .map(|((group, _), _)| *group);
         let beside = (0..).map_while(|index| self.find_position(group?, index));
-        let zeros = Vec::from_iter(beside.filter(is_zero));
+        let zeros = Vec::from_iter(beside.filter(|position| self.is_usual_small_number(*position)));
+
         if !zeros.is_empty() {
             self.change(|plan| {
                 plan.positions[last].sample = Some(0);
-                zeros.iter().for_each(|it| plan.positions[*it].sample = Some(1));
+                zeros.iter().for_each(|zero| plan.positions[*zero].sample = Some(1));
             });
         }
+    }
+
+    fn is_usual_small_number(&self, position: PositionId) -> bool {
+        let TracedPosition { requested, sample, .. } = self.positions[position];
+        sample.is_none()
+            && matches!(requested, Some(RequestedShape::Leaf(Leaf::U8 | Leaf::U16 | Leaf::U32)))
     }
 
     /// Treats a panic as a refusal of the last sample.

@@ -112,6 +112,7 @@ impl<'a> Tracer<'a> {
         visit: impl FnOnce(V, S) -> Result<V::Value>,
     ) -> Result<V::Value> {
         self.note(RequestedShape::Leaf(leaf));
+
         let rust_name = type_name::<V::Value>();
         let count = match self.plan.borrow().takes_all_samples {
             true => samples.len(),
@@ -123,6 +124,7 @@ impl<'a> Tracer<'a> {
         {
             sample = 1;
         }
+
         let result = visit(visitor, samples[sample]);
         let mut plan = self.plan.borrow_mut();
         match &result {
@@ -161,6 +163,7 @@ impl<'a> Tracer<'a> {
         if !self.explore || self.plan.borrow_mut().is_empty_now(self.position) {
             return read(None);
         }
+
         let result = read(Some(self.inside()));
         if result.is_err() {
             self.plan.borrow_mut().leave_empty(self.position);

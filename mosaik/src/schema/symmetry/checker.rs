@@ -112,8 +112,10 @@ impl<'a> ShapeChecker<'a> {
     }
 
     fn at(self, shape: Option<&'a Shape>, location: ValueLocation) -> Self {
-        let expected =
-            shape.map_or(Some(ExpectedShape::Anything), |it| ExpectedShape::at(self.parts, it));
+        let expected = match shape {
+            Some(shape) => ExpectedShape::at(self.parts, shape),
+            None => Some(ExpectedShape::Anything),
+        };
         let expected = expected.unwrap_or_else(|| {
             let text = self_describing::describe(location);
             self.found.borrow_mut().add(AsymmetryKind::SelfDescribing, text);
@@ -136,16 +138,15 @@ impl<'a> ShapeChecker<'a> {
 
     fn tuple(self, len: usize, ty: Option<&'static str>) -> CompoundChecker<'a> {
         let checker = Self { location: ty.map_or(self.location, ValueLocation::whole), ..self };
-        let members = checker.members("a tuple").filter(|members| {
-            if members.len() != len {
+        let contents = match checker.members("a tuple") {
+            Some(members) if members.len() == len => ExpectedContents::Members(members),
+            Some(_) => {
                 checker.differs(&format!("a tuple of {len}"));
+                ExpectedContents::Anything
             }
-            members.len() == len
-        });
-        CompoundChecker::new(
-            checker,
-            members.map_or(ExpectedContents::Anything, ExpectedContents::Members),
-        )
+            None => ExpectedContents::Anything,
+        };
+        CompoundChecker::new(checker, contents)
     }
 
     fn structure(self, ty: &'static str) -> CompoundChecker<'a> {
@@ -166,10 +167,14 @@ impl<'a> ShapeChecker<'a> {
                 read => {
                     let (kind, text) = variant(ty, written, read, variants);
                     self.found.borrow_mut().add(kind, text);
-                    read.filter(|it| it.name == index.to_string()).and_then(|read| {
-                        self.found.borrow_mut().numbered_variants.push((ty, index, written));
-                        MemberShapes::of_variant(&read.content)
-                    })
+
+                    match read {
+                        Some(read) if read.name == index.to_string() => {
+                            self.found.borrow_mut().numbered_variants.push((ty, index, written));
+                            MemberShapes::of_variant(&read.content)
+                        }
+                        _ => None,
+                    }
                 }
             },
             ExpectedShape::Anything => None,
@@ -178,6 +183,7 @@ impl<'a> ShapeChecker<'a> {
                 None
             }
         };
+
         CompoundChecker::new(
             checker,
             contents.map_or(ExpectedContents::Anything, ExpectedContents::Members),
@@ -214,6 +220,7 @@ impl<'a> CompoundChecker<'a> {
         let index = self.count;
         self.count += 1;
         self.names.extend(name);
+
         let location = self.checker.location;
         let (shape, location) = match self.contents {
             ExpectedContents::Anything => (None, location),

@@ -56,6 +56,7 @@ pub(super) fn variant(
         Some(read) => format!("read as `{ty}::{}`", read.name),
         None => "not read at all".to_owned(),
     };
+
     let is_elsewhere = variants.iter().any(|read| read.name == written);
     let kind = if is_elsewhere { AsymmetryKind::Shifted } else { AsymmetryKind::OtherNames };
     let text = format!(
@@ -75,6 +76,7 @@ pub(super) fn fields(
     if written.len() == read.len() && (names.is_empty() || written == names) {
         return None;
     }
+
     let missing = names.iter().find(|name| !written.contains(name));
     let surplus = written.iter().find(|name| !names.contains(name));
     let (kind, how) = match (missing, surplus) {
@@ -93,6 +95,7 @@ pub(super) fn fields(
         }
         _ => (AsymmetryKind::OtherNames, "written with other names than it is read".to_owned()),
     };
+
     let text = format!(
         "`{ty}` is {how}: fields travel by their position, so both sides must have the same (no \
          `skip_serializing`, `skip_serializing_if`, `skip_deserializing` or `tag`; `skip` is for \

@@ -79,6 +79,7 @@ impl<'a> ExpectedShape<'a> {
                 Content::Enum(variants) => return Some(Self::Enum(variants)),
             }
         }
+
         Some(match shape {
             Shape::Unknown | Shape::Dynamic | Shape::Named(_) => Self::Anything,
             Shape::Leaf(Leaf::Unit) => Self::Fixed(MemberShapes::Tuple(&[])),

@@ -70,11 +70,13 @@ fn checked(code: TypeCode) -> CheckedType {
     if let Some(checked) = CHECKED.read().get(&id) {
         return checked.clone();
     }
+
     let schema = reflect::schema_of_code(code);
     let read = match schema.is_complete() {
         true => schema.clone(),
         false => Arc::new(reflect::schema_by_all_samples(code)),
     };
+
     let failure = fault_of(code, read.parts()).err();
     let part = self_describing::find(read.parts(), || has_self_describing_sample(code));
     let unseen = (failure.is_some() || part.is_some()).then(|| SendTimeCheck::new(code, read));
@@ -82,13 +84,15 @@ fn checked(code: TypeCode) -> CheckedType {
         Some(SymmetryFailure::Fault(text)) => Some(UnreadablePart { text, variants: 0 }),
         _ => None,
     };
-    let part = part.into_iter().chain(fault).min_by_key(|it| it.variants);
+    let part = part.into_iter().chain(fault).min_by_key(|part| part.variants);
+
     let schema = if schema.has_numbered_variants() {
         Arc::new(with_variant_names(code, &schema))
     } else {
         schema
     };
     let schema = Arc::new(schema.with_layout(code).with_unreadable(part));
+
     let new = CheckedType { schema, unseen };
     let mut known = CHECKED.write();
     known.entry(id).or_insert(new).clone()
@@ -97,8 +101,9 @@ fn checked(code: TypeCode) -> CheckedType {
 fn has_self_describing_sample(code: TypeCode) -> bool {
     let mut has_failed = false;
     reflect::each_value(code, &mut |value| {
-        has_failed = written(value)
-            .is_some_and(|it| matches!(code.decode(&it), Err((DecodeError::SelfDescribing, _))));
+        has_failed = written(value).is_some_and(|bytes| {
+            matches!(code.decode(&bytes), Err((DecodeError::SelfDescribing, _)))
+        });
         !has_failed
     });
     has_failed
@@ -158,6 +163,7 @@ fn round_trips(code: TypeCode, value: &dyn ErasedValue) -> bool {
         // The encoding changes between calls, so nothing can be compared.
         return true;
     }
+
     let varied = (0..bytes.len().min(MAX_VARIED)).map(|at| {
         let mut varied = bytes.to_vec();
         varied[at] ^= 1;

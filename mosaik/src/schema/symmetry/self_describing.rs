@@ -32,11 +32,13 @@ pub(super) fn find(parts: &Parts, has_failed: impl Fn() -> bool) -> Option<Unrea
     let mut reached = vec![(root.to_owned(), &parts.root)];
     let mut queue = BinaryHeap::from([Reverse((0, 0))]);
     let mut seen = HashSet::new();
+
     while let Some(Reverse((variants, at))) = queue.pop() {
         let (path, shape) = reached[at].clone();
         if *shape == Shape::Dynamic || is_self_describing(parts, shape) && has_failed() {
             return Some(UnreadablePart { text: describe(format_args!("`{path}`")), variants });
         }
+
         let (inner, is_choice) = match shape {
             Shape::Option(inner) => (vec![(String::new(), &**inner)], true),
             Shape::Seq(inner) | Shape::Array(_, inner) => (vec![("._".into(), &**inner)], false),
@@ -62,7 +64,7 @@ pub(super) fn is_self_describing(parts: &Parts, shape: &Shape) -> bool {
     let Some(NamedType { name, content: Content::Struct(fields) }) = named(shape) else {
         return *shape == Shape::Dynamic;
     };
-    let is_tag = |it: &NamedType| it.name == *name && matches!(it.content, Content::Enum(_));
+    let is_tag = |ty: &NamedType| ty.name == *name && matches!(ty.content, Content::Enum(_));
     matches!(&fields[..], [tag, _] if named(&tag.shape).is_some_and(is_tag))
 }
 
@@ -94,5 +96,5 @@ fn numbered<'a>(prefix: &str, shapes: &'a [Shape]) -> Members<'a> {
 }
 
 fn named<'a>(prefix: &str, fields: &'a [Field]) -> Members<'a> {
-    fields.iter().map(|it| (format!("{prefix}.{}", it.name), &it.shape)).collect()
+    fields.iter().map(|field| (format!("{prefix}.{}", field.name), &field.shape)).collect()
 }

@@ -59,21 +59,26 @@ impl SendTimeCheck {
         let Some((_, difference)) = ShapeChecker::examine(value, self.schema.parts()) else {
             return Ok(());
         };
-        let before = self.differences.lock().get(&difference).copied();
-        let is_harmless = before.unwrap_or_else(|| {
-            // This runs the type's own code, which may panic on mutated values.
-            let round_trip = AssertUnwindSafe(|| round_trips(self.code, value));
-            let is_harmless = catch_unwind(round_trip).unwrap_or(true);
-            if !is_harmless {
-                tracing::error!("refusing to send values that would decode wrongly: {difference}");
-            }
-            let mut known = self.differences.lock();
-            if known.len() < MAX_DIFFERENCES {
-                known.insert(difference.clone(), is_harmless);
-            }
-            is_harmless
-        });
+
+        let known = self.differences.lock().get(&difference).copied();
+        let is_harmless = known.unwrap_or_else(|| self.check_difference(value, &difference));
         if is_harmless { Ok(()) } else { Err(EncodeError::Unreadable(difference)) }
+    }
+
+    /// Returns true if a value with this new mismatch round-trips, and caches the result.
+    fn check_difference(&self, value: &dyn ErasedValue, difference: &str) -> bool {
+        // This runs the type's own code, which may panic on mutated values.
+        let round_trip = AssertUnwindSafe(|| round_trips(self.code, value));
+        let is_harmless = catch_unwind(round_trip).unwrap_or(true);
+        if !is_harmless {
+            tracing::error!("refusing to send values that would decode wrongly: {difference}");
+        }
+
+        let mut known = self.differences.lock();
+        if known.len() < MAX_DIFFERENCES {
+            known.insert(difference.to_owned(), is_harmless);
+        }
+        is_harmless
     }
 }
 

@@ -35,7 +35,8 @@ impl Plan {
     /// Begins a pass that learns nothing of the shape.
     pub(crate) fn begin_probe(&mut self, route: Route, kind: ProbeKind) {
         self.probe = Some(Probe { route, kind, accepted: None });
-        (self.pass, self.time) = (self.pass + 1, 0);
+        self.pass += 1;
+        self.time = 0;
     }
 
     pub(crate) fn probe_kind(&self) -> Option<ProbeKind> {
@@ -43,7 +44,9 @@ impl Plan {
     }
 
     pub(crate) fn accept_probe(&mut self, accepted: Option<u64>) {
-        self.probe.iter_mut().for_each(|probe| probe.accepted = accepted);
+        if let Some(probe) = &mut self.probe {
+            probe.accepted = accepted;
+        }
     }
 
     /// Returns the distance from the usual sample of a position or an enum. Most stay, since a type may
@@ -64,26 +67,30 @@ impl Plan {
     pub(crate) fn explores(&self, position: PositionId) -> bool {
         self.probe
             .as_ref()
-            .is_none_or(|it| it.route.is_wide || it.route.positions.contains(&position))
+            .is_none_or(|probe| probe.route.is_wide || probe.route.positions.contains(&position))
     }
 
     /// Varies only among variants without content, since another may hold its own enum.
     fn varied_variant(&self, ty: TypeId) -> Option<u32> {
         let base = self.types[ty].base?;
         let varied = base as usize + self.variation(ty);
-        let requested = self.types[ty].variants.get(varied).and_then(|it| it.requested);
+        let requested = self.types[ty].variants.get(varied).and_then(|variant| variant.requested);
         Some(if requested == Some(RequestedVariant::Unit) { varied as u32 } else { base })
     }
 
-    /// Returns the variant that a probe needs of this enum; `None` outside of probes.
-    pub(super) fn probed_variant(&self, ty: TypeId, explore: bool) -> Option<Option<u32>> {
-        let Probe { route, kind, .. } = self.probe.as_ref()?;
-        Some(match kind {
-            ProbeKind::VariantAt(it, _) | ProbeKind::VariantNamed(it, _) if *it == ty => Some(0),
+    /// Returns the variant that a probe needs of this enum.
+    pub(super) fn probed_variant(&self, probe: &Probe, ty: TypeId, explore: bool) -> Option<u32> {
+        match probe.kind {
+            ProbeKind::VariantAt(probed, _) | ProbeKind::VariantNamed(probed, _)
+                if probed == ty =>
+            {
+                Some(0)
+            }
             _ => {
-                let on_route = route.variants.iter().find(|(it, _)| explore && *it == ty);
+                let on_route =
+                    probe.route.variants.iter().find(|(passed, _)| explore && *passed == ty);
                 on_route.map(|(_, variant)| *variant).or_else(|| self.varied_variant(ty))
             }
-        })
+        }
     }
 }

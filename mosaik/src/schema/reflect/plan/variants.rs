@@ -51,15 +51,18 @@ impl Plan {
         if self.types[ty].variants.is_empty() {
             return None;
         }
-        if let Some(probed) = self.probed_variant(ty, explore) {
-            return probed;
+        if let Some(probe) = &self.probe {
+            return self.probed_variant(probe, ty, explore);
         }
+
         let variants = &self.types[ty].variants;
         if explore {
-            let untried = variants.iter().position(|it| it.state == VariantState::Untried);
+            let untried =
+                variants.iter().position(|variant| variant.state == VariantState::Untried);
             if let Some(variant) = untried {
                 return Some(variant as u32);
             }
+
             let leading = (0..variants.len() as u32).find(|&variant| {
                 !variants[variant as usize].stuck
                     && (!self.varies || variants[variant as usize].state == VariantState::Built)
@@ -160,6 +163,7 @@ impl Plan {
             plan.state = VariantState::Built;
             self.progress = true;
         }
+
         if self.types[ty].base.is_none() {
             self.types[ty].base = Some(variant);
             self.retry_all();
