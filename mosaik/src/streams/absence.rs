@@ -43,9 +43,13 @@ impl PeerAbsenceLog {
     pub(super) fn set_peers(&mut self, present: usize) {
         match self.phase {
             PeerPresence::Known => {}
-            _ if present > 0 => (self.phase, self.due) = (PeerPresence::Together, None),
+            _ if present > 0 => {
+                self.phase = PeerPresence::Together;
+                self.due = None;
+            }
             PeerPresence::Together => {
-                (self.phase, self.due) = (PeerPresence::After, Some(Instant::now() + LOG_AFTER));
+                self.phase = PeerPresence::After;
+                self.due = Some(Instant::now() + LOG_AFTER);
             }
             PeerPresence::Before | PeerPresence::After => {}
         }
@@ -64,11 +68,13 @@ impl PeerAbsenceLog {
     pub(super) fn log(&mut self, discovery: &Discovery, reason: Option<&str>) {
         let since = if self.phase == PeerPresence::Before { "yet" } else { "any more" };
         self.close();
+
         let Self { stream, others, .. } = self;
         if let Some(reason) = reason {
             tracing::warn!("\"{stream}\" has no {others} {since}: {reason}");
             return;
         }
+
         let nodes = discovery.catalog().peers_count();
         let network = discovery.network_name();
         let is = if nodes == 1 { "node" } else { "nodes" };

@@ -81,9 +81,9 @@ pub(super) struct Codec<D> {
 /// Returns a stream's id and its name in logs. Without `id` they are the type's own.
 pub(super) fn name_of<D: Datum>(id: Option<StreamId>) -> (StreamId, Arc<str>) {
     let own = D::derived_stream_id();
-    match id.filter(|id| *id != own) {
-        Some(id) => (id, id.name().into()),
-        None => (own, D::intent().into()),
+    match id {
+        Some(id) if id != own => (id, id.name().into()),
+        _ => (own, D::intent().into()),
     }
 }
 

@@ -45,6 +45,7 @@ impl FrameMark {
             Self::Redelivered(count) => (2, count),
             Self::Unknown => (0, 0),
         };
+
         let (prefix, _) = prefix(MARK_LENGTH);
         let mut out = [0; MAX_PREFIX + MARK_BODY];
         out[..MAX_PREFIX].copy_from_slice(&prefix);
@@ -91,7 +92,7 @@ struct FramePrefix {
 
 /// The length of the frame that a slice begins with: on the wire, and of its body.
 pub(super) fn first_length(bytes: &[u8]) -> Option<(usize, usize)> {
-    let FramePrefix { length, prefix, .. } = read_prefix(bytes).ok()??;
+    let Ok(Some(FramePrefix { length, prefix, .. })) = read_prefix(bytes) else { return None };
     (prefix + length <= bytes.len()).then_some((prefix + length, length))
 }
 
@@ -206,6 +207,7 @@ impl Splitter {
         if self.carry_spent {
             self.reuse_carry();
         }
+
         if self.carry.is_empty() && self.current < self.filled {
             let chunk = &self.chunks[self.current][self.offset..];
             if let Some(head) = read_prefix(chunk)?
@@ -217,6 +219,7 @@ impl Splitter {
                 return Ok(Some(DataFrame::new(head, body)));
             }
         }
+
         self.next_straddling()
     }
 
@@ -231,8 +234,8 @@ impl Splitter {
         if self.carry.is_empty() || self.carry_spent {
             return None;
         }
-        let head = read_prefix(&self.carry).ok()??;
-        Some(head.length).filter(|length| *length > CARRY_KEPT_BYTES)
+        let Ok(Some(head)) = read_prefix(&self.carry) else { return None };
+        (head.length > CARRY_KEPT_BYTES).then_some(head.length)
     }
 
     /// Reserves memory for the rest of the partial frame, so that it is not copied as it grows.
@@ -255,6 +258,7 @@ impl Splitter {
                 let body = &self.chunks[self.current][start..start + head.length];
                 return Ok(Some(DataFrame::new(head, body)));
             }
+
             let missing = match head {
                 Some(head) => (head.prefix + head.length).saturating_sub(self.carry.len()),
                 // The prefix itself straddles: its bytes are taken one by one.
@@ -268,6 +272,7 @@ impl Splitter {
                 self.current += 1;
                 self.offset = 0;
             }
+
             if let Some(head) = read_prefix(&self.carry)?
                 && self.carry.len() == head.prefix + head.length
             {
@@ -367,7 +372,8 @@ mod tests {
         fn marks_keep_their_position(cut in 1usize..20, number: u64) {
             let marks =
                 [FrameMark::Skipped(number), FrameMark::Redelivered(number), FrameMark::Unknown];
-            let (mut sent, mut expected) = (Vec::new(), Vec::new());
+            let mut sent = Vec::new();
+            let mut expected = Vec::new();
             for mark in marks {
                 sent.extend_from_slice(&mark.encode());
                 sent.extend(framed(&[vec![7; 3]]));

@@ -44,6 +44,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         From::At(StreamOffset { epoch: u64::MAX, next: 9 }),
         None,
     )));
+
     let acknowledgements = Decoder::new("streams/word", |bytes| {
         schema::decode_prefix::<ConsumerMessage>(bytes).is_ok()
     })
@@ -53,11 +54,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encoded(&ConsumerMessage::Alive))
     .sample(encoded(&ConsumerMessage::Idle(7)))
     .sample(encoded(&ConsumerMessage::Returned(Some(u64::MAX))));
+
     let layout = encoded(&**checked_schema_of::<Vec<u16>>().layout().expect("it is checked"));
     let layouts = Decoder::new("streams/layout", |bytes| {
         ItemConverter::plan(Some(&checked_schema_of::<Vec<u64>>()), Some(bytes)).is_ok()
     })
     .sample(layout.clone());
+
     let mismatch = StreamTypeMismatch { producer: id, consumer: id, schema: Some(vec![1; 30]) };
     let responses = Decoder::new("streams/answer", |bytes| {
         schema::decode_prefix::<ProducerMessage>(bytes).is_ok()
@@ -76,16 +79,19 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encoded(&ProducerMessage::Probe))
     .sample(encoded(&ProducerMessage::ReportIdle))
     .sample(encoded(&ProducerMessage::Recall(u64::MAX)));
+
     let mut requests =
         Decoder::new("streams/request", |bytes| protocol::read_request(bytes).is_ok());
     requests.samples = subscriptions.samples.clone();
     // Only the current version is accepted.
     requests.refused = vec![encoded(&(VERSION + 1, "whatever"))];
+
     let marked = marked(&[FrameMark::Skipped(3), FrameMark::Redelivered(1), FrameMark::Unknown]);
     let items = Decoder::new("streams/frames", split)
         .sample(framed(&[1, 20, 300, 0, 0, 7]))
         .sample(framed(&[5000, 1, 1]))
         .sample(marked.clone());
+
     let at = |next: u64| next.to_le_bytes().to_vec();
     let positions = Decoder::new("streams/position", stand)
         .sample([at(9), framed(&[1, 2, 3])].concat())
@@ -95,6 +101,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             [at(u64::MAX), framed(&[1]), self::marked(&[FrameMark::Skipped(u64::MAX)])].concat(),
         )
         .sample([at(1), self::marked(&[FrameMark::Redelivered(u64::MAX)])].concat());
+
     vec![subscriptions, requests, acknowledgements, responses, layouts, items, positions]
 }
 
@@ -110,6 +117,7 @@ fn stand(bytes: &[u8]) -> bool {
     let next = Some(u64::from_le_bytes(*next)).filter(|next| *next > 0);
     let mut position = ConsumerPosition::new(next.map(|next| StreamOffset { epoch: 1, next }));
     position.follow(StreamOffset { epoch: 1, next: 5 });
+
     split_with(rest, |item| match item {
         DataFrame::Item(_) if position.has_next() => position.skip_duplicate(),
         DataFrame::Item(_) => drop(position.take()),
@@ -136,10 +144,15 @@ fn split_with(bytes: &[u8], mut take: impl FnMut(DataFrame<'_>)) -> bool {
     let size = bytes.first().map_or(1, |byte| usize::from(*byte) * 7 + 1);
     let mut splitter = Splitter::new();
     let mut chunks = bytes.chunks(size).map(Bytes::copy_from_slice).peekable();
+
     while chunks.peek().is_some() {
-        let buffers = splitter.buffers();
-        let filled = buffers.iter_mut().zip(&mut chunks).map(|(slot, chunk)| *slot = chunk).count();
+        let mut filled = 0;
+        for (slot, chunk) in splitter.buffers().iter_mut().zip(&mut chunks) {
+            *slot = chunk;
+            filled += 1;
+        }
         splitter.filled(filled, 100);
+
         loop {
             match splitter.next() {
                 Ok(Some(item)) => take(item),

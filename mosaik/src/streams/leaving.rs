@@ -57,6 +57,7 @@ impl StreamsDeparture {
     pub(super) async fn depart(&self, window: Duration) {
         self.begun.cancel();
         self.producers.close();
+
         let all_received = async {
             let count = || self.reports.load(Ordering::Relaxed);
             let mut before = count();

@@ -91,9 +91,11 @@ impl Metered for ProducerMeter {
         let consumers = self.consumers.load(Ordering::Relaxed) as u64;
         let items = self.sent.datums() as u64;
         let bytes = self.sent.bytes() as u64;
+
         sample.add(&telemetry::PRODUCERS_ACTIVE, 1);
         sample.add(&telemetry::SUBSCRIPTIONS_ACCEPTED, accepted);
         self.rejected.sample(sample, &telemetry::SUBSCRIPTIONS_REJECTED, None);
+
         let stream = self.stream;
         sample.of(stream, &telemetry::PRODUCER_CONSUMERS, consumers);
         sample.of(stream, &telemetry::PRODUCER_ACCEPTED, accepted);
@@ -105,6 +107,7 @@ impl Metered for ProducerMeter {
         sample.of(stream, &telemetry::PRODUCER_BYTES_SENT, bytes);
         let unknown = self.unknown.load(Ordering::Relaxed);
         sample.of(stream, &telemetry::MESSAGES_UNKNOWN, unknown);
+
         sample.of(stream, &telemetry::DATUMS_TOTAL, items);
         sample.of(stream, &telemetry::BYTES_TOTAL, bytes);
     }
@@ -168,16 +171,19 @@ impl Metered for ConsumerMeter {
         let producers = self.producers.load(Ordering::Relaxed) as u64;
         let items = self.received.datums() as u64;
         let bytes = self.received.bytes() as u64;
+
         sample.of(stream, &telemetry::CONSUMERS_ACTIVE, 1);
         self.faults.sample(sample, &telemetry::CONSUMER_FAULTS, Some(stream));
         let unknown = self.unknown.load(Ordering::Relaxed);
         sample.of(stream, &telemetry::MESSAGES_UNKNOWN, unknown);
+
         sample.of(stream, &telemetry::CONSUMER_PRODUCERS, producers);
         sample.of(stream, &telemetry::CONSUMER_ITEMS_RECEIVED, items);
         sample.of(stream, &telemetry::CONSUMER_BYTES_RECEIVED, bytes);
         let undecodable = self.undecodable.load(Ordering::Relaxed);
         sample.of(stream, &telemetry::CONSUMER_ITEMS_UNDECODABLE, undecodable);
         sample.of(stream, &telemetry::CONSUMER_ITEMS_LOST, self.lost.load(Ordering::Relaxed));
+
         sample.of(stream, &telemetry::DATUMS_TOTAL, items);
         sample.of(stream, &telemetry::BYTES_TOTAL, bytes);
     }

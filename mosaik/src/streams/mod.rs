@@ -149,15 +149,21 @@ impl Streams {
         let network_id = parts.network_id;
         let telemetry = parts.telemetry;
         let zones = parts.zones;
-        let found = discovery.clone();
-        let of = random.clone();
-        let registry =
-            Arc::new(ProducerRegistry::new(found, local, of, tasks.clone(), telemetry.clone()));
+
+        let registry = Arc::new(ProducerRegistry::new(
+            discovery.clone(),
+            local,
+            random.clone(),
+            tasks.clone(),
+            telemetry.clone(),
+        ));
+
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&registry);
         transport.serve(StreamKind::Subscribe, move |link, send, recv| {
             serve::handle_request(known.clone(), link, send, recv)
         });
+
         Self(Arc::new(StreamsState {
             transport,
             discovery,

@@ -182,7 +182,7 @@ impl ProducerRegistry {
     pub(super) fn handles(&self) -> impl Iterator<Item = Arc<ProducerOwner>> + use<> {
         // Handles are dropped without the lock: each may be the last one meanwhile.
         let handles: Vec<_> =
-            self.producers.lock().0.values().map(|it| it.handle.clone()).collect();
+            self.producers.lock().0.values().map(|registered| registered.handle.clone()).collect();
         handles.into_iter().filter_map(|handle| handle.upgrade())
     }
 
@@ -225,6 +225,7 @@ impl ProducerRegistry {
         if let Some(part) = codec.schema().as_deref().and_then(|schema| schema.unreadable()) {
             tracing::warn!("stream {name} has a type with unreadable values: {}", part.text);
         }
+
         // Conditions and descriptions are the user's code, and handles lock the registry when they
         // are dropped: both without the lock.
         let description = codec.description();
@@ -242,6 +243,7 @@ impl ProducerRegistry {
             undelivered,
         );
         let handle = Arc::new(handle);
+
         let found = {
             let mut producers = self.producers.lock();
             let found = producers.found::<D>(&stream, required);
@@ -258,12 +260,14 @@ impl ProducerRegistry {
         if let Some(found) = found {
             return Err(found.into_error(stream, codec));
         }
+
         self.telemetry.add(handle.core().meter.clone());
         let running = self.leaving.producer();
         self.tasks.for_stream(&stream).spawn("streams.producer", async move {
             let _running = running;
             worker.run().await;
         });
+
         tracing::debug!(stream = %name, "producing");
         Ok(Producer::new(handle, codec))
     }

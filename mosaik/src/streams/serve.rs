@@ -48,12 +48,14 @@ pub(super) async fn handle_request(
             return reader.stop(CloseReason::Timeout);
         }
     };
+
     let admitted = read_request(&request).and_then(|request| {
         admit(&registry, &link, &request).map(|(core, peer)| (core, peer, request))
     });
     if let (Err(reason), Some(registry)) = (&admitted, registry.upgrade()) {
         registry.unserved.rejected(*reason);
     }
+
     let mut subscriber = Subscriber { link, writer, reader };
     let (core, peer, request) = match admitted {
         Ok(admitted) => admitted,
@@ -62,8 +64,10 @@ pub(super) async fn handle_request(
     if let Err(refusal) = subscriber.check_type(&core, &request).await {
         return subscriber.refuse(refusal).await;
     }
+
     // That may have taken a round trip, in which the peer's record may have changed.
-    let newest = registry.upgrade().and_then(|it| it.peer(peer.id(), subscriber.link.rtt()));
+    let newest =
+        registry.upgrade().and_then(|registry| registry.peer(peer.id(), subscriber.link.rtt()));
     // Nothing here may keep the streams of a node alive that is shutting down.
     drop(registry);
     subscriber.serve(core, newest.unwrap_or(peer), request).await;

@@ -55,7 +55,8 @@ struct ConsumerChoices {
 impl ConsumerChoices {
     /// Sets the declared options and then these.
     fn apply(self, streams: &Streams, config: &mut ConsumerConfig) {
-        if let Some(of_type) = self.of_type.filter(|of_type| of_type.stream_id == config.stream_id)
+        if let Some(of_type) = self.of_type
+            && of_type.stream_id == config.stream_id
         {
             let declared = (of_type.consumer)(Builder::new(streams)).options;
             config.require.extend(declared.config.require);

@@ -79,6 +79,7 @@ impl SubscriptionControl {
         if pending.is_some() {
             return Ok(pending.take());
         }
+
         loop {
             match next_known(reader, &meter.unknown).await? {
                 Some(ProducerMessage::Closing) => taken.close(),
@@ -115,6 +116,7 @@ pub(super) async fn arrival(
                 Ok(None) | Err(_) => return None,
             },
         }
+
         // The data may still be in flight on the bulk lane, unless they were abandoned.
         let limit = DATA_AFTER_END.max(slot.rtt().unwrap_or_default() * ROUND_TRIPS_AFTER_END);
         timeout(limit, slot.stream()).await.ok()?.ok()
@@ -136,6 +138,7 @@ pub(super) async fn acknowledge(
 ) {
     let last = LastAcknowledgement { core, number, writer, taken, consumer_ended };
     let mut may_hold = true;
+
     loop {
         let message = tokio::select! {
             () = taken.some() => {
@@ -159,6 +162,7 @@ pub(super) async fn acknowledge(
                 (may_hold || (complete && has_ended)).then_some(ConsumerMessage::Held { complete })
             }
         };
+
         if let Some(message) = message
             && last.writer.send(&message).await.is_err()
         {
@@ -251,6 +255,7 @@ pub(super) async fn linger(
         ended.taken().await;
         return;
     };
+
     let next = {
         let acknowledging = acknowledge(&core, number, &mut writer, &taken, true, &consumer_ended);
         tokio::pin!(acknowledging);
@@ -263,6 +268,7 @@ pub(super) async fn linger(
             }
         }
     };
+
     if let Some(next) = next
         && writer.send(&ConsumerMessage::Taken(next)).await.is_ok()
     {

@@ -45,6 +45,7 @@ impl ItemConverter {
             .ok_or(refuse("the producer's type is too large to be compared (64 KiB): split it"))?;
         let theirs: Layout = schema::decode_prefix(theirs)
             .map_err(|_| refuse("the producer's layout cannot be read: upgrade mosaik here"))?;
+
         let conversion = ours.can_read(&Arc::new(theirs)).map_err(|incompatibility| {
             let Incompatibility { path, reader: right, writer: left, advice } = incompatibility;
             TypeRefusal { difference: Some(Difference { path, left, right }), advice }
@@ -63,6 +64,7 @@ impl ItemConverter {
             Ok(()) => decode(&self.scratch),
             Err(error) => Err(CodecError::new(DecodeError::from(error))),
         };
+
         if self.scratch.capacity() > KEPT_BYTES {
             self.scratch = BytesMut::new();
         }

@@ -132,6 +132,7 @@ pub(super) async fn hand_back(
         finish_with(&mut control.writer, reader.acknowledge(number, &control.taken));
         reader.abandon(number, &control.taken);
     }
+
     // The producer closes its side once it has read ours.
     let _ = timeout(HAND_BACK_TIMEOUT, control.next()).await;
 }

@@ -62,6 +62,7 @@ impl Inflow {
             bufs[0] = std::mem::take(&mut self.held).freeze();
             return Poll::Ready(Ok(Some(1)));
         }
+
         // The chunks handed out before have been consumed.
         self.release();
         match &self.end {
@@ -84,6 +85,7 @@ impl Inflow {
             }
             None => {}
         }
+
         let mut chunks = [const { Bytes::new() }; CHUNKS];
         match std::task::ready!(self.stream.poll_read_chunks(cx, &mut chunks)) {
             Ok(Some(count)) => {

@@ -105,6 +105,7 @@ impl ConsumerState {
         let when = When::new(roster.clone(), &*config.online_when);
         let events = Arc::new(ConsumerEvents::default());
         let meter = ConsumerMeter::new(config.stream_id, config.intent.clone());
+
         Self {
             drain: config.group.map(|group| MemberDrain::new(streams, config.stream_id, group)),
             config,
@@ -174,6 +175,7 @@ impl<D> Consumer<D> {
     pub(super) fn open(config: ConsumerConfig, codec: Codec<D>, streams: &StreamsState) -> Self {
         let StreamsState { transport, discovery, random, tasks, telemetry, .. } = streams;
         let tasks = tasks.for_stream(&config.stream_id).child();
+
         let schema = codec.schema();
         if let Some(fault) = schema.as_ref().and_then(|schema| schema.fault()) {
             // It can be read if the producers have another type.
@@ -182,9 +184,11 @@ impl<D> Consumer<D> {
                 "this type cannot read what it writes; its producers must use another type"
             );
         }
+
         let id = u64::from_le_bytes(random.bytes());
         let core = Arc::new(ConsumerState::new(config, schema, id, streams));
         telemetry.add(core.meter.clone());
+
         // Each subscription queues at most a few reports. A tokio channel would allocate 1.5 KB up
         // front.
         let (reports, received) = channel();
@@ -195,9 +199,11 @@ impl<D> Consumer<D> {
             reports,
             tasks: tasks.clone(),
         };
+
         tracing::debug!(stream = %core.config.name, "consuming");
         let worker = Worker::new(core.clone(), context, received);
         tasks.spawn("streams.consumer", worker.run());
+
         let key = core.reader.lock().new_key();
         Self { core, codec, key, _ends: Arc::new(tasks.cancel_on_drop()) }
     }

@@ -50,6 +50,7 @@ impl ConsumerPosition {
         if self.next > offset.next {
             return Some(MissingItems(Some(self.next - offset.next)));
         }
+
         self.skip = offset.next - self.next;
         self.next = offset.next;
         None
@@ -70,7 +71,11 @@ impl ConsumerPosition {
     /// Skips the unread ones of a member's first `sent` items. Returns the position before them;
     /// `None` outside a share group.
     pub(in crate::streams) fn return_unread(&mut self, sent: u64) -> Option<u64> {
-        let taken = self.epoch.is_none().then_some(self.next)?;
+        if self.epoch.is_some() {
+            return None;
+        }
+
+        let taken = self.next;
         self.skip = self.skip.saturating_add(sent.saturating_sub(taken));
         self.next = taken.max(sent);
         Some(taken)

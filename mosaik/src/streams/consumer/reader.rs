@@ -199,6 +199,7 @@ impl Reader {
         let Some(source) = lane.sources.iter_mut().find(|source| source.uses_signal(taken)) else {
             return Poll::Ready(BufferingStatus::Refused);
         };
+
         // The transport wakes one waker for each stream: the lane's, which wakes this one as well.
         lane.wakes.holder.register(cx.waker());
         let held = source.poll_hold(&mut Context::from_waker(&lane.waker), &total);
@@ -218,6 +219,7 @@ impl Reader {
                 None => return,
             },
         };
+
         let waker = lane.waker.clone();
         let mut cx = Context::from_waker(&waker);
         while let Some(source) = lane.sources.front_mut()
@@ -228,6 +230,7 @@ impl Reader {
             self.meter.count_end(&end);
             lane.end_source(end, &self.events);
         }
+
         if lane.sources.is_empty() && lane.retired {
             self.cut(number);
         } else {
@@ -249,6 +252,7 @@ impl Reader {
             if !source.is_overdue() || !source.splitter.is_empty() {
                 continue;
             }
+
             let end = match source.poll_fill(&mut Context::from_waker(&waker)) {
                 Poll::Pending => Some(SourceEnd::Malformed(FrameError::Overdue)),
                 Poll::Ready(end) => end,
@@ -313,6 +317,7 @@ impl Reader {
                 self.park_current();
                 continue;
             };
+
             let end = match source.splitter.next() {
                 Ok(Some(DataFrame::Item(_))) if source.position.has_next() => {
                     source.skip_duplicate();
@@ -349,6 +354,7 @@ impl Reader {
                 },
                 Err(error) => SourceEnd::Malformed(error),
             };
+
             if let Some(lane) = &mut self.current {
                 self.meter.count_end(&end);
                 lane.end_source(end, &self.events);
@@ -358,7 +364,9 @@ impl Reader {
 
     /// Parks the current lane, which is empty, or drops it if it is retired.
     fn park_current(&mut self) {
-        if let Some(lane) = self.current.take().filter(|lane| !lane.retired) {
+        if let Some(lane) = self.current.take()
+            && !lane.retired
+        {
             self.lanes.insert(lane.number, lane);
         }
     }
@@ -371,15 +379,17 @@ impl Reader {
             self.lanes.insert(lane.number, lane);
             return None;
         }
+
         let source = lane.sources.front_mut()?;
         let mut cx = Context::from_waker(&lane.waker);
         let may_read = source.reserve_frame(&self.budget, &lane.waker);
-        let Poll::Ready(end) = (if may_read { source.poll_fill(&mut cx) } else { Poll::Pending })
-        else {
+        let polled = if may_read { source.poll_fill(&mut cx) } else { Poll::Pending };
+        let Poll::Ready(end) = polled else {
             source.set_idle();
             self.lanes.insert(lane.number, lane);
             return None;
         };
+
         lane.has_read = true;
         self.current = Some(lane);
         end
@@ -392,6 +402,7 @@ impl SourceQueue {
         let holder = AtomicWaker::new();
         let wakes = Arc::new(SourceQueueWaker { number, queued, holder, signal: signal.clone() });
         let waker = Waker::from(wakes.clone());
+
         Self {
             number,
             sources: VecDeque::new(),
@@ -418,6 +429,7 @@ impl SourceQueue {
             self.offset = self.current_offset();
             self.sources.clear();
         }
+
         self.sources.push_back(source);
         if self.sources.len() == 1 {
             self.follow(events);

@@ -63,8 +63,10 @@ fn report(consumer: &ConsumerState, declarations: &mut Declarations) -> Consumer
         .options("share_group", config.group.as_ref().map(|group| group.fmt_short()))
         .options("follows", config.preferences.as_ref().map(|_| "the preferred producer"))
         .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
-        .options("tickets", config.ticket_validators.iter().map(|it| it.name()));
-    let refusals = consumer.refusals.lock().iter().map(|(peer, it)| (*peer, shown(it))).collect();
+        .options("tickets", config.ticket_validators.iter().map(|validator| validator.name()));
+
+    let refusals =
+        consumer.refusals.lock().iter().map(|(peer, error)| (*peer, shown(error))).collect();
     ConsumerReport {
         declaration,
         received: consumer.meter.received.datums() as u64,

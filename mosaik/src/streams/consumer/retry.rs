@@ -50,7 +50,8 @@ impl SubscriptionRetry {
     }
 
     pub(super) fn on_connected(&mut self) {
-        (self.introduced, self.skips_backlog) = (None, false);
+        self.introduced = None;
+        self.skips_backlog = false;
     }
 
     pub(super) fn on_disconnected(&mut self, uptime: Option<Duration>) {
@@ -103,9 +104,6 @@ impl SubscriptionRetry {
         version: PeerEntryVersion,
         transport: &Transport,
     ) {
-        let newer = |entry: &Option<PeerEntry>| {
-            entry.as_ref().is_none_or(|entry| entry.update_version() != version)
-        };
         match until {
             ResubscribeTrigger::Now => {}
             ResubscribeTrigger::Pause => {
@@ -116,6 +114,7 @@ impl SubscriptionRetry {
                 };
                 let pause = self.pauses.next();
                 let peer = record.borrow().as_ref().map(|entry| *entry.id());
+
                 tokio::select! {
                     _ = record.wait_for(restarted) => self.pauses.reset(),
                     // Another subscription has reached the peer: all go on with its link.
@@ -124,6 +123,9 @@ impl SubscriptionRetry {
                 }
             }
             ResubscribeTrigger::Change(control, at_most) => {
+                let newer = |entry: &Option<PeerEntry>| {
+                    entry.as_ref().is_none_or(|entry| entry.update_version() != version)
+                };
                 tokio::select! {
                     _ = record.wait_for(newer) => {}
                     () = invited(control) => {}
@@ -137,9 +139,11 @@ impl SubscriptionRetry {
 /// Resolves when a link to the peer goes up; never if there is one.
 async fn linked(transport: &Transport, peer: Option<PeerId>) {
     let mut events = transport.events();
-    let Some(peer) = peer.filter(|peer| transport.link(peer).is_none()) else {
-        return std::future::pending().await;
+    let peer = match peer {
+        Some(peer) if transport.link(&peer).is_none() => peer,
+        _ => return std::future::pending().await,
     };
+
     loop {
         match events.recv().await {
             Ok(LinkEvent::Up(link)) if link.peer() == peer => return,

@@ -233,6 +233,7 @@ impl ItemSource {
     ) -> bool {
         self.take(bytes);
         self.undecodable += 1;
+
         let Channel { name, producer, stats, .. } = &*self.channel;
         // Rate-limit the log: a producer can send any number of these.
         if self.undecodable.is_power_of_two() {
@@ -242,6 +243,7 @@ impl ItemSource {
                 "an item cannot be decoded and is skipped: run the same version of the type at both ends"
             );
         }
+
         events.undecodable(*producer, error);
         self.converter.is_some()
             || stats.datums() > 0
@@ -384,9 +386,10 @@ impl ItemSource {
                 self.count_chunks(chunks);
                 None
             }
-            Ok(None) => Some(
-                self.splitter.end().map_or_else(SourceEnd::Malformed, |()| SourceEnd::Complete),
-            ),
+            Ok(None) => match self.splitter.end() {
+                Ok(()) => Some(SourceEnd::Complete),
+                Err(error) => Some(SourceEnd::Malformed(error)),
+            },
             Err(StreamError::Reset(reason)) => Some(SourceEnd::Cut(reason)),
             Err(error) => Some(SourceEnd::Lost(error.reason().unwrap_or(CloseReason::Cancelled))),
         })

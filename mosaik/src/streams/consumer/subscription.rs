@@ -111,18 +111,22 @@ impl Subscription {
             if let Some(drain) = &self.core.drain {
                 drain.subscription_due(*entry.id()).await;
             }
+
             let version = entry.update_version();
             let peer = *entry.id();
             let (until, error) = self.attempt(entry).await;
             tracing::debug!(
                 stream = %self.core.config.name, peer = %peer.fmt_short(), %error, "not subscribed"
             );
+
             self.retry.on_error(&error);
             let is_own_choice =
                 error == SubscribeError::OtherPreferred || self.core.is_draining_member();
-            self.report_refusal(peer, Some(error).filter(|_| !is_own_choice));
+            self.report_refusal(peer, if is_own_choice { None } else { Some(error) });
+
             self.retry.wait(until, &mut self.peer, version, &self.context.transport).await;
         }
+
         self.context.report(Report::Ended { number: self.number });
     }
 
@@ -137,6 +141,7 @@ impl Subscription {
                 () = tokio::time::sleep(END_CHECK_INTERVAL) => self.core.reader.lock().poll_ended(self.number),
             }
         }
+
         self.draining = Some(draining);
         false
     }
@@ -163,20 +168,23 @@ impl Subscription {
             // This task is being cancelled.
             return lost(CloseReason::Cancelled);
         }
+
         let slot = link.reserve_bulk();
         let mut control = match self.send_request(&link, &slot).await {
             Ok(control) => control,
             Err(error) => return (ResubscribeTrigger::Pause, error),
         };
+
         let response = self.receive_response(*entry.id(), &mut control);
         let (offset, converter) = match timeout(RESPONSE_TIMEOUT, response).await {
             Ok(Ok((Some(ProducerMessage::Accepted(offset)), Ok(converter)))) => (offset, converter),
             Ok(Ok((Some(ProducerMessage::Refused(refusal)), verdict))) => {
                 log_version_refusal(&link, refusal.reason(), PROTOCOL, VERSION);
-                self.advice = verdict.as_ref().err().map(|it| it.advice);
-                let difference = verdict.err().and_then(|it| it.difference);
+                self.advice = verdict.as_ref().err().map(|mismatch| mismatch.advice);
+                let difference = verdict.err().and_then(|mismatch| mismatch.difference);
                 let ours = self.core.schema.as_deref();
                 let error = SubscribeError::from_refusal(&refusal, ours, difference);
+
                 let control = Some(Box::new(control));
                 let discovery = &self.context.discovery;
                 return (self.retry.after_refusal(&entry, &error, control, discovery).await, error);
@@ -185,6 +193,7 @@ impl Subscription {
             Ok(Err(error)) => return lost(reason_of(&error)),
             Err(_) => return lost(CloseReason::Timeout),
         };
+
         self.subscribed(entry, control, slot, offset, converter).await
     }
 
@@ -199,11 +208,13 @@ impl Subscription {
             Some(ProducerMessage::Layout(layout)) => layout,
             response => return Ok((response, Ok(None))),
         };
+
         let verdict = ItemConverter::plan(self.core.schema.as_deref(), layout.as_deref());
         control.writer.send(&ConsumerMessage::CanRead(verdict.is_ok())).await?;
         if let (Ok(_), Some(layout)) = (&verdict, &layout) {
             self.log_compatible(producer, layout);
         }
+
         Ok((control.next().await?, verdict))
     }
 
@@ -231,6 +242,7 @@ impl Subscription {
             OpenError::NoLane(_) => SubscribeError::Lost(CloseReason::Timeout),
         })?;
         let mut control = SubscriptionControl::new(send, recv, self.core.meter.clone());
+
         let config = &self.core.config;
         let from = match self.core.reader.lock().offset(self.number) {
             Some(_) if self.retry.skips_backlog() => From::Live,
@@ -249,6 +261,7 @@ impl Subscription {
             layout: self.core.schema.as_ref().map(|schema| schema.layout_id()),
             reads_requests: true,
         };
+
         let sent = control.writer.send(&request).await;
         sent.map_err(|error| SubscribeError::Lost(reason_of(&error)))?;
         Ok(control)
@@ -275,8 +288,10 @@ impl Subscription {
         if let Some(offset) = offset {
             self.core.reader.lock().expect(self.number, offset);
         }
+
         let (info, state) = ChannelInfo::new(channel.clone(), entry.clone());
         self.report_channel(Some(info.clone()));
+
         let Some(stream) = arrival(&mut slot, &mut control).await else {
             state.send_replace(State::Terminated);
             self.report_channel(None);
@@ -287,6 +302,7 @@ impl Subscription {
             self.close(control, ended_by.ending);
             return (ended_by.until, ended_by.error);
         };
+
         let taken = control.taken.clone();
         let parts = ItemSourceParts {
             stream,
@@ -298,6 +314,7 @@ impl Subscription {
         };
         let (source, outcome) = ItemSource::new(parts);
         let mut ended = DataEnd::new(outcome);
+
         channel.stats.start();
         state.send_replace(State::Connected);
         self.report_refusal(*entry.id(), None);
@@ -306,12 +323,15 @@ impl Subscription {
         self.core.add_source(self.number, source);
         self.retry.on_connected();
         self.report_channel(Some(info));
+
         let ended_by = self.until_ended(entry, &mut control, &mut ended, &taken).await;
         self.retry.on_disconnected(channel.stats.uptime());
+
         state.send_replace(State::Terminated);
         self.report_channel(None);
         let error = ended_by.error.clone();
         self.core.events.emit(Event::Disconnected { producer: channel.producer, error });
+
         let complete = self.close(control, ended_by.ending);
         self.drain(complete, ended, taken).await;
         (ended_by.until, ended_by.error)
@@ -327,6 +347,7 @@ impl Subscription {
         if ending == SubscriptionEndKind::Complete {
             return Some(control);
         }
+
         if self.core.config.group.is_some() {
             // Others in the group get what has not been acknowledged.
             self.core.reader.lock().abandon(self.number, &control.taken);
@@ -347,6 +368,7 @@ impl Subscription {
         taken: Arc<TakenSignal>,
     ) {
         self.core.reader.lock().poll_ended(self.number);
+
         let (done, drained) = oneshot::channel();
         let consumer_ended = self.context.tasks.token().clone();
         let lingering =
@@ -356,6 +378,7 @@ impl Subscription {
             // The subscription may have ended for good.
             let _ = done.send(());
         });
+
         let Some(mut earlier) = self.draining.replace(drained) else { return };
         while timeout(END_CHECK_INTERVAL, &mut earlier).await.is_err() {
             self.core.reader.lock().poll_ended(self.number);
@@ -374,6 +397,7 @@ impl Subscription {
         let other_preferred = self.other_preferred(*entry.id());
         let consumer_ended = self.context.tasks.token().clone();
         let drain = core.drain.as_ref().map(|drain| drain.hand_back_due(*entry.id()));
+
         let SubscriptionControl { writer, reader, pending, .. } = control;
         let end = tokio::select! {
             message = SubscriptionControl::next_of(reader, pending, taken, &core.meter) => {
@@ -408,6 +432,7 @@ impl Subscription {
                 };
             }
         };
+
         let until = self.retry.after_refusal(&entry, &error, None, &self.context.discovery).await;
         SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error }
     }
@@ -426,6 +451,7 @@ impl Subscription {
             if !prefers || peer.wait_for(is_other).await.is_err() {
                 return std::future::pending().await;
             }
+
             let catalog = discovery.catalog();
             if !catalog.get(&followed).is_some_and(|entry| entry.streams().contains(&stream)) {
                 tokio::time::sleep(RESPONSE_TIMEOUT).await;
@@ -445,6 +471,7 @@ impl Subscription {
             Ok(Some(_)) => return broken(CloseReason::ProtocolViolation),
             Err(error) => return broken(reason_of(&error)),
         };
+
         let error = SubscribeError::from_reason(reason);
         let ending = if reason == CloseReason::StreamNotFound {
             SubscriptionEndKind::Complete

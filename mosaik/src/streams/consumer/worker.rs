@@ -59,8 +59,10 @@ impl Worker {
         let log = ConsumerLog::new(core.config.name.clone());
         let local = context.transport.id();
         let preferences = core.config.preferences.clone();
-        let choice =
-            preferences.map(|it| Choice::new(it.at(local), UniqueId::hash(local.as_bytes())));
+        let choice = preferences.map(|preferences| {
+            Choice::new(preferences.at(local), UniqueId::hash(local.as_bytes()))
+        });
+
         Self {
             core,
             context,
@@ -88,15 +90,18 @@ impl Worker {
         if self.core.config.includes_local {
             peers = peers.with_local(self.context.discovery.record_watch());
         }
+
         let mut catalog = self.context.discovery.catalog_watch();
         let mut reviews = ReviewTimer::default();
         let mut ineligible_reviews = ReviewTimer::default();
         let has_validators = !self.core.config.ticket_validators.is_empty();
+
         loop {
-            let earliest = self.subscriptions.iter().map(|it| it.until).min();
+            let earliest = self.subscriptions.iter().map(|subscription| subscription.until).min();
             let date = || self.context.discovery.date();
             let draining = self.subscriptions.iter().any(SubscriptionHandle::is_draining);
             let next_choice = self.choice.as_ref().and_then(Choice::next_choice);
+
             tokio::select! {
                 deltas = peers.next() => match deltas {
                     Some(deltas) => deltas.into_iter().for_each(|delta| self.apply(delta)),
@@ -120,6 +125,7 @@ impl Worker {
                     self.log_absence();
                 }
             }
+
             self.dial_waiting(Instant::now());
         }
     }
@@ -140,11 +146,13 @@ impl Worker {
                 if self.context.discovery.is_too_far(&peer) {
                     return self.cut(&peer);
                 }
+
                 self.core.set_refusal(peer, None);
-                self.choice.iter_mut().for_each(|choice| choice.forget(&peer));
+                self.forget_candidate(&peer);
                 if self.subscriptions.contains(&peer) && self.choose() {
                     return;
                 }
+
                 // Its remaining data can be read while it stays eligible; it is not subscribed to
                 // again.
                 self.subscriptions.drain(&peer);
@@ -157,12 +165,14 @@ impl Worker {
         if self.waiting.is_empty() {
             return;
         }
+
         // Connected peers need no dial, so the limit does not apply.
         for link in self.context.transport.links() {
             if let Some((entry, attempts)) = self.waiting.remove(&link.peer()) {
                 self.measure_and_authorize(entry, attempts);
             }
         }
+
         while let Some(slot) =
             self.waiting.find_slot(self.subscriptions.dials(), self.measured.len(), now)
         {
@@ -175,6 +185,7 @@ impl Worker {
             let Some((entry, attempts)) = self.waiting.next() else { break };
             self.measure_and_authorize(entry, attempts);
         }
+
         self.waiting.schedule_exchange(now);
     }
 
@@ -190,6 +201,7 @@ impl Worker {
             self.measured.remove(&peer);
             return self.follow_if_eligible(entry, attempts);
         }
+
         let address = entry.address().clone();
         if self.measured.insert(peer, (entry, attempts)).is_none() {
             let discovery = discovery.clone();
@@ -206,7 +218,7 @@ impl Worker {
         let peer = *entry.id();
         let Some(until) = self.authorize(&entry) else {
             self.has_ineligible = true;
-            self.choice.iter_mut().for_each(|choice| choice.forget(&peer));
+            self.forget_candidate(&peer);
             if let Some(subscribed) = self.subscriptions.get(&peer) {
                 // Keep the position: it also applies at another producer.
                 self.core.reader.lock().drop_unread(subscribed.number);
@@ -216,6 +228,7 @@ impl Worker {
             }
             return self.cut(&peer);
         };
+
         if let Some(choice) = &mut self.choice {
             choice.insert(entry, self.context.discovery.reported_rtt(&peer));
             self.choose();
@@ -265,10 +278,13 @@ impl Worker {
             match self.authorize(&entry) {
                 Some(until) => break (entry, until),
                 // Its tickets may have expired since it was checked.
-                None => self.choice.iter_mut().for_each(|choice| choice.forget(entry.id())),
+                None => self.forget_candidate(entry.id()),
             }
         };
-        if let Some(left) = followed.filter(|followed| followed != entry.id()) {
+
+        if let Some(left) = followed
+            && left != *entry.id()
+        {
             // Keep an eligible, connected producer until the new one is reached.
             if let Some(current) = self.choice.as_ref().and_then(|choice| choice.entry(&left))
                 && let Some(until) = self.authorize(&current)
@@ -279,6 +295,7 @@ impl Worker {
                 self.follow(current, until, 0);
                 return true;
             }
+
             self.core.set_refusal(left, None);
             self.subscriptions.transfer(&left, *entry.id());
         }
@@ -307,6 +324,13 @@ impl Worker {
         }
     }
 
+    /// Removes a producer from those that a consumer with preferences chooses from.
+    fn forget_candidate(&mut self, peer: &PeerId) {
+        if let Some(choice) = &mut self.choice {
+            choice.forget(peer);
+        }
+    }
+
     /// Returns when a producer's access expires; `None` if it is not eligible. Uses the last
     /// published round-trip time, a change of which triggers a new check.
     fn authorize(&self, entry: &PeerEntry) -> Option<Expiration> {
@@ -316,6 +340,7 @@ impl Worker {
         if discovery.is_too_far(peer) {
             return None;
         }
+
         let held = self.subscriptions.get(peer).map(|subscribed| subscribed.until);
         let info = PeerInfo::new(entry.clone(), discovery.reported_rtt(peer));
         config.requirements().authorize(&info, held, discovery).ok()
@@ -325,14 +350,18 @@ impl Worker {
     fn review_draining(&mut self) {
         let discovery = &self.context.discovery;
         let catalog = discovery.catalog();
-        let draining = self.subscriptions.iter().filter(|it| it.is_draining());
-        let changed = draining.filter_map(|it| {
+        let mut changed = Vec::new();
+        for subscription in self.subscriptions.iter().filter(|handle| handle.is_draining()) {
             // A peer that has left the catalog is checked by its last record.
-            let known = catalog.get(it.entry.id())?;
-            let is_same = known.shows_the_same_as(&it.entry) && !discovery.is_too_far(known.id());
-            (!is_same).then(|| known.clone())
-        });
-        changed.collect::<Vec<_>>().into_iter().for_each(|entry| self.reauthorize_draining(entry));
+            let Some(known) = catalog.get(subscription.entry.id()) else { continue };
+            if !known.shows_the_same_as(&subscription.entry) || discovery.is_too_far(known.id()) {
+                changed.push(known.clone());
+            }
+        }
+
+        for entry in changed {
+            self.reauthorize_draining(entry);
+        }
     }
 
     /// Checks a draining producer without subscribing to it again.
@@ -345,8 +374,10 @@ impl Worker {
 
     /// Checks again the producers whose access ends by this date.
     fn reauthorize_expiring(&mut self, by: Expiration) {
-        let expired = self.subscriptions.iter().filter(|it| it.until <= by);
-        let expired: Vec<_> = expired.map(|it| (it.entry.clone(), it.is_draining())).collect();
+        let expired = self.subscriptions.iter().filter(|handle| handle.until <= by);
+        let expired: Vec<_> =
+            expired.map(|handle| (handle.entry.clone(), handle.is_draining())).collect();
+
         // Renewed tickets may be in the catalog already.
         let catalog = self.context.discovery.catalog();
         let stream = self.core.config.stream_id;
@@ -381,13 +412,17 @@ impl Worker {
             }
             Report::Refused { number, peer, error, advice } => {
                 let subscribed = self.subscriptions.get(&peer);
-                if subscribed.is_some_and(|it| it.number == number && !it.is_draining()) {
-                    error.iter().for_each(|error| self.log.log_refusal(&peer, error, advice));
-                    let is_lasting = error.as_ref().is_some_and(is_lasting);
-                    self.core.set_refusal(peer, error);
-                    if is_lasting {
-                        self.avoid(&peer);
-                    }
+                if subscribed.is_none_or(|handle| handle.number != number || handle.is_draining()) {
+                    return;
+                }
+
+                if let Some(error) = &error {
+                    self.log.log_refusal(&peer, error, advice);
+                }
+                let is_lasting = error.as_ref().is_some_and(is_lasting);
+                self.core.set_refusal(peer, error);
+                if is_lasting {
+                    self.avoid(&peer);
                 }
             }
             Report::Measured(peer) => {
@@ -396,7 +431,9 @@ impl Worker {
                 }
             }
             Report::Preferred { peer, is_reached } => {
-                self.choice.iter_mut().for_each(|choice| choice.end_dial(&peer));
+                if let Some(choice) = &mut self.choice {
+                    choice.end_dial(&peer);
+                }
                 match is_reached {
                     true => drop(self.choose()),
                     false => self.avoid(&peer),
@@ -431,6 +468,7 @@ impl Worker {
             is_local: !config.includes_local && catalog.local().streams().contains(stream),
             is_any_eligible: producers().any(|entry| self.authorize(entry.entry()).is_some()),
         };
+
         let refusals = self.core.refusals.lock().clone();
         self.log.log_absence(known, &refusals, &self.context.discovery);
     }
@@ -438,10 +476,12 @@ impl Worker {
     fn publish(&mut self) {
         let connected = self.subscriptions.channels().filter(|channel| channel.is_connected());
         let peers: Vec<_> = connected.map(|channel| channel.peer().clone()).collect();
+
         // A draining member has left its producers on purpose.
         if !self.core.is_draining_member() {
             self.log.set_connected(&peers);
         }
+
         self.core.meter.producers(peers.len());
         self.core.channels.set(self.subscriptions.channels().cloned().collect());
         self.core.roster.publish(peers);

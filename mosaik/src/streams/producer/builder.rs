@@ -79,7 +79,8 @@ struct ProducerChoices {
 impl ProducerChoices {
     /// Sets the declared options and then these. Returns the requirements of both.
     fn apply(mut self, streams: &Streams, config: &mut ProducerConfig) -> Vec<RequirementId> {
-        if let Some(of_type) = self.of_type.filter(|of_type| of_type.stream_id == config.stream_id)
+        if let Some(of_type) = self.of_type
+            && of_type.stream_id == config.stream_id
         {
             let declared = (of_type.producer)(Builder::new(streams)).options;
             config.require.extend(declared.config.require);
@@ -196,6 +197,7 @@ impl<D> Builder<'_, D, Named<D>> {
         let zone = config.zone.take();
         let zone = streams.enter(zone, &mut config.stream_id, &mut config.ticket_validators);
         config.entered_zone = zone;
+
         let codec = self.state.codec().in_zone(zone);
         let undelivered = undelivered.map(|sink| UndeliveredSink::new(sink, codec));
         streams.open_producer(config, &required, codec, undelivered)

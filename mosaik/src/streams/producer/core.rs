@@ -25,7 +25,6 @@ use super::{
     config::ProducerConfig,
     dispatcher::FrameDispatcher,
     losses::{LossCause, LossLedger},
-    outlet::SubscriberOutlets,
     permit::SubscriberRequest,
     ring::{CursorId, FrameBatchSize},
     tap::TapBuffers,
@@ -110,6 +109,7 @@ impl ProducerState {
         let when = When::new(roster.clone(), &*config.online_when);
         let meter = Arc::new(ProducerMeter::new(config.stream_id, config.intent.clone()));
         let sending = FrameDispatcher::new(config.ring(undelivered.is_some()));
+
         Self {
             losses: LossLedger::new(&config, meter.clone()),
             config,
@@ -173,6 +173,7 @@ impl ProducerState {
             }
             ProducerPhase::Online => {}
         }
+
         if state.sending.ring.is_overrun() {
             self.losses.count(LossCause::TooSlow, state.overrun(), None);
             self.meter.dropped(state.sending.ring.dropped());
@@ -180,6 +181,7 @@ impl ProducerState {
         if !state.sending.ring.keeps() {
             self.losses.count(LossCause::NoConsumer, 1, None);
         }
+
         state.unflushed_bytes += frame.len();
         state.taps.offer(&frame[MAX_PREFIX..]);
         if frame.len() < OWN_SEGMENT_BYTES {
@@ -187,11 +189,13 @@ impl ProducerState {
         } else {
             state.sending.ring.push_own(std::mem::take(frame), MAX_PREFIX);
         }
+
         self.shut_if_full(&mut state);
         if state.sending.ring.is_overrun() {
             state.gate_open = false;
             self.ready.store(false, Ordering::Release);
         }
+
         let enough = state.unflushed_bytes >= FLUSH_BYTES;
         if enough || then == PushMode::Flush {
             state.unflushed_bytes = 0;
@@ -263,11 +267,15 @@ impl ProducerState {
         if last && self.leaving.has_begun() {
             state.sending.widen_group(cursor);
         }
+
         let (taken, others) = state.sending.next_batch(cursor, last, batch);
         self.meter.sent.count(taken.frames, taken.payload_bytes);
+
         let others = others.then(|| state.outlets.clone());
         self.after_progress(state);
-        others.iter().for_each(SubscriberOutlets::wake);
+        if let Some(others) = others {
+            others.wake();
+        }
         taken
     }
 
@@ -292,7 +300,10 @@ impl ProducerState {
     /// Returns each subscriber's channel, and the number of frames that it has yet to acknowledge.
     pub(super) fn lags(&self) -> Vec<(Arc<Channel>, u64)> {
         let SendState { sending, outlets, .. } = &mut *self.state.lock();
-        outlets.iter().map(|it| (it.channel().clone(), sending.lag(it.cursor()))).collect()
+        outlets
+            .iter()
+            .map(|outlet| (outlet.channel().clone(), sending.lag(outlet.cursor())))
+            .collect()
     }
 
     pub(super) fn with_taps<R>(&self, change: impl FnOnce(&mut TapBuffers) -> R) -> R {
@@ -314,6 +325,7 @@ impl ProducerState {
         } else {
             self.shut_if_full(&mut state);
         }
+
         let flushes = state.take_flushes();
         self.release(state);
         senders.wake();
@@ -347,6 +359,7 @@ impl ProducerState {
         if state.phase == ProducerPhase::Closed || state.phase == phase {
             return;
         }
+
         state.phase = phase;
         self.ready.store(state.is_ready(), Ordering::Release);
         let senders = if phase == ProducerPhase::Offline {
@@ -359,6 +372,7 @@ impl ProducerState {
         } else {
             WakerBatch::default()
         };
+
         drop(state);
         senders.wake();
         flushes.wake();
@@ -384,6 +398,7 @@ impl ProducerState {
         if self.ready.load(Ordering::Acquire) {
             return Poll::Ready(Ok(()));
         }
+
         // The window may be full of unflushed frames.
         self.flush();
         let mut state = self.state.lock();
@@ -393,6 +408,7 @@ impl ProducerState {
         if state.is_ready() {
             return Poll::Ready(Ok(()));
         }
+
         if state.phase == ProducerPhase::Online && state.sending.ring.has_capacity() {
             // No subscriber blocks the producer. Yield once, so that the tasks of lagging ones can
             // run before they must skip or are cut.
@@ -405,6 +421,7 @@ impl ProducerState {
             senders.wake();
             return Poll::Pending;
         }
+
         let key = state.key(key);
         state.waiting.register(key, cx.waker());
         Poll::Pending
@@ -421,12 +438,14 @@ impl ProducerState {
     ) -> Poll<bool> {
         self.flush();
         let mut state = self.state.lock();
+
         let frames = *up_to.get_or_insert(state.sending.ring.head().frames);
         let written = state.sending.is_written(frames);
         if written || state.phase == ProducerPhase::Closed {
             *up_to = None;
             return Poll::Ready(written);
         }
+
         let key = state.key(key);
         state.draining.register(key, cx.waker());
         self.blocked.notify_waiters();

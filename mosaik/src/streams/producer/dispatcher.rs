@@ -64,11 +64,13 @@ impl FrameDispatcher {
         group: Option<UniqueId>,
     ) -> (CursorId, RingPosition) {
         let Some(name) = group else { return self.ring.join(start) };
+
         let ring = &mut self.ring;
         let Window { frames, bytes } = self.config.window;
         let window = Window { frames: frames.min(MEMBER_ITEMS), bytes };
         let (cursor, group) =
             self.groups.entry(name).or_insert_with(|| (ring.join_group(), ShareGroup::new(window)));
+
         let id = ring.new_id();
         ring.set_held(*cursor, false);
         group.join(id);
@@ -102,8 +104,10 @@ impl FrameDispatcher {
         let mut groups = self.groups.iter_mut();
         let found = groups.find(|(_, (_, group))| group.contains(id));
         let Some((name, (cursor, group))) = found else { return self.ring.leave(id) };
+
         group.leave(id);
         update_cursor(&mut self.ring, *cursor, group);
+
         let name = *name;
         self.end_empty_group(&name)
     }
@@ -120,7 +124,11 @@ impl FrameDispatcher {
 
     /// Ends a group unless it has members. Returns the number of frames that are given up.
     pub(super) fn end_empty_group(&mut self, name: &UniqueId) -> Option<u64> {
-        self.groups.get(name).filter(|(_, group)| group.is_empty())?;
+        let (_, group) = self.groups.get(name)?;
+        if !group.is_empty() {
+            return None;
+        }
+
         let (cursor, group) = self.groups.remove(name)?;
         let unread = self.ring.leave(cursor).unwrap_or(0) + group.unread();
         if self.config.recover {

@@ -152,11 +152,16 @@ impl ProducerOwner {
     ) -> (Self, Worker) {
         // A tokio channel would allocate more than 1 KB up front.
         let (requests, receiver) = channel();
+
         // All producers of a series share one epoch, so that their positions match.
-        let epoch = config.series.map_or(epoch, |(series, _)| {
-            let [a, b, c, d, e, f, g, h, ..] = *series.as_bytes();
-            u64::from_be_bytes([a, b, c, d, e, f, g, h])
-        });
+        let epoch = match config.series {
+            Some((series, _)) => {
+                let [a, b, c, d, e, f, g, h, ..] = *series.as_bytes();
+                u64::from_be_bytes([a, b, c, d, e, f, g, h])
+            }
+            None => epoch,
+        };
+
         let core = ProducerState::new(config, epoch, codec.schema(), requests, undelivered);
         let core = Arc::new(core.with_leaving(registration.leaving()));
         let worker = Worker::new(core.clone(), receiver, discovery, local);
@@ -186,6 +191,18 @@ impl ProducerOwner {
         &self.core
     }
 
+    /// Pushes a frame without waiting for capacity.
+    fn try_push(&self, frame: &mut BytesMut) -> Result<(), FramePushError> {
+        match self.core.push(frame, CapacityCheck::Everybody, PushMode::Flush) {
+            Err(FramePushError::Full) => {
+                // The window may be full of unflushed frames.
+                self.core.flush();
+                self.core.push(frame, CapacityCheck::Awaited, PushMode::Flush)
+            }
+            pushed => pushed,
+        }
+    }
+
     /// Takes no more items. What was fed and not flushed counts as sent.
     pub(super) fn close(&self) {
         self.core.flush();
@@ -211,10 +228,15 @@ impl Drop for ProducerOwner {
 
 impl<D> Producer<D> {
     pub(super) fn new(handle: Arc<ProducerOwner>, codec: Codec<D>) -> Self {
-        let parked = None;
-        let key = None;
-        let flushing = None;
-        Self { handle, codec, parked, key, flushing, sent: AtomicBool::new(false), closed: false }
+        Self {
+            handle,
+            codec,
+            parked: None,
+            key: None,
+            flushing: None,
+            sent: AtomicBool::new(false),
+            closed: false,
+        }
     }
 
     /// Unwraps a builder's result into the new or the existing producer. On any other error, such
@@ -224,6 +246,7 @@ impl<D> Producer<D> {
             Ok(producer) | Err(BuilderError::AlreadyExists(producer)) => return producer,
             Err(error) => error,
         };
+
         tracing::error!(%error, "a producer could not be opened; its sends fail");
         let mut closed =
             Self::new(Arc::new(ProducerOwner::closed(error.stream_id())), Codec::none());
@@ -277,17 +300,16 @@ impl<D> Producer<D> {
             if self.closed || poll_fn(|cx| core.poll_ready(&mut waiter.key, cx)).await.is_err() {
                 return Err(SendError::Closed(Some(item)));
             }
-            let pushed = match self.with_encoded(&item, |frame| {
+
+            let pushed = self.with_encoded(&item, |frame| {
                 core.push(frame, CapacityCheck::Nobody, PushMode::Flush)
-            }) {
-                Ok(pushed) => pushed,
-                Err(refused) => return Err(refused.with(item)),
-            };
+            });
             match pushed {
-                Ok(()) => return Ok(()),
+                Ok(Ok(())) => return Ok(()),
                 // It went offline in between: wait again.
-                Err(FramePushError::Offline | FramePushError::Full) => {}
-                Err(FramePushError::Closed) => return Err(SendError::Closed(Some(item))),
+                Ok(Err(FramePushError::Offline | FramePushError::Full)) => {}
+                Ok(Err(FramePushError::Closed)) => return Err(SendError::Closed(Some(item))),
+                Err(refused) => return Err(refused.with(item)),
             }
         }
     }
@@ -304,6 +326,7 @@ impl<D> Producer<D> {
         let deadline = after(limit);
         let mut waiter = SendWaiter { core, key: None };
         let mut item = item;
+
         loop {
             let ready = poll_fn(|cx| core.poll_ready(&mut waiter.key, cx));
             let in_time = self.handle.entered(async { timeout_at(deadline, ready).await.is_ok() });
@@ -330,20 +353,8 @@ impl<D> Producer<D> {
         if self.closed {
             return Err(SendError::Closed(Some(item)));
         }
-        let core = &self.handle.core;
-        let push = |frame: &mut BytesMut| match core.push(
-            frame,
-            CapacityCheck::Everybody,
-            PushMode::Flush,
-        ) {
-            Err(FramePushError::Full) => {
-                // The window may be full of unflushed frames.
-                core.flush();
-                core.push(frame, CapacityCheck::Awaited, PushMode::Flush)
-            }
-            pushed => pushed,
-        };
-        match self.with_encoded(&item, push) {
+
+        match self.with_encoded(&item, |frame| self.handle.try_push(frame)) {
             Ok(Ok(())) => Ok(()),
             Ok(Err(FramePushError::Offline)) => Err(SendError::Offline(item)),
             Ok(Err(FramePushError::Full)) => Err(SendError::Full(item)),
@@ -364,10 +375,12 @@ impl<D> Producer<D> {
         frame.extend_from_slice(&[0; MAX_PREFIX]);
         self.codec.encode(item, &mut frame).map_err(ItemError::Encoding)?;
         self.sent.store(true, Ordering::Relaxed);
+
         let bytes = frame.len() - MAX_PREFIX;
         if bytes > MAX_ITEM_BYTES {
             return Err(ItemError::TooLarge(bytes));
         }
+
         let out = then(&mut frame);
         if frame.capacity() == 0 {
             // It was long and was taken as it is; the next one may be as long.

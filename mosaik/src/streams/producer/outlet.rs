@@ -117,6 +117,7 @@ impl SubscriberOutlet {
             }
             half.last_inline = Some(now);
         }
+
         // No waker is needed: if the write blocks, the task polls again with its own.
         let mut cx = Context::from_waker(Waker::noop());
         let progress = half.write(self, core, false, &mut cx);
@@ -158,10 +159,12 @@ impl SubscriberOutlet {
             if self.too_slow.load(Ordering::Acquire) {
                 return Poll::Ready(Err(OutletError::TooSlow));
             }
+
             let mut half = self.half.lock();
             let progress = half.write(self, core, to_the_end, cx);
             let failed = half.failed.clone();
             drop(half);
+
             match progress {
                 OutletStatus::Failed => {
                     let error = failed.unwrap_or(StreamError::Closed);
@@ -263,6 +266,7 @@ impl OutletWriter {
         if self.failed.is_some() {
             return OutletStatus::Failed;
         }
+
         for _ in 0..BATCHES {
             if self.written == self.batch.len() {
                 self.batch.clear();
@@ -274,6 +278,7 @@ impl OutletWriter {
                 // Count before writing, so that the consumer's counters never run ahead.
                 outlet.channel.stats.count(taken.frames, taken.payload_bytes);
             }
+
             while self.written < self.batch.len() {
                 let mut rest = &mut self.batch[self.written..];
                 let before = rest.len();

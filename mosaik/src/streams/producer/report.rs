@@ -48,20 +48,25 @@ impl ProducerReport {
             .option("buffer_size", config.buffer_size)
             .option("on_lag", format_args!("{:?}", config.on_lag))
             .options("retain", Some(config.retain).filter(|count| *count > 0))
-            .options("max_consumers", Some(config.max_consumers).filter(|it| *it < usize::MAX))
+            .options(
+                "max_consumers",
+                Some(config.max_consumers).filter(|count| *count < usize::MAX),
+            )
             .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
-            .options("tickets", config.ticket_validators.iter().map(|it| it.name()))
+            .options("tickets", config.ticket_validators.iter().map(|validator| validator.name()))
             .options("stalled", producer.stalled_consumers().iter().map(PeerId::fmt_short))
             .options(
                 "empty_share_groups",
                 Some(producer.empty_groups()).filter(|count| *count > 0),
             );
+
         let subscriptions = producer.lags().into_iter().map(|(channel, lag)| SubscriptionReport {
             consumer: channel.consumer,
             datums: channel.stats.datums() as u64,
             bytes: channel.stats.bytes() as u64,
             lag,
         });
+
         Self {
             declaration,
             is_online: producer.when.is_online(),

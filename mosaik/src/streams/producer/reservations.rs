@@ -48,8 +48,9 @@ impl ResumeReservations {
 
     /// Drops the reservation of a group that goes on.
     pub(super) fn resume_group(&mut self, group: &UniqueId) {
-        self.0
-            .retain(|(it, _)| !matches!(it, ResumeTarget::Group { group: of, .. } if of == group));
+        self.0.retain(
+            |(target, _)| !matches!(target, ResumeTarget::Group { group: of, .. } if of == group),
+        );
     }
 
     pub(super) fn next_expiry(&self) -> Option<Instant> {
@@ -58,7 +59,7 @@ impl ResumeReservations {
 
     /// The number of reservations that compete with a consumer for its peer's permits.
     pub(super) fn count_competing(&self, key: ConsumerKey, group: Option<UniqueId>) -> usize {
-        self.0.iter().filter(|(it, _)| it.competes_with(key, group)).count()
+        self.0.iter().filter(|(target, _)| target.competes_with(key, group)).count()
     }
 
     /// Takes the oldest reservation that competes with a consumer.
@@ -67,13 +68,13 @@ impl ResumeReservations {
         key: ConsumerKey,
         group: Option<UniqueId>,
     ) -> Option<ResumeTarget> {
-        let oldest = self.0.iter().position(|(it, _)| it.competes_with(key, group))?;
+        let oldest = self.0.iter().position(|(target, _)| target.competes_with(key, group))?;
         Some(self.0.remove(oldest).0)
     }
 
     /// Takes the cursors of a consumer that has returned.
     pub(super) fn take_cursors(&mut self, key: ConsumerKey) -> Vec<ResumeTarget> {
-        self.take(|it, _| matches!(it, ResumeTarget::Cursor(of, ..) if *of == key))
+        self.take(|target, _| matches!(target, ResumeTarget::Cursor(of, ..) if *of == key))
     }
 
     /// Takes the cursors of consumers that cannot resume, because their node has started again.
@@ -100,7 +101,9 @@ impl ResumeReservations {
                 && *prolonged < limit
                 && may_keep(group)
             {
-                new.extend(prolonged.is_zero().then_some(*group));
+                if prolonged.is_zero() {
+                    new.push(*group);
+                }
                 *prolonged += PROLONGATION;
                 *until = now + PROLONGATION;
             }
@@ -117,7 +120,10 @@ impl ResumeReservations {
     }
 
     fn take(&mut self, matches: impl Fn(&ResumeTarget, Instant) -> bool) -> Vec<ResumeTarget> {
-        self.0.extract_if(.., |(it, until)| matches(it, *until)).map(|(it, _)| it).collect()
+        self.0
+            .extract_if(.., |(target, until)| matches(target, *until))
+            .map(|(target, _)| target)
+            .collect()
     }
 }
 
@@ -131,7 +137,8 @@ mod tests {
     fn a_consumer_competes_with_its_peers_other_reservations_oldest_first() {
         let [peer, other] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
         let cursor = |key| ResumeTarget::Cursor(key, CursorId::new(0), DateTime::UNIX_EPOCH);
-        let (group, now) = (UniqueId::from("group"), Instant::now());
+        let group = UniqueId::from("group");
+        let now = Instant::now();
         let later = now + Duration::from_secs(1);
         let mut all = ResumeReservations::default();
         all.insert(ResumeTarget::Group { group, by: other, prolonged: Duration::ZERO }, now);

@@ -203,7 +203,8 @@ impl ShareGroup {
 
     /// Lets every member have `window`, even a busy one.
     pub(super) fn widen(&mut self, window: Window) {
-        (self.window, self.fair_share) = (window, None);
+        self.window = window;
+        self.fair_share = None;
         for member in &mut self.members {
             if member.phase == ShareMemberPhase::Busy {
                 member.phase = ShareMemberPhase::Active;
@@ -256,21 +257,25 @@ impl ShareGroup {
             let count = self.members.len();
             let available = self.members.iter_mut().enumerate().filter_map(|(i, member)| {
                 let free = member.free(window);
+                if free.frames == 0 || free.bytes == 0 {
+                    return None;
+                }
                 // Break ties in favour of an idle member, then round-robin.
                 let order = (i + count - rotation % count.max(1)) % count.max(1);
-                (free.frames > 0 && free.bytes > 0).then_some((
-                    (free.frames, member.is_idle(), free.bytes, usize::MAX - order),
-                    i,
-                    member,
-                ))
+                let priority = (free.frames, member.is_idle(), free.bytes, usize::MAX - order);
+                Some((priority, i, member))
             });
-            let Some((_, at, member)) = available.max_by_key(|(free, ..)| *free) else { return };
+            let Some((_, at, member)) = available.max_by_key(|(priority, ..)| *priority) else {
+                return;
+            };
+
             let Some((_, frame)) = self.pending.pop_first() else { return };
             member.given_bytes += frame.bytes.len();
             member.unsent += 1;
             member.given.push_back(frame);
             self.rotation = at + 1;
         }
+
         self.fair_share = None;
     }
 
@@ -287,7 +292,9 @@ impl ShareGroup {
 
         if member.acknowledged > before {
             member.on_probation = false;
-            member.recall.iter_mut().for_each(RecallTimer::on_progress);
+            if let Some(timer) = &mut member.recall {
+                timer.on_progress();
+            }
             for member in &mut self.members {
                 member.overtaken = member.id != id && !member.given.is_empty();
             }
@@ -323,19 +330,19 @@ impl ShareGroup {
     /// Returns true if the group has members not on probation, and a frame before number `frames`
     /// is pending or still to be written for one of them.
     pub(super) fn has_unwritten(&self, frames: u64) -> bool {
-        let before = |frame: &ShareGroupFrame| frame.number < frames;
-        let of_member = |member: &ShareGroupMember| {
+        if !self.has_awaited() || self.is_silent() {
+            return false;
+        }
+        if self.pending.keys().next().is_some_and(|first| *first < frames) {
+            return true;
+        }
+
+        let mut awaited =
+            self.members.iter().filter(|member| !member.on_probation && !member.silent);
+        awaited.any(|member| {
             let written = member.given.len().saturating_sub(member.unsent + member.writing);
-            member.given.range(written..).any(before)
-        };
-        self.has_awaited()
-            && !self.is_silent()
-            && (self.pending.keys().next().is_some_and(|first| *first < frames)
-                || self
-                    .members
-                    .iter()
-                    .filter(|member| !member.on_probation && !member.silent)
-                    .any(of_member))
+            member.given.range(written..).any(|frame| frame.number < frames)
+        })
     }
 
     /// `in_ring` is true if the ring has frames that the group has not pulled.
@@ -344,6 +351,7 @@ impl ShareGroup {
         let sent = (member.given.len() - member.unsent) as u64;
         let is_occupied = !member.given.is_empty() || member.phase != ShareMemberPhase::Active;
         let has_backlog = is_occupied && (in_ring || self.has_pending());
+
         Some(SubscriberProgress {
             written: member.acknowledged + sent,
             acknowledged: member.acknowledged,
@@ -358,6 +366,7 @@ impl ShareGroup {
     pub(super) fn next_batch(&mut self, id: CursorId, batch: &mut Vec<Bytes>) -> FrameBatchSize {
         let skipped = self.skipped;
         let Some(member) = self.member(id) else { return FrameBatchSize::default() };
+
         let first = member.given.len() - member.unsent;
         let mut taken = FrameBatchSize::default();
         if member.unsent > 0 && skipped > 0 {
@@ -371,7 +380,9 @@ impl ShareGroup {
             taken.frames += 1;
             taken.payload_bytes += frame.payload_bytes;
         }
-        (member.unsent, member.writing) = (0, taken.frames);
+
+        member.unsent = 0;
+        member.writing = taken.frames;
         if taken.frames > 0 {
             self.skipped = 0;
         }

@@ -28,6 +28,7 @@ impl<D> Sink<D> for Producer<D> {
         if self.closed {
             return Err(SendError::Closed(Some(item)));
         }
+
         let core = &self.handle.core;
         let sent = self.with_encoded(&item, |frame| {
             core.push(frame, CapacityCheck::Nobody, PushMode::Gather)
@@ -52,6 +53,7 @@ impl<D> Sink<D> for Producer<D> {
             // The target of a cancelled flush does not cover the newer items.
             this.flushing = None;
         }
+
         let written = ready!(this.handle.core.poll_written(&mut this.flushing, &mut this.key, cx));
         Poll::Ready(if written { Ok(()) } else { Err(SendError::Closed(None)) })
     }

@@ -81,9 +81,13 @@ impl Subscriber {
         if request.has_type(ours) {
             return Ok(());
         }
-        let can_read = match request.layout.and_then(|_| ours.layout()) {
-            Some(layout) => self.request_verdict(ProducerMessage::layout(layout)).await,
-            None => Ok(false),
+
+        let can_read = if request.layout.is_some()
+            && let Some(layout) = ours.layout()
+        {
+            self.request_verdict(ProducerMessage::layout(layout)).await
+        } else {
+            Ok(false)
         };
         let refusal = match can_read {
             Ok(true) => return Ok(()),
@@ -93,6 +97,7 @@ impl Subscriber {
             }
             Err(reason) => SubscribeRefusal::new(reason),
         };
+
         core.meter.rejected(refusal.reason());
         Err(refusal)
     }
@@ -122,12 +127,10 @@ impl Subscriber {
             is_member: request.group.is_some(),
             reads_requests: request.reads_requests,
         };
+
         let (reply, response) = oneshot::channel();
-        let response = match core.requests.unbounded_send(SubscriberRequest::Join(Box::new(Join {
-            peer,
-            request,
-            reply,
-        }))) {
+        let join = SubscriberRequest::Join(Box::new(Join { peer, request, reply }));
+        let response = match core.requests.unbounded_send(join) {
             Ok(()) => response.await.ok(),
             Err(_) => None,
         };
@@ -136,6 +139,7 @@ impl Subscriber {
             Some(Err(denied)) => return self.wait_for_change(denied).await,
             None => return self.refuse(SubscribeRefusal::new(CloseReason::StreamNotFound)).await,
         };
+
         match self.attach(&core, &mut permit, slot).await {
             Ok(outlet) => {
                 let end = self.run(&core, &mut permit, &outlet, role).await;
@@ -156,10 +160,12 @@ impl Subscriber {
         let Some(invitation) = invitation else {
             return self.refuse(SubscribeRefusal::new(reason)).await;
         };
+
         tracing::debug!(peer = %self.link.peer().fmt_short(), %reason, "refused for now");
         if self.send(&ProducerMessage::Refused(SubscribeRefusal::new(reason))).await.is_err() {
             return;
         }
+
         let changed = tokio::select! {
             changed = timeout(WAIT_FOR_CHANGE, invitation) => matches!(changed, Ok(Ok(()))),
             // A refused consumer sends nothing, so any result means that it has left.
@@ -187,6 +193,7 @@ impl Subscriber {
             _ = self.reader.next_bytes() => return Err(CloseReason::Cancelled),
             reason = &mut permit.ended => return Err(reason.unwrap_or(CloseReason::StreamNotFound)),
         };
+
         let (reply, attached) = oneshot::channel();
         let attach =
             SubscriberRequest::Attach(Box::new(Attach { number: permit.number, stream, reply }));
@@ -194,13 +201,14 @@ impl Subscriber {
         core.requests.unbounded_send(attach).map_err(|_| ended)?;
         let AttachResponse { outlet, from: RingPosition { frames: next, .. } } =
             attached.await.map_err(|_| ended)?;
+
         let accepted =
             ProducerMessage::Accepted(protocol::StreamOffset { epoch: core.epoch, next });
-        let sent = self.send(&accepted).await;
-        if let Err(end) = &sent {
+        if let Err(end) = self.send(&accepted).await {
             permit.cause = end.cause();
+            return Err(CloseReason::Cancelled);
         }
-        sent.map(|()| outlet).map_err(|_| CloseReason::Cancelled)
+        Ok(outlet)
     }
 
     async fn run(
@@ -246,6 +254,7 @@ impl Subscriber {
                 return outlet.reset(CloseReason::Cancelled);
             }
         }
+
         let ended = ProducerMessage::Ended { code: CloseReason::StreamNotFound.code() };
         // If this fails, the acknowledgements end as well.
         if self.send(&ended).await.is_ok() {
@@ -260,6 +269,7 @@ impl Subscriber {
             () = stalled(core, outlet) => End::Cut(CloseReason::TooSlow),
             Ok(reason) = &mut permit.ended, if !permit.ended.is_terminated() => End::Cut(reason),
         };
+
         permit.cause = end.cause();
         if let End::Cut(reason) = end {
             outlet.reset(reason);

@@ -60,6 +60,7 @@ impl TapBuffers {
             if batch.items.is_empty() && batch.missed == 0 {
                 tap.filled.notify_one();
             }
+
             if batch.items.len() < tap.capacity && batch.bytes + item.len() <= MAX_TAP_BYTES {
                 batch.bytes += item.len();
                 batch.items.push(copy.get_or_insert_with(|| Bytes::copy_from_slice(item)).clone());
@@ -90,7 +91,9 @@ impl ProducerTap {
         self.core.with_taps(|taps| {
             taps.0.retain(|tap| tap.strong_count() > 0);
             let has_capacity = taps.0.len() < MAX_TAPS;
-            taps.0.extend(has_capacity.then(|| Arc::downgrade(&self.buffer)));
+            if has_capacity {
+                taps.0.push(Arc::downgrade(&self.buffer));
+            }
             has_capacity
         })
     }

@@ -23,11 +23,13 @@ impl WaitList {
     /// Adds a consumer, and returns the receiver of its invitation; `None` if the list is full.
     pub(super) fn push(&mut self, peer: PeerInfo) -> Option<oneshot::Receiver<()>> {
         self.prune();
-        (self.0.len() < MAX_WAITING).then(|| {
-            let (sender, receiver) = oneshot::channel();
-            self.0.push((peer, sender));
-            receiver
-        })
+        if self.0.len() >= MAX_WAITING {
+            return None;
+        }
+
+        let (sender, receiver) = oneshot::channel();
+        self.0.push((peer, sender));
+        Some(receiver)
     }
 
     pub(super) fn peers_mut(&mut self) -> impl Iterator<Item = &mut PeerInfo> {
@@ -45,7 +47,8 @@ impl WaitList {
     /// Names the waiting consumers for a log line; `None` if there are none.
     pub(super) fn describe(&mut self) -> Option<String> {
         self.prune();
-        let peer = self.0.first()?.0.id().fmt_short();
+        let (first, _) = self.0.first()?;
+        let peer = first.id().fmt_short();
         let others = self.0.len() - 1;
         Some(if others == 0 { peer.to_string() } else { format!("{peer} and {others} more") })
     }

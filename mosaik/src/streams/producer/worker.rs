@@ -88,10 +88,12 @@ impl Worker {
         let closing = self.core.closing.clone();
         let mut reviews = ReviewTimer::default();
         let has_validators = !self.core.config.ticket_validators.is_empty();
+
         loop {
             if closing.is_cancelled() && self.members.is_empty() {
                 return;
             }
+
             let next_release = self.reservations.next_expiry();
             let watched = !(self.members.is_empty() && self.waiting.is_empty());
             let served = self.members.values().filter(|member| member.end.is_some());
@@ -112,6 +114,7 @@ impl Worker {
                 }
                 Some(()) = OptionFuture::from(next_release.map(sleep_until)) => self.release_expired(),
             }
+
             if closing.is_cancelled() {
                 self.core.close();
                 self.waiting.clear();
@@ -159,6 +162,7 @@ impl Worker {
         if refused.is_none() && self.core.has_mismatch() && !self.absence.has_connected() {
             return self.absence.close();
         }
+
         let reason = refused.map(|who| {
             format!(
                 "refused {who}; see the conditions and tickets that this producer was built with"
@@ -181,6 +185,7 @@ impl Worker {
             Ok(until) => until,
             Err(denial) => return Err(self.deny(reason_of(denial), peer)),
         };
+
         // A consumer that returns before its old connection is found broken counts once.
         let others = self.members.values().filter(|member| member.key != key).count();
         if others >= config.max_consumers {
@@ -191,6 +196,7 @@ impl Worker {
             self.core.meter.rejected(reason);
             return Err(PermitRefusal { reason, invitation: None });
         }
+
         let config = &self.core.config;
         let channel = Arc::new(Channel {
             stream: config.stream_id,
@@ -202,6 +208,7 @@ impl Worker {
         });
         let (info, state) = ChannelInfo::new(channel.clone(), peer.as_ref().clone());
         let (end, ended) = oneshot::channel();
+
         let number = self.next_number;
         self.next_number += 1;
         let start = match request.from {
@@ -224,6 +231,7 @@ impl Worker {
             suspect: false,
             counts_losses: request.reads_requests,
         };
+
         self.members.insert(number, Box::new(member));
         self.publish();
         let requests = self.core.requests.clone();
@@ -235,12 +243,14 @@ impl Worker {
     fn has_permit_for(&mut self, key: ConsumerKey, group: Option<UniqueId>) -> bool {
         let (peer, consumer) = key;
         // Do not count consumers that are being cut, or the one that this request replaces.
-        let served = self.members.values().filter(|it| it.key.0 == peer && it.end.is_some());
-        let (own, served): (Vec<_>, Vec<_>) = served.partition(|it| it.key.1 == consumer);
+        let served =
+            self.members.values().filter(|member| member.key.0 == peer && member.end.is_some());
+        let (own, served): (Vec<_>, Vec<_>) = served.partition(|member| member.key.1 == consumer);
         let served = served.len() + own.len().saturating_sub(1);
         if served + self.reservations.count_competing(key, group) < MAX_PERMITS {
             return true;
         }
+
         let Some(oldest) = self.reservations.take_competing(key, group) else { return false };
         release(&self.core, [oldest], LossCause::Disconnected);
         true
@@ -251,6 +261,7 @@ impl Worker {
         if !self.slow.contains(peer) {
             return false;
         }
+
         let mut members = self.members.values().filter(|member| member.key.0 == *peer);
         let caught_up = members.any(|member| member.has_caught_up(&self.core));
         if caught_up {
@@ -269,6 +280,7 @@ impl Worker {
         let suspect = self.is_suspect(&key.0);
         let member = self.members.get_mut(&number)?;
         member.suspect = suspect;
+
         let mut attached = None;
         let channel = member.channel.clone();
         let from = self.core.join(member.start, member.recipient(), suspect, |cursor| {
@@ -277,10 +289,12 @@ impl Worker {
             outlet
         });
         member.outlet.clone_from(&attached);
+
         member.channel.stats.start();
         member.state.send_replace(State::Connected);
         self.core.meter.accepted();
         tracing::debug!(stream = %self.core.config.name, peer = %member.key.0.fmt_short(), "subscribed");
+
         let group = member.group;
         self.supersede(key, number);
         if let Some(group) = group {
@@ -305,7 +319,9 @@ impl Worker {
                 && let Some(end) = member.end.take()
             {
                 // Remove the cursor now, so that senders do not wait for its task to notice.
-                member.outlet.iter().for_each(|outlet| core.remove_without_loss(outlet.cursor()));
+                if let Some(outlet) = &member.outlet {
+                    core.remove_without_loss(outlet.cursor());
+                }
                 member.state.send_replace(State::Terminated);
                 let _ = end.send(CloseReason::Duplicate);
             }
@@ -385,11 +401,13 @@ impl Worker {
             member.info.set_peer(entry.clone());
             member.reauthorize(&self.core.config, &self.discovery);
         }
+
         for peer in self.waiting.peers_mut() {
             if let Some(entry) = catalog.get(peer.id()) {
                 *peer = PeerInfo::new(entry.clone(), rtt(peer));
             }
         }
+
         if changed {
             self.publish();
         }
@@ -400,8 +418,9 @@ impl Worker {
     fn reauthorize_expiring(&mut self, by: Expiration) {
         // Renewed tickets may be in the catalog already.
         self.review();
-        let expired = self.members.values_mut().filter(|member| member.until <= by);
-        expired.for_each(|member| member.reauthorize(&self.core.config, &self.discovery));
+        for member in self.members.values_mut().filter(|member| member.until <= by) {
+            member.reauthorize(&self.core.config, &self.discovery);
+        }
     }
 
     /// Invites the waiting consumers that would now be admitted.

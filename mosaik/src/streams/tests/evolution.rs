@@ -118,7 +118,7 @@ async fn unread_items_keep_their_version_when_the_producer_restarts_with_another
 async fn retained_and_resumed_items_are_converted() {
     let n = nodes(2).await;
     let producer = n[0].streams().producer::<Old>().with_stream_id(STREAM).retain(8);
-    let producer = producer.online_when(|it| it.minimum_of(0)).build().unwrap();
+    let producer = producer.online_when(|conditions| conditions.minimum_of(0)).build().unwrap();
     soon(producer.send(old(1))).await.unwrap();
     let mut consumer = consumer::<New>(&n[1]).build();
     assert_eq!(soon(consumer.recv()).await, Some(new(1)));
@@ -141,11 +141,12 @@ async fn share_group_has_members_of_both_versions() {
     for probe in 0..100 {
         producer.send(new(probe)).await.unwrap();
     }
-    let (olds, news) = (olds.map(|it| (it.sensor.into(), true)), news.map(|it| (it.probe, false)));
+    let olds = olds.map(|item| (item.sensor.into(), true));
+    let news = news.map(|item| (item.probe, false));
     let mut taken: Vec<_> = soon(futures::stream::select(olds, news).take(100).collect()).await;
     taken.sort_unstable();
-    assert!(taken.iter().map(|it| it.0).eq(0..100), "{taken:?}");
-    assert!(taken.iter().any(|it| it.1) && taken.iter().any(|it| !it.1), "{taken:?}");
+    assert!(taken.iter().map(|item| item.0).eq(0..100), "{taken:?}");
+    assert!(taken.iter().any(|item| item.1) && taken.iter().any(|item| !item.1), "{taken:?}");
 }
 
 #[tokio::test(start_paused = true)]

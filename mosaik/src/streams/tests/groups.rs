@@ -217,7 +217,7 @@ async fn dropped_producer_redelivers_a_lost_members_items() {
     drop(lost);
     let second = all(&mut stays).await;
     assert!(second.iter().all(|delivery| delivery.redelivered));
-    let mut seen: Vec<_> = first.into_iter().chain(second).map(|it| it.datum).collect();
+    let mut seen: Vec<_> = first.into_iter().chain(second).map(|delivery| delivery.datum).collect();
     seen.sort_unstable();
     assert_eq!(seen, (0..100).collect::<Vec<_>>());
 }

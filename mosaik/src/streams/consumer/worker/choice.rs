@@ -63,6 +63,7 @@ impl Choice {
             }
             false => rtt.unwrap_or(UNKNOWN),
         };
+
         let avoided_until = self.producers.get(&peer).and_then(|known| known.avoided_until);
         self.producers.insert(peer, ProducerCandidate { entry, rank, distance, avoided_until });
     }
@@ -98,19 +99,23 @@ impl Choice {
         for producer in self.producers.values_mut() {
             producer.avoided_until.take_if(|until| *until <= now);
         }
-        let is_avoided = |it: &ProducerCandidate| it.avoided_until.is_some();
-        let order =
-            |it: &&ProducerCandidate| (is_avoided(it), it.rank, it.distance, *it.entry.id());
+
+        let is_avoided = |producer: &ProducerCandidate| producer.avoided_until.is_some();
+        let order = |producer: &&ProducerCandidate| {
+            (is_avoided(producer), producer.rank, producer.distance, *producer.entry.id())
+        };
         let Some(best) = self.producers.values().min_by_key(order) else {
             self.better = None;
             return None;
         };
+
         let peer = *best.entry.id();
         let followed = followed.and_then(|followed| self.producers.get(followed));
         let Some(followed) = followed.filter(|followed| followed.entry.id() != &peer) else {
             self.better = None;
             return Some(best.entry.clone());
         };
+
         let is_other = (is_avoided(followed), followed.rank) > (is_avoided(best), best.rank);
         let is_nearer = match self.preferences.is_spread() {
             true => true,
@@ -119,7 +124,11 @@ impl Choice {
                     && best.distance + NOISE <= followed.distance
             }
         };
-        let since = self.better.filter(|(better, _)| *better == peer).map_or(now, |(_, at)| at);
+
+        let since = match self.better {
+            Some((better, since)) if better == peer => since,
+            _ => now,
+        };
         let is_steady = is_nearer && now >= since + STEADY;
         self.better = (is_nearer && !is_other && !is_steady).then_some((peer, since));
         Some(if is_other || is_steady { best.entry.clone() } else { followed.entry.clone() })
@@ -127,7 +136,7 @@ impl Choice {
 
     /// The next time at which the choice can change without new input.
     pub(super) fn next_choice(&self) -> Option<Instant> {
-        let avoided = self.producers.values().filter_map(|it| it.avoided_until);
+        let avoided = self.producers.values().filter_map(|producer| producer.avoided_until);
         self.better.map(|(_, since)| since + STEADY).into_iter().chain(avoided).min()
     }
 }

@@ -71,7 +71,8 @@ impl ProducerDialQueue {
 
     /// Removes and returns the first producer.
     pub(super) fn next(&mut self) -> Option<(PeerEntry, u32)> {
-        let peer = *self.order.first_key_value()?.1.id();
+        let (_, first) = self.order.first_key_value()?;
+        let peer = *first.id();
         self.remove(&peer)
     }
 
@@ -88,6 +89,7 @@ impl ProducerDialQueue {
         if dials.clone().count() + probes < MAX_DIALS {
             return Some(DialSlot::Free);
         }
+
         let (attempts, peer) = dials.max()?;
         if least >= attempts || least > 0 && now < self.next_exchange {
             return None;

@@ -57,6 +57,7 @@ impl ConsumerLog {
             return;
         }
         self.logged.push((*producer, discriminant(error)));
+
         let stream = &self.stream;
         let producer = producer.fmt_short();
         let advice = advice.map(|advice| format!("{advice}; or ")).unwrap_or_default();
@@ -82,6 +83,7 @@ impl ConsumerLog {
         if refusals.values().any(|error| self.is_logged(error)) {
             return self.absence.close();
         }
+
         let reason = match refusals.first_key_value() {
             _ if count == 0 && is_local => Some(
                 "its only producer is on this node; build the consumer with `include_local` to \

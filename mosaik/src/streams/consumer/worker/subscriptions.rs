@@ -66,8 +66,8 @@ impl SubscriptionTable {
 
     /// The producers that have not been reached yet, each with its failed attempts.
     pub(super) fn dials(&self) -> impl Iterator<Item = (u32, PeerId)> + Clone {
-        let open = self.by_peer.iter().filter(|(_, it)| it.dial.is_open());
-        open.map(|(peer, it)| (it.attempts, *peer))
+        let open = self.by_peer.iter().filter(|(_, handle)| handle.dial.is_open());
+        open.map(|(peer, handle)| (handle.attempts, *peer))
     }
 
     /// Adds a subscription. Returns its number, and the ends that belong to its task.
@@ -79,9 +79,10 @@ impl SubscriptionTable {
         task: Tasks,
     ) -> (u64, watch::Receiver<Option<PeerEntry>>, ProducerDialRace) {
         let number = self.next_number;
+        self.next_number += 1;
+
         let id = *entry.id();
         let dial = ProducerDialRace::default();
-        self.next_number += 1;
         let (peer, receiver) = watch::channel(Some(entry.clone()));
         let handle =
             SubscriptionHandle { number, entry, peer, until, dial: dial.clone(), attempts, task };
@@ -93,18 +94,24 @@ impl SubscriptionTable {
     pub(super) fn update(&mut self, entry: PeerEntry, until: Expiration) -> bool {
         let peer = *entry.id();
         let Some(handle) = self.by_peer.get_mut(&peer) else { return false };
-        (handle.until, handle.entry) = (until, entry.clone());
+        handle.until = until;
+        handle.entry = entry.clone();
         handle.peer.send_replace(Some(entry.clone()));
-        let channel = self.channels.get_mut(&handle.number);
-        let Some(channel) = channel.filter(|it| it.producer_id() == &peer) else { return false };
-        channel.set_peer(entry);
-        true
+
+        match self.channels.get_mut(&handle.number) {
+            Some(channel) if channel.producer_id() == &peer => {
+                channel.set_peer(entry);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Renews the access of a draining producer, which is not subscribed to again.
     pub(super) fn renew(&mut self, entry: PeerEntry, until: Expiration) {
         if let Some(handle) = self.by_peer.get_mut(entry.id()) {
-            (handle.until, handle.entry) = (until, entry);
+            handle.until = until;
+            handle.entry = entry;
         }
     }
 
@@ -124,13 +131,18 @@ impl SubscriptionTable {
 
     /// Counts a failed dial. Returns false if the subscription is not that producer's.
     pub(super) fn count_failed_dial(&mut self, number: u64, peer: &PeerId) -> bool {
-        let handle = self.by_peer.get_mut(peer).filter(|it| it.number == number);
-        handle.map(|it| it.attempts = it.attempts.saturating_add(1)).is_some()
+        match self.by_peer.get_mut(peer) {
+            Some(handle) if handle.number == number => {
+                handle.attempts = handle.attempts.saturating_add(1);
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Sets or clears a channel. Returns false, and does nothing, if its subscription is gone.
     pub(super) fn set_channel(&mut self, number: u64, channel: Option<ChannelInfo>) -> bool {
-        if self.iter().all(|it| it.number != number) {
+        if self.iter().all(|handle| handle.number != number) {
             return false;
         }
         match channel {
@@ -143,7 +155,8 @@ impl SubscriptionTable {
     /// Cancels a subscription unless its producer was reached. Returns the record if the producer
     /// is to be dialled again.
     pub(super) fn give_up(&mut self, peer: PeerId) -> Option<PeerEntry> {
-        let (_, handle) = self.by_peer.extract_if(peer..=peer, |_, it| it.dial.give_up()).next()?;
+        let (_, handle) =
+            self.by_peer.extract_if(peer..=peer, |_, handle| handle.dial.give_up()).next()?;
         handle.task.cancel();
         handle.peer.borrow().clone()
     }
@@ -158,7 +171,8 @@ impl SubscriptionTable {
     /// Removes a subscription whose task has ended. Returns its producer, with the record if that
     /// announces the stream again.
     pub(super) fn remove_ended(&mut self, number: u64) -> Option<(PeerId, Option<PeerEntry>)> {
-        let (peer, handle) = self.by_peer.extract_if(.., |_, it| it.number == number).next()?;
+        let (peer, handle) =
+            self.by_peer.extract_if(.., |_, handle| handle.number == number).next()?;
         Some((peer, handle.peer.borrow().clone()))
     }
 }

@@ -39,20 +39,23 @@ async fn expiry_check_uses_the_renewed_ticket() {
     let entry = || discovery.catalog().get(&peer).cloned();
     let knows = |ticket: &Ticket| {
         discovery.want_tickets(peer);
-        entry().is_some_and(|it| it.tickets().values().any(|known| known == ticket))
+        entry().is_some_and(|record| record.tickets().values().any(|known| known == ticket))
     };
     let now = discovery.date();
     let (old, new) = [20, 2000].map(|s| valid_until(now + Duration::from_secs(s))).into();
     n[1].discovery().add_ticket(old.clone()).unwrap();
-    until(|| knows(&old) && entry().is_some_and(|it| it.streams().contains(&"stream".into())))
-        .await;
+    until(|| {
+        knows(&old) && entry().is_some_and(|record| record.streams().contains(&"stream".into()))
+    })
+    .await;
 
     let mut config = ConsumerConfig::new("stream".into(), None);
     config.ticket_validators.push(Arc::new(Dated));
     let mut worker = worker(&n[0], config);
     worker.follow_if_eligible(entry().unwrap(), 0);
-    let followed =
-        |worker: &Worker| worker.subscriptions.get(&peer).map(|it| (it.number, it.until));
+    let followed = |worker: &Worker| {
+        worker.subscriptions.get(&peer).map(|handle| (handle.number, handle.until))
+    };
     let before = followed(&worker).expect("its ticket is valid");
     n[1].discovery().replace_ticket(new.clone()).unwrap();
     until(|| knows(&new)).await;

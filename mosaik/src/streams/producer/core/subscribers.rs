@@ -14,7 +14,7 @@ use crate::{
         OnLag,
         dispatcher::LagImpact,
         losses::{LossCause, Recipient},
-        outlet::{SubscriberOutlet, SubscriberOutlets},
+        outlet::SubscriberOutlet,
         ring::{CursorId, CursorStart, RingPosition, SubscriberProgress},
         share_group::ShareGroup,
     },
@@ -48,6 +48,7 @@ impl ProducerState {
             state.sending.put_on_probation(cursor);
         }
         state.outlets.add(outlet(cursor));
+
         // A suspect that is the only member of a kept group unblocks the producer.
         self.after_progress(state);
         from
@@ -149,9 +150,12 @@ impl ProducerState {
         if let Some(group) = state.sending.group_of(cursor) {
             group.set_idle(cursor, is_idle);
         }
+
         let others = state.sending.acknowledge(cursor, frames).then(|| state.outlets.clone());
         self.after_progress(state);
-        others.iter().for_each(SubscriberOutlets::wake);
+        if let Some(others) = others {
+            others.wake();
+        }
     }
 
     pub(in crate::streams::producer) fn progress(

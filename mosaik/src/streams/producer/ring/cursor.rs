@@ -117,6 +117,7 @@ impl RingCursor {
         if self.skipped > 0 {
             batch.push(FrameMark::Skipped(std::mem::take(&mut self.skipped)).encode());
         }
+
         // A cursor never points before the first segment: the ring keeps what it has not taken.
         let skip = usize::try_from(self.next - log.first).unwrap_or(usize::MAX);
         let mut sum = FrameBatchSize::default();
@@ -133,6 +134,7 @@ impl RingCursor {
             self.next += 1;
             self.taken = segment.end;
         }
+
         self.writes.wrote(self.taken.frames);
         sum
     }
@@ -155,6 +157,7 @@ impl RingCursor {
                     segment.mark_delivered(before, self.taken.frames);
                     break 'segments;
                 }
+
                 frames.push(ShareGroupFrame {
                     number: self.taken.frames,
                     bytes: rest.split_to(whole),
@@ -168,6 +171,7 @@ impl RingCursor {
             segment.mark_delivered(before, self.taken.frames);
             self.next += 1;
         }
+
         self.written = self.taken;
         self.acknowledged = self.taken.frames;
         self.unacknowledged = self.next;
@@ -179,8 +183,10 @@ impl RingCursor {
         let (next, position) = log.locate(self.acknowledged);
         self.held = true;
         self.writes.forget();
-        (self.next, self.unacknowledged) = (next, next);
-        (self.taken, self.written) = (position, position);
+        self.next = next;
+        self.unacknowledged = next;
+        self.taken = position;
+        self.written = position;
     }
 
     /// Marks the frames before `frames` as delivered. Returns false if none of them is new.
@@ -190,9 +196,11 @@ impl RingCursor {
         if acknowledged == self.acknowledged {
             return false;
         }
+
         let before = std::mem::replace(&mut self.acknowledged, acknowledged);
         self.probation.take_if(|from| acknowledged > *from);
         self.writes.acknowledged(acknowledged);
+
         while let Some(segment) = self
             .unacknowledged
             .checked_sub(log.first)
@@ -213,6 +221,7 @@ impl RingCursor {
         let half = |head: u64, window: usize| head.saturating_sub(window as u64 / 2);
         let frames = half(log.head.frames, window.frames);
         let bytes = half(log.head.bytes, window.bytes);
+
         let before = self.taken.frames;
         while self.next + 1 < log.end()
             && (self.taken.frames < frames || self.taken.bytes < bytes)
@@ -221,6 +230,7 @@ impl RingCursor {
             self.taken = segment.end;
             self.next += 1;
         }
+
         let skipped = self.taken.frames - before;
         self.skipped += skipped;
         if self.held {

@@ -20,7 +20,8 @@ pub(in crate::streams::producer) struct Overrun {
 
 impl FrameRing {
     pub(super) fn find_limits(&mut self) {
-        (self.limit, self.soft_limit) = (RingPosition::END, RingPosition::END);
+        self.limit = RingPosition::END;
+        self.soft_limit = RingPosition::END;
         for at in 0..self.cursors.len() {
             self.cursors[at].slack = self.slack_of(&self.cursors[at]);
 
@@ -31,6 +32,7 @@ impl FrameRing {
                 self.soft_limit = self.soft_limit.min(cursor.taken.plus(self.soft_window(cursor)));
             }
         }
+
         self.was_full = !self.has_capacity() || (self.was_full && !self.is_half_free());
     }
 

@@ -191,6 +191,7 @@ impl FrameRing {
         frame[headroom - prefix_length..headroom].copy_from_slice(&prefix[..prefix_length]);
         let mut bytes = frame.freeze().slice(headroom - prefix_length..);
         let length = bytes.len();
+
         if self.keeps() {
             self.log.cut_segment();
             self.advance(length);
@@ -259,6 +260,7 @@ impl FrameRing {
                 owed = owed.min(cursor.unacknowledged);
             }
         }
+
         while let Some(oldest) = self.log.segments.front() {
             let start = oldest.start();
             let bytes = self.log.head.bytes - start.bytes;
@@ -272,6 +274,7 @@ impl FrameRing {
             }
             self.log.release_oldest();
         }
+
         for cursor in &mut self.cursors {
             cursor.unacknowledged = cursor.unacknowledged.max(self.log.first);
         }
@@ -288,6 +291,7 @@ impl FrameRing {
             CursorStart::At(_) | CursorStart::Retained => retained,
             CursorStart::Live => self.log.head.frames,
         };
+
         let (next, at) = self.log.locate(from);
         let id = self.new_id();
         let mut cursor = RingCursor::new(id, next, at, start == CursorStart::Live);
@@ -295,6 +299,7 @@ impl FrameRing {
             // The others do not wait until it has caught up.
             cursor.slack = RingPosition::END;
         }
+
         self.cursors.push(cursor);
         self.roll();
         (id, at)
@@ -306,6 +311,7 @@ impl FrameRing {
         let Some(at) = self.find(id).filter(|at| self.cursors[*at].taken != self.log.head) else {
             return (Vec::new(), 0);
         };
+
         self.log.cut_segment();
         let pulled = self.cursors[at].pull(&mut self.log, capacity);
         self.roll();
@@ -443,6 +449,7 @@ impl FrameRing {
         let Some(at) = self.find(id) else { return FrameBatchSize::default() };
         let moved = self.cursors[at].written != self.cursors[at].taken;
         self.cursors[at].written = self.cursors[at].taken;
+
         let cursor = &self.cursors[at];
         let nothing = cursor.taken == self.log.head || (!last && cursor.holds_back(self.log.head));
         let taken = if nothing {
@@ -451,6 +458,7 @@ impl FrameRing {
             self.log.cut_segment();
             self.cursors[at].take(&self.log, batch)
         };
+
         if moved || taken.frames > 0 {
             self.roll();
         }

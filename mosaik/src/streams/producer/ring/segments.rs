@@ -35,6 +35,7 @@ impl Segment {
         if from.frames <= start.frames {
             return (self.bytes.clone(), self.taken);
         }
+
         let offset = usize::try_from(from.bytes - start.bytes).unwrap_or(usize::MAX);
         let rest = self.bytes.slice(offset.min(self.bytes.len())..);
         let payload_bytes = frames::lengths(&rest).map(|(_, length)| length).sum();
@@ -147,6 +148,7 @@ impl SegmentLog {
         if !oldest.delivered.contains(&false) {
             return;
         }
+
         let mut bytes = oldest.bytes;
         for delivered in oldest.delivered {
             let Some((whole, length)) = frames::first_length(&bytes) else { return };
@@ -163,6 +165,7 @@ impl SegmentLog {
         let at = self.segments.partition_point(|segment| segment.end.frames <= frames);
         let number = self.first + at as u64;
         let Some(segment) = self.segments.get(at) else { return (number, self.head) };
+
         let mut position = segment.start();
         for (whole, _) in frames::lengths(&segment.bytes) {
             if position.frames >= frames {

@@ -83,10 +83,12 @@ impl ShareGroup {
     ) -> bool {
         let Some(member) = self.member(id) else { return false };
         let Some(timer) = &mut member.recall else { return false };
-        let Some((_, since)) = timer.assigned.filter(|(count, _)| member.acknowledged < *count)
-        else {
-            timer.assigned = Some((member.acknowledged + member.given.len() as u64, now));
-            return false;
+        let since = match timer.assigned {
+            Some((count, since)) if member.acknowledged < count => since,
+            _ => {
+                timer.assigned = Some((member.acknowledged + member.given.len() as u64, now));
+                return false;
+            }
         };
 
         let waited = now - since;

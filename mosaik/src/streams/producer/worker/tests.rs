@@ -25,7 +25,9 @@ async fn expiry_check_uses_the_renewed_ticket() {
     let knows = |ticket: &Ticket| {
         let catalog = discovery.catalog();
         discovery.want_tickets(peer);
-        catalog.get(&peer).is_some_and(|it| it.tickets().iter().any(|(_, known)| known == ticket))
+        catalog
+            .get(&peer)
+            .is_some_and(|record| record.tickets().iter().any(|(_, known)| known == ticket))
     };
     let (old, new) = [20, 2000].map(|s| valid_until(now + Duration::from_secs(s))).into();
     n[1].discovery().add_ticket(old.clone()).unwrap();
