@@ -38,6 +38,7 @@ impl HandlerAccess {
         if validators.is_empty() {
             return Self(None);
         }
+
         let validators = validators.clone();
         let discovery = discovery.clone();
         // The first review replaces this date.

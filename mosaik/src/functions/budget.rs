@@ -39,6 +39,7 @@ impl RequestBudget {
         if size == 1 {
             return Some(RequestReservation { _permit, counted: None });
         }
+
         let key = (*caller, length > SHORT_BYTES);
         let mut totals = self.by_peer.lock();
         let taken = totals.entry(key).or_default();
@@ -47,6 +48,7 @@ impl RequestBudget {
         }
         *taken += size;
         drop(totals);
+
         Some(RequestReservation { _permit, counted: Some((&self.by_peer, key, size)) })
     }
 }
@@ -106,9 +108,11 @@ impl ResponseBudget {
             if !fits(unread, self.total.load(Relaxed) + bytes, 2) {
                 return None;
             }
+
             by_peer.insert(*caller, unread);
             self.total.fetch_add(bytes, Relaxed);
         }
+
         Some(ResponseReservation { budget: self, caller, bytes })
     }
 }
@@ -146,11 +150,11 @@ mod tests {
     fn unread_responses_are_bounded_for_each_peer_and_for_the_node() {
         const MIB: usize = 1 << 20;
         let budget = ResponseBudget::default();
-        let peers = [1, 2, 3, 4, 5].map(|it| iroh::SecretKey::from_bytes(&[it; 32]).public());
+        let peers = [1, 2, 3, 4, 5].map(|seed| iroh::SecretKey::from_bytes(&[seed; 32]).public());
         let fill = |peer| Vec::from_iter((0..2000).map_while(|_| budget.reserve(peer, MIB)));
         let held = peers.each_ref().map(fill);
         assert_eq!(held.each_ref().map(Vec::len), [256, 256, 256, 256, 2]);
-        assert_eq!(peers.map(|it| budget.admits(&it)), [false, false, false, false, true]);
+        assert_eq!(peers.map(|peer| budget.admits(&peer)), [false, false, false, false, true]);
         drop(held);
         assert!(budget.admits(&peers[0]) && budget.by_peer.lock().is_empty());
     }

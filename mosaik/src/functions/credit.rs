@@ -75,6 +75,7 @@ impl CreditGranter {
             }
             exchange.push(granted.encode()).await?;
         }
+
         Ok(Self {
             streams: streams.clone(),
             _unlimited: unlimited,
@@ -97,6 +98,7 @@ impl CreditGranter {
             MIN_WINDOW.max(SHARED_BYTES / Arc::strong_count(&self.streams.unlimited) as u64);
         self.granted =
             StreamPosition { items: self.received.items + 1, bytes: self.received.bytes + window };
+
         // The handler may have finished. The stream of items reports any other cause.
         if exchange.push(self.granted.encode()).await.is_ok() {
             let _ = exchange.flush().await;

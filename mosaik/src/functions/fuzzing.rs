@@ -7,7 +7,9 @@ use super::{
     report::FunctionProfile,
 };
 use crate::{
-    schema::fuzzing::encoded, test_hooks::decoder::Decoder, trace::TraceContext,
+    schema::{evolution::Fidelity, fuzzing::encoded},
+    test_hooks::decoder::Decoder,
+    trace::TraceContext,
     transport::decode_message,
 };
 
@@ -33,25 +35,25 @@ pub(crate) fn decoders() -> Vec<Decoder> {
                 .is_none_or(|trace| TraceContext::from_headers(&trace.to_headers()).is_some())
         })
     });
+
     let responses = Decoder::new("functions/response", |bytes| {
         match CallResponseKind::split(&bytes.to_vec().into()) {
-            Some((CallResponseKind::OtherTypes, theirs)) => HandlerTypes::decode(theirs)
-                .map(|theirs| {
-                    CallConversions::plan(
-                        &profile(),
-                        theirs,
-                        crate::schema::evolution::Fidelity::Lossless,
-                    )
-                })
-                .is_some(),
+            Some((CallResponseKind::OtherTypes, theirs)) => {
+                let Some(theirs) = HandlerTypes::decode(theirs) else { return false };
+                // An incompatibility is a valid outcome.
+                let _ = CallConversions::plan(&profile(), theirs, Fidelity::Lossless);
+                true
+            }
             other => other.is_some(),
         }
     });
+
+    let grants =
+        Decoder::new("functions/grant", |bytes| decode_message::<StreamPosition>(bytes).is_ok());
+
     let message =
         |kind: CallResponseKind| kind.with(&"a response".to_owned()).expect("text can be encoded");
     let other = || FunctionProfile::of::<u16, Option<u32>, ()>(None, None).handler_types(1);
-    let grants =
-        Decoder::new("functions/grant", |bytes| decode_message::<StreamPosition>(bytes).is_ok());
     vec![
         grants.sample(encoded(&StreamPosition::default())),
         calls.sample(encoded(&head)).sample(encoded(&CallHeader { unusable: Some(9), ..head })),

@@ -163,6 +163,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         for part in Res::schemas().iter().filter_map(|(_, schema)| schema.unreadable()) {
             tracing::warn!("function {name} has a type with unreadable values: {}", part.text);
         }
+
         let service = Arc::new(ServedFunction {
             former_id,
             intent: self.contract.intent(),
@@ -174,6 +175,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
                 .map(|calls| Semaphore::new(calls.min(Semaphore::MAX_PERMITS))),
             ..ServedFunction::new::<Req, Res, E, _, _, _>(id, name, zone, serve, encode)
         });
+
         let inner = &self.functions.0;
         if !inner.registry.insert(service.clone()) {
             return Err(BuilderError::AlreadyExists);
@@ -183,6 +185,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             registry: inner.registry.clone(),
             types: PhantomData,
         };
+
         // On failure the handler is dropped, which unregisters it.
         service.ids().try_for_each(|id| inner.discovery.add_function(id))?;
         inner.telemetry.add(service);

@@ -123,10 +123,12 @@ impl Functions {
             zones,
             shutdown,
         } = parts;
+
         let rejected = Arc::new(RejectedCallsMeter::default());
         telemetry.add(rejected.clone());
         let registry =
             Arc::new(FunctionRegistry::new(discovery.clone(), rejected, *tasks.ids(), shutdown));
+
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&registry);
         transport.serve(StreamKind::Call, move |link, send, recv| {
@@ -139,6 +141,7 @@ impl Functions {
                 }
             }
         });
+
         Self(Arc::new(FunctionsState {
             liveness: HandlerLiveness::start(&transport, &discovery, &tasks),
             transport,

@@ -72,15 +72,21 @@ impl HandlerTypes {
     /// Encodes the whole response.
     pub(super) fn into_response(mut self) -> Bytes {
         // It is plain data, and all of it can be encoded.
-        let encode = |it: &Self| {
-            schema::encode(&(CallResponseKind::OtherTypes as u8, it)).unwrap_or_default()
+        let encode = |types: &Self| {
+            schema::encode(&(CallResponseKind::OtherTypes as u8, types)).unwrap_or_default()
         };
-        self.layouts = (encode(&self).len() <= MAX_TYPES_BYTES).then_some(self.layouts).flatten();
+
+        if encode(&self).len() > MAX_TYPES_BYTES {
+            self.layouts = None;
+        }
         encode(&self)
     }
 
     pub(super) fn decode(body: &[u8]) -> Option<Self> {
-        (body.len() <= MAX_TYPES_BYTES).then(|| schema::decode_prefix(body).ok())?
+        if body.len() > MAX_TYPES_BYTES {
+            return None;
+        }
+        schema::decode_prefix(body).ok()
     }
 }
 
@@ -130,7 +136,7 @@ impl CallResponseKind {
     pub(super) fn split(message: &Bytes) -> Option<(Self, &[u8])> {
         let (kind, rest) = message.split_first()?;
         let all = [Self::Done, Self::Failed, Self::Streamed, Self::OtherTypes];
-        Some((all.into_iter().find(|it| *it as u8 == *kind)?, rest))
+        Some((all.into_iter().find(|known| *known as u8 == *kind)?, rest))
     }
 }
 

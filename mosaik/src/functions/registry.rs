@@ -154,6 +154,7 @@ impl FunctionRegistry {
         let head =
             exchange.receive_within(ReceiveLimits { bytes: HEAD_BYTES, time: ARRIVAL }).await?;
         let head = head.ok_or(RequestError::NoResponse)?;
+
         let refuse = |exchange: Exchange, reason| {
             self.rejected.count(reason);
             exchange.refuse(reason);
@@ -164,43 +165,56 @@ impl FunctionRegistry {
                 Ok(admitted) => admitted,
                 Err(reason) => return refuse(exchange, reason),
             };
+
         let limits = ReceiveLimits { bytes: length, time: ARRIVAL };
         let mut request = None;
         if length <= SHORT_BYTES {
             request = exchange.receive_within(limits).await?;
         }
+
         if !has_same_types {
             let (types, digest) = service.encoded_types();
             if unusable == Some(*digest) || !exchange.link().supports(Capability::CallTypes) {
                 return refuse(exchange, CloseReason::SchemaMismatch);
             }
+
             // Not counted, since the caller comes again. The sender of a long request waits for a
             // slot and would not read a response, so it asks for the types separately.
-            let types = request.map(|_| types.clone()).ok_or(CloseReason::SchemaMismatch);
+            let types = match request {
+                Some(_) => Ok(types.clone()),
+                None => Err(CloseReason::SchemaMismatch),
+            };
             return Box::pin(exchange.respond(types, Instant::now() + ARRIVAL)).await;
         }
+
         // The permit is held until all is sent, the memory until the function returns.
         let permit = service.permits.as_ref().map(Semaphore::try_acquire).transpose();
-        let reservation =
-            self.budget.reserve(caller, length).filter(|_| self.responses.admits(caller));
+        let reservation = match self.budget.reserve(caller, length) {
+            Some(reservation) if self.responses.admits(caller) => Some(reservation),
+            _ => None,
+        };
         let (Ok(_permit), Some(reservation)) = (permit, reservation) else {
             return refuse(exchange, CloseReason::HandlerBusy);
         };
+
         if length > SHORT_BYTES {
             let left = context.deadline.saturating_duration_since(Instant::now());
             let limits = ReceiveLimits { time: left.clamp(ARRIVAL, LONGEST_TRANSFER), ..limits };
             request = Box::pin(exchange.receive_within(limits)).await?;
         }
         let Some(request) = request else { return refuse(exchange, CloseReason::Timeout) };
+
         let Some(_open) = exchange.accept_lasting() else {
             return refuse(exchange, CloseReason::NoCapacity);
         };
+
         let span = spans::serve(&service.name, &self.ids.with_peer(caller), context.trace.as_ref());
         if span.is_disabled() && context.trace.is_none() {
             return self
                 .respond(caller, exchange, (&service, until, reservation), request, context)
                 .await;
         }
+
         let parent = context.trace.clone();
         let response =
             self.respond(caller, exchange, (&service, until, reservation), request, context);
@@ -219,6 +233,7 @@ impl FunctionRegistry {
     ) -> Result<(), RequestError> {
         let mut working = CallStatsGuard::begin(&service.stats);
         let deadline = context.deadline;
+
         // Cancel the call when the caller's tickets stop being valid.
         let mut access = (!service.validators.is_empty()).then(|| {
             end_of_ticket_access(caller, &service.validators, until, &self.discovery).boxed()
@@ -232,6 +247,7 @@ impl FunctionRegistry {
             },
         };
         drop(reservation);
+
         match served {
             Ok(FunctionOutput::Response(response)) => {
                 let Some(_unread) = self.responses.reserve(caller, response.len()) else {
@@ -244,10 +260,12 @@ impl FunctionRegistry {
                     });
                     return Ok(());
                 };
+
                 working.is_served = true;
                 if response.first() == Some(&(CallResponseKind::Failed as u8)) {
                     service.stats.errors.fetch_add(1, Ordering::Relaxed);
                 }
+
                 let now = Instant::now();
                 let end = deadline.clamp(now + LEAST, now + LONGEST_TRANSFER);
                 exchange.respond(Ok(response), end).await
@@ -271,9 +289,13 @@ impl FunctionRegistry {
             decode_message(head).map_err(|_| CloseReason::ProtocolViolation)?;
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BYTES);
         let length = length.ok_or(CloseReason::ProtocolViolation)?;
+
         let unlisted = self.unlisted(function);
-        let admit = || self.shutdown.admit().ok_or(CloseReason::FunctionNotFound);
-        let work = unlisted.is_none().then(admit).transpose()?;
+        let work = match unlisted {
+            Some(_) => None,
+            None => Some(self.shutdown.admit().ok_or(CloseReason::FunctionNotFound)?),
+        };
+
         let known = self.discovery.catalog().get(caller).cloned();
         let caller = known.ok_or(CloseReason::UnknownPeer)?;
         let service = match unlisted {
@@ -281,10 +303,12 @@ impl FunctionRegistry {
             None => find(&self.services.lock(), function).cloned(),
         };
         let service = service.ok_or(CloseReason::FunctionNotFound)?;
+
         if length > service.max_request_bytes {
             return Err(service.refusals.refuse(caller.id(), "it is too large"));
         }
         let until = self.authorize(&caller, &service)?;
+
         let has_same_types = service.has_types(types);
         let left = LONGEST.min(Duration::from_millis(wait_ms));
         let trace = trace.and_then(TraceContext::checked);
@@ -302,6 +326,7 @@ impl FunctionRegistry {
         if service.is_open() {
             return Ok(Expiration::Never);
         }
+
         let peer = PeerInfo::new(caller.clone(), self.discovery.rtt(caller.id()));
         Requirements { name, require, validators }.authorize(&peer, None, &self.discovery).map_err(
             |denial| match denial {

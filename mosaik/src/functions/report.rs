@@ -76,7 +76,8 @@ impl FunctionProfile {
 
     /// Returns the layouts of request, response and error. The first call traces them.
     pub(super) fn layouts(&self) -> Option<[Arc<Layout>; 3]> {
-        let [request, response, error] = (self.schemas)().map(|(_, it)| it.layout().cloned());
+        let [request, response, error] =
+            (self.schemas)().map(|(_, schema)| schema.layout().cloned());
         Some([request?, response?, error?])
     }
 
@@ -88,23 +89,24 @@ impl FunctionProfile {
 
 impl Functions {
     pub(crate) fn handler_reports(&self, declarations: &mut Declarations) -> Vec<HandlerReport> {
-        let report = |service: Arc<ServedFunction>| {
+        let mut reports = Vec::new();
+        for service in self.0.registry.services() {
             let ServedFunction { id, intent, profile, stats, .. } = &*service;
             let declaration = declarations
                 .declare((*id, intent.as_deref()), profile.zone, (profile.schemas)())
                 .options("max_concurrent", profile.max_concurrent)
                 .options("conditions", Some(service.require.len()).filter(|count| *count > 0))
-                .options("tickets", service.validators.iter().map(|it| it.name()));
-            HandlerReport {
+                .options("tickets", service.validators.iter().map(|validator| validator.name()));
+            reports.push(HandlerReport {
                 declaration,
                 fingerprint: service.types,
                 served: stats.served() as u64,
                 failed: stats.failed() as u64,
                 inflight: stats.inflight() as u64,
                 errors: Some(stats.errors() as u64),
-            }
-        };
-        self.0.registry.services().into_iter().map(report).collect()
+            });
+        }
+        reports
     }
 
     /// Reports one caller for each function and type, since programs often build one for each call.
@@ -112,13 +114,14 @@ impl Functions {
         let mut callers = self.0.callers.open();
         callers.sort_by_key(|caller| (caller.id, caller.types));
         callers.dedup_by_key(|caller| (caller.id, caller.types));
+
         let mut reports = Vec::new();
         for caller in callers {
             let declaration = declarations
                 .declare((caller.id, caller.intent()), caller.zone, (caller.profile.schemas)())
                 .option("timeout", format_args!("{:?}", caller.call_timeout))
                 .options("idempotent", caller.is_idempotent.then_some(true))
-                .options("tickets", caller.validators.iter().map(|it| it.name()));
+                .options("tickets", caller.validators.iter().map(|validator| validator.name()));
             let handlers = caller.handlers();
             reports.push(CallerReport { declaration, fingerprint: caller.types, handlers });
         }

@@ -170,6 +170,7 @@ impl ServedFunction {
                         "this node's types cannot read its arguments",
                     )
                 })?;
+
                 let served = match serve(request, context).await {
                     Ok(response) => encode(response, zone),
                     Err(error) => sealed::within(zone, || CallResponseKind::Failed.with(&error))
@@ -178,6 +179,7 @@ impl ServedFunction {
                 served.map_err(|_| CloseReason::HandlerFailure)
             })
         });
+
         Self::encoded(
             id,
             &Res::schema(),
@@ -250,6 +252,7 @@ impl ServedFunction {
             outcome = timeout_at(deadline, run) => outcome.map_err(|_| CloseReason::Timeout)?,
             () = self.closing.cancelled() => return Err(CloseReason::Cancelled),
         };
+
         let served = outcome.unwrap_or_else(|panic| {
             self.log_panic(&*panic);
             Err(CloseReason::HandlerFailure)
@@ -279,12 +282,14 @@ impl ServedFunction {
         };
         let (credit, mut sender) =
             timeout(ARRIVAL, pin!(begin)).await.map_err(|_| RequestError::TimedOut)??;
+
         let ended = tokio::select! {
             biased;
             sent = self.send_all(&mut exchange, &mut sender, credit, budget, items) => sent?,
             () = self.closing.cancelled() => Err(CloseReason::Cancelled),
             () = end_of_access => Err(CloseReason::NotAllowed),
         };
+
         match ended {
             Ok(()) => {
                 sender.finish();
@@ -312,6 +317,7 @@ impl ServedFunction {
         let caller = exchange.link().peer();
         loop {
             credit.wait(0, exchange, sender).await?;
+
             // Batch the items that are ready.
             let next = match items.next().now_or_never() {
                 Some(next) => next,
@@ -327,6 +333,7 @@ impl ServedFunction {
                     }
                 }
             };
+
             match next {
                 Some(Ok(Ok(item))) if item.len() <= MAX_BYTES => {
                     let Some(_unread) = budget.reserve(&caller, item.len()) else {
@@ -376,6 +383,7 @@ impl Metered for ServedFunction {
         let Stats { accepted, served, failed, inflight, .. } = &self.stats;
         let [accepted, served, failed, inflight] =
             [accepted, served, failed, inflight].map(|count| count.load(Ordering::Relaxed) as u64);
+
         sample.add(&telemetry::FUNCTION_HANDLERS, 1);
         sample.of(self.id, &telemetry::CALLS_ACCEPTED, accepted);
         sample.of(self.id, &telemetry::CALLS_COMPLETED, served);

@@ -67,6 +67,7 @@ impl Functions {
             let require = Vec::from_iter(require);
             Arc::new(ServedFunction { require, max_request_bytes, ..function })
         })));
+
         self.0.registry.insert_unlisted(&id, &function);
         UnlistedHandler { _function: function }
     }
@@ -105,6 +106,7 @@ impl Functions {
             max_probed: MAX_PROBED,
             candidates: sender,
         };
+
         self.0.tasks.spawn("functions.caller", tracker.run());
         HandlerPool { functions: self.clone(), name, candidates, validators, zone }
     }
@@ -123,9 +125,10 @@ impl HandlerPool {
     /// Returns the best peer that is not in `skipped`. An unreachable one is the last resort.
     pub(crate) fn choose(&self, skipped: &[PeerId]) -> Option<PeerId> {
         let candidates = self.candidates.borrow();
-        let left = candidates.iter().filter(|it| !skipped.contains(it.entry.id()));
+        let left = candidates.iter().filter(|handler| !skipped.contains(handler.entry.id()));
 
-        let (liveness, random) = (&self.functions.0.liveness, &self.functions.0.random);
+        let liveness = &self.functions.0.liveness;
+        let random = &self.functions.0.random;
         let reachable = left.clone().filter(|peer| !liveness.is_unreachable(&peer.entry));
         choose(reachable, random).or_else(|| choose(left, random)).map(|peer| *peer.entry.id())
     }
@@ -144,7 +147,8 @@ impl HandlerPool {
     /// Resolves when the peer is not in the pool.
     pub(crate) async fn lost(&self, peer: PeerId) {
         let mut candidates = self.candidates.clone();
-        let _ = candidates.wait_for(|all| all.iter().all(|it| *it.entry.id() != peer)).await;
+        let _ =
+            candidates.wait_for(|all| all.iter().all(|handler| *handler.entry.id() != peer)).await;
     }
 
     pub(crate) fn caller<Req: Sent, Res: Sent, E: Sent>(

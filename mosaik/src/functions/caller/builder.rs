@@ -156,6 +156,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let name = self.contract.name(id);
         let intent = self.contract.intent();
         let Contract { require, of_handlers, .. } = self.contract;
+
         let inner = &self.functions.0;
         let former_handlers = former_id.map(|id| inner.discovery.function_peers(id));
         let roster = Roster::new(name.clone());
@@ -176,8 +177,10 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             candidates,
         };
         inner.tasks.spawn("functions.caller", tracker.run());
+
         let meter = Arc::new(CallerMeter::new(id, intent));
         inner.telemetry.add(meter.clone());
+
         let core = CallerState {
             former_id,
             types,

@@ -79,6 +79,7 @@ pub(in crate::functions) fn choose<'a>(
     let scored = candidates.clone().map(|handler| ((handler.rank, handler.expected()), handler));
     let ((rank, expected), best) = scored.min_by_key(|(score, _)| *score)?;
     let limit = expected.mul_f64(AS_QUICK);
+
     // Other calls start and end meanwhile, so each pass may yield a different set, even an empty
     // one.
     let quick = candidates.filter(|handler| handler.rank == rank && handler.expected() <= limit);
@@ -86,6 +87,7 @@ pub(in crate::functions) fn choose<'a>(
     if count <= 1 {
         return Some(best);
     }
+
     let drawn = || quick.clone().nth(random.below(count)).unwrap_or(best);
     let one = drawn();
     let other = drawn();
@@ -124,6 +126,7 @@ impl HandlerTracker {
                 granted.len() < serving.len() || !self.conditions.validators.is_empty();
             // Every event checks all handlers, so the interval starts anew.
             let mut reviews = ReviewTimer::default();
+
             tokio::select! {
                 deltas = self.deltas.next() => {
                     let Some(deltas) = deltas else { return };
@@ -139,17 +142,22 @@ impl HandlerTracker {
                 _ = reviews.tick(earliest, may_change, || self.discovery.date()) => {}
                 () = self.candidates.closed() => return,
             }
-            let authorize = |(peer, entry): (&PeerId, &PeerEntry)| {
-                Some((*peer, self.authorize(entry, granted.get(peer).copied())?))
-            };
-            granted = serving.iter().filter_map(authorize).collect();
+
+            granted = serving
+                .iter()
+                .filter_map(|(peer, entry)| {
+                    let until = self.authorize(entry, granted.get(peer).copied())?;
+                    Some((*peer, until))
+                })
+                .collect();
             let fit = serving.values().filter(|entry| granted.contains_key(entry.id()));
             let fit: Vec<PeerEntry> = fit.cloned().collect();
             self.measure(&fit);
+
             // Publish the candidates first, so that a task woken by the roster finds them.
             self.publish(&fit);
-            self.roster
-                .publish(fit.iter().filter(|it| self.is_listed(it, &fit)).cloned().collect());
+            let listed = fit.iter().filter(|entry| self.is_listed(entry, &fit));
+            self.roster.publish(listed.cloned().collect());
         }
     }
 
@@ -158,6 +166,7 @@ impl HandlerTracker {
         if entries.len() > self.max_probed {
             return;
         }
+
         let known = self.candidates.borrow();
         let is_new = |entry: &&PeerEntry| {
             self.discovery.reported_rtt(entry.id()).is_none()
@@ -187,10 +196,11 @@ impl HandlerTracker {
     fn publish(&self, entries: &[PeerEntry]) {
         let calls: BTreeMap<PeerId, _> = {
             let known = self.candidates.borrow();
-            known.iter().map(|it| (*it.entry.id(), it.calls.clone())).collect()
+            known.iter().map(|handler| (*handler.entry.id(), handler.calls.clone())).collect()
         };
+
         let preferences = &self.conditions.preferences;
-        let candidate = |entry: &PeerEntry| HandlerCandidate {
+        let candidates = entries.iter().map(|entry| HandlerCandidate {
             entry: entry.clone(),
             rank: preferences.rank(entry),
             is_listed: self.is_listed(entry, entries),
@@ -199,8 +209,8 @@ impl HandlerTracker {
                 false => self.discovery.reported_rtt(entry.id()).unwrap_or(UNKNOWN) + NOISE,
             },
             calls: calls.get(entry.id()).cloned().unwrap_or_default(),
-        };
-        self.candidates.send_replace(entries.iter().map(candidate).collect());
+        });
+        self.candidates.send_replace(candidates.collect());
     }
 
     /// Returns when a handler's access expires; `None` if it is not eligible.
@@ -210,6 +220,7 @@ impl HandlerTracker {
         if discovery.is_too_far(entry.id()) {
             return None;
         }
+
         let peer = PeerInfo::new(entry.clone(), discovery.reported_rtt(entry.id()));
         Requirements { name, require, validators }.authorize(&peer, held, discovery).ok()
     }
@@ -247,7 +258,8 @@ mod tests {
         let mut counts = [0; N];
         for _ in 0..100 {
             let chosen = choose(candidates.iter(), &random).unwrap();
-            counts[candidates.iter().position(|it| it.entry == chosen.entry).unwrap()] += 1;
+            let at = candidates.iter().position(|handler| handler.entry == chosen.entry).unwrap();
+            counts[at] += 1;
         }
         counts
     }

@@ -30,15 +30,19 @@ impl Functions {
         if request.len() > MAX_BYTES {
             return Err(CallError::TooLarge { size: request.len(), limit: MAX_BYTES });
         }
+
         let builder = Builder::<(), (), ()>::new(self, Some(function.declaration.id));
         let caller = builder.build_with(function.fingerprint, None);
         let (call, response) = caller.core.call(request, None, timeout).await?;
+
         let value = match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
                 let beginning = Responses::<(), ()>::of(call, &self.0.streams);
                 let responses = tokio::time::timeout(timeout, beginning).await;
                 let messages = responses.unwrap_or(Err(Failure::Timeout))?.into_messages();
-                return Ok(messages.map(|it| it.map_err(|it| Failure::from(it).into())).boxed());
+                let messages =
+                    messages.map(|message| message.map_err(|error| Failure::from(error).into()));
+                return Ok(messages.boxed());
             }
             Some((CallResponseKind::Done, value)) => Ok(response.slice_ref(value)),
             Some((CallResponseKind::Failed, error)) => {
@@ -46,6 +50,7 @@ impl Functions {
             }
             _ => Err(Failure::from(RequestError::Message(MessageError::Malformed)).into()),
         };
+
         call.exchange.conclude();
         Ok(futures::stream::iter([Ok(value?)]).boxed())
     }

@@ -83,6 +83,7 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
         let begun = Instant::now();
         let timeout = self.core.call_timeout;
         let (call, response) = self.core.call(self.core.encode(&request)?, None, timeout).await?;
+
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
                 let left = timeout.saturating_sub(begun.elapsed());
@@ -106,7 +107,8 @@ impl CallerState {
 
     pub(super) fn handlers(&self) -> Vec<PeerId> {
         let candidates = self.candidates.borrow();
-        candidates.iter().filter(|it| it.is_listed).map(|it| *it.entry.id()).collect()
+        let listed = candidates.iter().filter(|handler| handler.is_listed);
+        listed.map(|handler| *handler.entry.id()).collect()
     }
 
     pub(super) async fn call_typed<Req: Sent, Res: Sent, E: Sent>(

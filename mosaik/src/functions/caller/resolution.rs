@@ -97,14 +97,18 @@ impl CallerState {
         };
         let resolution = conversions
             .map(|conversions| Arc::new(Resolution { digest: digest(encoded), conversions }));
+
         if let Some(key) = self.resolution_key(handler) {
             let mut cache = self.functions.0.resolutions.0.lock();
             cache.remove(&key);
             if cache.len() >= MAX_RESOLUTIONS {
                 cache.clear();
             }
-            cache.extend(resolution.clone().map(|resolution| (key, resolution)));
+            if let Some(resolution) = &resolution {
+                cache.insert(key, resolution.clone());
+            }
         }
+
         resolution.map_or(HandlerVersion::Same, HandlerVersion::Other)
     }
 
@@ -115,19 +119,18 @@ impl CallerState {
             HandlerVersion::Unknown => return inquiry,
             HandlerVersion::Other(resolution) => &**resolution,
         };
-        let converted = conversions.clone().map_err(HandlerSkipReason::OtherTypes).and_then(|it| {
-            Ok((
-                it.convert_request(request, self.fidelity)
-                    .map_err(HandlerSkipReason::Unsupported)?,
-                Some(it),
-            ))
-        });
-        match converted {
-            Ok((body, conversions)) => {
-                PreparedRequest { conversions, ..PreparedRequest::new(*digest, body) }
-            }
-            Err(reason) => PreparedRequest { refusal: Some((*digest, reason)), ..inquiry },
-        }
+
+        let reason = match conversions {
+            Ok(conversions) => match conversions.convert_request(request, self.fidelity) {
+                Ok(body) => {
+                    let conversions = Some(conversions.clone());
+                    return PreparedRequest { conversions, ..PreparedRequest::new(*digest, body) };
+                }
+                Err(reason) => HandlerSkipReason::Unsupported(reason),
+            },
+            Err(difference) => HandlerSkipReason::OtherTypes(difference.clone()),
+        };
+        PreparedRequest { refusal: Some((*digest, reason)), ..inquiry }
     }
 }
 
@@ -141,8 +144,8 @@ impl CallConversions {
     ) -> Result<Self, String> {
         let role = (ours.schemas)()[1].0;
         let at = "at the handler";
-        let has_same_role = theirs.reports.get(1).is_some_and(|it| it.role == role);
-        let layouts = theirs.layouts.filter(|_| has_same_role).zip(ours.layouts());
+        let has_same_role = theirs.reports.get(1).is_some_and(|report| report.role == role);
+        let layouts = if has_same_role { theirs.layouts.zip(ours.layouts()) } else { None };
         let Some((theirs, [request, response, error])) = layouts else {
             let difference = TypeReport::first_difference(&ours.types(), &theirs.reports, at);
             let difference = difference.map_or_else(|| "names of variants differ".into(), shown);
@@ -152,13 +155,15 @@ impl CallConversions {
             };
             return Err(format!("{difference}; {advice}"));
         };
+
         // The handler has chosen a part of each text.
         let cut = |Incompatibility { path, reader, writer, advice }| {
             let [path, reader, writer] = [path, reader, writer].map(shown);
             Incompatibility { path, reader, writer, advice }
         };
-        let written = |it| format!("in the request, {}", cut(it).for_writer(at));
-        let read = |role, it| format!("in the {role}, {}", cut(it).for_reader(at));
+        let written = |cause| format!("in the request, {}", cut(cause).for_writer(at));
+        let read = |role, cause| format!("in the {role}, {}", cut(cause).for_reader(at));
+
         let theirs = theirs.map(Arc::new);
         let mut to_handler = theirs[0].can_read_parameters(&request);
         let mut to_caller = response.can_read(&theirs[1]);
@@ -169,8 +174,8 @@ impl CallConversions {
 
         Ok(Self {
             request: to_handler.map_err(written)?,
-            response: to_caller.map_err(|it| read(role, it))?,
-            error: error.can_read(&theirs[2]).map_err(|it| read("error", it))?,
+            response: to_caller.map_err(|cause| read(role, cause))?,
+            error: error.can_read(&theirs[2]).map_err(|cause| read("error", cause))?,
         })
     }
 
@@ -211,12 +216,17 @@ impl ResponseDecoder {
         kind: CallResponseKind,
         value: &[u8],
     ) -> Result<T, DecodeError> {
-        let is_error = kind == CallResponseKind::Failed;
-        let conversion =
-            self.conversions.as_ref().map(|it| if is_error { &it.error } else { &it.response });
-        let converted =
-            conversion.filter(|it| !it.is_identity()).map(|it| convert(it, value, Fidelity::Lossy));
-        let converted = converted.transpose()?;
+        let conversion = self.conversions.as_ref().map(|conversions| match kind {
+            CallResponseKind::Failed => &conversions.error,
+            _ => &conversions.response,
+        });
+        let converted = match conversion {
+            Some(conversion) if !conversion.is_identity() => {
+                Some(convert(conversion, value, Fidelity::Lossy)?)
+            }
+            _ => None,
+        };
+
         sealed::within(self.zone, || schema::decode(converted.as_deref().unwrap_or(value)))
     }
 }

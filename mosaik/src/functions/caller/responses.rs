@@ -41,6 +41,7 @@ impl<T, E> Responses<T, E> {
         let decoder = call.decoder.clone();
         let credit = CreditGranter::begin(streams, &mut call.exchange).await?;
         let reader = call.exchange.receive_stream(MAX_BYTES).await?;
+
         let messages = stream::unfold(Some((call, reader, credit)), async |state| {
             let (mut call, mut reader, mut credit) = state?;
             let receive = async {
@@ -57,6 +58,7 @@ impl<T, E> Responses<T, E> {
                 error = call.access.ended() => Err(error),
                 next = receive => next,
             };
+
             match next {
                 Ok(Some(message)) => {
                     credit.on_item(&message);
@@ -69,6 +71,7 @@ impl<T, E> Responses<T, E> {
                 Err(error) => Some((Err(error), None)),
             }
         });
+
         Ok(Self { messages: messages.boxed(), decoder, types: PhantomData })
     }
 

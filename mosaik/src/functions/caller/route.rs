@@ -34,7 +34,8 @@ pub(super) struct HandlerDials {
 
 impl CallerState {
     pub(super) fn route(&self, known: &[HandlerCandidate], search: &mut Search) -> CallRoute {
-        let (liveness, random) = (&self.functions.0.liveness, &self.functions.0.random);
+        let liveness = &self.functions.0.liveness;
+        let random = &self.functions.0.random;
         let is_connected = |handler: &HandlerCandidate| liveness.is_connected(&handler.entry);
 
         let untried = known.iter().filter(|handler| search.may_try(handler.entry.id()));
@@ -74,7 +75,7 @@ impl CallerState {
         let deadline = handlers.iter().map(|peer| liveness.deadline(peer)).max();
         CallRoute::Dial(HandlerDials {
             handlers,
-            deadline: deadline.filter(|_| has_connection),
+            deadline: if has_connection { deadline } else { None },
             known: known.iter().map(|handler| *handler.entry.id()).collect(),
         })
     }

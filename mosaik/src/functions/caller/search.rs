@@ -105,6 +105,12 @@ impl Search {
     pub(super) fn may_try(&self, peer: &PeerId) -> bool {
         !self.attempted.contains(peer) && self.only.is_none_or(|only| only == *peer)
     }
+
+    /// Records that the peer has not served the request, which is about to be sent again.
+    fn mark_unsent(&mut self) {
+        self.is_in_flight = false;
+        self.missed = None;
+    }
 }
 
 /// The failure of an attempt at one peer.
@@ -113,6 +119,26 @@ enum CallAttemptError {
     Passed(HandlerSkipReason),
     /// The function may have been called.
     Lost(RequestError),
+}
+
+impl CallAttemptError {
+    /// Classifies an error by whether the function may have been called.
+    fn of(error: RequestError) -> Self {
+        match error {
+            RequestError::Open(OpenError::NoCapacity) => {
+                Self::Passed(HandlerSkipReason::Refused(CloseReason::NoCapacity))
+            }
+            RequestError::Open(error) => Self::unreachable(error.into()),
+            RequestError::Refused(reason) if is_refusal(reason) => {
+                Self::Passed(HandlerSkipReason::Refused(reason))
+            }
+            error => Self::Lost(error),
+        }
+    }
+
+    fn unreachable(error: Box<dyn StdError + Send + Sync>) -> Self {
+        Self::Passed(HandlerSkipReason::Unreachable(error))
+    }
 }
 
 /// The reason why a handler was not called.
@@ -177,12 +203,14 @@ impl CallerState {
         let deadline = Instant::now() + time.min(LONGEST_CALL);
         let span = spans::call(&self.name, self.functions.0.tasks.ids());
         let mut search = Search { only, trace: trace::context_for(&span), ..Search::default() };
+
         let found = timeout_at(deadline, self.find(&mut search, &request, deadline));
         let ended = self.functions.0.tasks.token();
         let found = ended.run_until_cancelled(found).instrument(span.clone()).await;
         if let Some(peer) = &search.peer {
             spans::record_peer(&span, peer);
         }
+
         let outcome = match found {
             Some(Ok(outcome)) => outcome,
             Some(Err(_)) if search.is_in_flight => Err(Failure::Timeout),
@@ -204,6 +232,7 @@ impl CallerState {
             ) => Err(lost.into()),
             (outcome, _) => outcome,
         };
+
         if outcome.is_ok() {
             self.meter.count_response();
         }
@@ -230,9 +259,10 @@ impl CallerState {
                     return Err(search.missed.take().map_or(Failure::Unavailable, Failure::from));
                 }
                 let is_hopeless = search.hopeless > 0 && search.hopeless == search.attempted.len();
-                if let Some(why) = search.missed.take_if(|_| is_hopeless) {
+                if is_hopeless && let Some(why) = search.missed.take() {
                     return Err(why.into());
                 }
+
                 let has_attempted = !search.attempted.is_empty();
                 let pause = backoff.pause();
                 tokio::select! {
@@ -241,10 +271,12 @@ impl CallerState {
                     },
                     () = sleep(pause), if has_attempted => {}
                 }
+
                 search.attempted.clear();
                 search.hopeless = 0;
                 continue;
             };
+
             search.peer = Some(*candidate.entry.id());
             let mut access = HandlerAccess::watch(
                 *candidate.entry.id(),
@@ -256,12 +288,14 @@ impl CallerState {
                 error = access.ended() => Err(CallAttemptError::Lost(error)),
                 outcome = self.attempt(&candidate, request, search, deadline) => outcome,
             };
+
             let failure = match outcome {
                 Ok((exchange, _permit, decoder, response)) => {
                     return Ok((OpenCall { exchange, access, decoder, _permit }, response));
                 }
                 Err(failure) => failure,
             };
+
             search.is_in_flight = false;
             search.attempted.push(*candidate.entry.id());
             match failure {
@@ -297,14 +331,14 @@ impl CallerState {
         self.meter.attempt();
         let inner = &self.functions.0;
         let peer = &candidate.entry;
-        let mut link =
-            match inner.transport.link(peer.id()) {
-                Some(link) => link,
-                // Boxed, like the retries below: these futures are rare and large.
-                None => Box::pin(inner.transport.reach(peer.address().clone())).await.map_err(
-                    |error| CallAttemptError::Passed(HandlerSkipReason::Unreachable(error.into())),
-                )?,
-            };
+        let mut link = match inner.transport.link(peer.id()) {
+            Some(link) => link,
+            // Boxed, like the retries below: these futures are rare and large.
+            None => Box::pin(inner.transport.reach(peer.address().clone()))
+                .await
+                .map_err(|error| CallAttemptError::unreachable(error.into()))?,
+        };
+
         let mut is_first = true;
         let mut version = self.cached_version(*peer.id());
         let mut type_exchanges = 0;
@@ -317,10 +351,13 @@ impl CallerState {
             let Some(permit) = link.reserve_call() else {
                 return Err(CallAttemptError::Passed(HandlerSkipReason::Full));
             };
+
             // If the time runs out before the stream is open, the call was not sent.
-            (search.is_in_flight, search.missed) = (false, Some(HandlerSkipReason::Full));
+            search.is_in_flight = false;
+            search.missed = Some(HandlerSkipReason::Full);
             let opened = link.open_exchange(StreamKind::Call).await;
             search.is_in_flight = true;
+
             let sent = Instant::now();
             let left = deadline.saturating_duration_since(sent);
             let head = self.head(peer, &request, search.trace.as_ref(), left).to_bytes();
@@ -328,9 +365,9 @@ impl CallerState {
                 let mut exchange = opened?;
                 exchange.send_request(Some(&head), request.body.clone()).await?;
                 let response = exchange.receive_response(MAX_BYTES + 1).await?;
-                Ok((exchange, response))
+                Ok::<_, RequestError>((exchange, response))
             };
-            return Err(match exchange.await {
+            let error = match exchange.await {
                 Ok((exchange, response)) => match CallResponseKind::split(&response) {
                     Some((CallResponseKind::OtherTypes, theirs)) => {
                         exchange.conclude();
@@ -344,51 +381,43 @@ impl CallerState {
                         return Ok((exchange, permit, decoder, response));
                     }
                 },
-                Err(RequestError::Refused(CloseReason::SchemaMismatch)) => match request.refusal {
-                    Some((_, reason)) => CallAttemptError::Passed(reason),
+                Err(error) => error,
+            };
+
+            match error {
+                RequestError::Refused(CloseReason::SchemaMismatch) => match request.refusal {
+                    Some((_, reason)) => return Err(CallAttemptError::Passed(reason)),
                     None if has_layouts && request.body.len() > SHORT_BYTES => {
-                        (version, type_exchanges) = (HandlerVersion::Unknown, type_exchanges + 1);
-                        continue;
+                        version = HandlerVersion::Unknown;
+                        type_exchanges += 1;
                     }
                     None if has_layouts => break,
-                    None => CallAttemptError::Passed(HandlerSkipReason::OtherTypes(
-                        LACKS_LAYOUTS.into(),
-                    )),
+                    None => {
+                        let reason = HandlerSkipReason::OtherTypes(LACKS_LAYOUTS.into());
+                        return Err(CallAttemptError::Passed(reason));
+                    }
                 },
-                Err(RequestError::Open(OpenError::NoCapacity)) => {
-                    CallAttemptError::Passed(HandlerSkipReason::Refused(CloseReason::NoCapacity))
-                }
                 // The peer does not know this node yet: sync catalogs and retry once.
-                Err(RequestError::Refused(CloseReason::UnknownPeer)) if is_first => {
-                    (is_first, search.is_in_flight, search.missed) = (false, false, None);
+                RequestError::Refused(CloseReason::UnknownPeer) if is_first => {
+                    is_first = false;
+                    search.mark_unsent();
                     let _ = Box::pin(inner.discovery.sync_with(peer.address().clone())).await;
-                    continue;
                 }
                 // The peer closed the idle connection before the request arrived: had it served the
                 // request, it would have closed later.
-                Err(RequestError::Lost(CloseReason::Idle))
+                RequestError::Lost(CloseReason::Idle)
                     if is_first && sent.elapsed() < LEAST_UNUSED =>
                 {
-                    (is_first, search.is_in_flight, search.missed) = (false, false, None);
-                    link = match Box::pin(inner.transport.connect(peer.address().clone())).await {
-                        Ok(link) => link,
-                        Err(error) => {
-                            return Err(CallAttemptError::Passed(HandlerSkipReason::Unreachable(
-                                error.into(),
-                            )));
-                        }
-                    };
-                    continue;
+                    is_first = false;
+                    search.mark_unsent();
+                    link = Box::pin(inner.transport.connect(peer.address().clone()))
+                        .await
+                        .map_err(|error| CallAttemptError::unreachable(error.into()))?;
                 }
-                Err(RequestError::Open(error)) => {
-                    CallAttemptError::Passed(HandlerSkipReason::Unreachable(error.into()))
-                }
-                Err(RequestError::Refused(reason)) if is_refusal(reason) => {
-                    CallAttemptError::Passed(HandlerSkipReason::Refused(reason))
-                }
-                Err(error) => CallAttemptError::Lost(error),
-            });
+                error => return Err(CallAttemptError::of(error)),
+            }
         }
+
         Err(CallAttemptError::Passed(HandlerSkipReason::OtherTypes(SAME_VERSION.to_owned())))
     }
 
@@ -399,9 +428,13 @@ impl CallerState {
         trace: Option<&TraceContext>,
         left: Duration,
     ) -> CallHeader {
-        let former_id = self.former_id.filter(|_| !peer.functions().contains(&self.id));
+        let function = match self.former_id {
+            Some(former_id) if !peer.functions().contains(&self.id) => former_id,
+            _ => self.id,
+        };
+
         CallHeader {
-            function: prefix(&former_id.unwrap_or(self.id)),
+            function: prefix(&function),
             types: request.types,
             wait_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX).saturating_add(1),
             length: request.body.len() as u64,

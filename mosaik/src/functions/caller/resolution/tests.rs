@@ -201,7 +201,7 @@ async fn variants_with_aliases_are_matched_by_name_despite_equal_fingerprints() 
         checked_schema_of::<Theirs>().fingerprint()
     );
     let [a, b] = nodes().await;
-    let _handler = serve(&a, |it: Theirs| if it == Theirs::On { Ok(it) } else { Err(it) });
+    let _handler = serve(&a, |mode: Theirs| if mode == Theirs::On { Ok(mode) } else { Err(mode) });
     assert_eq!(caller(&b).call(Ours::On).await.unwrap(), Ours::On);
 
     // The command and older callers present the fingerprint.
