@@ -157,6 +157,7 @@ impl Conditions {
     fn catch_up(&mut self) -> bool {
         let first = self.met.is_none();
         let mut met = self.met.unwrap_or_else(|| self.rule.holds(&self.last.peers, self.last.open));
+
         let mut fired = false;
         while let Some(next) = self.last.next.get().cloned() {
             let now = self.rule.holds(&next.peers, next.open);
@@ -164,6 +165,7 @@ impl Conditions {
             met = now;
             self.last = next;
         }
+
         self.met = Some(met);
         fired || (first && met)
     }
@@ -177,6 +179,7 @@ impl Future for Conditions {
         if ready!(self.poll_met(cx)).is_ok() {
             return Poll::Ready(());
         }
+
         if is_first {
             warn_of_endless_wait();
         }

@@ -61,6 +61,7 @@ impl Preferences {
         if self.local.as_ref() == Some(entry.id()) {
             return if self.is_local { 0 } else { usize::MAX };
         }
+
         let is_carried = |tag: &Tag| entry.tags().contains(tag);
         1 + self.tags.iter().position(is_carried).unwrap_or(self.tags.len())
     }

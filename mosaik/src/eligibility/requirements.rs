@@ -58,11 +58,13 @@ impl<'a> Requirements<'a> {
         discovery: &Discovery,
     ) -> Result<Expiration, Denial> {
         self.request_tickets(peer, discovery);
+
         let now = discovery.date();
         let holds = self.require.iter().all(|holds| guarded(self.name, || holds(peer)));
         if !holds && !peer.lacks_tickets() {
             return Err(Denial::Invalid);
         }
+
         let verdict = tickets::check_peer(self.validators, peer, now, discovery.ticket_refusals());
         let until = verdict.renew(held, now)?;
         match held {

@@ -45,12 +45,14 @@ impl ReviewTimer {
     ) -> Expiration {
         let now = Instant::now();
         self.review_at = is_periodic.then(|| self.review_at.unwrap_or(now + self.interval));
+
         let left = earliest.and_then(|until| until.remaining_at(date()));
         // A timer may fire slightly before the wall clock reaches the date.
         let expiry = left.map(|left| now + left.clamp(Duration::from_millis(1), self.interval));
         let Some(due) = expiry.into_iter().chain(self.review_at).min() else {
             return pending().await;
         };
+
         sleep_until(due).await;
         match self.review_at.take_if(|at| *at <= due) {
             Some(_) => Expiration::Never,

@@ -83,6 +83,7 @@ impl Roster {
         let last = std::mem::replace(&mut history.current, next.clone());
         // It is set here only, once.
         let _ = last.next.set(next);
+
         let woken = history.waiting.take();
         drop(history);
         woken.wake();
@@ -100,6 +101,7 @@ impl Roster {
         if !Arc::ptr_eq(&history.current, last) {
             return false;
         }
+
         let key = *key.get_or_insert_with(|| {
             history.next_key += 1;
             history.next_key
