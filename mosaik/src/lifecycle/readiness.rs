@@ -80,7 +80,8 @@ impl Readiness {
         let state = self.0.borrow();
         // Any other reason says more than that of the start-up.
         let is_shown = |id: u64| id != STARTING_ID || state.reasons.len() == 1;
-        state.reasons.iter().filter(|it| is_shown(*it.0)).map(|it| it.1.text.clone()).collect()
+        let shown = state.reasons.iter().filter(|(id, _)| is_shown(**id));
+        shown.map(|(_, reason)| reason.text.clone()).collect()
     }
 
     /// Waits until the node is ready. Cancel safe.
@@ -88,12 +89,12 @@ impl Readiness {
     /// # Errors
     /// [`NotReady`] once the node is leaving, or one of its groups has failed.
     pub async fn wait(&self) -> Result<(), NotReady> {
-        let failure = |state: &ReadinessState| {
-            state.reasons.values().find(|it| it.is_final).map(|it| NotReady(it.text.clone()))
-        };
         let mut result = Ok(());
         self.wait_for(|state| {
-            result = failure(state).map_or(Ok(()), Err);
+            result = match state.reasons.values().find(|reason| reason.is_final) {
+                Some(reason) => Err(NotReady(reason.text.clone())),
+                None => Ok(()),
+            };
             state.reasons.is_empty() || result.is_err()
         })
         .await;
@@ -139,7 +140,7 @@ impl Readiness {
     #[cfg(feature = "prometheus")]
     pub(crate) async fn probe(&self) -> Vec<String> {
         let is_decided = |state: &ReadinessState| {
-            !state.reasons.values().map(|it| it.text.as_str()).eq([STARTING])
+            !state.reasons.values().map(|reason| reason.text.as_str()).eq([STARTING])
         };
         // After the timeout the reason is that the node is starting.
         let _ = timeout(STARTUP * 2, self.wait_for(is_decided)).await;
@@ -152,16 +153,20 @@ impl Readiness {
         // Time in which a group catches up does not count: the program may be waiting for it.
         let mut waited = STARTUP - QUIET;
         sleep(waited).await;
+
         loop {
             self.wait_for(|state| state.reasons.len() == 1).await;
             if timeout(QUIET, self.wait_for(|state| state.reasons.len() > 1)).await.is_ok() {
                 continue;
             }
+
             waited += QUIET;
             let has_opened_all = self.0.borrow().has_opened_all;
-            match expected(has_opened_all).filter(|_| waited < STARTUP_LIMIT) {
-                Some(it) => self.update(STARTING_ID, false, |_| Some(format!("{STARTING}: {it}"))),
-                None => return self.end_startup(),
+            match expected(has_opened_all) {
+                Some(awaited) if waited < STARTUP_LIMIT => {
+                    self.update(STARTING_ID, false, |_| Some(format!("{STARTING}: {awaited}")));
+                }
+                _ => return self.end_startup(),
             }
         }
     }
@@ -187,6 +192,7 @@ impl Readiness {
             if state.reasons.get(&id) == reason.as_ref() {
                 return false;
             }
+
             match reason {
                 Some(reason) => state.reasons.insert(id, reason),
                 None => state.reasons.remove(&id),
@@ -224,7 +230,7 @@ impl ReadinessGuard {
 
     /// Sets a reason that counts only if the node has never been ready.
     pub(crate) fn set_until_ready(&self, reason: Option<String>) {
-        self.readiness.update(self.id, false, |was_ready| reason.filter(|_| !was_ready));
+        self.readiness.update(self.id, false, |was_ready| if was_ready { None } else { reason });
     }
 
     /// Sets a reason that waiting does not remove.

@@ -140,7 +140,11 @@ impl Shutdown {
     /// Counts new work as in progress, or returns `None` if the node takes no more.
     pub(crate) fn admit(&self) -> Option<WorkGuard> {
         // Counted first, so that a drain which starts now waits for it.
-        Some(self.0.work.token()).filter(|_| !self.has_started())
+        let work = self.0.work.token();
+        if self.has_started() {
+            return None;
+        }
+        Some(work)
     }
 
     pub(crate) fn guard(&self) -> DrainGuard {
