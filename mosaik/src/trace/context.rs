@@ -67,6 +67,7 @@ impl TraceContext {
     {
         let mut parent = None;
         let mut states = Vec::new();
+
         for (name, value) in headers {
             let name = name.as_ref();
             let value = value.as_ref().trim();
@@ -76,6 +77,7 @@ impl TraceContext {
                 states.push(value);
             }
         }
+
         let this = Self::from_traceparent(parent?)?;
         Some(Self { state: combine_states(&states), ..this })
     }
@@ -83,9 +85,10 @@ impl TraceContext {
     fn from_traceparent(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
         let version: [u8; 1] = from_lower_hex(parts.next()?)?;
-        let [trace_id, parent_id] = [parts.next()?, parts.next()?];
-        let (trace_id, parent_id, [flags]) =
-            (from_lower_hex(trace_id)?, from_lower_hex(parent_id)?, from_lower_hex(parts.next()?)?);
+        let trace_id = from_lower_hex(parts.next()?)?;
+        let parent_id = from_lower_hex(parts.next()?)?;
+        let [flags] = from_lower_hex(parts.next()?)?;
+
         // Later versions may append parts; version 0xff is invalid.
         let is_known =
             version == [0] && parts.next().is_none() || version != [0] && version != [0xff];
@@ -129,7 +132,10 @@ impl TraceContext {
 
     /// Encodes the context for a log entry; `None` if it is invalid.
     pub(crate) fn encode(&self) -> Option<Bytes> {
-        schema::encode(self).ok().filter(|_| self.is_valid())
+        if !self.is_valid() {
+            return None;
+        }
+        schema::encode(self).ok()
     }
 
     /// Decodes and validates the context of a log entry.
@@ -148,6 +154,7 @@ fn combine_states(headers: &[&str]) -> String {
         .filter(|entry| keys.insert(entry.split('=').next()))
         .take(MAX_STATE_ENTRIES)
         .collect();
+
     loop {
         let state = entries.join(",");
         if state.len() <= MAX_STATE_BYTES {
@@ -172,8 +179,10 @@ impl fmt::Display for TraceContext {
 
 /// Lower-case digits of exactly this many bytes.
 fn from_lower_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
+    if text.bytes().any(|digit| digit.is_ascii_uppercase()) {
+        return None;
+    }
     array_from_hex(text.as_bytes())
-        .filter(|_| !text.bytes().any(|digit| digit.is_ascii_uppercase()))
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ impl TraceContext {
         let Ok(TraceScope { context, outer }) = SCOPE.try_with(Clone::clone) else {
             return propagator::context_of(&span?);
         };
+
         let scoped = context?;
         let inner = span.filter(|span| span.id() != outer);
         let inner = inner.and_then(|span| propagator::context_of(&span));
@@ -39,7 +40,7 @@ impl TraceContext {
 
     /// Runs `work` in this context: its calls, commands and traced items take it along.
     pub async fn scope<F: Future>(self, work: F) -> F::Output {
-        let outer = propagator::is_set().then(|| Span::current().id()).flatten();
+        let outer = if propagator::is_set() { Span::current().id() } else { None };
         SCOPE.scope(TraceScope { context: Some(self), outer }, work).await
     }
 }

@@ -39,12 +39,17 @@ pub(super) fn is_set() -> bool {
 }
 
 pub(super) fn context_of(span: &Span) -> Option<TraceContext> {
-    PROPAGATOR.get().filter(|_| !span.is_disabled())?.context_of(span)
+    if span.is_disabled() {
+        return None;
+    }
+    PROPAGATOR.get()?.context_of(span)
 }
 
 /// Makes a new span the child of `parent`, if there is a propagator.
 pub(crate) fn set_parent(span: &Span, parent: &TraceContext) {
-    if let Some(propagator) = PROPAGATOR.get().filter(|_| !span.is_disabled()) {
+    if let Some(propagator) = PROPAGATOR.get()
+        && !span.is_disabled()
+    {
         propagator.set_parent(span, parent);
     }
 }
@@ -56,6 +61,7 @@ pub(crate) fn context_for(span: &Span) -> Option<TraceContext> {
     if span.is_disabled() || !is_set() {
         return current;
     }
+
     // The current span is its parent already; only a scope has to be linked.
     if let Some(scoped) = &current
         && current != context_of(&Span::current())
