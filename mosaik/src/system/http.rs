@@ -95,6 +95,7 @@ pub(crate) async fn accept_loop<F: Future<Output = ()> + Send + 'static>(
             tracing::warn!(reason, max_clients, "cannot accept {client}");
         }
     };
+
     loop {
         match listener.accept().await {
             Ok((socket, _)) => {
@@ -102,6 +103,7 @@ pub(crate) async fn accept_loop<F: Future<Output = ()> + Send + 'static>(
                     warn("too many connections are open");
                     continue;
                 };
+
                 let socket = CountedSocket {
                     socket,
                     _slot: slot,

@@ -68,6 +68,7 @@ pub(crate) fn task(task: &'static str, ids: &SpanIds) -> Span {
     if !may_be_enabled() {
         return Span::none();
     }
+
     // The name of a span is a constant of its call site.
     macro_rules! span {
         ($name:literal) => {
@@ -84,6 +85,7 @@ pub(crate) fn task(task: &'static str, ids: &SpanIds) -> Span {
             )
         };
     }
+
     match task.split_once('.').map_or(task, |(subsystem, _)| subsystem) {
         "transport" | "sim" => span!("transport"),
         "discovery" => span!("discovery"),

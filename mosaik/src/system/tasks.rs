@@ -130,6 +130,7 @@ impl Tasks {
             report(name, AssertUnwindSafe(future).catch_unwind().await);
         };
         let task = task.instrument(span);
+
         match &self.runtime {
             Some(runtime) => self.tracker.spawn_on(task, runtime),
             None => self.tracker.spawn(task),
@@ -165,6 +166,7 @@ impl Tasks {
             Some(runtime) => self.tracker.spawn_blocking_on(work, runtime),
             None => self.tracker.spawn_blocking(work),
         };
+
         match running.await {
             Ok(done) => Some(done),
             Err(error) => {

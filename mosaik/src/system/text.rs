@@ -36,6 +36,7 @@ pub fn read(source: impl Read, limit_mib: u64) -> io::Result<String> {
     if source.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
         return Err(invalid(format!("it is larger than {limit_mib} MiB")));
     }
+
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (units, []) = bytes.as_chunks() else { return None };
         char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
@@ -68,8 +69,10 @@ pub fn content(text: &str) -> &str {
 /// Returns the [clean] form of a path, unless something exists under the given one.
 #[must_use]
 pub fn path(given: &Path) -> PathBuf {
-    let text = given.to_str().filter(|_| given.symlink_metadata().is_err());
-    text.map_or(given, |text| Path::new(clean(text))).to_owned()
+    match given.to_str() {
+        Some(text) if given.symlink_metadata().is_err() => PathBuf::from(clean(text)),
+        _ => given.to_owned(),
+    }
 }
 
 /// Reads `true`, `yes`, `on` or `1` and their opposites, in any case.
@@ -105,22 +108,27 @@ pub(crate) fn normalize(
     if is_exact || cleaned == text {
         return text.to_owned();
     }
-    let kind = |letter| match letter {
-        BYTE_ORDER_MARK => "a byte order mark",
-        '\r' => "a carriage return",
-        '\n' => "a line end",
-        _ if is_blank(letter) => "white space",
-        _ => "quotes",
-    };
+
     let mut kept = cleaned.chars().peekable();
     let dropped = text.chars().filter(|letter| kept.next_if_eq(letter).is_none());
-    let dropped: BTreeSet<_> = dropped.map(kind).collect();
+    let dropped: BTreeSet<_> = dropped.map(describe_dropped).collect();
     warn(format!(
         "{source} has {}, which is dropped. Earlier releases kept it: to stay with their nodes \
          and data, set {EXACT}=true",
         Vec::from_iter(dropped).join(" and ")
     ));
     cleaned
+}
+
+/// Names a character that [`normalize`] drops.
+fn describe_dropped(letter: char) -> &'static str {
+    match letter {
+        BYTE_ORDER_MARK => "a byte order mark",
+        '\r' => "a carriage return",
+        '\n' => "a line end",
+        _ if is_blank(letter) => "white space",
+        _ => "quotes",
+    }
 }
 
 /// Returns a secret as `normalize` does.

@@ -123,6 +123,7 @@ impl Disk {
             Self::Real => files::create_dir(path).and_then(|()| fs::canonicalize(path))?,
             Self::Simulated(disk) => disk.change(|volume| volume.create_dir(path))?,
         };
+
         for parent in path.ancestors().skip(1) {
             use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
             match self.sync_dir(parent).await {
@@ -157,6 +158,7 @@ impl Disk {
         let aside = path.with_extension(TEMPORARY);
         // A leftover may have another owner or mode. If it cannot be removed, the write fails too.
         let _ = self.remove(&aside);
+
         let written = async {
             let mut file = self.create(&aside)?;
             file.truncate(0)?;
@@ -169,6 +171,7 @@ impl Disk {
             let _ = self.remove(&aside);
             return Err(error);
         }
+
         let Some(directory) = path.parent() else { return Ok(()) };
         self.sync_dir(directory).await
     }
@@ -208,7 +211,8 @@ impl DiskFile {
 
     /// Fills an empty file, and syncs it in steps.
     async fn write_synced(&mut self, bytes: &Rope) -> io::Result<()> {
-        let (mut written, mut next_sync) = (0, 0);
+        let mut written = 0;
+        let mut next_sync = 0;
         for part in bytes.chunks(WRITTEN_AT_ONCE) {
             self.write_at(written, &part).await?;
             written += part.len();

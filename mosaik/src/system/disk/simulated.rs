@@ -108,6 +108,7 @@ impl SimDisk {
                 }
                 _ => return volume.write(inode, offset, bytes),
             };
+
             let written = bytes.len().min(end.saturating_sub(offset));
             volume.write(inode, offset, &bytes[..written])?;
             if written == bytes.len() { Ok(()) } else { Err(error) }
@@ -139,8 +140,8 @@ impl SimDisk {
 
     async fn until_responsive(&self) -> DiskCondition {
         let mut condition = self.condition.subscribe();
-        let responsive = condition.wait_for(|it| *it != DiskCondition::Hung).await;
-        responsive.map_or(DiskCondition::Sound, |it| *it)
+        let responsive = condition.wait_for(|current| *current != DiskCondition::Hung).await;
+        responsive.map_or(DiskCondition::Sound, |current| *current)
     }
 }
 

@@ -124,13 +124,16 @@ impl Volume {
 
     /// Stores the changes of a file that `is_stored` selects. No later sync stores the other sectors.
     pub(super) fn sync(&mut self, inode: Inode, is_stored: impl FnMut() -> bool) -> io::Result<()> {
-        self.file(inode).map(|file| file.write_back(is_stored))
+        self.file(inode)?.write_back(is_stored);
+        Ok(())
     }
 
     pub(super) fn sync_dir(&mut self, directory: &Path) -> io::Result<()> {
         self.check_directory(directory)?;
-        let is_inside =
-            |change: &mut EntryChange| change.iter().any(|it| it.0.parent() == Some(directory));
+
+        let is_inside = |change: &mut EntryChange| {
+            change.iter().any(|(path, _)| path.parent() == Some(directory))
+        };
         for change in self.unsynced_changes.extract_if(.., is_inside) {
             apply(&mut self.synced_entries, change);
         }
@@ -143,13 +146,18 @@ impl Volume {
         // Losing all or nothing is common too, and would be rare with even odds.
         let kept_quarters = random.below(5);
         let is_kept = || random.below(4) < kept_quarters;
+
         for file in self.files.values_mut() {
             file.write_back(is_kept);
-            (file.cached, file.truncated) = (file.stored.clone(), None);
+            file.cached = file.stored.clone();
+            file.truncated = None;
         }
-        for change in mem::take(&mut self.unsynced_changes).into_iter().filter(|_| is_kept()) {
-            apply(&mut self.synced_entries, change);
+        for change in mem::take(&mut self.unsynced_changes) {
+            if is_kept() {
+                apply(&mut self.synced_entries, change);
+            }
         }
+
         self.entries.clear();
         // A directory sorts before its entries.
         for (path, entry) in mem::take(&mut self.synced_entries) {
@@ -164,16 +172,21 @@ impl Volume {
     /// Flips a stored bit of a random file, and returns that file. Every other flip is among the
     /// file's last bytes that are not zero, where damage is hardest to tell from a torn write.
     pub(super) fn flip_bit(&mut self, random: &Random) -> Option<PathBuf> {
-        let used = |(path, entry): (&PathBuf, &DirectoryEntry)| {
-            let DirectoryEntry::File(inode) = entry else { return None };
-            let last = self.files.get(inode)?.stored.iter().rposition(|byte| *byte != 0)?;
-            Some((path.clone(), *inode, last))
-        };
-        let files: Vec<_> = self.entries.iter().filter_map(used).collect();
+        let mut files = Vec::new();
+        for (path, entry) in &self.entries {
+            if let DirectoryEntry::File(inode) = entry
+                && let Some(file) = self.files.get(inode)
+                && let Some(last) = file.stored.iter().rposition(|byte| *byte != 0)
+            {
+                files.push((path.clone(), *inode, last));
+            }
+        }
+
         let (path, inode, last) = files.get(random.below(files.len().max(1)))?.clone();
         let span = if random.below(2) == 0 { last + 1 } else { (last + 1).min(64) };
         let at = last - random.below(span);
         let bit = 1 << random.below(8);
+
         let file = self.files.get_mut(&inode)?;
         file.stored[at] ^= bit;
         if let Some(byte) = file.cached.get_mut(at) {
