@@ -94,17 +94,16 @@ impl Sampler {
         let (sender, added) = mpsc::unbounded_channel();
         let network = Arc::<str>::from(network_label(network));
         let labels = vec![Label::new("network", SharedString::from_shared(network))];
-        (
-            Self {
-                labels,
-                added,
-                sampled: Vec::new(),
-                rounds: 0,
-                #[cfg(feature = "prometheus")]
-                is_exported: false,
-            },
-            Meters(sender),
-        )
+
+        let sampler = Self {
+            labels,
+            added,
+            sampled: Vec::new(),
+            rounds: 0,
+            #[cfg(feature = "prometheus")]
+            is_exported: false,
+        };
+        (sampler, Meters(sender))
     }
 
     /// Adds a source for as long as the node lives.
@@ -134,14 +133,17 @@ impl Sampler {
             whole || was_exported != self.is_exported
         };
         self.rounds += 1;
+
         if whole {
             to_recorders(&|recorder| ALL.iter().for_each(|metric| metric.describe(recorder)));
         }
         #[cfg(feature = "prometheus")]
         super::prometheus::evict_idle();
+
         while let Ok(source) = self.added.try_recv() {
             self.sampled.push(SampledSource { source, is_permanent: false, published: Vec::new() });
         }
+
         let labels = &self.labels;
         let round = self.rounds;
         self.sampled.retain_mut(|sampled| {
@@ -162,6 +164,7 @@ impl Drop for Sampler {
         if self.rounds == 0 {
             return;
         }
+
         self.round();
         let labels = &self.labels;
         self.sampled.iter_mut().for_each(|sampled| sampled.retire(labels, |_| true));
@@ -172,6 +175,7 @@ impl SampledSource {
     fn publish(&mut self, labels: &[Label], round: u64, whole: bool) {
         let mut sample = Sample::default();
         self.source.sample(&mut sample);
+
         let intent = self.source.intent();
         let more = sample.values.len().saturating_sub(self.published.len());
         self.published.reserve_exact(more);
@@ -186,12 +190,14 @@ impl SampledSource {
             if is_new {
                 self.published.push(PublishedSeries { series, value: 0, round });
             }
+
             let published = &mut self.published[at];
             published.round = round;
             if whole || is_new || published.value != value {
                 published.publish(&key(labels, &published.series, intent), value, is_new);
             }
         }
+
         self.retire(labels, |published| published.round != round);
     }
 
@@ -262,8 +268,11 @@ fn key(labels: &[Label], series: &Series, intent: Option<&Arc<str>>) -> Key {
     if let Some(reason) = &series.reason {
         labels.push(Label::new("reason", snake_case(reason)));
     }
+
     debug_assert!(labels.iter().map(Label::key).eq(names.iter().copied()), "{metric:?}");
-    if let Some(intent) = intent.filter(|_| series.subject.is_some()) {
+    if series.subject.is_some()
+        && let Some(intent) = intent
+    {
         labels.insert(2, Label::new("intent", SharedString::from_shared(intent.clone())));
     }
     Key::from_parts(metric.name, labels)

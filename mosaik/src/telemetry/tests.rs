@@ -233,8 +233,9 @@ fn metric_names_are_unique() {
     for metric in ALL {
         let is_plain = |letter: char| letter.is_ascii_lowercase() || "._".contains(letter);
         assert!(metric.name.starts_with("mosaik.") && metric.name.chars().all(is_plain));
-        let unit =
-            [Unit::Bytes, Unit::Seconds].into_iter().find(|it| metric.name.contains(it.as_str()));
+        let unit = [Unit::Bytes, Unit::Seconds]
+            .into_iter()
+            .find(|unit| metric.name.contains(unit.as_str()));
         assert_eq!(metric.unit, unit.unwrap_or(Unit::Count));
     }
 }

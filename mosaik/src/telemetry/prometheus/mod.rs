@@ -82,6 +82,7 @@ impl Exporter {
     ) -> io::Result<Self> {
         let label = network_label(network);
         let member = Arc::new(NetworkReadiness { label, readiness });
+
         let mut sockets = SOCKETS.lock();
         let shared = match sockets.get(&address) {
             Some(shared) => shared.clone(),
@@ -94,12 +95,14 @@ impl Exporter {
         };
         let listener = TcpListener::from_std(shared.socket.try_clone()?)?;
         sockets.insert(shared.address, shared.clone());
+
         let number = {
             let mut networks = shared.networks.lock();
             let number = networks.last_key_value().map_or(0, |(last, _)| last + 1);
             networks.insert(number, member);
             number
         };
+
         Ok(Self { shared, number, listener, _exporting: ExporterGuard::begin() })
     }
 

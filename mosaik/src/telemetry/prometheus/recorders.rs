@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn eviction_runs_once_a_minute_and_within_the_idle_timeout() {
-        let (mut last, now) = (None, Instant::now());
+        let mut last = None;
+        let now = Instant::now();
         assert!(is_due(&mut last, now) && !is_due(&mut last, now + EVICTION_INTERVAL / 2));
         assert!(is_due(&mut last, now + EVICTION_INTERVAL));
         assert!(!is_due(&mut last, now), "another node's time may be behind");

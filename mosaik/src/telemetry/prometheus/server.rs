@@ -65,6 +65,7 @@ pub(super) async fn run(
             recorders::upkeep();
         }
     };
+
     let serve = |stream| {
         let shared = shared.clone();
         async move {
@@ -79,6 +80,7 @@ pub(super) async fn run(
         limits.clients,
         serve,
     );
+
     tokio::join!(accept, upkeep);
 }
 
@@ -111,6 +113,7 @@ async fn respond(
         },
         _ => (StatusCode::NOT_FOUND, TEXT, "/metrics, /healthz, /readyz\n".to_owned()),
     };
+
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = status;
     let headers = response.headers_mut();

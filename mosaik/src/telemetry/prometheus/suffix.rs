@@ -50,6 +50,7 @@ impl Recorder for SuffixRecorder {
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
         let counter = self.0.register_counter(key, metadata);
         let Some(name) = suffixed(key.name()) else { return counter };
+
         let with_suffix = Key::from_parts(name, key.labels().cloned().collect::<Vec<_>>());
         let with_suffix = self.0.register_counter(&with_suffix, metadata);
         Counter::from_arc(Arc::new(CounterPair([with_suffix, counter])))

@@ -120,7 +120,8 @@ async fn every_metric_of_the_table_is_emitted() {
     let deadline = Instant::now() + LIMIT;
     loop {
         let series: Vec<_> = kept.0.lock().unwrap().keys().cloned().collect();
-        let emitted: BTreeSet<_> = series.iter().filter_map(|it| it.split(' ').next()).collect();
+        let emitted: BTreeSet<_> =
+            series.iter().filter_map(|line| line.split(' ').next()).collect();
         let names = ALL.iter().map(|metric| metric.name);
         let missing: Vec<_> = names.filter(|name| !emitted.contains(name)).collect();
         if missing.is_empty() {
