@@ -24,5 +24,8 @@ pub(crate) use config_error;
 
 /// Returns the text of the first rule that does not hold, as an error.
 pub(crate) fn validate(rules: &[(bool, &str)]) -> Result<(), String> {
-    rules.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, text)| Err((*text).into()))
+    match rules.iter().find(|(holds, _)| !holds) {
+        Some((_, text)) => Err((*text).into()),
+        None => Ok(()),
+    }
 }

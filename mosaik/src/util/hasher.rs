@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn yields_take_twice_the_work_on_a_saturated_machine() {
         let mut hasher = BackgroundHasher::new();
-        let (bytes, clock) = (vec![7; 100 * HASHED_AT_ONCE], Cell::new(hasher.started));
+        let bytes = vec![7; 100 * HASHED_AT_ONCE];
+        let clock = Cell::new(hasher.started);
         let advance = |ms: u64| clock.set(clock.get() + Duration::from_millis(ms));
         for chunk in bytes.chunks(HASHED_AT_ONCE) {
             advance(1);

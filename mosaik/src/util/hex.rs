@@ -27,6 +27,7 @@ pub(crate) const fn array_from_hex<const N: usize>(text: &[u8]) -> Option<[u8; N
     if text.len() != 2 * N {
         return None;
     }
+
     let mut out = [0; N];
     let mut i = 0;
     while i < N {

@@ -32,11 +32,18 @@ impl Outline {
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
+
             let depth = (line.len() - line.trim_start().len()).div_ceil(2);
-            let siblings = (0..depth).try_fold(&mut roots, |lines, level| {
-                lines.last_mut().filter(|_| level < MAX_DEPTH).map(|parent| &mut parent.children)
-            });
-            siblings.ok_or(InvalidLine(number))?.push(Self { number, ..Self::new(text, vec![]) });
+            if depth > MAX_DEPTH {
+                return Err(InvalidLine(number));
+            }
+
+            let mut siblings = &mut roots;
+            for _ in 0..depth {
+                let parent = siblings.last_mut().ok_or(InvalidLine(number))?;
+                siblings = &mut parent.children;
+            }
+            siblings.push(Self { number, ..Self::new(text, vec![]) });
         }
         Ok(roots)
     }

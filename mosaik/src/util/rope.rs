@@ -54,14 +54,17 @@ impl Rope {
     /// Appends the bytes of a range, which must lie within the rope.
     pub(crate) fn copy_range(&self, Range { start, end }: Range<usize>, out: &mut Vec<u8>) {
         let (before, after) =
-            self.pieces.split_at(self.pieces.partition_point(|it| it.end <= start));
+            self.pieces.split_at(self.pieces.partition_point(|piece| piece.end <= start));
         let (mut at, mut own) = before.last().map_or((0, 0), |last| (last.end, last.own_before));
+
         let mut after = after.iter();
         while at < end {
-            let (own_end, shared) =
-                after.next().map_or((self.own.len(), &[][..]), |it| (it.own_before, &it.bytes));
+            let (own_end, shared) = match after.next() {
+                Some(piece) => (piece.own_before, &piece.bytes[..]),
+                None => (self.own.len(), &[][..]),
+            };
             for part in [&self.own[own..own_end], shared] {
-                let [from, to] = [start, end].map(|it| it.saturating_sub(at).min(part.len()));
+                let [from, to] = [start, end].map(|bound| bound.saturating_sub(at).min(part.len()));
                 out.extend_from_slice(&part[from..to]);
                 at += part.len();
             }
@@ -133,7 +136,8 @@ mod tests {
             parts in vec((any::<bool>(), vec(any::<u8>(), 0..9)), 0..12),
             (start, size) in (0..70_usize, 1..70_usize),
         ) {
-            let (mut builder, mut whole) = (RopeBuilder::default(), Vec::new());
+            let mut builder = RopeBuilder::default();
+            let mut whole = Vec::new();
             for (is_shared, part) in &parts {
                 whole.extend_from_slice(part);
                 match is_shared {
@@ -141,7 +145,8 @@ mod tests {
                     false => builder.buffer().extend_from_slice(part),
                 }
             }
-            let (rope, within) = (builder.finish(), |at: usize| at.min(whole.len()));
+            let rope = builder.finish();
+            let within = |at: usize| at.min(whole.len());
             prop_assert_eq!(rope.len(), whole.len());
             prop_assert_eq!(rope.slice(start..start + size), &whole[within(start)..within(start + size)]);
             prop_assert!(rope.chunks(size).eq(whole.chunks(size)));

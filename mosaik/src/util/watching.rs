@@ -84,7 +84,8 @@ mod tests {
     #[test]
     fn slow_reader_gets_the_newest_value_once() {
         let (state, watched) = watch::channel(1);
-        let (read, ended) = (watched.clone(), CancellationToken::new());
+        let read = watched.clone();
+        let ended = CancellationToken::new();
         let mut parity = Watching::new(move || *read.borrow() % 2, changes(watched), ended.clone());
         let mut next = || parity.next().now_or_never();
         assert_eq!(next(), Some(Some(1)));
