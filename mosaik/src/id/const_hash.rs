@@ -39,6 +39,7 @@ const STEPS: [[usize; 4]; 8] = [
 /// The blake3 digest of at most [`MAX_INPUT`] bytes.
 pub(super) const fn blake3(input: &[u8]) -> [u8; 32] {
     assert!(input.len() <= MAX_INPUT, "an intent is limited to 1024 bytes");
+
     let mut chaining = IV;
     let mut offset = 0;
     loop {
@@ -51,6 +52,7 @@ pub(super) const fn blake3(input: &[u8]) -> [u8; 32] {
         if left <= BLOCK {
             flags |= CHUNK_END | ROOT;
         }
+
         chaining = compress(&chaining, read_block(input, offset, len), len as u32, flags);
         if left <= BLOCK {
             return to_bytes(&chaining);
