@@ -25,6 +25,7 @@ impl Mutator {
             let length = self.below(MAX_ADDED);
             return self.noise(length);
         }
+
         let sample = self.below(decoder.samples.len());
         let mut bytes = decoder.samples[sample].clone();
         for _ in 0..=self.below(MAX_STEPS) {
@@ -36,6 +37,7 @@ impl Mutator {
     fn step(&mut self, bytes: &mut Vec<u8>, decoder: &Decoder) {
         let at = self.below(bytes.len());
         let end = at + self.below(bytes.len() - at + 1);
+
         match self.below(10) {
             0 => self.change(bytes, at, |byte, drawn| byte ^ (1 << (drawn % 8))),
             1 => self.change(bytes, at, |_, drawn| drawn),
