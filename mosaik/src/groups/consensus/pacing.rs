@@ -59,6 +59,7 @@ impl Pacer {
         let cost = *self.cost.lock();
         let permits = self.permits.acquire_many(cost).await;
         drop(next);
+
         let mut request = pin!(request);
         let started = Instant::now();
         let Ok(response) = timeout(SLOW, &mut request).await else {
@@ -66,6 +67,7 @@ impl Pacer {
             drop(permits);
             return request.await;
         };
+
         if response.is_ok() {
             self.grow();
             self.record_round_trip(started.elapsed());
@@ -80,7 +82,8 @@ impl Pacer {
 
     /// Shrinks the window if any response of the peer was late.
     pub(crate) fn record_round_trip(&self, time: Duration) {
-        let (mut shortest, mut cost) = (self.shortest_round_trip.lock(), self.cost.lock());
+        let mut shortest = self.shortest_round_trip.lock();
+        let mut cost = self.cost.lock();
         *shortest = time.min(*shortest);
         let steps = (time - *shortest).div_duration_f32(DELAY_PER_PERMIT.max(*shortest / 4)) as u32;
         *cost = steps.clamp(*cost, PERMITS / 2);

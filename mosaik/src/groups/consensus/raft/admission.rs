@@ -21,8 +21,10 @@ pub(super) enum AppendAdmission {
 /// Validates the requests of one append stream, and tracks the log that they describe.
 pub(super) struct AppendValidator {
     log: RaftLog,
-    /// The last entry of the stream so far; `None` before the first request.
-    end: Option<Option<EntryId>>,
+    /// False before the first request.
+    has_begun: bool,
+    /// The last entry of the stream so far.
+    end: Option<EntryId>,
     /// The first index and the number of each term that the leader may still refer to.
     terms: VecDeque<(u64, u64)>,
     /// The first commit index of this stream.
@@ -31,23 +33,26 @@ pub(super) struct AppendValidator {
 
 impl AppendValidator {
     pub(super) fn new(log: RaftLog) -> Self {
-        Self { log, end: None, terms: VecDeque::new(), first_commit: None }
+        Self { log, has_begun: false, end: None, terms: VecDeque::new(), first_commit: None }
     }
 
     /// Validates a request, and limits its commit index to known entries. `is_idle` is true if
     /// all earlier requests are answered.
     pub(super) fn admit(&mut self, request: &mut AppendRequest, is_idle: bool) -> AppendAdmission {
         let previous = request.prev_log_id;
-        let goes_on = self.end == Some(previous);
+        let goes_on = self.has_begun && self.end == previous;
         if !goes_on && !is_idle {
             return AppendAdmission::Later;
         }
-        let standing = self.log.compare(previous.filter(|_| !goes_on), &request.entries);
+
+        let unchecked = if goes_on { None } else { previous };
+        let standing = self.log.compare(unchecked, &request.entries);
         match standing {
             LogMatch::Impossible => return AppendAdmission::Impossible,
             LogMatch::Replaces if !is_idle => return AppendAdmission::Later,
             LogMatch::Fits | LogMatch::Replaces | LogMatch::Apart => {}
         }
+
         if !goes_on {
             self.terms = previous.map(|id| (id.index, term(&id))).into_iter().collect();
         }
@@ -57,15 +62,21 @@ impl AppendValidator {
             }
         }
         let end = request.entries.last().map(|entry| entry.log_id).or(previous);
-        self.end = Some(end);
+        self.end = end;
+        self.has_begun = true;
+
         // A new member applies nothing until it has what was committed when it came: the readers
         // of a collection keep the state of its predecessor while the log is on its way.
         self.first_commit = self.first_commit.or(request.leader_commit.map(|id| id.index));
         let may_apply =
             end.map(|id| id.index) >= self.first_commit || self.log.committed_id().is_some();
-        let committed = request.leader_commit.filter(|_| may_apply && standing != LogMatch::Apart);
         // Later requests repeat a commit index that lies beyond this one.
-        request.leader_commit = committed.and_then(|id| self.known(id.index.min(end?.index)));
+        request.leader_commit = match (request.leader_commit, end) {
+            (Some(committed), Some(end)) if may_apply && standing != LogMatch::Apart => {
+                self.known(committed.index.min(end.index))
+            }
+            _ => None,
+        };
         AppendAdmission::Admitted
     }
 

@@ -66,6 +66,7 @@ pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, RaftSer
     let (head, rest) =
         schema::take::<AppendHeader>(&message).map_err(|_| RaftServeError::Malformed)?;
     message.advance(message.len() - rest.len());
+
     let ids = [head.previous, head.committed];
     if !ids.into_iter().flatten().all(|id| id.is_possible(&head.vote)) {
         return Err(RaftServeError::Malformed);
@@ -74,6 +75,7 @@ pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, RaftSer
     if count > message.len() / ENTRY_HEAD {
         return Err(RaftServeError::Malformed);
     }
+
     let mut entries = Vec::with_capacity(count);
     let mut index = match head.previous {
         Some(previous) => previous.index.checked_add(1),
@@ -92,6 +94,7 @@ pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, RaftSer
         entries.push(entry);
         index = at.checked_add(1);
     }
+
     if term > head.vote.term() || !message.is_empty() {
         return Err(RaftServeError::Malformed);
     }
@@ -111,6 +114,7 @@ fn take_entry(message: &mut Bytes, index: u64) -> Result<Entry, RaftServeError> 
     if message.len() < ENTRY_HEAD {
         return Err(RaftServeError::Malformed);
     }
+
     let term = message.get_u64_le();
     let kind = message.get_u8();
     let len = message.get_u32_le();
@@ -118,6 +122,7 @@ fn take_entry(message: &mut Bytes, index: u64) -> Result<Entry, RaftServeError> 
     if len > message.len() {
         return Err(RaftServeError::Malformed);
     }
+
     Ok(Entry {
         log_id: entry_id(term, index),
         payload: decode_payload(kind, message.split_to(len))?,

@@ -52,6 +52,7 @@ impl CommitDelay {
                 0
             };
         }
+
         is_empty && self.credit >= MISS_COST && requested().is_none_or(|at| at + AWAITED_FOR < now)
     }
 

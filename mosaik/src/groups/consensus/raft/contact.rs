@@ -89,7 +89,8 @@ pub(super) struct FollowerContact {
 impl FollowerContact {
     fn refreshed(&mut self) -> &mut Self {
         let shared = self.stamp.as_ref().map(LeaseStamp::get);
-        (self.responded, self.promised) = (self.responded.max(shared), self.promised.max(shared));
+        self.responded = self.responded.max(shared);
+        self.promised = self.promised.max(shared);
         self
     }
 }
@@ -166,6 +167,7 @@ impl Contact {
         if view.role == Role::Leader {
             return !self.has_quorum(view, now, |follower| follower.promised);
         }
+
         let mut state = self.lock();
         let is_bound = state.leader.is_some_and(|leader| leader != candidate)
             && self.is_fresh(Some(state.leader_contact), now);
@@ -179,8 +181,10 @@ impl Contact {
     pub(super) fn follower(&self, term: u64, member: &MemberId) -> FollowerContact {
         let mut state = self.lock();
         let is_current = state.term == term;
-        let follower = state.followers.get_mut(member).filter(|_| is_current);
-        follower.map(|it| it.refreshed().clone()).unwrap_or_default()
+        match state.followers.get_mut(member) {
+            Some(follower) if is_current => follower.refreshed().clone(),
+            _ => FollowerContact::default(),
+        }
     }
 
     pub(super) fn update(
@@ -191,7 +195,8 @@ impl Contact {
     ) {
         let mut state = self.lock();
         if term > state.term {
-            (state.term, state.followers) = (term, BTreeMap::new());
+            state.term = term;
+            state.followers = BTreeMap::new();
         }
         if term == state.term {
             change(state.followers.entry(member).or_default().refreshed());
@@ -208,9 +213,13 @@ impl Contact {
     ) {
         self.update(heartbeat.term, member, |follower| {
             follower.has_refused = accepted.is_none();
-            follower.stamp.take_if(|_| accepted.is_none());
+            if follower.has_refused {
+                follower.stamp = None;
+            }
             follower.responded = follower.responded.max(accepted);
-            follower.promised = follower.promised.max(accepted.filter(|_| heartbeat.has_quorum));
+            if heartbeat.has_quorum {
+                follower.promised = follower.promised.max(accepted);
+            }
         });
         if accepted.is_none() {
             self.changed.notify_one();
@@ -313,6 +322,7 @@ impl RaftNode {
         if view.is_healthy != contact.is_healthy(&view, now) {
             contact.changed.notify_one();
         }
+
         if view.role == Role::Leader {
             let heartbeat = contact.heartbeat(&view, now);
             let others = view.members.iter().filter(|member| **member != contact.me);
@@ -332,11 +342,13 @@ impl RaftNode {
         if !follows || !heartbeat.has_quorum {
             return follows;
         }
+
         let mut state = self.contact().lock();
         // A new leader cannot wait for its first append, which may take longer to sync than a lease.
         if std::mem::replace(&mut state.followed_term, heartbeat.term) < heartbeat.term {
             (state.leader, state.stamp) = (Some(from), None);
         }
+
         let is_promised = state.leader == Some(from);
         if is_promised {
             state.leader_contact = state.leader_contact.max(now);
@@ -368,7 +380,11 @@ impl RaftNode {
         accepted: Option<&LeaseStamp>,
     ) {
         self.contact().answered(member, heartbeat, accepted.map(LeaseStamp::get));
-        let Some(stamp) = accepted.filter(|_| heartbeat.has_quorum) else { return };
+
+        let Some(stamp) = accepted else { return };
+        if !heartbeat.has_quorum {
+            return;
+        }
         self.contact().update(heartbeat.term, member, |follower| {
             // Responses may overtake each other.
             if follower.stamp.as_ref().is_none_or(|known| known.get() <= stamp.get()) {
@@ -395,7 +411,8 @@ impl RaftNode {
     pub(crate) fn requested_by(&self, member: MemberId) {
         let view = self.current_view();
         if view.members.contains(&member) {
-            self.contact().update(view.term.0, member, |it| it.requested = Some(Instant::now()));
+            self.contact()
+                .update(view.term.0, member, |follower| follower.requested = Some(Instant::now()));
         }
     }
 
@@ -411,6 +428,7 @@ impl RaftNode {
         if !is_needed || self.current_view().members.voters.len() == 1 || !self.is_in_touch() {
             return;
         }
+
         let renewed = async {
             self.call_infallible(self.raft().trigger().heartbeat()).await.ok()?;
             while is_stale(&metrics.borrow_watched()) {

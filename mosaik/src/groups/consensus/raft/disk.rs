@@ -32,6 +32,11 @@ pub(super) fn stored_entry(entry: &Entry) -> StoredEntry {
     StoredEntry { term: term_of(&entry.log_id).0, index: entry.log_id.index, kind, content }
 }
 
+fn loaded_entry(stored: StoredEntry) -> Result<Entry, RaftServeError> {
+    let StoredEntry { term, index, kind, content } = stored;
+    Ok(Entry { log_id: entry_id(term, index), payload: decode_payload(kind, content)? })
+}
+
 /// Returns the number of voters in a stored member's last membership.
 pub(crate) fn stored_voters(member: &StoredMember) -> usize {
     let logged = member.entries.iter().rev().find_map(|entry| {
@@ -40,6 +45,7 @@ pub(crate) fn stored_voters(member: &StoredMember) -> usize {
             _ => None,
         }
     });
+
     let membership = logged.or_else(|| {
         let meta: StoredSnapshotMeta = decode(&member.snapshot.as_ref()?.meta).ok()?;
         meta.membership.try_into().ok()
@@ -51,11 +57,15 @@ pub(crate) fn stored_voters(member: &StoredMember) -> usize {
 pub(crate) fn stored_items(
     member: &StoredMember,
 ) -> Vec<(crate::groups::Term, crate::groups::replica::state::LogPayload)> {
-    let item = |entry: &StoredEntry| match decode_payload(entry.kind, entry.content.clone()) {
-        Ok(EntryPayload::Normal(logged)) => Some((crate::groups::Term(entry.term), logged.item)),
-        _ => None,
-    };
-    member.entries.iter().filter_map(item).collect()
+    let items = member.entries.iter().filter_map(|entry| {
+        match decode_payload(entry.kind, entry.content.clone()) {
+            Ok(EntryPayload::Normal(logged)) => {
+                Some((crate::groups::Term(entry.term), logged.item))
+            }
+            _ => None,
+        }
+    });
+    items.collect()
 }
 
 /// Returns the log and the snapshot that a member has stored, or empty ones for a member in memory.
@@ -67,6 +77,7 @@ pub(super) fn load(
     let mut log = RaftLog::new(page_bytes, logged);
     let latest = LatestSnapshot::default();
     let Some(StoredLog { disk, member, snapshot, .. }) = stored else { return Ok((log, latest)) };
+
     let mut purged = None;
     if let Some((stored, bytes)) = member.snapshot.zip(snapshot) {
         let StoredSnapshotMeta { last, membership_at, membership, index } = decode(&stored.meta)?;
@@ -79,16 +90,16 @@ pub(super) fn load(
         });
         purged = Some((last.into(), index));
     }
-    let entry = |StoredEntry { term, index, kind, content }| {
-        Ok(Entry { log_id: entry_id(term, index), payload: decode_payload(kind, content)? })
-    };
-    let entries = member.entries.into_iter().map(entry).collect::<Result<_, RaftServeError>>()?;
+    let entries = member.entries.into_iter().map(loaded_entry).collect::<Result<_, _>>()?;
+
     // Never a committed vote: a former leader would serve reads from its stale commit index.
     let vote = member.vote.map(|(term, candidate)| Vote::new(term, candidate));
     #[cfg(any(test, feature = "faults"))]
-    let vote = vote.filter(|_| {
-        !crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsVotes)
-    });
+    let vote = {
+        use crate::test_hooks::faults::{Fault, is_present};
+        if vote.is_some() && is_present(Fault::ForgetsVotes) { None } else { vote }
+    };
+
     log.resume(Some(disk), vote, purged, entries, member.committed);
     Ok((log, latest))
 }

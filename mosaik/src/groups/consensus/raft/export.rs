@@ -3,10 +3,7 @@
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    RaftNode,
-    type_config::{Entry, term_of},
-};
+use super::{RaftNode, type_config::into_item};
 use crate::{
     groups::{
         replica::state::LogPayload,
@@ -56,12 +53,9 @@ impl RaftNode {
         if first < end && entries.first()?.log_id.index != first {
             return None;
         }
+
         let next = first + entries.len() as u64;
-        let payload = |entry: Entry| match entry.payload {
-            EntryPayload::Normal(data) => Some((term_of(&entry.log_id), data.item)),
-            EntryPayload::Blank | EntryPayload::Membership(_) => None,
-        };
-        let payloads = entries.into_iter().filter_map(payload).collect();
+        let payloads = entries.into_iter().filter_map(into_item).collect();
         Some(LogPage { payloads, next, is_last: next >= end })
     }
 
@@ -72,18 +66,22 @@ impl RaftNode {
             return true;
         }
 
-        let time_at = |index: u64| match self.log().read(index, index + 1, 0).pop()?.payload {
+        let latest = (0..next).rev().take(SEARCHED_ENTRIES).find_map(|index| self.time_at(index));
+        latest > Some(mark.time_us)
+    }
+
+    /// Returns the time of the entry at `index`, if the log has the entry and that has a time.
+    fn time_at(&self, index: u64) -> Option<u64> {
+        match self.log().read(index, index + 1, 0).pop()?.payload {
             EntryPayload::Normal(data) => Some(data.item.time_us()).filter(|time| *time > 0),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
-        };
-        (0..next).rev().take(SEARCHED_ENTRIES).find_map(time_at) > Some(mark.time_us)
+        }
     }
 
     /// Returns the latest snapshot. It is empty if none has been made, and the log is whole.
     pub(crate) fn export_snapshot(&self) -> ExportedSnapshot {
-        self.latest_snapshot().get().map_or_else(ExportedSnapshot::default, |latest| {
-            let next = latest.meta.last_log_id.map_or(0, |last| last.index + 1);
-            ExportedSnapshot { bytes: latest.snapshot.bytes, hash: latest.snapshot.hash, next }
-        })
+        let Some(latest) = self.latest_snapshot().get() else { return ExportedSnapshot::default() };
+        let next = latest.meta.last_log_id.map_or(0, |last| last.index + 1);
+        ExportedSnapshot { bytes: latest.snapshot.bytes, hash: latest.snapshot.hash, next }
     }
 }

@@ -87,6 +87,7 @@ impl AppendReceiver {
             while !refused && let Some(Some(answer)) = self.next().now_or_never() {
                 refused = feed(sink, answer?).await?;
             }
+
             sink.flush().await?;
             if refused {
                 return Ok(());
@@ -128,6 +129,7 @@ impl AppendReceiver {
                 }
                 continue;
             }
+
             match self.source.as_mut().poll_next(cx) {
                 Poll::Pending => return,
                 Poll::Ready(None) => self.ended = Some(Ok(())),

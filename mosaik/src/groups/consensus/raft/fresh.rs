@@ -63,15 +63,16 @@ impl FreshSnapshot<FrozenSnapshot> {
             let read = state.and_then(|state| (state as &dyn Any).downcast_ref()).map(read);
             Box::pin(std::future::ready(machine.draft().zip(read)))
         });
-        let (draft, read) = node.call_infallible(frozen).await.ok()??;
+        let Ok(Some((draft, read))) = node.call_infallible(frozen).await else { return None };
+
         let provenance = draft.provenance.clone();
         Some((Self { node: node.clone(), provenance, state: FrozenSnapshot(draft) }, read))
     }
 
     /// Returns true if the node's latest snapshot lacks some of its commands.
     pub(crate) fn has_new_commands(&self) -> bool {
-        self.state.0.index
-            > self.node.latest_snapshot().get().map_or(Index::zero(), |it| it.snapshot.index)
+        let latest = self.node.latest_snapshot().get();
+        self.state.0.index > latest.map_or(Index::zero(), |latest| latest.snapshot.index)
     }
 
     /// Call it on a blocking thread.
@@ -94,9 +95,10 @@ impl FreshSnapshot<EncodedSnapshot> {
     pub(crate) async fn send(self, to: MemberId) -> Result<(), WireError> {
         let Self { node, state: EncodedSnapshot(snapshot), .. } = self;
         let vote =
-            node.log().vote().filter(|it| it.committed && it.leader_id.voted_for == node.me());
+            node.log().vote().filter(|own| own.committed && own.leader_id.voted_for == node.me());
         let vote = vote.ok_or_else(|| WireError::Broken("this member no longer leads".into()))?;
         let limit = node.network().limits.snapshot_progress;
+
         // Appends go on meanwhile, and must not race with an installation beyond the member's log.
         let last = snapshot.meta.last_log_id.map(|id| id.index);
         let has_log = async {
@@ -105,6 +107,7 @@ impl FreshSnapshot<EncodedSnapshot> {
             }
         };
         timeout(limit, has_log).await.or(Err(WireError::Timeout))?;
+
         let head =
             SnapshotHeader::new(Address { incarnation: node.incarnation(), to }, &vote, &snapshot);
         node.network()

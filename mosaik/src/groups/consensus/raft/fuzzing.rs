@@ -30,6 +30,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })
     .sample(encode_append(&sample_append()))
     .sample(encode_append(&AppendRequest { entries: Vec::new(), ..sample_append() }));
+
     let heartbeat = RaftRequest::Heartbeat { vote: sample_head().vote, has_quorum: true };
     let read = RaftRequest::ReadIndex { vote: sample_head().vote, reader: MemberId::default() };
     let requests = Decoder::new("groups/raft/request", |bytes| {
@@ -37,15 +38,18 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })
     .sample(encode(&(sample_head().address, heartbeat)))
     .sample(encode(&(sample_head().address, read)));
+
     let answers = Decoder::new("groups/raft/answer", |bytes| decode::<RaftResponse>(bytes).is_ok())
         .sample(encode(&RaftResponse::Heartbeat(WireAppendResponse::Matching(None))))
         .sample(encode(&RaftResponse::Heartbeat(WireAppendResponse::Conflict(
             entry_id(1, 2).into(),
         ))));
+
     let heads = Decoder::new("groups/raft/snapshot", |bytes| {
         decode::<SnapshotHeader>(bytes).and_then(|head| head.meta()).is_ok()
     })
     .sample(encode(&sample_head()));
+
     vec![appends, requests, answers, heads]
 }
 

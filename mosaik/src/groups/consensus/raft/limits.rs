@@ -154,6 +154,7 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
     // allow for a round trip.
     let heartbeat = (election_min * 3 / 4).max(1);
     let election_max = ms(timing.election_max).max(election_min.saturating_add(1));
+
     Config {
         cluster_name: "mosaik".into(),
         heartbeat_interval: heartbeat,

@@ -135,10 +135,13 @@ impl RaftLog {
         self.disk = disk;
         let mut inner = self.inner.lock();
         if let Some((last, commands)) = purged {
-            (inner.purged, inner.purged_commands) = (Some(last), commands);
+            inner.purged = Some(last);
+            inner.purged_commands = commands;
         }
         entries.into_iter().for_each(|entry| inner.append(entry));
-        (inner.vote, inner.saved_commit) = (vote, committed.and_then(|index| inner.id_at(index)));
+        inner.vote = vote;
+        inner.saved_commit = committed.and_then(|index| inner.id_at(index));
+
         self.commit(inner.saved_commit);
         self.publish(inner.last());
     }
@@ -219,8 +222,8 @@ impl RaftLog {
     /// Records that a received snapshot ends at log index `entry` and command index `commands`.
     pub(super) fn record_snapshot_end(&self, entry: u64, commands: Index) {
         let mut inner = self.inner.lock();
-        if inner.snapshot_ends.back().is_some_and(|last| last.0 >= entry) {
-            inner.snapshot_ends.retain(|end| end.0 < entry);
+        if inner.snapshot_ends.back().is_some_and(|(last, _)| *last >= entry) {
+            inner.snapshot_ends.retain(|(end, _)| *end < entry);
         }
         inner.snapshot_ends.push_back((entry, commands));
         if inner.snapshot_ends.len() > MAX_SNAPSHOT_ENDS {
@@ -233,13 +236,14 @@ impl RaftLog {
         let inner = self.inner.lock();
         let start = inner.clamped(start);
         let end = inner.clamped(end).max(start);
+
         let mut bytes = 0;
-        let within = |slot: &&Slot| {
-            let first = bytes == 0;
+        let within = inner.entries.range(start..end).take_while(|slot| {
+            let is_first = bytes == 0;
             bytes += slot.size();
-            first || bytes <= max_bytes
-        };
-        inner.entries.range(start..end).take_while(within).map(|slot| slot.entry.clone()).collect()
+            is_first || bytes <= max_bytes
+        });
+        within.map(|slot| slot.entry.clone()).collect()
     }
 }
 
@@ -296,6 +300,7 @@ impl RaftLogState {
         if matches!(entry.payload, EntryPayload::Membership(_)) {
             self.memberships = [Some(entry.log_id.index), self.memberships[0]];
         }
+
         self.written += content_len(&entry) as u64;
         let slot = Slot { entry, commands };
         self.bytes += slot.size();
@@ -316,16 +321,20 @@ impl RaftLogState {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return;
         }
+
         let gone = self.clamped(upto.index.saturating_add(1));
         let before = self.commands();
-        let recorded = self.snapshot_ends.iter().find(|end| end.0 == upto.index).map(|end| end.1);
-        let known = self.position(upto.index).map(|position| position.1);
+        let snapshot_end = self.snapshot_ends.iter().find(|(end, _)| *end == upto.index);
+        let recorded = snapshot_end.map(|(_, commands)| *commands);
+        let known = self.position(upto.index).map(|position| position.index());
+
         for slot in self.entries.drain(..gone) {
             self.bytes -= slot.size();
         }
         self.purged_commands = recorded.or(known).unwrap_or(before);
         self.purged = Some(upto);
-        self.snapshot_ends.retain(|end| end.0 > upto.index);
+        self.snapshot_ends.retain(|(end, _)| *end > upto.index);
+
         if self.entries.capacity() > 4 * self.entries.len().max(1024) {
             self.entries.shrink_to(2 * self.entries.len());
         }

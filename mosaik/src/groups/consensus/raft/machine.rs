@@ -26,7 +26,7 @@ use super::{
     replicated::{ReplicatedState, StateError},
     snapshot::{Builder, Draft, LatestSnapshot, RaftSnapshot, SnapshotBody},
     stall::ApplyCounter,
-    type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, term_of},
+    type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, into_item, term_of},
     view::AppliedPosition,
 };
 use crate::{
@@ -169,6 +169,22 @@ impl Machine {
         }
     }
 
+    /// Makes a savepoint. The first one after a rewind counts as part of its cost.
+    async fn save_state(&mut self) -> io::Result<()> {
+        let started = Instant::now();
+        self.replace_blocking("raft-save", |state| {
+            state.save();
+            Ok(())
+        })
+        .await?;
+        run_woken_task().await;
+
+        if std::mem::take(&mut self.since.is_rewound) {
+            self.since.rewind_time += started.elapsed();
+        }
+        Ok(())
+    }
+
     /// Rebuilds the state from its savepoint, or from the last snapshot and the log after it.
     async fn rebuild(&mut self, panicked: MachinePanic, last: EntryId) -> io::Result<()> {
         let first = panicked.clone();
@@ -178,20 +194,17 @@ impl Machine {
             self.since.is_rewound = true;
             return Ok(());
         }
+
         // The log first: it is purged only after a newer snapshot is in place.
         let entries = self.log.read(0, last.index + 1, usize::MAX);
         let snapshot = self.current.get();
         let covered = snapshot.as_ref().and_then(|kept| kept.meta.last_log_id);
-        let item = |entry: Entry| match entry.payload {
-            EntryPayload::Normal(logged) if Some(entry.log_id) > covered => {
-                Some((term_of(&entry.log_id), logged.item))
-            }
-            _ => None,
-        };
-        let items: Vec<_> = entries.into_iter().filter_map(item).collect();
+        let uncovered = entries.into_iter().filter(|entry| Some(entry.log_id) > covered);
+        let items: Vec<_> = uncovered.filter_map(into_item).collect();
         let bytes = snapshot.map(|kept| kept.snapshot.bytes);
+
         self.replace_blocking("raft-rebuild", move |state| {
-            state.rebuild(panicked, bytes.map(|it| it.to_bytes()).as_deref(), &items)
+            state.rebuild(panicked, bytes.map(|rope| rope.to_bytes()).as_deref(), &items)
         })
         .await?;
         self.since.rewind_time += started.elapsed();
@@ -218,6 +231,7 @@ impl Machine {
             snapshot_bytes: self.limits.snapshot_bytes.max(spacing as usize * 1024),
             ..self.limits
         };
+
         if self.since.is_due(&limits, last_len) {
             self.begin_snapshot();
         }
@@ -229,6 +243,7 @@ impl Machine {
         if replicated.is_some_and(|state| state.defers_snapshot()) || self.last.is_none() {
             return;
         }
+
         let Ok(permit) = self.outlets.drafts.try_reserve() else { return };
         if let Some(draft) = self.draft() {
             permit.send(Box::new(draft));
@@ -291,6 +306,7 @@ impl Machine {
             // After an error the state is dropped here: its readers may block the runtime until then.
             replaced.map(|output| (replicated, output))
         };
+
         match self.tasks.blocking(name, work).await {
             Some(replaced) => {
                 let (replicated, output) = replaced.map_err(|error| self.fail(&error.0))?;
@@ -343,6 +359,7 @@ impl RaftStateMachine<Types> for Machine {
         let mut responders = Vec::new();
         // True after an entry without commands, which may have woken a task.
         let mut may_have_woken = false;
+
         run_woken_task().await;
         while let Some((entry, responder)) = entries.try_next().await? {
             self.since.add(&entry);
@@ -360,19 +377,11 @@ impl RaftStateMachine<Types> for Machine {
                         self.answer(&mut responders)?;
                         run_woken_task().await;
                     }
+
                     let gate = self.lock_gate(&mut responders).await?;
                     if self.replicated()?.prepare(&logged.item) {
                         self.answer(&mut responders)?;
-                        let save = |state: &mut dyn ReplicatedState| {
-                            state.save();
-                            Ok(())
-                        };
-                        let started = Instant::now();
-                        self.replace_blocking("raft-save", save).await?;
-                        run_woken_task().await;
-                        if std::mem::take(&mut self.since.is_rewound) {
-                            self.since.rewind_time += started.elapsed();
-                        }
+                        self.save_state().await?;
                     }
 
                     let applied = self.apply_item(entry.log_id, &logged.item).await;
@@ -388,23 +397,30 @@ impl RaftStateMachine<Types> for Machine {
                     self.set_membership(StoredMembership::new(Some(entry.log_id), membership))?;
                 }
             }
+
             self.last = Some(entry.log_id);
             may_have_woken |= commands == commands_before;
             responders.extend(responder);
-            if let Some(snapshot) = self.replacement.take_if(|it| it.meta.last_log_id == self.last)
+
+            if let Some(snapshot) =
+                self.replacement.take_if(|kept| kept.meta.last_log_id == self.last)
             {
                 // The results so far must be published as those of the replaced state.
                 self.answer(&mut responders)?;
                 Box::pin(self.restore(*snapshot)).await?;
                 may_have_woken = true;
             }
+
             let is_much = commands >= COMMANDS_AT_ONCE || bytes >= BYTES_AT_ONCE;
             if is_much || begun.elapsed() >= TIME_AT_ONCE {
                 self.answer(&mut responders)?;
                 tokio::task::yield_now().await;
-                (commands, bytes, begun) = (0, 0, Instant::now());
+                commands = 0;
+                bytes = 0;
+                begun = Instant::now();
             }
         }
+
         self.answer(&mut responders)?;
         self.snapshot_if_due();
         Ok(())

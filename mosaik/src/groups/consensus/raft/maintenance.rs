@@ -89,6 +89,7 @@ impl MaintenanceTask {
         let mut busy = false;
         let mut election_delay = self.draw_election_delay();
         let mut plan = ElectionPlan::Never;
+
         loop {
             let before = std::mem::replace(&mut plan, self.plan_election(election_delay));
             if matches!(plan, ElectionPlan::Due | ElectionPlan::Alone) && before != plan {
@@ -99,6 +100,7 @@ impl MaintenanceTask {
             if plan.uses_timer() != before.uses_timer() {
                 self.raft.runtime_config().elect(plan.uses_timer());
             }
+
             let due = if let ElectionPlan::At(due) = plan { Some(due) } else { None };
             tokio::select! {
                 () = token.cancelled() => break,
@@ -139,6 +141,7 @@ impl MaintenanceTask {
                 }
             }
         }
+
         drop(snapshotting);
         Box::pin(self.ending.end(&self.raft)).await;
         self.view.send_modify(|view| view.role = Role::Stopped);
@@ -206,6 +209,7 @@ impl MaintenanceTask {
         view.is_stalled = self.contact.is_stalled();
         view.is_healthy = self.contact.is_healthy(&view, Instant::now());
         self.contact.forget_former_members(&view);
+
         if *self.view.borrow() != view {
             self.view.send_replace(view);
             self.wire.view_changed();
@@ -227,6 +231,7 @@ impl MaintenanceTask {
             }
             None => return None,
         };
+
         let length = snapshot.snapshot.bytes.len() as u64;
         let limit = self.limits.sent_snapshot;
         if length > limit {
@@ -237,6 +242,7 @@ impl MaintenanceTask {
                  member that falls behind can catch up; raise `state_limit` on the members that are to receive it"
             );
         }
+
         let last = snapshot.meta.last_log_id?;
         match self.log.save_snapshot(&snapshot, provenance).await {
             Ok(()) => self.announce(snapshot, last, is_replaced).await,
@@ -257,9 +263,13 @@ impl MaintenanceTask {
     ) -> Option<PurgePlan> {
         let length = snapshot.snapshot.bytes.len();
         self.current.offer(snapshot);
+
         self.raft.trigger().snapshot().await.ok()?;
         let mut known = self.raft.watch_snapshot_progress();
-        timeout(SNAPSHOT_KNOWN, known.wait_until_ge(&Some(last))).await.ok()?.ok()?;
+        if !matches!(timeout(SNAPSHOT_KNOWN, known.wait_until_ge(&Some(last))).await, Ok(Ok(_))) {
+            return None;
+        }
+
         self.log.plan_purge(last.index, length, &self.limits, is_replaced)
     }
 
@@ -274,8 +284,13 @@ impl MaintenanceTask {
 
     /// At a leader: returns the first entry that a member needs within the limits of the plan.
     fn first_needed(&self, plan: &PurgePlan) -> Option<u64> {
-        let (view, kept) = (self.view.borrow(), self.log.first_kept());
-        let others = view.members.iter().filter(|it| view.role == Role::Leader && **it != self.me);
+        let view = self.view.borrow();
+        if view.role != Role::Leader {
+            return None;
+        }
+
+        let kept = self.log.first_kept();
+        let others = view.members.iter().filter(|member| **member != self.me);
         let needed = others.filter_map(|member| {
             let follower = self.contact.follower(view.term.0, member);
             let next = follower.matched.max(follower.snapshot).map_or(kept, |index| index + 1);
@@ -309,8 +324,8 @@ async fn next_source(
     loop {
         metrics.changed().await.ok()?;
         let now = metrics.borrow_watched();
-        let memberships =
-            [&now.membership_config, &now.committed_membership_config].map(|it| *it.log_id());
+        let memberships = [&now.membership_config, &now.committed_membership_config]
+            .map(|stored| *stored.log_id());
         let source = Some((now.state, now.vote, now.current_leader, memberships));
         if source != known {
             return source;

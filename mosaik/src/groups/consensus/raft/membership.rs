@@ -72,6 +72,7 @@ impl RaftNode {
         let ([old], true) = (&before.membership().get_joint_config()[..], is_committed) else {
             return Err(ChangeError::Busy);
         };
+
         let new = &(old - &remove) | &promote;
         // Openraft skips the joint entry where majorities overlap. But members of all releases take the first
         // set of voters as committed.
@@ -85,6 +86,7 @@ impl RaftNode {
                 .await?
                 .map_err(change_error)?;
         }
+
         self.change(RaftMembershipChange::AddVoterIds(BTreeSet::new()), retain).await
     }
 
@@ -122,6 +124,7 @@ impl RaftNode {
         if member == self.me() || !view.members.voters.contains(&member) {
             return impossible("it is no other voter");
         }
+
         // The last acknowledged request was sent up to two round trips ago.
         let fresh = self.timing().election_max;
         let alive = |progress: &super::MemberProgress| {
@@ -130,6 +133,7 @@ impl RaftNode {
         if !self.progress().iter().any(alive) {
             return impossible("it has not answered of late");
         }
+
         self.call_infallible(self.raft().trigger().transfer_leader(member)).await?;
         let me = self.me();
         let mut view = self.view();
@@ -155,6 +159,7 @@ impl RaftNode {
         let mut request = VoteRequest::new(Vote { leader_id, committed: false }, last);
         // Bypasses the lease, which this leader has given up.
         request.leadership_transfer_from = self.log().vote();
+
         self.call_infallible(self.raft().vote(request)).await?;
         Ok(self.elect().await?)
     }

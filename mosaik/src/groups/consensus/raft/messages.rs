@@ -171,7 +171,7 @@ impl WireVoteRequest {
         VoteRequest {
             vote: self.vote.into(),
             last_log_id: self.last.map(Into::into),
-            leadership_transfer_from: own.filter(|_| self.transfer),
+            leadership_transfer_from: if self.transfer { own } else { None },
         }
     }
 }
@@ -330,6 +330,7 @@ impl TryFrom<WireMembership> for RaftMembership {
         if !sets || lists.map(Vec::len).any(|len| !(1..=MAX_MEMBERS).contains(&len)) {
             return Err(RaftServeError::Malformed);
         }
+
         let voters = membership.voters.into_iter().map(|set| set.into_iter().collect()).collect();
         let members: std::collections::BTreeSet<_> = membership.members.into_iter().collect();
         Self::new(voters, members).map_err(|_| RaftServeError::Malformed)
@@ -375,6 +376,7 @@ impl SnapshotHeader {
         if !self.vote.committed || !last.is_possible(&self.vote) || !is_within {
             return Err(RaftServeError::Malformed);
         }
+
         let membership = self.membership.clone().try_into()?;
         Ok(SnapshotMeta {
             last_log_id: self.last.map(Into::into),

@@ -98,6 +98,7 @@ impl RaftSender {
         let answer = self
             .request(to, RaftRequest::Heartbeat { vote: (&vote).into(), has_quorum }, limit)
             .await?;
+
         let result = ResponseValidator { me: self.me, member: to, vote }.heartbeat(answer)?;
         if result.is_ok() {
             self.contact.answered(
@@ -186,13 +187,15 @@ impl Client {
     }
 
     async fn request_pre_vote(&self, request: VoteRequest<Types>) -> Option<VoteResponse<Types>> {
-        let (RaftSender { votes, wire, log, contact, .. }, to) = (&*self.network, self.address.to);
+        let RaftSender { votes, wire, log, contact, .. } = &*self.network;
+        let to = self.address.to;
         let before = log.vote();
         let started = Instant::now();
         if votes.granted_at(to, request.vote).is_some_and(|at| !contact.has_leader_since(at)) {
             return Some(VoteResponse::new(self.no_vote(), None, true));
         }
         let _queued = votes.begin(to, VoteStage::Queued)?;
+
         let is_needed = || log.vote() == before && !contact.has_leader_since(started);
         let send = async {
             if !is_needed() || log.has_just_voted() || votes.awaits(to, VoteStage::Vote) {
@@ -201,9 +204,16 @@ impl Client {
             let _sent = votes.begin(to, VoteStage::PreVote);
             self.request_vote(RaftRequest::PreVote((&request).into()), request.vote).await.ok_or(())
         };
-        let Some(pacer) = wire.pacer(to) else { return send.await.ok().filter(|_| is_needed()) };
-        let response =
-            timeout(2 * SYNC_LIMIT, pacer.run(send)).await.ok()?.ok().filter(|_| is_needed())?;
+
+        let Some(pacer) = wire.pacer(to) else {
+            let response = send.await.ok()?;
+            return is_needed().then_some(response);
+        };
+        let Ok(Ok(response)) = timeout(2 * SYNC_LIMIT, pacer.run(send)).await else { return None };
+        if !is_needed() {
+            return None;
+        }
+
         if response.vote_granted {
             votes.record_grant(to, request.vote);
         }
@@ -258,13 +268,15 @@ impl Client {
         if is_known || is_small() || std::mem::replace(&mut self.has_probed, true) {
             return None;
         }
+
         let committed = network.log.committed_id()?.index;
         for distance in PROBES {
-            let prev_log_id = network
-                .log
-                .id_at(committed.checked_sub(distance)?)
-                .filter(|it| Some(*it) > first.prev_log_id);
-            let probe = AppendRequest { prev_log_id: Some(prev_log_id?), ..vote_alone(vote) };
+            let previous = network.log.id_at(committed.checked_sub(distance)?)?;
+            if Some(previous) <= first.prev_log_id {
+                return None;
+            }
+            let probe = AppendRequest { prev_log_id: Some(previous), ..vote_alone(vote) };
+
             let session = self.session(vote);
             let lane = self.lane(session.limit).await.ok()?;
             let slot = self.lane.get_mut();
@@ -285,13 +297,18 @@ impl Client {
             stream.ended().await;
             *idle = None;
         }
+
         let network = &self.network;
         let log = &self.network.log;
         sleep(network.timing.heartbeat).await;
         let vote =
             log.vote().filter(|vote| vote.committed && vote.leader_id.voted_for == network.me)?;
-        let matched = network.contact.follower(vote.leader_id.term, &self.address.to).matched;
-        let prev_log_id = Some(log.id_at(matched.filter(|_| matched == log.last_entry())?)?);
+        let matched = network.contact.follower(vote.leader_id.term, &self.address.to).matched?;
+        if Some(matched) != log.last_entry() {
+            return None;
+        }
+        let prev_log_id = Some(log.id_at(matched)?);
+
         Some(AppendRequest {
             vote,
             prev_log_id,
@@ -339,20 +356,23 @@ impl NetStreamAppend<Types> for Client {
                 let answers: BoxStream<'s, _> = Box::pin(answers);
                 return Ok(answers);
             }
+
             let none = || -> BoxStream<'s, _> { Box::pin(stream::empty()) };
             let first = tokio::select! {
                 biased;
                 first = input.next() => first,
                 Some(commit) = self.lost_commit() => Some(commit),
             };
-            let Some(first) = first.filter(|it| !self.delays_snapshot(it)) else {
+            let Some(first) = first.filter(|request| !self.delays_snapshot(request)) else {
                 return Ok(none());
             };
+
             let me = self.network.me;
             let to = self.address.to;
             let limit = self.network.timing.append_limit();
             let error =
                 move |error: WireError| rpc_error(error, RPCTypes::AppendEntries, me, to, limit);
+
             // Openraft waits for a session that it has closed, which would keep a stopped member's log open.
             let stopped = self.network.stopped.clone();
             let opening = Box::pin(async {
@@ -375,6 +395,7 @@ impl NetStreamAppend<Types> for Client {
                     return Ok(none());
                 }
             };
+
             let session = self.session(first.vote);
             let input = stream::iter([first]).chain(input);
             let slot = self.lane.get_mut();
@@ -445,18 +466,24 @@ impl NetSnapshot<Types> for Client {
         let contact = self.network.contact.clone();
         let term = vote.leader_id.term;
         let to = self.address.to;
-        contact.update(term, to, |it| it.snapshot = last.map(|id| id.index));
-        let on_sent = move |bytes| contact.update(term, to, |it| it.received += bytes as u64);
+
+        contact.update(term, to, |follower| follower.snapshot = last.map(|id| id.index));
+        let on_sent =
+            move |bytes| contact.update(term, to, |follower| follower.received += bytes as u64);
         let sent =
             self.network.wire.snapshot(to, encode(&head), body.bytes, limit, Box::new(on_sent));
+
         let answered = async {
             let response = decode(&sent.await?).map_err(|_| malformed())?;
             let answer = exchange.snapshot(response)?;
-            if let Some(last) = last.filter(|_| answer.vote.leader_id == vote.leader_id) {
+            if let Some(last) = last
+                && answer.vote.leader_id == vote.leader_id
+            {
                 self.network.contact.stored(term, to, last.index, None);
             }
             Ok(answer)
         };
+
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             answer = answered => answer.map_err(|error: WireError| {

@@ -112,11 +112,13 @@ impl RaftNode {
         let appended = logged.subscribe();
         let calls = ApplyCounter::default();
         let stall = StallDetector::new(calls.clone(), timing.stall_limit());
+
         let (mut log, current) = disk::load(parts.stored, limits.page_bytes, logged)
             .map_err(|_| StateError("a stored log entry is malformed".into()))?;
         if let Some(initial) = parts.initial {
             initial.load(&mut log, &current);
         }
+
         let (applied_tx, applied) = watch::channel(AppliedPosition::default());
         let (failed_tx, failed) = watch::channel(None);
         let (drafts_tx, drafts) = mpsc::channel(1);
@@ -128,6 +130,7 @@ impl RaftNode {
         };
         let machine =
             Machine::new(replicated, log.clone(), current.clone(), limits, tasks.clone(), outlets);
+
         let (view_tx, view) = watch::channel(RaftView::default());
         let contact = Arc::new(Contact::new(me, timing.election_max));
         let network = Arc::new(RaftSender {
@@ -142,6 +145,7 @@ impl RaftNode {
             votes: Default::default(),
             stopped: tasks.token().clone(),
         });
+
         let config =
             config(&timing, &limits).validate().map_err(|error| StateError(error.to_string()))?;
         let started = Raft::new(me, Arc::new(config), network.clone(), log.clone(), machine);
@@ -150,6 +154,7 @@ impl RaftNode {
         let raft = Runtime::seeded(seed, silence, started).await.map_err(|error| {
             StateError(failed.borrow().clone().unwrap_or_else(|| error.to_string()))
         })?;
+
         let maintenance = MaintenanceTask {
             me,
             raft: raft.clone(),
@@ -169,6 +174,7 @@ impl RaftNode {
         };
         maintenance.publish();
         tasks.spawn_uncancelled("groups.raft", maintenance.run(drafts, appended, stall));
+
         let address = Address { incarnation, to: me };
         let rounds = ReadIndexRounds::default();
         Ok(Self(Arc::new(RaftNodeState {
@@ -357,6 +363,7 @@ impl RaftNode {
             let metrics = metrics.borrow_watched();
             (metrics.replication.clone().unwrap_or_default(), metrics.current_term)
         };
+
         let end = self.0.log.last_entry().map_or(0, |last| last + 1);
         let others = replication.into_iter().filter(|(member, _)| *member != self.me());
         let progress = others.map(|(member, matched)| {
@@ -399,7 +406,8 @@ impl RaftNode {
         let guard = self.0.encoding.clone().lock_owned().await;
         let draft =
             self.0.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.draft())));
-        let draft = self.call_infallible(draft).await.ok()??;
+        let Ok(Some(draft)) = self.call_infallible(draft).await else { return None };
+
         let encode = move || {
             let _guard = guard;
             draft.state.into_inner().encode().map(|snapshot| snapshot.to_bytes())

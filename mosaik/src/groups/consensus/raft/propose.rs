@@ -81,12 +81,14 @@ impl RaftNode {
         if self.holds().commands.load(Ordering::SeqCst) && item.changes_machine() {
             return Err(ProposeError::NotReady);
         }
+
         let (outcome_tx, outcome) = oneshot::channel();
         let on_written = move |result: WriteResult| {
             drop(guard);
             // The proposer may have stopped waiting.
             let _ = outcome_tx.send(result.map(|_| ()).map_err(refusal));
         };
+
         let (appended_tx, appended) = oneshot::channel();
         let logged = EntryData { item, appended: Some(appended_tx) };
         let written = self.raft().client_write_ff(logged, Some(Callback(Box::new(on_written))));

@@ -58,12 +58,14 @@ impl RaftNode {
         // The round before may belong to a future that its owner does not poll.
         let _running = timeout(self.timing().heartbeat, pin!(self.rounds().running.lock())).await;
         self.rounds().next.lock().take();
+
         let vote = self.log().vote().filter(|vote| vote.committed)?;
         let leader = vote.leader_id.voted_for;
         let reader = self.me();
         if leader == reader {
             return self.confirmed_index(vote, reader).await;
         }
+
         let request = RaftRequest::ReadIndex { vote: (&vote).into(), reader };
         match self.network().request(leader, request, self.timing().election_max).await {
             Ok(RaftResponse::ReadIndex(index)) => index,
@@ -80,6 +82,7 @@ impl RaftNode {
         // Until it has committed an entry of its own term, a leader may not know all commits.
         let committed =
             self.log().committed_id().filter(|id| leads && term_of(id).0 == vote.leader_id.term)?;
+
         #[cfg(any(test, feature = "faults"))]
         if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ReadsUnchecked) {
             return Some(committed.index);
@@ -100,24 +103,17 @@ impl RaftNode {
         if completes(&[]) {
             return true;
         }
+
         let (fastest, usual) = self.rounds().fastest.lock().clone();
-        let request = |voter: MemberId| {
-            let is_spare = !fastest.contains(&voter) && completes(&fastest);
-            async move {
-                if is_spare {
-                    sleep(usual * 2 + HEDGE).await;
-                }
-                let sent = Instant::now();
-                self.network()
-                    .heartbeat(voter, vote, self.timing().election_max)
-                    .await
-                    .ok()?
-                    .ok()?;
-                Some((voter, sent.elapsed()))
-            }
-        };
+        let hedge = usual * 2 + HEDGE;
         let others = stored.membership().voter_ids().filter(|voter| !is_known(voter));
-        let mut responses: FuturesUnordered<_> = others.map(request).collect();
+        let mut responses: FuturesUnordered<_> = others
+            .map(|voter| {
+                let is_spare = !fastest.contains(&voter) && completes(&fastest);
+                self.request_confirmation(voter, vote, is_spare.then_some(hedge))
+            })
+            .collect();
+
         let mut confirmed = Vec::new();
         while let Some(response) = responses.next().await {
             let Some((voter, round_trip)) = response else { continue };
@@ -128,6 +124,22 @@ impl RaftNode {
             }
         }
         false
+    }
+
+    /// Asks a voter to confirm `vote`, after `delay`. Returns the voter and its round trip if it does.
+    async fn request_confirmation(
+        &self,
+        voter: MemberId,
+        vote: Vote,
+        delay: Option<Duration>,
+    ) -> Option<(MemberId, Duration)> {
+        if let Some(delay) = delay {
+            sleep(delay).await;
+        }
+
+        let sent = Instant::now();
+        let response = self.network().heartbeat(voter, vote, self.timing().election_max).await;
+        matches!(response, Ok(Ok(_))).then(|| (voter, sent.elapsed()))
     }
 
     /// Waits until the log is applied up to a read index, or the node stops.

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use openraft::EntryPayload;
-
 use super::{
     disk::stored_meta,
     log::RaftLog,
     node::RaftNode,
     snapshot::{LatestSnapshot, RaftSnapshot, SnapshotBody},
     type_config::{
-        EntryId, RaftMembership, SnapshotMeta, StoredMembership, Vote, entry_id, term_of,
+        EntryId, RaftMembership, SnapshotMeta, StoredMembership, Vote, entry_id, into_item, term_of,
     },
 };
 use crate::{
@@ -81,13 +79,12 @@ impl RaftNode {
         let after = |last: Option<EntryId>| last.map_or(0, |id| id.index + 1);
         let start = after(snapshot.as_ref().and_then(|kept| kept.meta.last_log_id));
         let end = if with_uncommitted { u64::MAX } else { after(self.log().committed_id()) };
+
         let entries = self.log().read(start, end, usize::MAX).into_iter().zip(start..);
         // The log has a hole if the node stopped while it installed a snapshot.
         let entries = entries.take_while(|(entry, index)| entry.log_id.index == *index);
-        let entries = entries.filter_map(|(entry, _)| match entry.payload {
-            EntryPayload::Normal(logged) => Some((term_of(&entry.log_id), logged.item)),
-            _ => None,
-        });
+        let entries = entries.filter_map(|(entry, _)| into_item(entry));
+
         RetainedLog {
             incarnation: self.incarnation(),
             term: self.last().term(),

@@ -120,7 +120,10 @@ where
             let Some(request) = self.next_request(cx) else { break };
             self.send(request)?;
         }
-        if let Some(lane) = self.lane.as_mut().filter(|_| self.unflushed) {
+
+        if self.unflushed
+            && let Some(lane) = self.lane.as_mut()
+        {
             self.unflushed = lane.sink.as_mut().poll_flush(cx)?.is_pending();
         }
         Ok(())
@@ -132,6 +135,7 @@ where
         let ReplicationContext { contact, exchange, .. } = &self.session;
         let requested =
             || contact.follower(exchange.vote.leader_id.term, &exchange.member).requested;
+
         while let Poll::Ready(request) = self.input.as_mut()?.poll_next_unpin(cx) {
             let Some(request) = request else {
                 self.input = None;
@@ -143,11 +147,13 @@ where
                 return self.held.take();
             }
         }
+
         self.held.take_if(|_| self.delay.poll_due(cx).is_ready())
     }
 
     fn send(&mut self, mut request: AppendRequest) -> Result<(), WireError> {
         let Some(lane) = self.lane.as_mut() else { return Ok(()) };
+
         // Entries that the member has acknowledged are not sent again; the response is the same.
         let ReplicationContext { contact, exchange, .. } = &self.session;
         let matched = contact.follower(exchange.vote.leader_id.term, &exchange.member).matched;
@@ -155,6 +161,7 @@ where
         if let Some(last) = request.entries.drain(..known).next_back() {
             request.prev_log_id = Some(last.log_id);
         }
+
         let request = &request;
         // Before the member can act on it: a read here must not get an earlier index.
         self.session.log.commit(request.leader_commit);
@@ -162,6 +169,7 @@ where
         let sent = InFlightAppend::new(request, encoded.len());
         #[cfg(any(test, feature = "faults"))]
         self.early.sent(request);
+
         if self.in_flight.is_empty() {
             self.progress = sent.at;
         }
@@ -184,6 +192,7 @@ where
         let answer = decode(message).map_err(|_| malformed())?;
         let sent = self.in_flight.pop_front().ok_or_else(malformed)?;
         self.progress = Instant::now();
+
         let ReplicationContext { exchange, contact, log, .. } = &self.session;
         let result = exchange.append(&sent, answer, contact)?;
         self.is_given_up = sent.is_given_up(log)
@@ -214,7 +223,8 @@ where
     fn fail(&mut self, error: WireError) -> Poll<Option<Result<AppendResult, WireError>>> {
         self.lane = None;
         self.input = None;
-        if self.is_given_up || self.in_flight.iter().any(|it| it.is_given_up(&self.session.log)) {
+        if self.is_given_up || self.in_flight.iter().any(|sent| sent.is_given_up(&self.session.log))
+        {
             return Poll::Ready(Some(Err(error)));
         }
         tracing::debug!(to = %self.session.exchange.member, %error, "a stream of appends has ended");
@@ -236,6 +246,7 @@ where
         if this.is_given_up {
             return this.fail(WireError::Broken("the member is too slow for the log".into()));
         }
+
         if let Err(error) = this.poll_send(cx) {
             return this.fail(error);
         }
@@ -243,10 +254,12 @@ where
         if let Some(answer) = this.early.answer() {
             return Poll::Ready(Some(Ok(answer)));
         }
+
         if this.input.is_none() && this.in_flight.is_empty() {
             *this.slot = this.lane.take();
             return Poll::Ready(None);
         }
+
         match this.poll_answer(cx) {
             #[cfg(any(test, feature = "faults"))]
             Poll::Ready(Ok(answer)) if this.early.is_late(&answer) => {
@@ -264,11 +277,12 @@ where
             Poll::Ready(Err(error)) => return this.fail(error),
             Poll::Pending => {}
         }
+
         match this.poll_late(cx) {
             Poll::Ready(()) => {
                 let ReplicationContext { contact, exchange, .. } = &this.session;
-                contact.update(exchange.vote.leader_id.term, exchange.member, |it| {
-                    it.has_timed_out = true
+                contact.update(exchange.vote.leader_id.term, exchange.member, |follower| {
+                    follower.has_timed_out = true
                 });
                 this.fail(WireError::Timeout)
             }

@@ -82,8 +82,9 @@ impl ResponseValidator {
                     contact.stored(self.term(), self.member, last.index, Some(sent.at));
                 }
                 if sent.content > 0 {
-                    contact
-                        .update(self.term(), self.member, |it| it.received += sent.content as u64);
+                    contact.update(self.term(), self.member, |follower| {
+                        follower.received += sent.content as u64
+                    });
                 }
                 Ok(Ok(sent.last))
             }

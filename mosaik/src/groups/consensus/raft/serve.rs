@@ -42,6 +42,7 @@ impl RaftNode {
         let (address, request): (Address, RaftRequest) = decode(&request)?;
         self.check(&address)?;
         request.check(&from, self.view().borrow().term)?;
+
         let answer = match request {
             RaftRequest::Heartbeat { vote, has_quorum } => {
                 RaftResponse::Heartbeat(self.heartbeat(vote, has_quorum).await?)
@@ -94,6 +95,7 @@ impl RaftNode {
         let request = request.into_request(self.log().vote());
         let candidate = request.vote.leader_id.voted_for;
         let last = self.log().last_entry().and_then(|index| self.log().id_at(index));
+
         // Two members that ask each other at once would split the vote: the smaller id goes on.
         let is_outranked = !is_binding
             && self.me() < candidate
@@ -102,6 +104,7 @@ impl RaftNode {
         let is_admitted = request.leadership_transfer_from.is_some()
             || !is_outranked
                 && self.contact().admits_vote(&self.current_view(), candidate, is_binding);
+
         Ok(match self.log().vote() {
             Some(vote) if !is_admitted => VoteResponse::new(vote, last, false),
             _ if is_binding => self.call_infallible(self.raft().vote(request)).await?,
@@ -155,6 +158,7 @@ impl RaftNode {
         if head.len != length || head.vote.leader() != from {
             return Err(RaftServeError::Malformed);
         }
+
         let view = self.view();
         let (term, leader) = {
             let view = view.borrow();
@@ -165,6 +169,7 @@ impl RaftNode {
         if is_over {
             return Err(RaftServeError::Gone);
         }
+
         let limit = self.network().limits.sent_snapshot;
         if length > limit {
             tracing::warn!(
@@ -174,6 +179,7 @@ impl RaftNode {
             );
             return Err(RaftServeError::Malformed);
         }
+
         self.check_snapshot_position(last)
     }
 
@@ -193,6 +199,7 @@ impl RaftNode {
         if head.len != body.len() as u64 || self.hash(body.clone()).await != Some(head.hash) {
             return Err(RaftServeError::Malformed);
         }
+
         // Once this vote is accepted, no earlier leader can commit entries on this member.
         let vote = head.vote.into();
         let answer = self.call_infallible(self.raft().append_entries(vote_alone(vote))).await?;
@@ -200,6 +207,7 @@ impl RaftNode {
             return Ok(encode(&WireVote::from(&higher)));
         }
         self.check_snapshot_position(meta.last_log_id)?;
+
         let body = SnapshotBody { bytes: body.into(), hash: head.hash, index: head.index };
         let snapshot = RaftSnapshot { meta, snapshot: body };
         if let Some(last) = snapshot.meta.last_log_id {
@@ -210,6 +218,7 @@ impl RaftNode {
             // The log is purged up to an entry that it does not hold, so it needs the command index.
             self.log().record_snapshot_end(last.index, head.index);
         }
+
         let answer =
             self.call_infallible(self.raft().install_full_snapshot(vote, snapshot)).await?;
         Ok(encode(&WireVote::from(&answer.vote)))
@@ -229,6 +238,7 @@ impl RaftNode {
         });
         self.call_infallible(kept).await?;
         CommitHold::release(self);
+
         let commit = AppendRequest {
             prev_log_id: Some(last),
             leader_commit: Some(last),

@@ -52,15 +52,17 @@ impl ApplyCounter {
 pub(super) struct StallDetector {
     counter: ApplyCounter,
     interval: Duration,
-    /// The count at the last check, and the number of later checks that found the same call.
-    seen: (u64, u32),
+    /// The count at the last check.
+    last_count: u64,
+    /// The number of later checks that found the same call.
+    repeats: u32,
     /// `None` while the whole log is applied, so that an idle group has no timer.
     due: Option<Instant>,
 }
 
 impl StallDetector {
     pub(super) fn new(counter: ApplyCounter, limit: Duration) -> Self {
-        Self { counter, interval: limit / CHECKS, seen: (0, 0), due: None }
+        Self { counter, interval: limit / CHECKS, last_count: 0, repeats: 0, due: None }
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
@@ -71,10 +73,12 @@ impl StallDetector {
     /// left to apply.
     pub(super) fn check(&mut self, has_unapplied: bool, now: Instant) -> bool {
         let count = self.counter.0.load(Relaxed);
-        let is_same_call = count % 2 == 1 && count == self.seen.0;
-        self.seen = (count, if is_same_call { self.seen.1.saturating_add(1) } else { 0 });
+        let is_same_call = count % 2 == 1 && count == self.last_count;
+        self.last_count = count;
+        self.repeats = if is_same_call { self.repeats.saturating_add(1) } else { 0 };
+
         self.due = has_unapplied.then_some(now + self.interval);
-        self.seen.1 >= CHECKS
+        self.repeats >= CHECKS
     }
 }
 

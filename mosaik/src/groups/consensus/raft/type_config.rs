@@ -72,6 +72,14 @@ pub(super) fn term_of(id: &EntryId) -> Term {
     Term(id.committed_leader_id().term)
 }
 
+/// Returns the term and the item of an entry, or `None` for one of Raft itself.
+pub(super) fn into_item(entry: Entry) -> Option<(Term, LogPayload)> {
+    match entry.payload {
+        EntryPayload::Normal(logged) => Some((term_of(&entry.log_id), logged.item)),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    }
+}
+
 /// The application data of a log entry. On the leader, `appended` reports the entry's position to
 /// the proposer. Clones, such as entries read from the log, have no such sender.
 #[derive(derive_more::Debug, Serialize, Deserialize)]

@@ -109,7 +109,8 @@ impl RaftView {
             ServerState::Shutdown => Role::Stopped,
         };
         let term = Term(metrics.vote.leader_id.term);
-        let led_since = before.led_since.filter(|_| before.term == term);
+        let led_since = if before.term == term { before.led_since } else { None };
+
         Self {
             role,
             leader: metrics.current_leader,

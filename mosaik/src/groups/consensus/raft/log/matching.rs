@@ -36,11 +36,13 @@ impl RaftLog {
     ) -> LogMatch {
         let inner = self.inner.lock();
         let fixed = inner.fixed(self.committed.load(Ordering::Relaxed));
+
         match previous.map(|id| inner.compare_entry(&id, fixed)) {
             None | Some(EntryMatch::Here) => {}
             Some(EntryMatch::Another | EntryMatch::Beyond) => return LogMatch::Apart,
             Some(EntryMatch::Impossible) => return LogMatch::Impossible,
         }
+
         for entry in entries {
             match inner.compare_entry(&entry.log_id, fixed) {
                 EntryMatch::Here => {}

@@ -54,6 +54,7 @@ impl RaftLog {
     ) -> Option<PurgePlan> {
         let upto = self.surplus(last, limits.keep_bytes).max(last.checked_sub(limits.keep_entries));
         let target = if is_replaced { last } else { upto? } + 1;
+
         let mut inner = self.inner.lock();
         let previous = std::mem::replace(&mut inner.purge_target, target);
         let [for_silent, for_responsive] =
@@ -90,7 +91,8 @@ impl RaftLogState {
                 extra = extra.saturating_sub(cost);
                 return false;
             }
-            (entries, bytes) = (entries + 1, bytes + slot.size());
+            entries += 1;
+            bytes += slot.size();
             entries > limits.lag_entries || bytes > limits.lag_bytes
         });
         beyond.map_or(0, |slot| slot.entry.log_id.index + 1)

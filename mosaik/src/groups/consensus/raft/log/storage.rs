@@ -115,12 +115,15 @@ impl RaftLogStorage<Types> for RaftLog {
                 return Err(io::Error::other("the incarnation is being left"));
             }
             for entry in entries {
-                stored.extend(self.disk.is_some().then(|| stored_entry(&entry)));
+                if self.disk.is_some() {
+                    stored.push(stored_entry(&entry));
+                }
                 inner.append(entry);
             }
             inner.last()
         };
         self.publish(end);
+
         let on_durable = move || callback.io_completed(Ok(()));
         match &self.disk {
             Some(disk) => disk.append(stored, on_durable).await,

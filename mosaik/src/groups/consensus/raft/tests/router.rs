@@ -163,7 +163,7 @@ impl Router {
         let state = self.0.lock();
         assert_ne!(from, to, "nobody calls himself");
         let side = |member: &MemberId| state.sides.get(member).copied().unwrap_or(0);
-        let node = state.nodes.get(&to).filter(|_| side(&from) == side(&to));
+        let node = if side(&from) == side(&to) { state.nodes.get(&to) } else { None };
         let node = node.ok_or_else(|| WireError::Unreachable("no way there".into()))?;
         Ok((node.clone(), state.delay))
     }

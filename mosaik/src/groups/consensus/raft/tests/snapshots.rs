@@ -166,7 +166,7 @@ async fn a_snapshot_of_log_is_kept_for_a_lagging_member_while_it_responds() {
     let cluster = Cluster::founded(3, limits).await;
     // As much as 1,000 entries.
     let ballast = 1000 * adding(&[0]).0.len();
-    cluster.states.values().for_each(|it| it.0.lock().unwrap().ballast = vec![7; ballast]);
+    cluster.states.values().for_each(|state| state.0.lock().unwrap().ballast = vec![7; ballast]);
     cluster.add(0).await;
     cluster.agree(1).await;
     let leader = cluster.leader().await;

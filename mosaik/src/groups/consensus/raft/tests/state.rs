@@ -127,6 +127,8 @@ impl ReplicatedState for Sums {
 impl SnapshotSource for Counter {
     fn encode(self: Box<Self>) -> Result<Rope, StateError> {
         let encoded = postcard::to_allocvec(&*self);
-        encoded.map(|it| Bytes::from(it).into()).map_err(|error| StateError(error.to_string()))
+        encoded
+            .map(|bytes| Bytes::from(bytes).into())
+            .map_err(|error| StateError(error.to_string()))
     }
 }
