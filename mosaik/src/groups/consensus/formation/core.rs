@@ -129,13 +129,17 @@ impl Formation {
 
     /// Continues as a member whose log was stored. Call it before the first input.
     pub(crate) fn resume(&mut self, me: MemberId, incarnation: IncarnationId, timing: Timing) {
-        (self.me, self.timing) = (me, timing);
+        self.me = me;
+        self.timing = timing;
         self.phase = Some(Phase::Member(MemberPhase::new(incarnation)));
     }
 
     /// Before the first input: returns the incarnation that was passed to [`Self::resume`].
     pub(crate) fn resumed(&self) -> Option<IncarnationId> {
-        self.incarnation().filter(|_| matches!(self.phase, Some(Phase::Member(_))))
+        match &self.phase {
+            Some(Phase::Member(state)) => Some(state.incarnation),
+            _ => None,
+        }
     }
 
     /// Once this node has left its incarnation, it only joins that one or a descendant: anything else
@@ -220,6 +224,7 @@ impl Formation {
         };
         let view = self.raft.clone().unwrap_or_default();
         let incarnation = self.incarnation();
+
         FormationStatus {
             member: self.me,
             observer: self.config.observer,
@@ -244,6 +249,7 @@ impl Formation {
         if std::mem::take(&mut self.has_just_started) && matches!(input, Input::Renewed(_)) {
             self.paused_until = self.now + self.config.retry;
         }
+
         match input {
             Input::Candidates(candidates) => self.peers.candidates = candidates,
             Input::Dead(dead) => self.peers.dead = dead,
@@ -313,6 +319,7 @@ impl Formation {
             self.on_gone(incarnation, ending);
             return;
         }
+
         let Some(phase) = self.phase.take() else { return };
         let phase = match phase {
             Phase::Member(mut state) => {
@@ -329,6 +336,7 @@ impl Formation {
             self.ended.insert(incarnation, ending);
             return;
         }
+
         let Some(phase) = self.phase.take() else { return };
         let phase = match (phase, ending) {
             (Phase::Entering(entering), IncarnationEnd::Dissolved | IncarnationEnd::Yielded(_)) => {
@@ -365,6 +373,7 @@ impl Formation {
                 Phase::Member(state) => self.step_member(state),
                 Phase::Parting(parting) => Phase::Parting(parting),
             };
+
             let is_unchanged = before == std::mem::discriminant(&phase);
             self.phase = Some(phase);
             if is_unchanged {
@@ -379,6 +388,7 @@ impl Formation {
         if matches!(self.phase, Some(Phase::Parting(_))) {
             return;
         }
+
         let status = self.status();
         let due = self.status_due.take();
         if let Some((last_status, at)) = &self.last_status {
@@ -392,11 +402,15 @@ impl Formation {
                 self.wake_at(again_at);
                 return;
             }
+
             // A peer outside of the incarnation needs the leader, to join it.
             if !only_index
                 && !self.spread.is_zero()
                 && status.differs_only_in_leadership(last_status)
-                && self.peers.bonded().all(|(_, it)| it.open && it.inside() == status.incarnation)
+                && self
+                    .peers
+                    .bonded()
+                    .all(|(_, other)| other.open && other.inside() == status.incarnation)
             {
                 let due = due.unwrap_or_else(|| self.now + self.spread.mul_f64(self.rng.random()));
                 if self.now < due {
@@ -405,6 +419,7 @@ impl Formation {
                 }
             }
         }
+
         self.last_status = Some((status.clone(), self.now));
         self.out.push(Effect::Broadcast(Box::new(status)));
     }

@@ -22,11 +22,12 @@ impl Formation {
             self.wake_at(self.paused_until);
             return Phase::Idle(since);
         }
+
         if let Some(incarnation) = self.rejoins {
             let successor = self
                 .peers
                 .bonded()
-                .find(|(_, it)| it.leads_open() && it.lineage.contains(incarnation));
+                .find(|(_, status)| status.leads_open() && status.lineage.contains(incarnation));
             return match self.peers.leader_of(incarnation).or(successor) {
                 Some((leader, status)) if status.yielded_to.is_none() => {
                     self.join(*leader, status.incarnation.unwrap_or(incarnation), !status.open)
@@ -34,15 +35,18 @@ impl Formation {
                 _ => Phase::Idle(since),
             };
         }
+
         if let Some(mut retention) = self.retention.take() {
             let next = self.step_retention(&mut retention);
             self.retention = Some(retention);
             return next.unwrap_or(Phase::Idle(since));
         }
+
         self.update_readiness();
         if let Some((leader, incarnation)) = self.peers.best_to_join() {
             return self.join(*leader, incarnation, false);
         }
+
         let quorum = self.founding_quorum();
         if self.config.observer || quorum == FoundingQuorum::Promised {
             return Phase::Idle(since);
@@ -52,6 +56,7 @@ impl Formation {
         {
             return self.join(leader, incarnation, true);
         }
+
         match self.founding_time(since) {
             Some(at) if at <= self.now => return self.found(),
             Some(at) => self.wake_at(at),
@@ -65,6 +70,7 @@ impl Formation {
         if self.ready_since.is_some() {
             return;
         }
+
         // The handshakes of many groups wait for each other.
         let queued =
             if self.peers.has_candidates(&self.peer) { 3 * self.spread } else { Duration::ZERO };
@@ -90,6 +96,7 @@ impl Formation {
             self.unblocked_since = None;
             return None;
         }
+
         let since = *self.unblocked_since.get_or_insert(self.now);
         let rank = self.peers.founders_with(quorum).filter(|peer| **peer < self.peer).count();
         // A rival of a founder that is only busy would add to its load.
@@ -99,9 +106,14 @@ impl Formation {
 
     /// Returns true if a peer has had no capacity for this node, and more nodes are on its side.
     fn is_beside_full_group(&mut self) -> bool {
-        let until = self.refused_at.map(|at| at + NO_CAPACITY).filter(|until| *until > self.now);
-        until.inspect(|until| self.wake_at(*until)).is_some()
-            && self.peers.founders().count() < MAX_MEMBERS / 2
+        let Some(refused_at) = self.refused_at else { return false };
+        let until = refused_at + NO_CAPACITY;
+        if until <= self.now {
+            return false;
+        }
+
+        self.wake_at(until);
+        self.peers.founders().count() < MAX_MEMBERS / 2
     }
 
     pub(crate) fn founding_quorum(&self) -> FoundingQuorum {
@@ -147,6 +159,7 @@ impl Formation {
         let seen = self.peers.count(&self.peer, n) + 1;
         let limit = (2 * self.config.founders_needed()).saturating_sub(1);
         let too_many = seen > limit;
+
         if too_many && !self.too_many_reported {
             self.event(FormationEvent::TooManyFounders { seen, limit });
         }

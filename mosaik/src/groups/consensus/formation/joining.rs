@@ -27,7 +27,8 @@ impl Formation {
     }
 
     pub(super) fn entering(&mut self, incarnation: IncarnationId, founds: bool) -> EnteringPhase {
-        (self.raft, self.has_just_started) = (None, true);
+        self.raft = None;
+        self.has_just_started = true;
         self.event(match founds {
             true => {
                 FormationEvent::Founding { incarnation, voters: self.expected_voters(incarnation) }
@@ -40,10 +41,13 @@ impl Formation {
     pub(super) fn step_entering(&mut self, mut entering: EnteringPhase) -> Phase {
         let incarnation = entering.incarnation;
         if self.raft.as_ref().is_some_and(|view| view.log_end.is_some()) {
-            (self.rejoins, self.was_removed, self.config.has_lost_log) = (None, false, false);
+            self.rejoins = None;
+            self.was_removed = false;
+            self.config.has_lost_log = false;
             self.event(FormationEvent::Entered { incarnation });
             return Phase::Member(MemberPhase::new(incarnation));
         }
+
         if let Some((leader, status)) = self.peers.leader_of(incarnation) {
             let leader = *leader;
             let yielded = status.yielded_to.is_some();
@@ -53,6 +57,7 @@ impl Formation {
             entering.leader_seen_at = self.now;
             self.request_join(&mut entering, leader);
         }
+
         let until = entering.leader_seen_at + self.config.abandon_after + self.spread;
         if self.now >= until {
             let reason =

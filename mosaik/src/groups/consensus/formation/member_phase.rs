@@ -46,19 +46,23 @@ impl Formation {
         if self.is_log_dropped_by_fault(view) {
             return Some(self.discard(incarnation, DiscardReason::NoLeader));
         }
+
         // From now on this log may hold responses that the retained one lacks.
         if view.is_revealed && self.retention.take().is_some() {
             self.emit(Effect::Release);
         }
+
         let named = view.membership.contains(&self.me);
         // A node that is catching up sees memberships from before it joined.
         if state.enrolled && !named && view.membership.committed {
             return Some(self.removed(view));
         }
         state.enrolled |= named;
+
         if let Some(parting) = self.leave_if_deserted(state, view) {
             return Some(parting);
         }
+
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
         if !self.has_opened(view) {
             return self.leave_founding(state, view, lost);
@@ -67,6 +71,7 @@ impl Formation {
             state.loss_reported = false;
             return None;
         }
+
         // A bond that is about to time out may show an earlier session of a living voter.
         if view.is_stranded && !std::mem::replace(&mut state.loss_reported, true) {
             let voters = view.membership.voters();
@@ -92,6 +97,7 @@ impl Formation {
         if voters.contains(&self.me) {
             return None;
         }
+
         let lost = voters.iter().all(|voter| self.peers.is_forgotten(voter));
         let is_bonded = || self.peers.bonded().any(|(_, status)| voters.contains(&status.member));
         let is_waited_for = self.peers.founders().count() >= self.config.strict.unwrap_or(1);
@@ -100,6 +106,7 @@ impl Formation {
             state.deserted_since = None;
             return None;
         }
+
         let delay = if lost { Duration::ZERO } else { self.config.reform_after };
         let until = *state.deserted_since.get_or_insert(self.now) + delay;
         if self.now < until {
@@ -118,6 +125,7 @@ impl Formation {
             state.challenge = None;
             return;
         }
+
         state.leading_since.get_or_insert(self.now);
         if view.open {
             self.notify_removed(state, view);
@@ -141,6 +149,7 @@ impl Formation {
             state.leaderless_since = None;
             return None;
         }
+
         // Never at once: after `Input::Kept` the view is out of date.
         let delay = if is_lost { self.config.stagger } else { self.config.abandon_after };
         let until = *state.leaderless_since.get_or_insert(self.now) + delay;
@@ -162,6 +171,7 @@ impl Formation {
         let dissolve_at =
             since + self.spread + self.config.dissolve_after * (1 << earlier.min(MAX_DOUBLINGS));
         let gathered_at = since + self.config.gather_for;
+
         let membership = &view.membership;
         let is_gathered = self.now >= gathered_at;
         let voters = membership.voters();
@@ -169,19 +179,26 @@ impl Formation {
         let is_stored = is_uniform && voters.is_subset(&view.stored_by);
         let is_complete = is_stored && voters.len() >= self.expected_voters(state.incarnation);
         let is_enough = self.config.strict.map_or(is_uniform, |n| is_stored && voters.len() >= n);
+
         let quorum = self.founding_quorum();
         // A learner's acknowledgement is a promise too, if the membership has at least two voters.
-        let promises = view.stored_by.iter().filter(|it| membership.contains(it)).count();
+        let promises = view.stored_by.iter().filter(|member| membership.contains(member)).count();
         let is_promised = quorum == FoundingQuorum::Voters
             || voters.len() >= 2 && promises >= self.config.founders_needed();
+
         let has_rival =
             self.peers.best_to_join().is_some_and(|(_, open)| open != state.incarnation)
-                || self.peers.oldest_founding(quorum).is_some_and(|(_, it)| it < state.incarnation)
+                || self
+                    .peers
+                    .oldest_founding(quorum)
+                    .is_some_and(|(_, oldest)| oldest < state.incarnation)
                 || self.peers.any_other_founding(quorum, self.config.strict.unwrap_or(1));
+
         state.opening |= !has_rival && is_promised && (is_complete || is_gathered && is_enough);
         if state.opening {
             return self.propose_once(state, FormationProposal::Open);
         }
+
         let has_dead = voters.iter().any(|voter| self.peers.is_dead(voter));
         if self.now >= dissolve_at {
             self.timed_out = Some((state.incarnation, earlier + 1));
@@ -214,6 +231,7 @@ impl Formation {
         if !view.membership.committed {
             return;
         }
+
         let incarnation = state.incarnation;
         let strays: Vec<(PeerId, MemberId)> = self
             .peers
@@ -225,8 +243,10 @@ impl Formation {
             })
             .map(|(peer, status)| (*peer, status.member))
             .collect();
+
         let present: BTreeSet<MemberId> = strays.iter().map(|(_, member)| *member).collect();
         state.removal_sent_at.retain(|member, _| present.contains(member));
+
         for (peer, member) in strays {
             let due = state.removal_sent_at.get(&member).map(|at| *at + self.config.retry);
             if due.is_none_or(|due| self.now >= due) {
@@ -243,16 +263,16 @@ impl Formation {
     /// Raft node makes no competing claim. The two may differ, because a removed member may never
     /// have learned of the leader that removed it.
     fn is_known_leader(&self, peer: &PeerId, state: &MemberPhase, view: &FormationView) -> bool {
-        let leads = |(_, status): &(&PeerId, &FormationStatus)| {
+        let leads = |status: &FormationStatus| {
             status.leading
                 && status.stage == Stage::Member
                 && status.incarnation == Some(state.incarnation)
         };
-        let followed =
-            |(_, status): &(&PeerId, &FormationStatus)| view.leader == Some(status.member);
-        let mut followed = self.peers.bonded().filter(followed).filter(leads);
-        let other_leads = view.leading || followed.any(|(followed, _)| followed != peer);
-        !other_leads && self.peers.get(peer).is_some_and(|status| leads(&(peer, status)))
+        let other_leads = view.leading
+            || self.peers.bonded().any(|(other, status)| {
+                other != peer && view.leader == Some(status.member) && leads(status)
+            });
+        !other_leads && self.peers.get(peer).is_some_and(leads)
     }
 
     pub(super) fn on_member_message(
@@ -266,7 +286,8 @@ impl Formation {
             Message::Join { incarnation, member } => {
                 let leads = view.leading && self.yield_winner(state, &view).is_none();
                 // Any founder may come to lead, and open the incarnation by its own rule.
-                let agrees = |it: &FormationStatus| it.founding_quorum == self.founding_quorum();
+                let agrees =
+                    |status: &FormationStatus| status.founding_quorum == self.founding_quorum();
                 if leads
                     && (view.open || self.peers.get(&from).is_some_and(agrees))
                     && incarnation == state.incarnation

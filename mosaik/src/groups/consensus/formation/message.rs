@@ -42,19 +42,26 @@ impl ContestScore {
         theirs: &HistorySummary,
         types: Ordering,
     ) -> bool {
-        let rank = |score: &Self, own: &HistorySummary, rival: &HistorySummary, is_newer: bool| {
-            let loss = own.loss_against(rival);
-            let id = score.incarnation;
-            (
-                loss.unwrap_or(0),
-                is_newer,
-                rival.lineage.contains(id),
-                loss.is_some(),
-                score.voters,
-                Reverse(id),
-            )
-        };
-        rank(self, ours, theirs, types.is_gt()) > rank(other, theirs, ours, types.is_lt())
+        self.rank(ours, theirs, types.is_gt()) > other.rank(theirs, ours, types.is_lt())
+    }
+
+    /// Returns the criteria of [`Self::outlasts`] for one side, the most important first.
+    fn rank(
+        &self,
+        own: &HistorySummary,
+        rival: &HistorySummary,
+        is_newer: bool,
+    ) -> (u64, bool, bool, bool, u16, Reverse<IncarnationId>) {
+        let loss = own.loss_against(rival);
+        let is_ancestor = rival.lineage.contains(self.incarnation);
+        (
+            loss.unwrap_or(0),
+            is_newer,
+            is_ancestor,
+            loss.is_some(),
+            self.voters,
+            Reverse(self.incarnation),
+        )
     }
 }
 

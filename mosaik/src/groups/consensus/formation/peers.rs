@@ -48,6 +48,7 @@ impl Peers {
         if !status.member.is_of(&from) || !self.is_present(&from, status.member.session()) {
             return false;
         }
+
         if status.observer {
             self.observers.insert(from);
         } else {
@@ -78,6 +79,7 @@ impl Peers {
             }
             return true;
         }
+
         if self.lives.len() >= MAX_PEERS {
             let unbonded = self.lives.keys().find(|peer| !self.bonded.contains_key(*peer)).copied();
             if let Some(unbonded) = unbonded {

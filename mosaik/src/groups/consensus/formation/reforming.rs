@@ -70,18 +70,19 @@ impl Formation {
         &self,
         incarnation: IncarnationId,
     ) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
-        let is_member = move |it: &FormationStatus| {
-            it.stage == Stage::Member && it.incarnation == Some(incarnation)
-        };
-        self.peers.bonded().filter(move |(_, status)| is_member(status))
+        self.peers.bonded().filter(move |(_, status)| {
+            status.stage == Stage::Member && status.incarnation == Some(incarnation)
+        })
     }
 
     /// Returns the open incarnation that a member of `ours` may leave for without a contest.
     pub(super) fn successor(&self, ours: IncarnationId) -> Option<IncarnationId> {
-        let leaders = self.peers.bonded().map(|(_, status)| status).filter(|it| it.leads_open());
-        let rivals = leaders.filter(|it| it.incarnation != Some(ours));
-        let best = rivals.max_by_key(|it| (it.lineage.contains(ours), it.index))?;
-        best.incarnation.filter(|_| self.config.strict.is_none() || best.lineage.contains(ours))
+        let statuses = self.peers.bonded().map(|(_, status)| status);
+        let rivals =
+            statuses.filter(|status| status.leads_open() && status.incarnation != Some(ours));
+        let best = rivals.max_by_key(|rival| (rival.lineage.contains(ours), rival.index))?;
+        let may_follow = self.config.strict.is_none() || best.lineage.contains(ours);
+        if may_follow { best.incarnation } else { None }
     }
 
     /// Applies the rules for a lost quorum.
@@ -92,35 +93,39 @@ impl Formation {
     ) -> Option<PartingPhase> {
         let ours = state.incarnation;
         if !view.is_stranded {
-            (state.quorum_loss, self.recovers_until) = (None, None);
+            state.quorum_loss = None;
+            self.recovers_until = None;
             return None;
         }
         if self.veto.reforming && !self.is_recovering() {
             state.quorum_loss = None;
             return None;
         }
+
         let loss = self.update_loss(state.quorum_loss, view);
         state.quorum_loss = Some(loss);
         // A quorum that a bonded member still reaches is not lost.
         if self.bonded_members(ours).any(|(_, status)| status.quorum == QuorumStatus::Intact) {
             return None;
         }
+
         let is_minority = loss.electable_since.is_none();
-        if let Some(successor) =
-            self.successor(ours).filter(|_| is_minority && self.has_opened(view))
+        if let Some(successor) = self.successor(ours)
+            && is_minority
+            && self.has_opened(view)
         {
             // Bonds return one by one after a split. An unrelated rival may refuse this log, and the member
             // would then reform just before it meets its own majority.
-            let descends = |it: &FormationStatus| {
-                it.incarnation == Some(successor) && it.lineage.contains(ours)
-            };
-            let met_at =
-                loss.rival_since.filter(|_| !self.peers.bonded().any(|(_, it)| descends(it)));
+            let descends = self.peers.bonded().any(|(_, status)| {
+                status.incarnation == Some(successor) && status.lineage.contains(ours)
+            });
+            let met_at = if descends { None } else { loss.rival_since };
             let is_due = self.is_due(loss.since + self.config.gather_for)
                 && met_at.is_none_or(|at| self.is_due(at + self.config.stagger));
             let next = NextStep::Join { target: successor, has_lost: false };
             return is_due.then(|| self.retain(view, DiscardReason::Reforming, next));
         }
+
         // The quorum was lost a lease before this member could notice.
         let delay = self.config.reform_after.saturating_sub(self.timing.election_max);
         let due = loss.electable_since.unwrap_or(loss.since) + delay;
@@ -143,18 +148,20 @@ impl Formation {
             defers_until: now,
         };
         let mut loss = before.unwrap_or(new);
+
         let is_absent = |voter: &_| {
-            *voter != self.me && !self.bonded_members(ours).any(|(_, it)| it.member == *voter)
+            *voter != self.me
+                && !self.bonded_members(ours).any(|(_, status)| status.member == *voter)
         };
         loss.electable_since =
             (!view.membership.is_lost(is_absent)).then(|| loss.electable_since.unwrap_or(now));
         loss.rival_since = self.successor(ours).map(|_| loss.rival_since.unwrap_or(now));
+
         let own = (self.candidacy(view), Reverse(self.peer));
-        let is_ahead = |(peer, status): (&PeerId, &FormationStatus)| match status.quorum {
-            QuorumStatus::Lost(log) => (log, Reverse(*peer)) > own,
-            _ => false,
-        };
-        let defers = self.bonded_members(ours).any(is_ahead) || self.peers.any_reforming();
+        let is_behind = self.bonded_members(ours).any(|(peer, status)| {
+matches!(status.quorum, QuorumStatus::Lost(log) if (log, Reverse(*peer)) > own)
+});
+        let defers = is_behind || self.peers.any_reforming();
         if std::mem::replace(&mut loss.is_deferring, defers) {
             loss.defers_until = now + self.config.gather_for;
         }

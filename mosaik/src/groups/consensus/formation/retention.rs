@@ -11,7 +11,7 @@ use super::{
     phase::{EnteringPhase, PartingPhase, Phase},
     status::{FormationStatus, QuorumStatus, Stage},
 };
-use crate::{groups::types::ids::IncarnationId, id::PeerId};
+use crate::groups::types::ids::IncarnationId;
 
 /// The most refused incarnations that are remembered. Beyond it, they are asked again.
 const MAX_REFUSED: usize = 64;
@@ -79,6 +79,7 @@ impl Formation {
         if self.retention.is_some() || !self.has_opened(view) {
             return self.discard(incarnation, reason);
         }
+
         self.retention = Some(Retention {
             incarnation,
             root: view.lineage.root().unwrap_or(incarnation),
@@ -90,14 +91,12 @@ impl Formation {
             accepted: None,
             refused: Vec::new(),
         });
+
         // Without a quorum, any entry may have been acknowledged.
         let is_led =
             reason == DiscardReason::Removed || view.yielded_to.is_some() && !view.is_stranded;
-        self.part(
-            incarnation,
-            reason,
-            if is_led { LogRetention::Committed } else { LogRetention::All },
-        )
+        let retained = if is_led { LogRetention::Committed } else { LogRetention::All };
+        self.part(incarnation, reason, retained)
     }
 
     /// Leaves after a removal. A member of an elastic group may still hold its last copy.
@@ -139,23 +138,32 @@ impl Formation {
         if retention.is_handing_over {
             return None;
         }
+
         let leaders = self.peers.bonded().filter(|(_, status)| status.leads_open());
-        let leaders = leaders.filter_map(|(peer, it)| Some((*peer, it.incarnation?, it.index)));
+        let leaders =
+            leaders.filter_map(|(peer, status)| Some((*peer, status.incarnation?, status.index)));
         let best = leaders
-            .filter(|(_, it, _)| !retention.refused.contains(it))
-            .max_by_key(|(_, it, index)| (retention.accepted == Some(*it), *it == target, *index));
+            .filter(|(_, incarnation, _)| !retention.refused.contains(incarnation))
+            .max_by_key(|(_, incarnation, index)| {
+                (retention.accepted == Some(*incarnation), *incarnation == target, *index)
+            });
         let Some((leader, incarnation, _)) = best else {
             return self.is_reform_due(retention).then(|| self.found_from(retention));
         };
+
         retention.alone_since = None;
         if [Some(retention.incarnation), retention.accepted].contains(&Some(incarnation)) {
             return Some(self.join(leader, incarnation, false));
         }
+
         if self.is_due(retention.retry_at) {
             retention.is_handing_over = true;
             // A strict member cannot bring about a contest. On disk it may hold the last copy.
-            let root =
-                self.peers.get(&leader).and_then(|it| it.lineage.root()).unwrap_or(incarnation);
+            let root = self
+                .peers
+                .get(&leader)
+                .and_then(|status| status.lineage.root())
+                .unwrap_or(incarnation);
             let must_follow =
                 self.config.strict.is_some() && (root == retention.root || !self.config.is_on_disk);
             let has_lost = has_lost && incarnation == target || must_follow;
@@ -167,21 +175,24 @@ impl Formation {
     fn is_reform_due(&mut self, retention: &mut Retention) -> bool {
         let is_joinable = |status: &FormationStatus| {
             (status.stage, status.quorum) == (Stage::Member, QuorumStatus::Intact)
-                && status.incarnation.is_some_and(|it| !retention.refused.contains(&it))
+                && status
+                    .incarnation
+                    .is_some_and(|incarnation| !retention.refused.contains(&incarnation))
         };
         let since = *retention.alone_since.get_or_insert(self.now);
         if !self.may_reform()
             || self.peers.any_reforming()
-            || self.peers.bonded().any(|(_, it)| is_joinable(it))
+            || self.peers.bonded().any(|(_, status)| is_joinable(status))
         {
             return false;
         }
+
         let own = (retention.index, Reverse(self.peer));
-        let is_ahead = |(peer, status): &(&PeerId, &FormationStatus)| match status.quorum {
+        let ahead = self.peers.bonded().filter(|(peer, status)| match status.quorum {
             QuorumStatus::Retaining { index } => (index, Reverse(**peer)) > own,
             _ => false,
-        };
-        let rank = u32::try_from(self.peers.bonded().filter(is_ahead).count()).unwrap_or(u32::MAX);
+        });
+        let rank = u32::try_from(ahead.count()).unwrap_or(u32::MAX);
         let mut due = since + self.config.stagger * rank;
         if retention.refused.is_empty() {
             due += self.config.reform_after;
@@ -194,7 +205,10 @@ impl Formation {
         retention.next = NextStep::Join { target: retention.incarnation, has_lost: false };
         retention.retry_at = self.now + self.config.reform_after;
         retention.refused.clear();
-        (retention.alone_since, self.recovers_until, self.raft) = (None, None, None);
+        retention.alone_since = None;
+        self.recovers_until = None;
+        self.raft = None;
+
         let incarnation = self.new_incarnation();
         self.emit(Effect::Reform { incarnation, timing: self.timing });
         Phase::Entering(EnteringPhase {

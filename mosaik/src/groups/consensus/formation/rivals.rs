@@ -40,7 +40,7 @@ impl Formation {
         state: &MemberPhase,
         view: &FormationView,
     ) -> Option<IncarnationId> {
-        let reported = state.reported_winner.filter(|_| self.is_leaderless(state, view));
+        let reported = if self.is_leaderless(state, view) { state.reported_winner } else { None };
         // A `Yield` that names its own incarnation is a withdrawal.
         view.yielded_to.filter(|winner| *winner != state.incarnation).or(reported)
     }
@@ -58,10 +58,12 @@ impl Formation {
         if let Some(winner) = self.yield_winner(state, view) {
             return self.follow(state, view, winner);
         }
+
         state.winner_wait_since = None;
         if view.yielded_to.is_some() {
             self.ended.remove(state.incarnation);
         }
+
         let rivals: Vec<(PeerId, IncarnationId)> = self
             .peers
             .bonded()
@@ -74,6 +76,7 @@ impl Formation {
             state.challenge = None;
             return None;
         }
+
         if view.leading && view.open {
             state.stuck_since = None;
             self.contest(state, view, &rivals);
@@ -97,6 +100,7 @@ impl Formation {
                 self.event(FormationEvent::RivalFound { ours, theirs: *theirs });
             }
         }
+
         if self.is_yielding(state) {
             return;
         }
@@ -111,11 +115,13 @@ impl Formation {
                 return;
             }
         }
+
         let (peer, rival) = *larger[self.rng.random_range(0..larger.len())];
         let Some(history) = self.contest_history() else { return };
         let nonce = self.nonce();
         let challenger = score(state, view);
         self.send(peer, Message::Challenge { nonce, challenger, challenged: rival, history });
+
         let again_at = self.now + self.config.retry;
         state.challenge = Some(Challenge { nonce, rival, again_at });
         self.wake_at(again_at);
@@ -152,14 +158,18 @@ impl Formation {
         if !able || self.is_yielding(state) || challenger.incarnation == state.incarnation {
             return;
         }
+
         let winner = score(state, view);
         let Some(ours) = self.contest_history() else { return };
         let types = self.rival_types.get(&challenger.incarnation).unwrap_or(&Some(Ordering::Equal));
         // No call is replayed across a migration.
-        let has_lost = match types.filter(|_| self.config.replays) {
-            Some(types) => challenger.outlasts(theirs, &winner, &ours, types),
-            None => challenger.beats(&winner),
+        let has_lost = match *types {
+            Some(types) if self.config.replays => {
+                challenger.outlasts(theirs, &winner, &ours, types)
+            }
+            _ => challenger.beats(&winner),
         };
+
         if has_lost {
             if !self.keeps_state(state, view, challenger.incarnation) {
                 self.propose_once(
@@ -241,11 +251,13 @@ impl Formation {
                     .voters()
                     .into_iter()
                     .chain(view.membership.learners.iter().copied());
-                let has_followers = members.any(|it| it != self.me && !self.peers.is_dead(&it));
+                let has_followers =
+                    members.any(|member| member != self.me && !self.peers.is_dead(&member));
                 if view.leading && has_followers && self.now < seen + self.config.retry {
                     self.wake_at(seen + self.config.retry);
                     return None;
                 }
+
                 self.ended.insert(ours, IncarnationEnd::Yielded(winner));
                 // A member that has not applied the yield may lack calls that the others can replay.
                 let has_lost = view.yielded_to == Some(winner) || !self.config.replays;
@@ -280,9 +292,12 @@ impl Formation {
             if alive {
                 return Winner::Alive(at);
             }
-            let reported = self.peers.bonded().find_map(|(_, status)| {
-                status.yielded_to.filter(|_| status.incarnation == Some(at))
-            });
+
+            let reported = self
+                .peers
+                .bonded()
+                .filter(|(_, status)| status.incarnation == Some(at))
+                .find_map(|(_, status)| status.yielded_to);
             let remembered = match self.ended.get(at).or_else(|| self.yields.get(at)) {
                 Some(IncarnationEnd::Yielded(next)) => Some(next),
                 _ => None,
@@ -313,12 +328,14 @@ impl Formation {
             self.event(FormationEvent::Merged { kept, merged: ours, dropped: view.applied });
             return Some(self.discard(ours, DiscardReason::Yielded { winner: kept }));
         }
+
         // An elastic founding that has not opened here and holds no command is safe to leave.
         let empty = !view.open && view.logged == 0 && self.config.strict.is_none();
         if !empty || !self.is_leaderless(state, view) {
             state.stuck_since = None;
             return None;
         }
+
         let until = *state.stuck_since.get_or_insert(self.now) + self.config.dissolve_after;
         if self.now >= until {
             return Some(self.abandon(ours, view.log_end, DiscardReason::NoLeader));

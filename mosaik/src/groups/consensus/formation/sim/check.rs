@@ -24,8 +24,12 @@ pub(super) fn is_whole(world: &World) -> Result<IncarnationId, String> {
     if let Some(host) = hosts.find(|host| !world.is_inside(*host, *only)) {
         return Err(format!("host {host} is not a member yet"));
     }
-    let leader =
-        world.rafts.iter().flatten().filter(|raft| raft.is_established()).max_by_key(|it| it.term);
+    let leader = world
+        .rafts
+        .iter()
+        .flatten()
+        .filter(|raft| raft.is_established())
+        .max_by_key(|raft| raft.term);
     let Some(leader) = leader else { return Err("no leader".to_owned()) };
     if !leader.is_online() {
         return Err(format!("{only} is not open"));

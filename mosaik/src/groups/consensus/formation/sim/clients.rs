@@ -35,11 +35,12 @@ impl World {
         let Some(item) = self.next_request(host) else { return };
         let Some(own) = &self.rafts[host] else { return };
         let leads = |other: &usize| {
-            let raft = self.rafts[*other].as_ref().filter(|_| self.passes(host, *other));
-            raft.is_some_and(|it| Some(it.member) == own.leader && it.is_online())
+            self.rafts[*other].as_ref().is_some_and(|raft| {
+                self.passes(host, *other) && Some(raft.member) == own.leader && raft.is_online()
+            })
         };
         if let Some(leader) =
-            (0..self.hosts.len()).find(leads).and_then(|it| self.rafts[it].as_mut())
+            (0..self.hosts.len()).find(leads).and_then(|other| self.rafts[other].as_mut())
         {
             leader.propose(Kind::Item(item));
         }
@@ -48,8 +49,9 @@ impl World {
     fn next_request(&mut self, host: usize) -> Option<LogPayload> {
         let time_us = self.time_us();
         let is_late = self.now > self.writes_end();
-        let raft =
-            self.rafts[host].as_ref().filter(|it| it.is_revealed && !self.hosts[host].observer)?;
+        let raft = self.rafts[host]
+            .as_ref()
+            .filter(|raft| raft.is_revealed && !self.hosts[host].observer)?;
         let peer = self.hosts[host].peer;
         let client = &mut self.hosts[host].client;
         let before = std::mem::replace(&mut client.version, raft.replica.index());

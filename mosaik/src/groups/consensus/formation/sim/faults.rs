@@ -22,9 +22,14 @@ impl World {
             return true;
         }
         let dies = raft.member;
-        let alive: BTreeSet<MemberId> =
-            self.rafts.iter().flatten().map(|raft| raft.member).filter(|it| *it != dies).collect();
-        let inside = |it: &&Raft| it.incarnation == raft.incarnation;
+        let alive: BTreeSet<MemberId> = self
+            .rafts
+            .iter()
+            .flatten()
+            .map(|raft| raft.member)
+            .filter(|member| *member != dies)
+            .collect();
+        let inside = |other: &&Raft| other.incarnation == raft.incarnation;
         self.rafts.iter().flatten().filter(inside).all(|raft| {
             let (_, configs, _) = raft.config();
             configs.is_empty() || is_quorum(&configs, |member| alive.contains(member))
@@ -67,7 +72,7 @@ impl World {
         if !allowed || self.hosts[host].formation.is_none() || self.now >= self.faults_ended() {
             return;
         }
-        let writers = self.hosts.iter().filter(|it| !it.is_dead && !it.observer).count();
+        let writers = self.hosts.iter().filter(|other| !other.is_dead && !other.observer).count();
         self.hosts[host].is_dead = is_elastic && writers > 2 && self.rng.random_bool(0.08);
         self.stop(host);
         if !self.hosts[host].is_dead {
@@ -82,12 +87,14 @@ impl World {
         let lost = self.copy_of(host);
         let raft = self.rafts[host].take();
         let crashed = &mut self.hosts[host];
-        crashed.stored =
-            crashed.stored.take().or(raft).filter(|_| self.plan.is_on_disk && !crashed.is_dead);
+        let keeps_log = self.plan.is_on_disk && !crashed.is_dead;
+        crashed.stored = if keeps_log { crashed.stored.take().or(raft) } else { None };
         (crashed.retained, crashed.handover, crashed.client) = Default::default();
-        let writers = (0..self.hosts.len()).filter(|it| !self.hosts[*it].observer);
-        let remaining: Vec<_> = writers.filter_map(|it| self.copy_of(it)).collect();
-        if let Some(lost) = lost.filter(|_| self.plan.strict.is_none()) {
+        let writers = (0..self.hosts.len()).filter(|other| !self.hosts[*other].observer);
+        let remaining: Vec<_> = writers.filter_map(|writer| self.copy_of(writer)).collect();
+        if let Some(lost) = lost
+            && self.plan.strict.is_none()
+        {
             self.oracle.crashed(&lost, &remaining);
         }
     }

@@ -75,22 +75,19 @@ impl World {
         let time_us = self.time_us();
         let leader = self.rafts[handover.leader].as_mut();
         let Some(leader) =
-            leader.filter(|it| is_up && it.incarnation == handover.to && it.is_online())
+            leader.filter(|raft| is_up && raft.incarnation == handover.to && raft.is_online())
         else {
             return Some(HandoverOutcome::Failed);
         };
         let Some(batches) = &mut handover.batches else {
             let sender = &self.hosts[host];
             let (from, state) = sender.retained.as_ref().expect("a handover needs a log");
+            let is_replayed = sender.client.pending.is_some() && self.plan.replays();
             let terms = HandoverTerms {
                 from: *from,
                 to: handover.to,
                 sender: sender.peer,
-                session: sender
-                    .client
-                    .pending
-                    .map(|_| sender.client.session)
-                    .filter(|_| self.plan.replays()),
+                session: is_replayed.then_some(sender.client.session),
                 replays: self.plan.replays(),
                 has_lost: handover.has_lost,
                 is_observer: sender.observer,

@@ -116,7 +116,7 @@ impl World {
                 );
             }
             Effect::HandOver { leader, incarnation: to, has_lost } => {
-                let leader = self.hosts.iter().position(|it| it.peer == leader).unwrap();
+                let leader = self.hosts.iter().position(|other| other.peer == leader).unwrap();
                 self.hosts[host].handover =
                     Some(PendingHandover { leader, to, has_lost, batches: None, waited: 0 });
                 self.strike_soon(&[host, leader]);
@@ -160,9 +160,9 @@ impl World {
     /// Translates a proposal, and may strike at the hosts that it concerns.
     fn control(&mut self, host: usize, proposal: FormationProposal) -> Control {
         let leader_of = |winner| {
-            self.rafts
-                .iter()
-                .position(|it| it.as_ref().is_some_and(|it| it.leading && it.incarnation == winner))
+            self.rafts.iter().position(|raft| {
+                raft.as_ref().is_some_and(|raft| raft.leading && raft.incarnation == winner)
+            })
         };
         let own = self.hosts[host].formation.as_ref().and_then(Formation::incarnation);
         let (control, other) = match proposal {
@@ -245,7 +245,7 @@ impl World {
         self.hosts[host].autopilot = Autopilot::new(settings);
         let life = self.hosts[host].life;
         if self.plan.succession.is_none() {
-            let everybody = self.hosts.iter().map(|it| it.peer).collect();
+            let everybody = self.hosts.iter().map(|other| other.peer).collect();
             let at = self.soon(500);
             let input = Input::Candidates(everybody);
             self.push(at, Event::Deliver { host, life, bond: None, input });

@@ -62,7 +62,7 @@ impl World {
     }
 
     pub(super) fn send(&mut self, host: usize, to: PeerId, message: Message) {
-        let Some(other) = self.hosts.iter().position(|it| it.peer == to) else { return };
+        let Some(other) = self.hosts.iter().position(|other| other.peer == to) else { return };
         let pair = (host.min(other), host.max(other));
         let Some(number) = self.bonds.get(&pair).map(|bond| bond.number) else { return };
         let from = self.hosts[host].peer;

@@ -59,7 +59,8 @@ impl World {
         };
         for member in voters.iter().chain(&learners).chain(&view.joining) {
             let last_contact = raft.matched.get(member);
-            let observer = self.hosts.iter().any(|it| member.is_of(&it.peer) && it.observer);
+            let observer =
+                self.hosts.iter().any(|other| member.is_of(&other.peer) && other.observer);
             let state = autopilot::Member {
                 matched: last_contact.map(|(len, _)| *len as u64),
                 acknowledged: last_contact.map(|(_, at)| self.now.duration_since(*at)),
@@ -97,22 +98,23 @@ impl World {
                 vec![old]
             }
             Action::RemoveLearners { members, .. } => {
-                learners.retain(|it| !members.contains(it));
+                learners.retain(|learner| !members.contains(learner));
                 vec![old]
             }
             Action::SetVoters { voters, retain, .. } => {
                 if retain {
                     learners.extend(old.difference(&voters));
                 }
-                learners.retain(|it| !voters.contains(it));
+                learners.retain(|learner| !voters.contains(learner));
                 vec![old, voters]
             }
             Action::Transfer { .. } => return,
         };
         raft.propose(Kind::Config { configs, learners });
         let (_, configs, learners) = raft.config();
-        let member =
-            |it: &MemberId| learners.contains(it) || configs.iter().any(|of| of.contains(it));
-        self.hosts[host].joining.retain(|it| !member(it));
+        let is_member = |member: &MemberId| {
+            learners.contains(member) || configs.iter().any(|voters| voters.contains(member))
+        };
+        self.hosts[host].joining.retain(|joiner| !is_member(joiner));
     }
 }

@@ -47,7 +47,7 @@ impl CommandOracle {
     ) {
         if discarded > 0 {
             let kept = BTreeSet::from_iter(numbers(&winner.freeze()));
-            let lost = numbers(state).into_iter().filter(|it| !kept.contains(it));
+            let lost = numbers(state).into_iter().filter(|number| !kept.contains(number));
             self.discarded.extend(lost.take(discarded as usize));
         }
         for gap in batches.iter().flat_map(|batch| &batch.gaps) {
@@ -60,7 +60,7 @@ impl CommandOracle {
 
     pub(super) fn read_reports(&mut self, replica: &Replica) {
         for report in replica.history().reports() {
-            let dropped = report.dropped.iter().map(|it| it.calls).sum();
+            let dropped = report.dropped.iter().map(|range| range.calls).sum();
             self.reports.insert(report.id, (report.same + report.changed.len() as u64, dropped));
         }
     }
@@ -68,8 +68,9 @@ impl CommandOracle {
     /// Records the commands that none of the remaining states includes.
     pub(super) fn crashed(&mut self, lost: &HistorySummary, remaining: &[HistorySummary]) {
         let has = |state: &HistorySummary, call: &(SessionId, u64)| call.1 < state.next(call.0);
-        let is_last =
-            |(_, call): &(u64, &_)| has(lost, call) && !remaining.iter().any(|it| has(it, call));
+        let is_last = |(_, call): &(u64, &_)| {
+            has(lost, call) && !remaining.iter().any(|copy| has(copy, call))
+        };
         self.destroyed.extend((0..).zip(&self.calls).filter(is_last).map(|(number, _)| number));
     }
 
@@ -84,7 +85,7 @@ impl CommandOracle {
             return Err(format!("acknowledged commands are gone: {gone:?}"));
         }
         let gone = &gone - &self.discarded;
-        let reported = self.reports.values().map(|it| it.1).sum();
+        let reported = self.reports.values().map(|(_, dropped)| *dropped).sum();
         if !gone.is_subset(&self.in_gaps) || gone.len() as u64 > reported {
             return Err(format!("commands vanished, with {reported} reported: {gone:?}"));
         }

@@ -129,8 +129,10 @@ impl Raft {
                     Step::Done
                 ),
                 Kind::Config { configs, learners } => {
-                    self.is_revealed |=
-                        configs.iter().chain([learners]).any(|it| it.contains(&self.member))
+                    self.is_revealed |= configs
+                        .iter()
+                        .chain([learners])
+                        .any(|members| members.contains(&self.member))
                 }
                 Kind::Blank => {}
             }
@@ -161,7 +163,8 @@ impl Raft {
         let replica = &self.replica;
         let is_led = self.led_at.is_some_and(|at| now - at < Duration::from_secs(1));
         let (at, configs, learners) = self.config();
-        let stored = self.matched.iter().filter(|(_, (len, _))| *len > at).map(|(it, _)| *it);
+        let stored =
+            self.matched.iter().filter(|(_, (len, _))| *len > at).map(|(member, _)| *member);
         let stored_by = if self.leading && !replica.is_open() {
             stored.chain([self.member]).collect()
         } else {
@@ -246,7 +249,8 @@ impl Raft {
         let (_, configs, _) = self.config();
         for end in (self.commit + 1..=self.log.len()).rev() {
             let has = |member: &MemberId| {
-                *member == self.member || self.matched.get(member).is_some_and(|it| it.0 >= end)
+                *member == self.member
+                    || self.matched.get(member).is_some_and(|(len, _)| *len >= end)
             };
             let stored = is_quorum(&configs, has);
             if stored && self.log[end - 1].term == self.term {
@@ -277,7 +281,7 @@ pub(super) fn step(
                 let Some(to) = to else { continue };
                 let (_, configs, learners) = raft.config();
                 let named = learners.contains(&to.member)
-                    || configs.iter().any(|it| it.contains(&to.member));
+                    || configs.iter().any(|voters| voters.contains(&to.member));
                 let meets = to.incarnation == raft.incarnation && passes(host, other);
                 if raft.leading && named && meets && rng.random_bool(0.7) {
                     raft.append(to, passes(other, host), now, rng);

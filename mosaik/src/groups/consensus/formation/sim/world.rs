@@ -185,11 +185,15 @@ impl World {
                 if is_founder {
                     raft.initialize(snapshot);
                 }
-                let present =
-                    self.hosts[host].formation.as_ref().map(|it| (it.me(), it.incarnation()));
+                let present = self.hosts[host]
+                    .formation
+                    .as_ref()
+                    .map(|formation| (formation.me(), formation.incarnation()));
                 if present == Some((member, Some(incarnation))) {
                     self.rafts[host] = Some(raft);
-                    self.hosts[host].stored.take_if(|_| is_founder);
+                    if is_founder {
+                        self.hosts[host].stored = None;
+                    }
                     let client = &mut self.hosts[host].client;
                     if client.pending.is_none() || !self.plan.replays() {
                         client.end_session();

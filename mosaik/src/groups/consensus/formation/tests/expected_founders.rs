@@ -28,7 +28,7 @@ fn founding(stored: usize) -> FormationView {
 fn a_founding_starts_with_a_majority_that_has_the_setting() {
     let mut node = Node::new(0, of_seven());
     let statuses = [agreeing(idle(1)), agreeing(idle(2)), idle(3), idle(4), founder(5, 1)];
-    let effects: Vec<_> = statuses.into_iter().flat_map(|it| node.bonded(it)).collect();
+    let effects: Vec<_> = statuses.into_iter().flat_map(|status| node.bonded(status)).collect();
     assert_eq!(started(&[effects, node.waits(ms(60_000))].concat()), None);
     assert_eq!(started(&node.bonded(agreeing(idle(6)))), Some(true));
 }

@@ -247,8 +247,10 @@ fn dead_voters_of_a_membership_from_before_a_join_are_no_lost_quorum() {
     for (number, is_reported) in [(0, true), (5, false)] {
         let view = FormationView { is_stranded: true, ..following(number, 1, OURS()) };
         let mut node = Node::inside(number, strict(3), view);
-        let restarted = |it| FormationStatus { member: MemberId::new(&peer(it), 2), ..idle(it) };
-        let effects = [idle(1), idle(2), restarted(1), restarted(2)].map(|it| node.bonded(it));
+        let restarted =
+            |number| FormationStatus { member: MemberId::new(&peer(number), 2), ..idle(number) };
+        let effects =
+            [idle(1), idle(2), restarted(1), restarted(2)].map(|status| node.bonded(status));
         let lost = FormationEvent::QuorumUnrecoverable { incarnation: OURS(), dead: 2, voters: 3 };
         assert_eq!(effects.concat().contains(&Effect::Event(lost)), is_reported);
     }

@@ -150,7 +150,8 @@ fn a_loser_releases_its_log_once_the_application_reads_the_next_one() {
     // The last membership in the log adds another learner, and is not committed.
     let mut view = following(0, 3, winner);
     view.membership.committed = false;
-    let releases = |effects: Vec<Effect>| effects.iter().any(|it| matches!(it, Effect::Release));
+    let releases =
+        |effects: Vec<Effect>| effects.iter().any(|effect| matches!(effect, Effect::Release));
     assert!(!releases(node.view(view.clone())));
     assert!(releases(node.view(FormationView { is_revealed: true, ..view })));
 }
