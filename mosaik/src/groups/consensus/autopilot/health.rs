@@ -47,6 +47,7 @@ impl Health {
         let members: BTreeSet<MemberId> = view.voters.union(&view.learners).copied().collect();
         self.known_since.retain(|member, _| members.contains(member));
         self.well_since.retain(|member, _| members.contains(member));
+
         for member in members {
             self.known_since.entry(member).or_insert(now);
             if is_fresh(settings, view, &member) && is_caught_up(settings, view, &member) {
@@ -55,6 +56,7 @@ impl Health {
                 self.well_since.remove(&member);
             }
         }
+
         self.evicted.retain(|_, evicted| now.duration_since(evicted.at) < FORGET);
     }
 
@@ -82,6 +84,7 @@ impl Health {
         if *member == view.me {
             return None;
         }
+
         let silent = match (state.acknowledged, self.known_since.get(member)) {
             (None, None) => Duration::ZERO,
             (None, Some(since)) => now.duration_since(*since),
@@ -89,8 +92,11 @@ impl Health {
             (Some(age), Some(since)) => age.min(now.duration_since(*since)),
             (Some(age), None) => age,
         };
-        let limit = settings.replace_after.filter(|_| view.voters.contains(member));
-        (silent >= limit.unwrap_or(settings.evict_after)).then_some(Reason::Silent)
+        let limit = match settings.replace_after {
+            Some(replace_after) if view.voters.contains(member) => replace_after,
+            _ => settings.evict_after,
+        };
+        (silent >= limit).then_some(Reason::Silent)
     }
 
     /// Returns true if the member has been healthy and caught up for long enough to vote.
@@ -111,6 +117,7 @@ impl Health {
                 self.evicted.remove(&oldest);
             }
         }
+
         match self.evicted.get_mut(&peer) {
             Some(before) if before.last == member => {}
             Some(before) => {

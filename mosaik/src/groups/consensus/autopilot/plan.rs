@@ -78,14 +78,16 @@ impl Autopilot {
 
     /// Returns true if no change becomes due as long as all members stay healthy.
     pub(crate) fn is_stable(&self, view: &AutopilotView, now: Instant) -> bool {
-        let spares = view.learners.iter().filter(|it| !health::is_observer(view, it)).count();
+        let spares =
+            view.learners.iter().filter(|learner| !health::is_observer(view, learner)).count();
         let is_willing =
-            |it: &MemberId| health::state(view, it).preference == VotingPreference::Normal;
+            |voter: &MemberId| health::state(view, voter).preference == VotingPreference::Normal;
+
         !view.changing
             && !view.joint
             && self.add_learner(view).is_none()
             && self.better_spread(view, now).is_none()
-            && view.voters.union(&view.learners).all(|it| self.is_good(view, it, now))
+            && view.voters.union(&view.learners).all(|member| self.is_good(view, member, now))
             && view.voters.len()
                 == wanted_voters(view.voters.len() + spares, self.settings.max_voters)
             && (is_willing(&view.me) || !view.voters.iter().any(is_willing))
@@ -98,6 +100,7 @@ impl Autopilot {
         if view.open {
             self.opened_by.get_or_insert(view.log_end);
         }
+
         if view.yielded {
             self.deferred_removals.clear();
             self.needed.clear();
@@ -110,6 +113,7 @@ impl Autopilot {
         if view.joint {
             return vec![Action::FinishJoint { reason: Reason::Unfinished }];
         }
+
         if !view.open {
             return self
                 .add_learner(view)
@@ -117,6 +121,7 @@ impl Autopilot {
                 .into_iter()
                 .collect();
         }
+
         self.defer_removals(view, now);
         let action = self
             .step_down(view, now)
@@ -146,26 +151,29 @@ impl Autopilot {
         let mut spares: Vec<MemberId> = view
             .learners
             .iter()
-            .filter(|it| self.is_good(view, it, now) && !health::is_observer(view, it))
-            .filter(|it| health::state(view, it).matched >= self.opened_by)
+            .filter(|learner| {
+                self.is_good(view, learner, now) && !health::is_observer(view, learner)
+            })
+            .filter(|learner| health::state(view, learner).matched >= self.opened_by)
             .copied()
             .collect();
-        spares.sort_by_key(|it| {
-            (health::state(view, it).preference != VotingPreference::Normal, *it)
+        spares.sort_by_key(|spare| {
+            (health::state(view, spare).preference != VotingPreference::Normal, *spare)
         });
         spares
     }
 
     /// Returns true if there is a healthy quorum both before and after the change to `voters`.
     fn is_safe(&self, view: &AutopilotView, voters: &BTreeSet<MemberId>, now: Instant) -> bool {
-        let responds = |it: &MemberId| {
-            health::is_fresh(&self.settings, view, it) && !health::has_restarted(view, it)
+        let responds = |voter: &MemberId| {
+            health::is_fresh(&self.settings, view, voter) && !health::has_restarted(view, voter)
         };
         // The leader counts until it has transferred leadership, even if it is due for removal, and a
         // member that leaves waits for its own removal.
-        let stays = |it: &MemberId| {
-            let cause = self.cause(view, it, now);
-            responds(it) && (*it == view.me || cause.is_none_or(|it| it == Reason::Leaving))
+        let stays = |voter: &MemberId| {
+            let cause = self.cause(view, voter, now);
+            responds(voter)
+                && (*voter == view.me || cause.is_none_or(|cause| cause == Reason::Leaving))
         };
         is_majority(&view.voters, responds) && is_majority(voters, stays)
     }
@@ -181,6 +189,7 @@ impl Autopilot {
         if let Some(to) = self.successor(view, now, |_| true) {
             return self.transfer(to, reason, now, self.settings.fresh);
         }
+
         if view.voters.len() > 1 {
             return None;
         }
@@ -198,12 +207,12 @@ impl Autopilot {
     ) -> Option<MemberId> {
         view.voters
             .iter()
-            .filter(|it| **it != view.me && self.is_good(view, it, now))
-            .filter(|it| fits(health::state(view, it).preference))
-            .max_by_key(|it| {
-                let state = health::state(view, it);
+            .filter(|voter| **voter != view.me && self.is_good(view, voter, now))
+            .filter(|voter| fits(health::state(view, voter).preference))
+            .max_by_key(|voter| {
+                let state = health::state(view, voter);
                 // A voter that has just stopped still looks healthy.
-                let is_bonded = view.alive.values().any(|bonded| bonded == *it);
+                let is_bonded = view.alive.values().any(|bonded| bonded == *voter);
                 (
                     is_bonded,
                     !state.is_unconfirmed,
@@ -236,12 +245,12 @@ impl Autopilot {
         now: Instant,
     ) -> Vec<(Reason, MemberId, BTreeSet<MemberId>)> {
         let spare = self.spares(view, now).first().copied();
-        let others = view.voters.iter().filter(|it| **it != view.me);
+        let others = view.voters.iter().filter(|voter| **voter != view.me);
         let mut due: Vec<_> = others
-            .filter_map(|it| {
-                let reason = self.cause(view, it, now)?;
-                let rest = view.voters.iter().filter(|voter| *voter != it).copied();
-                Some((reason, *it, rest.chain(spare).collect()))
+            .filter_map(|member| {
+                let reason = self.cause(view, member, now)?;
+                let rest = view.voters.iter().filter(|voter| *voter != member).copied();
+                Some((reason, *member, rest.chain(spare).collect()))
             })
             .collect();
         due.sort_unstable();
@@ -257,6 +266,7 @@ impl Autopilot {
             None => self.due(view, now),
             Some(_) => Vec::new(),
         };
+
         for (reason, member, voters) in due {
             let enough = self.is_enough(voters.len()) || voters.len() == view.voters.len();
             let rest = if enough { &voters } else { &view.voters };
@@ -270,17 +280,21 @@ impl Autopilot {
                 }
             }
         }
-        (self.deferred_removals, self.needed) = (deferred_removals, needed);
+
+        self.deferred_removals = deferred_removals;
+        self.needed = needed;
     }
 
     /// Removes or replaces the first voter that is due for removal and can safely go.
     fn remove_voter(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
-        let possible = |(reason, _, voters): &(Reason, MemberId, BTreeSet<MemberId>)| {
-            let kept = self.settings.replace_after.is_some() && *reason == Reason::Silent;
-            let replaced = voters.len() == view.voters.len();
-            (replaced || self.is_enough(voters.len()) && !kept) && self.is_safe(view, voters, now)
-        };
-        let (reason, member, voters) = self.due(view, now).into_iter().find(possible)?;
+        let (reason, member, voters) =
+            self.due(view, now).into_iter().find(|(reason, _, voters)| {
+                let kept = self.settings.replace_after.is_some() && *reason == Reason::Silent;
+                let replaced = voters.len() == view.voters.len();
+                (replaced || self.is_enough(voters.len()) && !kept)
+                    && self.is_safe(view, voters, now)
+            })?;
+
         if counts(reason) {
             self.health.evicted(member, now);
         }
@@ -289,15 +303,22 @@ impl Autopilot {
     }
 
     fn remove_learners(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
-        let due: Vec<(Reason, MemberId)> =
-            view.learners.iter().filter_map(|it| Some((self.cause(view, it, now)?, *it))).collect();
+        let due: Vec<(Reason, MemberId)> = view
+            .learners
+            .iter()
+            .filter_map(|learner| Some((self.cause(view, learner, now)?, *learner)))
+            .collect();
         let reason = due.iter().map(|(reason, _)| *reason).min()?;
         let members: BTreeSet<MemberId> =
-            due.iter().filter(|(other, _)| *other == reason).map(|(_, it)| *it).collect();
+            due.iter().filter(|(other, _)| *other == reason).map(|(_, learner)| *learner).collect();
+
         // Removing a learner that never received an entry does not count as an eviction.
-        let was_here = |it: &&MemberId| health::state(view, it).matched.is_some();
         if counts(reason) {
-            members.iter().filter(was_here).for_each(|it| self.health.evicted(*it, now));
+            for member in &members {
+                if health::state(view, member).matched.is_some() {
+                    self.health.evicted(*member, now);
+                }
+            }
         }
         Some(Action::RemoveLearners { members, reason })
     }
@@ -307,24 +328,23 @@ impl Autopilot {
         if view.joining.is_empty() {
             return None;
         }
+
         // A learner without a bond has no known preference, and must not keep a voter out.
-        let may_vote = |it: &&MemberId| {
-            !health::is_observer(view, it) && view.alive.values().any(|bonded| bonded == *it)
+        let may_vote = |learner: &&MemberId| {
+            !health::is_observer(view, learner)
+                && view.alive.values().any(|bonded| bonded == *learner)
         };
         let members = view.voters.len() + view.learners.iter().filter(may_vote).count();
         let observers = view.voters.len() + view.learners.len() - members;
-        let has_capacity = |it: &&MemberId| match health::is_observer(view, it) {
-            true => observers < MAX_OBSERVERS,
-            false => members < MAX_MEMBERS,
-        };
-        let fits = |it: &&MemberId| {
-            let state = health::state(view, it);
-            let is_excluded = state.evict || state.expired || state.leaving;
-            let member = view.voters.contains(it) || view.learners.contains(it);
-            !is_excluded && !member && !health::has_restarted(view, it)
-        };
-        let admissible = view.joining.iter().filter(fits).filter(has_capacity);
-        let member = *admissible.min_by_key(|it| health::is_observer(view, it))?;
+
+        let admissible = view.joining.iter().filter(|joiner| {
+            let has_capacity = match health::is_observer(view, joiner) {
+                true => observers < MAX_OBSERVERS,
+                false => members < MAX_MEMBERS,
+            };
+            has_capacity && may_join(view, joiner)
+        });
+        let member = *admissible.min_by_key(|joiner| health::is_observer(view, joiner))?;
         Some(Action::AddLearner { member, reason: Reason::JoinRequested })
     }
 
@@ -334,10 +354,11 @@ impl Autopilot {
         let stable: Vec<MemberId> = self
             .spares(view, now)
             .into_iter()
-            .filter(|it| !view.open || self.health.is_stable(&self.settings, it, now))
+            .filter(|spare| !view.open || self.health.is_stable(&self.settings, spare, now))
             .collect();
         let wanted = wanted_voters(view.voters.len() + stable.len(), self.settings.max_voters);
         let missing = wanted.checked_sub(view.voters.len()).filter(|missing| *missing > 0)?;
+
         let subjects: BTreeSet<MemberId> = stable.into_iter().take(missing).collect();
         let voters: BTreeSet<MemberId> = view.voters.union(&subjects).copied().collect();
         // A strict group that was recovered grows from one voter.
@@ -353,12 +374,14 @@ impl Autopilot {
         if wanted >= view.voters.len() || !self.is_enough(fewer) {
             return None;
         }
-        let least = view.voters.iter().filter(|it| **it != view.me).min_by_key(|it| {
-            let state = health::state(view, it);
-            let is_fresh = health::is_fresh(&self.settings, view, it);
-            (is_fresh, state.preference == VotingPreference::Normal, state.matched, **it)
+
+        let least = view.voters.iter().filter(|voter| **voter != view.me).min_by_key(|voter| {
+            let state = health::state(view, voter);
+            let is_fresh = health::is_fresh(&self.settings, view, voter);
+            (is_fresh, state.preference == VotingPreference::Normal, state.matched, **voter)
         });
         let least = *least?;
+
         let mut voters = view.voters.clone();
         voters.remove(&least);
         self.is_safe(view, &voters, now).then_some(Action::SetVoters {
@@ -372,25 +395,29 @@ impl Autopilot {
     /// Returns a follower, and a learner whose failure domain has at least two votes fewer. Each such swap
     /// evens the domains out, so the swaps end.
     fn better_spread(&self, view: &AutopilotView, now: Instant) -> Option<[MemberId; 2]> {
-        let domain = |it: &MemberId| health::state(view, it).domain;
+        let domain = |member: &MemberId| health::state(view, member).domain;
         let mut writers =
-            view.voters.union(&view.learners).filter(|it| !health::is_observer(view, it));
-        if !writers.all(|it| domain(it).is_some() && self.is_good(view, it, now)) {
+            view.voters.union(&view.learners).filter(|member| !health::is_observer(view, member));
+        if !writers.all(|writer| domain(writer).is_some() && self.is_good(view, writer, now)) {
             return None;
         }
-        let votes =
-            |it: &MemberId| view.voters.iter().filter(|voter| domain(voter) == domain(it)).count();
+
+        let votes = |member: &MemberId| {
+            view.voters.iter().filter(|voter| domain(voter) == domain(member)).count()
+        };
         let is_reluctant =
-            |it: &MemberId| health::state(view, it).preference != VotingPreference::Normal;
-        let followers = view.voters.iter().filter(|it| **it != view.me);
-        let follower = *followers.max_by_key(|it| (votes(it), is_reluctant(it)))?;
+            |member: &MemberId| health::state(view, member).preference != VotingPreference::Normal;
+
+        let followers = view.voters.iter().filter(|voter| **voter != view.me);
+        let follower = *followers.max_by_key(|voter| (votes(voter), is_reluctant(voter)))?;
         let learner = self.spares(view, now).into_iter().min_by_key(votes)?;
         (votes(&learner) + 1 < votes(&follower)).then_some([follower, learner])
     }
 
     fn spread(&self, view: &AutopilotView, now: Instant) -> Option<Action> {
         let subjects = BTreeSet::from(self.better_spread(view, now)?);
-        let is_stable = subjects.iter().all(|it| self.health.is_stable(&self.settings, it, now));
+        let is_stable =
+            subjects.iter().all(|member| self.health.is_stable(&self.settings, member, now));
         is_stable.then(|| Action::SetVoters {
             voters: &view.voters ^ &subjects,
             retain: true,
@@ -406,6 +433,14 @@ impl Autopilot {
         let to = self.successor(view, now, |preference| preference == VotingPreference::Normal)?;
         self.transfer(to, Reason::Reluctant, now, self.settings.transfer_every)
     }
+}
+
+/// Returns true if a node that asked to join is no member yet, and is not due for removal already.
+fn may_join(view: &AutopilotView, joiner: &MemberId) -> bool {
+    let state = health::state(view, joiner);
+    let is_excluded = state.evict || state.expired || state.leaving;
+    let is_member = view.voters.contains(joiner) || view.learners.contains(joiner);
+    !is_excluded && !is_member && !health::has_restarted(view, joiner)
 }
 
 /// Returns true if a removal for this reason doubles the peer's stabilization time.

@@ -66,18 +66,18 @@ fn stable_learners_are_promoted_to_an_odd_voter_count() {
     assert_eq!(after(&mut pilot(None), &view, SOON), None);
     let (three, reason) = voters(after(&mut pilot(None), &view, LATER));
     assert_eq!((three.len(), reason), (3, Reason::Stable));
-    edit(&mut view, 3, |it| it.matched = Some(1));
+    edit(&mut view, 3, |member| member.matched = Some(1));
     assert_eq!(voters(after(&mut pilot(None), &view, LATER)).0.len(), 2);
     assert_eq!(after(&mut pilot(None), &group(3, 1), LATER), None);
     assert_eq!(voters(after(&mut pilot(None), &group(3, 3), LATER)).0.len(), 5);
     let mut reader = group(1, 1);
-    edit(&mut reader, 2, |it| it.preference = VotingPreference::Observer);
+    edit(&mut reader, 2, |member| member.preference = VotingPreference::Observer);
     assert_eq!(after(&mut pilot(None), &reader, LATER), None);
 }
 
 #[test]
 fn a_silent_voter_is_removed_only_if_the_rest_is_a_quorum() {
-    let silent = |it: &mut Member| it.acknowledged = Some(Duration::from_secs(60));
+    let silent = |member: &mut Member| member.acknowledged = Some(Duration::from_secs(60));
     let mut view = group(3, 0);
     edit(&mut view, 3, silent);
     assert_eq!(after(&mut pilot(None), &view, SOON), None, "it may be about to answer");
@@ -90,14 +90,14 @@ fn a_silent_voter_is_removed_only_if_the_rest_is_a_quorum() {
         ..Settings::new(None, 5)
     });
     let mut view = group(3, 0);
-    edit(&mut view, 3, |it| it.acknowledged = Some(Duration::from_secs(7_200)));
+    edit(&mut view, 3, |member| member.acknowledged = Some(Duration::from_secs(7_200)));
     assert_eq!(after(&mut disk, &view, Duration::from_secs(7_200)), None);
 }
 
 #[test]
 fn strict_never_goes_below_n_and_defers_the_removal() {
     let mut view = group(3, 0);
-    edit(&mut view, 3, |it| it.evict = true);
+    edit(&mut view, 3, |member| member.evict = true);
     let mut strict = pilot(Some(3));
     assert_eq!(after(&mut strict, &view, LATER), None);
     assert_eq!(strict.deferred_removals(), &BTreeMap::from([(member(3, 1), Reason::Evicted)]));
@@ -106,7 +106,7 @@ fn strict_never_goes_below_n_and_defers_the_removal() {
     assert!(strict.plan(&AutopilotView { changing: true, ..view }, Instant::now()).is_empty());
     assert_eq!(strict.deferred_removals().len(), 1);
     let mut view = group(3, 1);
-    edit(&mut view, 3, |it| it.evict = true);
+    edit(&mut view, 3, |member| member.evict = true);
     let (three, reason) = voters(after(&mut strict, &view, SOON));
     assert_eq!((three.len(), reason), (3, Reason::Evicted));
     assert!(!three.contains(&member(3, 1)));
@@ -131,11 +131,11 @@ fn of_four_voters_one_becomes_a_learner() {
 #[test]
 fn leaving_leader_transfers_and_promotes_a_successor_if_needed() {
     let mut view = group(3, 0);
-    edit(&mut view, 1, |it| it.leaving = true);
+    edit(&mut view, 1, |member| member.leaving = true);
     let action = after(&mut pilot(None), &view, SOON);
     assert!(matches!(action, Some(Action::Transfer { reason: Reason::Leaving, .. })));
     let mut view = group(1, 1);
-    edit(&mut view, 1, |it| it.leaving = true);
+    edit(&mut view, 1, |member| member.leaving = true);
     assert_eq!(voters(after(&mut pilot(None), &view, SOON)).0.len(), 2);
 }
 
@@ -165,7 +165,7 @@ fn a_founding_promotes_without_delay_once_there_are_enough_learners() {
 fn a_learner_that_may_lack_the_opening_does_not_vote() {
     let mut view = group(1, 1);
     assert!(after(&mut pilot(None), &view, LATER).is_some());
-    edit(&mut view, 2, |it| it.matched = Some(99));
+    edit(&mut view, 2, |member| member.matched = Some(99));
     assert_eq!(after(&mut pilot(None), &view, LATER), None);
 }
 
@@ -173,7 +173,7 @@ fn a_learner_that_may_lack_the_opening_does_not_vote() {
 fn evicted_peer_needs_longer_stabilization() {
     let mut pilot = pilot(None);
     let mut view = group(1, 1);
-    edit(&mut view, 2, |it| it.acknowledged = Some(Duration::from_secs(60)));
+    edit(&mut view, 2, |member| member.acknowledged = Some(Duration::from_secs(60)));
     let action = after(&mut pilot, &view, LATER);
     assert!(matches!(action, Some(Action::RemoveLearners { reason: Reason::Silent, .. })));
     let view = group(1, 1);
@@ -187,7 +187,7 @@ fn evicted_peer_needs_longer_stabilization() {
 fn member_removed_before_replication_keeps_normal_stabilization() {
     let mut pilot = pilot(None);
     let mut view = group(1, 1);
-    edit(&mut view, 2, |it| (it.matched, it.acknowledged) = (None, None));
+    edit(&mut view, 2, |member| (member.matched, member.acknowledged) = (None, None));
     let action = after(&mut pilot, &view, LATER);
     assert!(matches!(action, Some(Action::RemoveLearners { reason: Reason::Silent, .. })));
     pilot.begin();
@@ -203,8 +203,8 @@ fn a_group_of_one_needs_no_ticks() {
 #[test]
 fn voter_needed_for_quorum_is_no_deferred_removal() {
     let mut view = group(3, 0);
-    edit(&mut view, 2, |it| it.acknowledged = Some(Duration::from_secs(5)));
-    edit(&mut view, 3, |it| it.evict = true);
+    edit(&mut view, 2, |member| member.acknowledged = Some(Duration::from_secs(5)));
+    edit(&mut view, 3, |member| member.evict = true);
     for strict in [Some(3), None] {
         let mut pilot = pilot(strict);
         assert_eq!(after(&mut pilot, &view, SOON), None);
@@ -216,7 +216,7 @@ fn voter_needed_for_quorum_is_no_deferred_removal() {
 fn manually_evicted_peer_needs_longer_stabilization() {
     let mut pilot = pilot(None);
     let mut view = group(1, 1);
-    edit(&mut view, 2, |it| it.evict = true);
+    edit(&mut view, 2, |member| member.evict = true);
     let action = after(&mut pilot, &view, SOON);
     assert!(matches!(action, Some(Action::RemoveLearners { reason: Reason::Evicted, .. })));
     // It comes back as another member.
@@ -234,7 +234,7 @@ fn manually_evicted_peer_needs_longer_stabilization() {
 fn leader_due_for_removal_defers_no_removals() {
     let mut view = group(3, 0);
     for number in [1, 3] {
-        edit(&mut view, number, |it| it.expired = true);
+        edit(&mut view, number, |member| member.expired = true);
     }
     let mut pilot = pilot(Some(3));
     let action = after(&mut pilot, &view, SOON);
@@ -249,10 +249,10 @@ fn observers_and_other_members_have_separate_limits() {
     let admitted = |writers: u8, observers: u8, is_bonded: bool| {
         let mut view = group(5, writers + observers - 5);
         for number in (writers + 1..=writers + observers).chain([254]) {
-            edit(&mut view, number, |it| it.preference = VotingPreference::Observer);
+            edit(&mut view, number, |member| member.preference = VotingPreference::Observer);
         }
-        let bonded = view.learners.iter().filter(|_| is_bonded);
-        view.alive = bonded.map(|it| (it.peer().unwrap(), *it)).collect();
+        let bonded = view.learners.iter().map(|learner| (learner.peer().unwrap(), *learner));
+        view.alive = if is_bonded { bonded.collect() } else { Default::default() };
         view.joining = BTreeSet::from([observer, writer]);
         match after(&mut pilot(None), &view, SOON) {
             Some(Action::AddLearner { member, .. }) => Some(member),
@@ -269,7 +269,9 @@ fn observers_and_other_members_have_separate_limits() {
 fn in_domains(domains: &str) -> AutopilotView {
     let mut view = group(5, domains.len() as u8 - 5);
     for (number, domain) in (1..).zip(domains.bytes()) {
-        edit(&mut view, number, |it| it.domain = Some(crate::id::UniqueId::hash(&[domain])));
+        edit(&mut view, number, |member| {
+            member.domain = Some(crate::id::UniqueId::hash(&[domain]))
+        });
     }
     view
 }
@@ -291,7 +293,8 @@ fn votes_spread_over_domains_and_the_leader_keeps_its_own() {
 
 #[test]
 fn votes_stay_while_a_member_lags_or_names_no_domain() {
-    let changes: [fn(&mut Member); 2] = [|it| it.domain = None, |it| it.matched = Some(1)];
+    let changes: [fn(&mut Member); 2] =
+        [|member| member.domain = None, |member| member.matched = Some(1)];
     for change in changes {
         let mut view = in_domains("aaabbcc");
         edit(&mut view, 4, change);
@@ -303,7 +306,7 @@ fn votes_stay_while_a_member_lags_or_names_no_domain() {
 fn leadership_goes_to_a_bonded_voter() {
     for to in [member(2, 1), member(3, 1)] {
         let mut view = group(3, 0);
-        edit(&mut view, 1, |it| it.leaving = true);
+        edit(&mut view, 1, |member| member.leaving = true);
         view.alive.insert(to.peer().unwrap(), to);
         assert_eq!(
             after(&mut pilot(Some(3)), &view, SOON),
