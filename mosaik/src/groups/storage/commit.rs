@@ -75,12 +75,14 @@ impl GroupCommit {
                 },
                 Some(step) = steps.recv() => Some(step),
             };
+
             for (changes, callback) in submissions.drain(..) {
                 self.changes.extend(changes);
                 self.callbacks.push(callback);
             }
+
             while !self.changes.is_empty() || step.is_some() {
-                let step = step.take_if(|_| self.changes.is_empty());
+                let step = if self.changes.is_empty() { step.take() } else { None };
                 let bytes = size_of_all(&self.changes);
                 let attempt = folder.disk.run(&tasks, async move {
                     match step {
@@ -93,12 +95,14 @@ impl GroupCommit {
                     // Unless the node stops, the writer has panicked, and the members must not wait for it.
                     return monitor.set_error(Some(StorageError::interrupted(&folder.path)));
                 };
+
                 self = this;
                 self.garbage.delete_later(&folder.disk, &tasks, self.writer.take_garbage());
                 if !self.changes.is_empty() {
                     sleep(RETRY).await;
                 }
             }
+
             self.acknowledge();
         }
     }
@@ -108,11 +112,13 @@ impl GroupCommit {
         #[cfg(any(test, feature = "faults"))]
         if is_present(Fault::AcksBeforeSync) {
             // A member that starts reads back what it has written.
-            let is_append = |it: &GroupChange| matches!(it.1, super::StoredChange::Append(_));
+            let is_append =
+                |(_, change): &GroupChange| matches!(change, super::StoredChange::Append(_));
             if self.changes.iter().any(is_append) {
                 self.acknowledge();
             }
         }
+
         let committed = self.writer.commit(&mut self.changes).await;
         self.monitor.set_error(committed.err());
         if self.changes.is_empty() {
@@ -183,13 +189,16 @@ impl Garbage {
 
     /// Deletes files in the background, since that is slow for large ones.
     fn delete_later(self: &Arc<Self>, disk: &Disk, tasks: &Tasks, files: Vec<PathBuf>) {
-        if !files.is_empty() {
-            self.add(files.clone());
-            let garbage = self.clone();
-            let [disk, runner] = [disk, disk].map(Disk::clone);
-            let spawned = tasks.clone();
-            let delete = async move { garbage.delete_files(&disk, files) };
-            tasks.spawn("groups.disk", async move { _ = runner.run(&spawned, delete).await });
+        if files.is_empty() {
+            return;
         }
+        self.add(files.clone());
+
+        let garbage = self.clone();
+        let runner = disk.clone();
+        let disk = disk.clone();
+        let spawned = tasks.clone();
+        let delete = async move { garbage.delete_files(&disk, files) };
+        tasks.spawn("groups.disk", async move { _ = runner.run(&spawned, delete).await });
     }
 }

@@ -30,15 +30,18 @@ pub(super) async fn set_aside(folder: &StoreFolder, log: WalContent) -> Result<(
     let Some((_, error @ StorageError::Damaged { path, reason })) = log.damage.first() else {
         return Ok(());
     };
+
     let number = folder.numbers(DAMAGED)?.last().map_or(1, |last| last.saturating_add(1));
     let aside = folder.file(number, DAMAGED);
     tracing::warn!(%error, folder = %aside.display(), "the stored groups are set aside; delete that folder once all have rejoined with their data");
+
     let moved = aside.join(path.file_name().unwrap_or_default());
     let text =
         format!("{}\n{reason}", moved.strip_prefix(&folder.path).unwrap_or(&moved).display());
     for group in groups_in(&log).into_iter().chain(folder.numbers(NAME)?) {
         folder.replace(&folder.file(group, LOST), text.as_bytes()).await?;
     }
+
     // Without some of its files, the rest of the log could look whole.
     folder.replace(&folder.file(number, MOVING), &[]).await?;
     finish_setting_aside(folder).await
@@ -53,6 +56,7 @@ fn groups_in(log: &WalContent) -> BTreeSet<u64> {
             _ => groups.insert(*group),
         };
     }
+
     let reserves: Vec<_> = groups.iter().copied().map(reserve_of).collect();
     groups.iter().filter(|group| !reserves.contains(group)).map(number_of).collect()
 }
@@ -66,6 +70,7 @@ pub(super) async fn finish_setting_aside(folder: &StoreFolder) -> Result<(), Sto
         // A process that was killed may not have synced that the move has begun.
         folder.sync().await?;
         disk.create_dir(&aside).await.map_err(StorageError::io(&aside))?;
+
         let mut files = Vec::from(HEAD_FILES.map(|name| folder.path.join(name)));
         files.retain(|file| disk.open(file).is_ok());
         for extension in [SEGMENT, SNAPSHOT, PROVENANCE, NAME, TYPES, REFUSED] {
@@ -75,6 +80,7 @@ pub(super) async fn finish_setting_aside(folder: &StoreFolder) -> Result<(), Sto
             let moved = disk.rename(&file, &aside.join(file.file_name().unwrap_or_default()));
             moved.map_err(StorageError::io(&file))?;
         }
+
         disk.sync_dir(&aside).await.map_err(StorageError::io(&aside))?;
         folder.sync().await?;
         // The new log syncs this before it writes its head.

@@ -34,13 +34,17 @@ impl StoreFolder {
             Err(error) if is_absent(&error) => Vec::new(),
             paths => paths.map_err(StorageError::io(&self.path))?,
         };
-        let number = |path: PathBuf| {
-            let number = u64::from_str_radix(path.file_stem()?.to_str()?, 16).ok()?;
-            (path == self.file(number, extension)).then_some(number)
-        };
-        let mut numbers: Vec<u64> = paths.into_iter().filter_map(number).collect();
+
+        let mut numbers: Vec<u64> =
+            paths.iter().filter_map(|path| self.number_in(path, extension)).collect();
         numbers.sort_unstable();
         Ok(numbers)
+    }
+
+    /// The inverse of [`Self::file`].
+    fn number_in(&self, path: &Path, extension: &str) -> Option<u64> {
+        let number = u64::from_str_radix(path.file_stem()?.to_str()?, 16).ok()?;
+        (path == self.file(number, extension).as_path()).then_some(number)
     }
 
     /// Returns the files with this extension whose numbers are not in use.

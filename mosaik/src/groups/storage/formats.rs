@@ -61,7 +61,11 @@ pub(crate) fn read_format(
     member: MemberId,
     machine: MachineFormat,
 ) -> Option<Arc<Format>> {
-    read_all(folder, member).formats.into_iter().find(|it| it.machine == machine).map(Arc::new)
+    read_all(folder, member)
+        .formats
+        .into_iter()
+        .find(|format| format.machine == machine)
+        .map(Arc::new)
 }
 
 /// Returns the files that no stored member needs.
@@ -100,7 +104,8 @@ impl DiskStore {
 
     /// Returns the snapshot of a group's member, if it has a sound one. It blocks.
     pub(crate) fn snapshot_of(&self, group: &GroupId) -> Option<Bytes> {
-        self.read(group, |member| member.snapshot.clone())??.read(&self.folder).ok()
+        let snapshot = self.read(group, |member| member.snapshot.clone()).flatten()?;
+        snapshot.read(&self.folder).ok()
     }
 
     /// Stores a format before the member names it. The one that it names so far stays.
@@ -111,29 +116,40 @@ impl DiskStore {
         named: MachineFormat,
         awaited_voters: u8,
     ) -> Result<(), StorageError> {
-        let write = move |folder: StoreFolder| async move {
-            let FormatFile { awaited_voters: before, mut formats, has_checked_sets } =
-                read_all(&folder, member);
-            let is_needed = !format.parts.is_empty() || format.machine != named;
-            if is_needed && formats.iter().all(|it| it.machine != format.machine) {
-                formats.retain(|it| it.machine == named);
-                formats.push(Arc::unwrap_or_clone(format));
-            } else if !has_checked_sets
-                && let Some(stored) =
-                    formats.iter_mut().find(|stored| stored.machine == format.machine)
-            {
-                *stored = Arc::unwrap_or_clone(format);
-            } else if awaited_voters == before {
-                return Ok(());
-            }
-
-            if !formats.is_empty() {
-                formats.insert(0, checked_marker());
-            }
-            let body = schema::encode(&FormatFile { awaited_voters, formats, has_checked_sets })
-                .unwrap_or_default();
-            folder.replace_hashed(&folder.file(number(member), FORMAT), &body).await
-        };
-        self.write_file(0, write).await
+        self.write_file(0, move |folder| {
+            write_format(folder, member, format, named, awaited_voters)
+        })
+        .await
     }
+}
+
+/// See [`DiskStore::store_format`].
+async fn write_format(
+    folder: StoreFolder,
+    member: MemberId,
+    format: Arc<Format>,
+    named: MachineFormat,
+    awaited_voters: u8,
+) -> Result<(), StorageError> {
+    let FormatFile { awaited_voters: before, mut formats, has_checked_sets } =
+        read_all(&folder, member);
+
+    let is_needed = !format.parts.is_empty() || format.machine != named;
+    if is_needed && formats.iter().all(|stored| stored.machine != format.machine) {
+        formats.retain(|stored| stored.machine == named);
+        formats.push(Arc::unwrap_or_clone(format));
+    } else if !has_checked_sets
+        && let Some(stored) = formats.iter_mut().find(|stored| stored.machine == format.machine)
+    {
+        *stored = Arc::unwrap_or_clone(format);
+    } else if awaited_voters == before {
+        return Ok(());
+    }
+
+    if !formats.is_empty() {
+        formats.insert(0, checked_marker());
+    }
+    let body = schema::encode(&FormatFile { awaited_voters, formats, has_checked_sets })
+        .unwrap_or_default();
+    folder.replace_hashed(&folder.file(number(member), FORMAT), &body).await
 }

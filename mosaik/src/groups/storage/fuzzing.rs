@@ -47,11 +47,14 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let batch = schema::encode(&changes.map(|change| (GroupId::zero(), change)));
     let types = [("value", schema::schema_of::<Vec<String>>())];
     let types = Declarations::within(usize::MAX).declare((GroupId::zero(), None), None, types);
+
     vec![
         Decoder::new("groups/disk-types", |bytes| schema::decode::<StoredTypes>(bytes).is_ok())
             .sample(schema::encode(&(new_member().machine, types.types)).unwrap_or_default()),
         Decoder::new("groups/disk-batch", |bytes| {
-            decode_batch(bytes).map(|changes| StoredMembers::replay(vec![(0, changes)])).is_some()
+            let Some(changes) = decode_batch(bytes) else { return false };
+            StoredMembers::replay(vec![(0, changes)]);
+            true
         })
         .sample(batch.unwrap_or_default()),
         Decoder::new("groups/disk-head", |bytes| WalHead::decode(Path::new("head"), bytes).is_ok())

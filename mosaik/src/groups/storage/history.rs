@@ -67,7 +67,8 @@ impl StartHistory {
     pub(crate) fn witness(&mut self, member: MemberId, mark: DiskMark) {
         let at = self.witnessed.iter().position(|(known, _)| *known == member);
         let known = at.and_then(|at| self.witnessed.remove(at));
-        push_bounded(&mut self.witnessed, (member, known.map_or(mark, |known| known.1.max(mark))));
+        let latest = known.map_or(mark, |(_, known)| known.max(mark));
+        push_bounded(&mut self.witnessed, (member, latest));
     }
 
     /// Returns an upper bound on the encoded size.

@@ -63,9 +63,10 @@ impl DiskStore {
             hash,
             meta,
         };
+
         let size = bytes.len();
         let garbage = self.garbage.clone();
-        let write = |folder: super::folder::StoreFolder| async move {
+        self.write_file(size, |folder| async move {
             // Seeded randomness repeats its numbers after a restart.
             while folder.disk.open(&snapshot.path(&folder)).is_ok() {
                 snapshot.file = snapshot.file.wrapping_add(1);
@@ -73,8 +74,8 @@ impl DiskStore {
             garbage.watch(&folder.disk, snapshot.path(&folder), &snapshot.usage);
             snapshot.write(&folder, &bytes).await?;
             snapshot.write_provenance(&folder, &provenance).await.map(|()| snapshot)
-        };
-        self.write_file(size, write).await
+        })
+        .await
     }
 
     /// Counts a start of the group's stored member, or of a `new` one that replaces it.
@@ -88,10 +89,11 @@ impl DiskStore {
         let written = self.write(group, new.into_iter().chain([start]).collect()).await;
         let member = written.and_then(|()| self.read(&group, StoredMember::clone));
         let member = member.ok_or_else(|| self.interrupted())?;
+
         let (snapshot, provenance) = match member.snapshot.clone() {
-            Some(it) => {
+            Some(stored) => {
                 self.in_folder(|folder| async move {
-                    Ok((Some(it.read(&folder)?), it.read_provenance(&folder)?))
+                    Ok((Some(stored.read(&folder)?), stored.read_provenance(&folder)?))
                 })
                 .await?
             }
@@ -99,9 +101,14 @@ impl DiskStore {
         };
         let has_stopped_in_order =
             member.last_index().is_some() && self.take_stopped(member.id).await?;
-        let (deferred, closed, snapshot_error) = Default::default();
-        let disk =
-            Arc::new(MemberDisk { store: self.clone(), group, deferred, closed, snapshot_error });
+
+        let disk = Arc::new(MemberDisk {
+            store: self.clone(),
+            group,
+            deferred: Mutex::default(),
+            closed: CancellationToken::new(),
+            snapshot_error: ArcSwapOption::empty(),
+        });
         Ok(StoredLog { disk, member, snapshot, provenance, has_stopped_in_order })
     }
 }
@@ -141,6 +148,7 @@ impl MemberDisk {
         let bytes = change.size().min(QUEUED_BYTES.into());
         let permits = self.store.capacity.clone().acquire_many_owned(bytes as u32);
         let permits = self.closed.run_until_cancelled(permits).await;
+
         let on_durable = move || {
             drop(permits);
             on_durable();
@@ -160,6 +168,7 @@ impl MemberDisk {
         if self.read(StoredMember::snapshot_index).flatten() >= Some(index) {
             return Ok(());
         }
+
         let written = self.store.write_snapshot(index, meta, hash, bytes, provenance).await;
         self.snapshot_error.store(written.clone().err().map(Arc::new));
         self.write(StoredChange::Snapshot(written?)).await

@@ -82,6 +82,7 @@ impl DiskMonitor {
         let _load = self.count(bytes.min(SYNCED_AT_ONCE as u64));
         let earned = self.load.lock().previous_write.saturating_mul(SLOWDOWN).min(MAX_EARNED);
         let mut timed = TimedWrite { monitor: self, started: Instant::now(), is_overdue: false };
+
         let mut write = pin!(write);
         let mut waited = Duration::ZERO;
         let mut most_bytes = bytes;
@@ -89,6 +90,7 @@ impl DiskMonitor {
             if let Ok(output) = timeout(CHECK, &mut write).await {
                 return output;
             }
+
             waited += CHECK;
             most_bytes = most_bytes.max(self.load.lock().bytes);
             let allowed = earned + Duration::from_secs(most_bytes / SLOWEST_DISK);
@@ -120,7 +122,8 @@ impl DiskMonitor {
     /// Waits until a write has failed, or is overdue by `limit`: then the result is `None`. Cancel safe.
     pub(super) async fn failed(&self, limit: Duration) -> Option<StorageError> {
         let mut status = self.status.subscribe();
-        let failed = status.wait_for(|it| it.error.is_some() || it.overdue >= limit).await;
+        let failed =
+            status.wait_for(|status| status.error.is_some() || status.overdue >= limit).await;
         failed.ok()?.error.clone()
     }
 
@@ -128,7 +131,7 @@ impl DiskMonitor {
     pub(super) async fn recovered(&self) {
         let mut status = self.status.subscribe();
         // Cannot fail, since `self` has the sender.
-        let _ = status.wait_for(|it| it.error.is_none() && it.overdue.is_zero()).await;
+        let _ = status.wait_for(|status| status.error.is_none() && status.overdue.is_zero()).await;
     }
 }
 

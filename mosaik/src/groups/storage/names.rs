@@ -27,8 +27,11 @@ pub(super) type StoredTypes = (MachineFormat, Vec<TypeReport>);
 pub(super) fn read(folder: &StoreFolder, members: &StoredMembers) -> BTreeMap<u64, String> {
     let mut names = BTreeMap::new();
     for number in members.0.keys().map(number_of) {
-        let bytes = folder.disk.read(&folder.file(number, NAME)).ok();
-        names.extend(bytes.and_then(|bytes| Some((number, String::from_utf8(bytes).ok()?))));
+        if let Ok(bytes) = folder.disk.read(&folder.file(number, NAME))
+            && let Ok(name) = String::from_utf8(bytes)
+        {
+            names.insert(number, name);
+        }
     }
     names
 }

@@ -13,6 +13,7 @@ pub(super) fn map<T, R: Send>(
     let items = Mutex::new(items.enumerate());
     let next = || items.lock().next();
     let run = || std::iter::from_fn(next).map(|(at, item)| (at, work(item))).collect::<Vec<_>>();
+
     let mut results = thread::scope(|scope| {
         let spawn = |_| thread::Builder::new().spawn_scoped(scope, run).ok();
         let others: Vec<_> = (1..threads).filter_map(spawn).collect();
@@ -22,6 +23,7 @@ pub(super) fn map<T, R: Send>(
         }
         results
     });
+
     results.sort_unstable_by_key(|(at, _)| *at);
     results.into_iter().map(|(_, result)| result).collect()
 }

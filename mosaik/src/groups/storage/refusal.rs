@@ -29,6 +29,7 @@ pub(super) fn leftovers(
     folder: &StoreFolder,
     members: &StoredMembers,
 ) -> Result<Vec<PathBuf>, StorageError> {
-    folder
-        .unused(REFUSED, &|session| members.0.values().any(|it| it.member.id.session() == session))
+    folder.unused(REFUSED, &|session| {
+        members.0.values().any(|slot| slot.member.id.session() == session)
+    })
 }

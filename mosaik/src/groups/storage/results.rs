@@ -61,14 +61,14 @@ impl DiskStore {
     /// Removes the mark of an orderly stop, and returns true if there was one.
     pub(super) async fn take_stopped(&self, member: MemberId) -> Result<bool, StorageError> {
         let path = self.folder.file(member.session(), STOPPED);
-        let take = |folder: StoreFolder| async move {
+        self.write_file(0, |folder| async move {
             if folder.disk.open(&path).is_err() {
                 return Ok(false);
             }
             folder.disk.remove(&path).map_err(StorageError::io(&path))?;
             folder.sync().await.map(|()| true)
-        };
-        self.write_file(0, take).await
+        })
+        .await
     }
 
     /// Replaces the member's previous backup, and returns the path.
@@ -81,6 +81,7 @@ impl DiskStore {
         let mut file = RopeBuilder::default();
         parts.into_iter().for_each(|part| file.share(part));
         let file = file.finish();
+
         self.write_file(file.len(), |folder| async move {
             let written = folder.disk.replace_with_rope(&path, &file, || Ok(())).await;
             written.map_err(StorageError::io(&path))?;
@@ -95,6 +96,6 @@ pub(super) fn leftovers(
     folder: &StoreFolder,
     members: &StoredMembers,
 ) -> Result<Vec<PathBuf>, StorageError> {
-    let is_used = |session| members.0.values().any(|it| it.member.id.session() == session);
+    let is_used = |session| members.0.values().any(|slot| slot.member.id.session() == session);
     Ok([folder.unused(STOPPED, &is_used)?, folder.unused(BACKUP, &is_used)?].concat())
 }

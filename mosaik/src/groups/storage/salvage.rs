@@ -60,6 +60,7 @@ impl SalvagedStore {
         for group in Vec::from_iter(stored.0.keys().copied()) {
             stored.apply(0, reserve_of(group), StoredChange::MoveTo(group));
         }
+
         let mut names = names::read(folder, &stored);
         let refused = folder.numbers(REFUSED)?;
         let members = stored.0.into_iter().filter(|(_, slot)| slot.member.last_index().is_some());
@@ -73,6 +74,7 @@ impl SalvagedStore {
                 member,
             }
         });
+
         Ok(Self {
             head: log.head.map(|head| (head.version, head.owner)),
             defects: log.head_defect.into_iter().chain(damage).collect(),
@@ -90,7 +92,8 @@ fn replay(
     holes: &[u64],
     format_of: &dyn Fn(&GroupId) -> Option<MachineFormat>,
 ) -> (StoredMembers, BTreeMap<GroupId, Vec<u64>>) {
-    let (mut members, mut breaks) = (StoredMembers::default(), BTreeMap::<_, Vec<u64>>::new());
+    let mut members = StoredMembers::default();
+    let mut breaks = BTreeMap::<_, Vec<u64>>::new();
     let mut holes_passed = BTreeMap::new();
     for (position, changes) in batches {
         let passed = holes.partition_point(|hole| *hole < position);
@@ -103,6 +106,7 @@ fn replay(
                 let member = StoredMember::new(Default::default(), Default::default(), format);
                 members.apply(position, group, StoredChange::Member(Box::new(member)));
             }
+
             match &change {
                 StoredChange::Member(_) => {
                     breaks.remove(&group);
@@ -116,7 +120,7 @@ fn replay(
                     // Consecutive entries of one term are from one leader's log. Otherwise the hole
                     // may have replaced the earlier entries.
                     if let Some(first) =
-                        entries.first().filter(|it| Some((it.term, it.index)) != next)
+                        entries.first().filter(|entry| Some((entry.term, entry.index)) != next)
                     {
                         let before = StoredChange::TruncateAfter(first.index.checked_sub(1));
                         members.apply(position, group, before);
@@ -137,7 +141,10 @@ fn drop_after_gap(member: &mut StoredMember, breaks: &[u64]) -> bool {
     let gap = member.entries.iter().zip(first..=u64::MAX).position(|(entry, expected)| {
         entry.index != expected || expected != first && breaks.contains(&expected)
     });
-    gap.inspect(|gap| member.entries.truncate(*gap)).is_some()
+
+    let Some(gap) = gap else { return false };
+    member.entries.truncate(gap);
+    true
 }
 
 #[cfg(test)]
@@ -152,8 +159,9 @@ mod tests {
     /// Returns the entries that are kept of 0 and 1 in term 1, a lost batch, and these changes.
     fn kept(after_hole: &[StoredChange]) -> Vec<u64> {
         let before = [StoredChange::Member(Box::new(new_member())), entry(1, 0), entry(1, 1)];
-        let batch =
-            |it: &[StoredChange]| it.iter().map(|it| (GroupId::zero(), it.clone())).collect();
+        let batch = |changes: &[StoredChange]| {
+            changes.iter().map(|change| (GroupId::zero(), change.clone())).collect()
+        };
         let (mut members, breaks) =
             replay(vec![(0, batch(&before)), (2, batch(after_hole))], &[1], &|_| None);
         let mut member = members.0.pop_first().unwrap().1.member;

@@ -41,6 +41,7 @@ impl DiskStore {
             self.in_folder(|folder| async move { folder.replace(&rewritten, &member).await })
                 .await?;
         }
+
         // Backups and damaged logs from after a complete scrub must stay.
         if stored_mark[..] == mark {
             return Ok(());
@@ -49,14 +50,15 @@ impl DiskStore {
         let others = Vec::from_iter(
             self.groups()
                 .into_iter()
-                .filter(|it| *it != group)
-                .filter_map(|it| self.read(&it, |it| it.id.session())),
+                .filter(|other| *other != group)
+                .filter_map(|other| self.read(&other, |stored| stored.id.session())),
         );
         let garbage = self.garbage.clone();
         self.in_folder(|folder| async move {
             garbage.add(folder.unused(BACKUP, &|session| others.contains(&session))?);
             garbage.delete(&folder.disk)?;
             folder.sync().await?;
+
             let deleted = delete_damaged(&folder).await;
             let content = Vec::from_iter(mark.into_iter().chain(deleted.is_err().then_some(0)));
             folder.replace(&path, &content).await.and(deleted)

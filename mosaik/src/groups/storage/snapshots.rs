@@ -67,6 +67,7 @@ fn read_file(disk: &Disk, path: &Path) -> io::Result<(Bytes, blake3::Hash)> {
         let hash = blake3::hash(&bytes);
         return Ok((bytes.into(), hash));
     }
+
     let mut bytes = vec![0; size];
     let parts = parallel::map(bytes.chunks_mut(PART_BYTES).enumerate(), |(at, part)| {
         let offset = at * PART_BYTES;

@@ -80,6 +80,7 @@ impl DiskStore {
         });
         let interrupted = || Err(StorageError::interrupted(&folder.path));
         let (writer, names, losses) = opened.await.unwrap_or_else(interrupted)?;
+
         let (queue, submissions) = mpsc::unbounded_channel();
         let (rewrites, steps) = mpsc::channel(1);
         let store = Self {
@@ -96,6 +97,7 @@ impl DiskStore {
             random,
             disk_tasks: disk_tasks.clone(),
         };
+
         let commit = GroupCommit::new(writer, store.monitor.clone(), store.garbage.clone(), lock);
         let commit = commit.run(submissions, steps, folder, disk_tasks.clone());
         let token = tasks.token().clone();
@@ -121,7 +123,8 @@ impl DiskStore {
     /// Returns the groups that have a log on disk.
     pub(crate) fn groups(&self) -> Vec<GroupId> {
         let members = self.members.lock();
-        members.0.iter().filter(|it| it.1.member.last_index().is_some()).map(|it| *it.0).collect()
+        let with_log = members.0.iter().filter(|(_, slot)| slot.member.last_index().is_some());
+        with_log.map(|(group, _)| *group).collect()
     }
 
     /// Returns the damage by which a group has lost its log, until [`Self::forget_loss`].

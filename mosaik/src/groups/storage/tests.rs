@@ -82,7 +82,8 @@ fn last_index(writer: &DiskWriter) -> Option<u64> {
 
 /// Returns the segments in their order, then the head and its copy.
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).collect();
+    let mut files: Vec<_> =
+        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
 }
@@ -125,7 +126,7 @@ fn random_changes_are_read_back_and_an_idle_member_does_not_pin_the_log() {
             writer = open(folder.path());
             assert_eq!(members(&writer.members.lock()), members(&model), "step {step}");
             let bytes: u64 =
-                files(folder.path()).iter().map(|it| it.metadata().unwrap().len()).sum();
+                files(folder.path()).iter().map(|file| file.metadata().unwrap().len()).sum();
             assert!(bytes < 30 * segment_bytes(&Disk::Real) as u64, "{bytes} bytes at step {step}");
         }
     }
@@ -179,7 +180,7 @@ fn damaged_log_is_set_aside_unchanged_and_its_groups_are_marked() {
     let (folder, _) = filled();
     let segment = files(folder.path()).remove(1);
     fs::write(&segment, "damaged").unwrap();
-    let contents = |folder| files(folder).into_iter().map(|it| fs::read(it).unwrap()).collect();
+    let contents = |folder| files(folder).into_iter().map(|file| fs::read(file).unwrap()).collect();
     let before: Vec<_> = contents(folder.path());
     assert!(open(folder.path()).members.lock().0.is_empty());
     let aside = folder.path().join("0000000000000001.damaged");
@@ -322,14 +323,14 @@ async fn scrub_deletes_only_the_snapshots_that_no_change_can_name() {
             .unwrap()
     };
     let snapshots = [write().await, write().await, write().await];
-    let paths = snapshots.each_ref().map(|it| it.path(&store.folder));
+    let paths = snapshots.each_ref().map(|snapshot| snapshot.path(&store.folder));
     let [named, _pending, abandoned] = snapshots;
     drop(abandoned);
     store.write(group, vec![StoredChange::Snapshot(named)]).await.unwrap();
     for time_us in [1, 2] {
         store.scrub(group, time_us).await.unwrap();
     }
-    assert_eq!(paths.map(|it| it.exists()), [true, true, false]);
+    assert_eq!(paths.map(|path| path.exists()), [true, true, false]);
 
     // For another member the same scrub deletes snapshots again, and keeps a later backup.
     let backup = store.keep_backup(Default::default(), Default::default()).await.unwrap();

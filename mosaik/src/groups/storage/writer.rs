@@ -47,11 +47,13 @@ impl DiskWriter {
             let path = folder.path.to_path_buf();
             return Err(StorageError::OtherNode { path, owner: head.owner });
         }
+
         if !content.damage.is_empty() {
             damage::set_aside(&folder, mem::take(&mut content)).await?;
         } else if let Some(StorageError::Damaged { path, reason }) = &content.head_defect {
             tracing::warn!(path = %path.display(), reason, "a copy of the log's head is damaged, and is written again");
         }
+
         let members = StoredMembers::replay(mem::take(&mut content.batches));
         let wal = Wal::new(folder.clone(), owner, content);
         let leftovers = [
@@ -63,6 +65,7 @@ impl DiskWriter {
             super::results::leftovers(&folder, &members)?,
         ]
         .concat();
+
         let members = Arc::new(Mutex::new(members));
         Ok(Self { wal, folder, members, leftovers, garbage: Vec::new(), retry_at: 0 })
     }
@@ -77,6 +80,7 @@ impl DiskWriter {
             schema::encode_into(change, &mut batch).expect("a change is plain data");
         }
         let position = self.wal.append(batch).await?;
+
         self.garbage.append(&mut self.leftovers);
         let mut members = self.members.lock();
         for (group, change) in changes.drain(..) {
@@ -98,8 +102,12 @@ impl DiskWriter {
         if !rewrites.is_empty() {
             let _load = monitor.count(size_of_all(&rewrites));
             let rewritten = self.commit(&mut rewrites).await;
-            self.retry_at = rewritten.map_or(self.wal.size() + self.wal.segment_bytes(), |()| 0);
+            self.retry_at = match rewritten {
+                Ok(()) => 0,
+                Err(_) => self.wal.size() + self.wal.segment_bytes(),
+            };
         }
+
         let needed = self.members.lock().0.values().map(|slot| slot.base).min();
         match self.wal.purge(needed.unwrap_or(u64::MAX)).await {
             Ok(segments) => self.garbage.extend(segments),
@@ -121,6 +129,7 @@ impl DiskWriter {
         rewrites.push((GroupId::zero(), StoredChange::Remove));
         let _load = monitor.count(size_of_all(&rewrites));
         self.commit(&mut rewrites).await?;
+
         if is_last {
             self.garbage.extend(
                 self.wal.purge(position).await.map_err(StorageError::io(&self.folder.path))?,
@@ -131,7 +140,8 @@ impl DiskWriter {
 
     /// Returns about a segment's worth of members, since all groups wait while they are written.
     fn rewrites(&self, oldest_end: u64) -> Vec<GroupChange> {
-        let (members, segment_bytes) = (self.members.lock(), self.wal.segment_bytes());
+        let members = self.members.lock();
+        let segment_bytes = self.wal.segment_bytes();
 
         let mut rewrites = Vec::new();
         let mut bytes = 0;

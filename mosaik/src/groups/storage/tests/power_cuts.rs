@@ -26,8 +26,9 @@ impl LogRun {
     /// Runs a process until a write fails. It panics if anything durable is lost.
     async fn run_process(&mut self) -> Result<(), StorageError> {
         let mut writer = DiskWriter::open(self.folder.clone(), owner()).await?;
-        let stored = writer.members.lock().0.get(&GroupId::zero()).map(|it| it.member.clone());
-        let mut count = stored.as_ref().and_then(StoredMember::last_index).map_or(0, |it| it + 1);
+        let stored = writer.members.lock().0.get(&GroupId::zero()).map(|slot| slot.member.clone());
+        let mut count =
+            stored.as_ref().and_then(StoredMember::last_index).map_or(0, |last| last + 1);
         assert!(count >= self.durable, "{count} of {} entries are left", self.durable);
         if let Some(snapshot) = stored.as_ref().and_then(|member| member.snapshot.as_ref()) {
             snapshot.read(&self.folder).unwrap();

@@ -91,14 +91,17 @@ impl<'a> SegmentBytes<'a> {
             let is_torn = sectors(offset, header).any(is_zeros);
             return if is_torn { BatchRead::Unwritten } else { BatchRead::Damaged };
         };
+
         let length = fields.get_u64_le();
         let zeros = fields.get_u32_le();
         let from = offset + HEADER_BYTES;
         match self.part(from, length) {
             Some(body) if checksum(self.start + offset as u64, body) == fields => {
                 let end = from + body.len();
-                body.strip_suffix(&[MARK])
-                    .map_or(BatchRead::Damaged, |body| BatchRead::Whole { body, end })
+                match body.strip_suffix(&[MARK]) {
+                    Some(body) => BatchRead::Whole { body, end },
+                    None => BatchRead::Damaged,
+                }
             }
             Some(body) if zero_sectors(from, body) <= zeros as usize => BatchRead::Damaged,
             _ => BatchRead::Unwritten,
@@ -153,14 +156,18 @@ mod tests {
     fn batch_without_some_sectors_is_unwritten_wherever_it_begins() {
         for offset in 0..SECTOR {
             let (whole, end) = segment(offset);
-            assert!(matches!(read(&whole, offset), BatchRead::Whole { end: it, .. } if it == end));
+            assert!(
+                matches!(read(&whole, offset), BatchRead::Whole { end: found, .. } if found == end)
+            );
             assert_eq!(read(&whole[..end - 1], offset), BatchRead::Unwritten);
             let killed = [&whole[..offset + HEADER_BYTES], &[0; 4 * SECTOR]].concat();
             assert_eq!(read(&killed, offset), BatchRead::Unwritten);
             for lost in 1..1 << end.div_ceil(SECTOR) {
                 let mut torn = whole.clone();
                 let sectors = torn.chunks_mut(SECTOR).enumerate();
-                sectors.filter(|(at, _)| lost >> at & 1 == 1).for_each(|(_, it)| it.fill(0));
+                sectors
+                    .filter(|(at, _)| lost >> at & 1 == 1)
+                    .for_each(|(_, sector)| sector.fill(0));
                 if torn[offset..] != whole[offset..] {
                     assert_eq!(read(&torn, offset), BatchRead::Unwritten, "{offset} {lost:b}");
                 }

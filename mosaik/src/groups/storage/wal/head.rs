@@ -51,6 +51,7 @@ impl WalHead {
         let checked = bytes.split_last_chunk().filter(|(body, sum)| **sum == checksum(0, body));
         let mut body =
             checked.and_then(|(body, _)| body.strip_prefix(MAGIC)).ok_or_else(damaged)?;
+
         match body.try_get_u32_le().map_err(|_| damaged())? {
             // Each entry and snapshot names its own kind, so earlier versions need no conversion.
             version @ 1..=VERSION => Self::decode_fields(version, body).ok_or_else(damaged),

@@ -80,6 +80,7 @@ impl Wal {
         let is_open =
             |start: &u64| *start >= self.sealed && position - start < self.segment_bytes();
         let start = self.segments.back().copied().filter(is_open).unwrap_or(position);
+
         let written = self.write(start, &body).await;
         written.map_err(|error| StorageError::io(&self.folder.file(start, SEGMENT))(error))?;
         Ok(position)
@@ -90,16 +91,19 @@ impl Wal {
             Some(files) if self.segments.back() == Some(&start) => files,
             _ => self.open_files(start).await?,
         };
+
         let offset = (self.head.end - start) as usize;
         if let Err(error) = self.write_batch(&mut segment, start, body).await {
             // Otherwise the next process would read the batch from the cache. The next append tries again.
             let _ = segment.truncate(offset);
             return Err(error);
         }
+
         // The head is not synced: after a power cut it may lag, which hides no batch.
         let head = WalHead { end: self.head.end + (HEADER_BYTES + body.len()) as u64, ..self.head };
         head_file.write_at(0, &head.encode()).await?;
-        (self.head, self.files) = (head, Some((head_file, segment)));
+        self.head = head;
+        self.files = Some((head_file, segment));
         Ok(())
     }
 
@@ -111,10 +115,12 @@ impl Wal {
     ) -> io::Result<()> {
         let folder = &self.folder.path;
         let offset = (self.head.end - start) as usize;
+
         disk_step("before-append", folder)?;
         segment.write_at(offset, &batch::header(start, offset, body)).await?;
         disk_step("within-append", folder)?;
         segment.write_at(offset + HEADER_BYTES, body).await?;
+
         // An fsync is faster if the file has not grown. So a segment that is not small is extended by
         // zeros ahead of small batches.
         let used = offset + HEADER_BYTES + body.len();
@@ -125,6 +131,7 @@ impl Wal {
             // The batch needs no padding, for which there may be no room.
             let _ = segment.write_at(used, &vec![0; self.padded - used]).await;
         }
+
         disk_step("before-fsync", folder)?;
         #[cfg(any(test, feature = "faults"))]
         if is_present(Fault::SkipsFsync) {
@@ -146,6 +153,7 @@ impl Wal {
             segment.sync().await?;
             self.unsynced = Vec::new();
         }
+
         if !self.is_head_current {
             disk.create_dir(&path).await?;
             // A damaged log may have been set aside. Unless that is over, this head would follow it.
@@ -156,6 +164,7 @@ impl Wal {
             let _ = disk.remove(&path.join(HEAD_FILES[1]));
             self.is_head_current = true;
         }
+
         let head_file = self.sync_head(self.head).await?;
         let segment = disk.create(&self.folder.file(start, SEGMENT))?;
         self.padded = (self.head.end - start) as usize;
@@ -217,6 +226,7 @@ impl Wal {
         if count == 0 || self.files.is_none() {
             return Ok(Vec::new());
         }
+
         disk_step("before-purge", &self.folder.path)?;
         let head = WalHead { first: self.segments[count], ..self.head };
         self.sync_head(head).await?;

@@ -48,9 +48,11 @@ impl WalContent {
         let mut content = Self { segments: folder.numbers(SEGMENT)?, ..Self::default() };
         let [head, copy] = HEAD_FILES.map(|name| read_head(folder, name));
         let missing = || StorageError::damaged(&folder.path.join(HEAD_FILES[0]), "it is missing");
+
         match (head?, copy?) {
             (Ok(Some(head)), copy) => {
-                (content.head, content.head_defect) = (Some(head), copy.err())
+                content.head = Some(head);
+                content.head_defect = copy.err();
             }
             (head, Ok(Some(copy))) => {
                 content.head = Some(copy);
@@ -60,6 +62,7 @@ impl WalContent {
                 if content.segments.is_empty() && folder.numbers(SNAPSHOT)?.is_empty() => {}
             (head, _) => content.damage.push((0, head.err().unwrap_or_else(missing))),
         }
+
         content.read_segments(folder)?;
         Ok(content)
     }
@@ -68,17 +71,20 @@ impl WalContent {
         let first = self.head.map(|head| head.first).or(self.segments.first().copied());
         self.end = first.unwrap_or(0);
         self.segments.retain(|start| *start >= self.end);
+
         // A segment is created only once the one before is synced.
         let synced = self.head.map(|head| head.end).max(self.segments.last().copied()).unwrap_or(0);
         let plain_end = self.head.map(|head| head.plain_end);
         let read = |start: &u64| read_segment(folder, *start, synced, plain_end);
         let segments = parallel::map(self.segments.iter(), read);
+
         for (start, segment) in self.segments.clone().into_iter().zip(segments) {
             let segment = segment?;
             self.check_reaches(folder, start);
             self.batches.extend(segment.batches);
             self.damage.extend(segment.damage);
-            (self.end, self.unsynced) = (segment.end, segment.unsynced);
+            self.end = segment.end;
+            self.unsynced = segment.unsynced;
         }
         self.check_reaches(folder, synced);
         Ok(())
@@ -140,6 +146,7 @@ fn read_segment(
     });
     let bytes = bytes.map_err(StorageError::io(&path))?;
     let segment = SegmentBytes { start, bytes: &bytes };
+
     let mut content = WalContent::default();
     let mut offset = 0;
     while offset < segment_bytes(&folder.disk) {
@@ -152,6 +159,7 @@ fn read_segment(
             BatchRead::Unwritten if plain_end.is_none() => segment.batch(offset),
             read => read,
         };
+
         if let BatchRead::Whole { body, end } = read
             && let Some(changes) = decode_batch(body)
         {
@@ -159,6 +167,7 @@ fn read_segment(
             offset = end;
             continue;
         }
+
         #[cfg(any(test, feature = "faults"))]
         let read = if is_present(Fault::DropsDamagedBatch) { BatchRead::Unwritten } else { read };
         // A batch is written only once the one before is synced.
@@ -170,6 +179,7 @@ fn read_segment(
         let Some(next) = next else { break };
         offset = next;
     }
+
     content.end = start + offset as u64;
     content.unsynced = bytes[offset - content.end.saturating_sub(synced) as usize..offset].to_vec();
     Ok(content)
