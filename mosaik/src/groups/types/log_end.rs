@@ -35,6 +35,7 @@ impl LogEndTracker {
         if end == self.end {
             return false;
         }
+
         let index = end.index();
         if index < self.end.index() {
             self.cuts += 1;
@@ -46,6 +47,7 @@ impl LogEndTracker {
             }
             self.lowest.push_back((self.cuts, index));
         }
+
         self.end = end;
         true
     }

@@ -233,6 +233,7 @@ impl ConsensusConfig {
     /// builder.
     pub(crate) fn check(&self) -> Result<(), ConsensusConfigBuilderError> {
         let refuse = |text: &str| Err(ConsensusConfigBuilderError::ValidationError(text.into()));
+
         if self.heartbeat_interval < Duration::from_millis(10) {
             return refuse("heartbeat_interval must be at least 10 ms");
         }
@@ -248,6 +249,7 @@ impl ConsensusConfig {
         if self.forward_timeout.is_zero() || self.query_timeout.is_zero() {
             return refuse("forward_timeout and query_timeout must be more than zero");
         }
+
         if self.replay_limit > 1 << 30 {
             return refuse("replay_limit must be at most 1 GiB");
         }
@@ -257,6 +259,7 @@ impl ConsensusConfig {
         if !(1..=self.transfer_limit() / 2).contains(&self.once_limit) {
             return refuse("once_limit must be more than zero, and at most 4 GiB or state_limit");
         }
+
         let spans = [
             self.bootstrap_delay,
             self.forward_timeout,
