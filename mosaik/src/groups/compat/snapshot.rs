@@ -61,19 +61,22 @@ impl SnapshotLayout {
         let mut marks = None;
         if let [WITH_MARKS, rest @ ..] = bytes {
             let (value, rest) = schema::take(rest).or(Err(LayoutError::Truncated))?;
-            (marks, bytes) = (Some(value), rest);
+            marks = Some(value);
+            bytes = rest;
         }
 
         let mut ahead_us = 0;
         if let [WITH_DATE, rest @ ..] = bytes {
             let (value, rest) = rest.split_first_chunk().ok_or(LayoutError::Truncated)?;
-            (ahead_us, bytes) = (u64::from_le_bytes(*value), rest);
+            ahead_us = u64::from_le_bytes(*value);
+            bytes = rest;
         }
 
         let (&number, sections) = bytes.split_first().ok_or(LayoutError::Truncated)?;
         if !matches!(number, WITHOUT_HISTORY..=WITH_SERVICES | WITH_HASHED_KEYS) {
             return Err(LayoutError::Unknown(number));
         }
+
         let layout = Self {
             marks,
             ahead_us,
