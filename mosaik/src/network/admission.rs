@@ -119,6 +119,7 @@ pub(super) fn watch_gate(tasks: &Tasks, discovery: &Discovery, transport: &Trans
                     });
                 }
             }
+
             tokio::select! {
                 changed = catalog.changed() => if changed.is_err() {
                     return;

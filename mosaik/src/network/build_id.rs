@@ -65,6 +65,7 @@ fn hash_executable(mut file: impl Read) -> io::Result<ShortHash> {
     if let Some(hash) = gnu_build_id(&head) {
         return Ok(hash);
     }
+
     let mut hash = ShortHash::default();
     blake3::Hasher::new().update(&head).update_reader(file)?.finalize_xof().fill(&mut hash);
     Ok(hash)

@@ -62,6 +62,7 @@ impl Goodbye {
             }
             _ = join(self.groups.run_startup(may_find_peers_late), self.keep_starts()) => {}
         }
+
         // The peers that have not heard the close by then time out.
         let _ = timeout_at(self.shutdown.end(), self.transport.close()).await;
         self.tasks.cancel();
@@ -88,6 +89,7 @@ impl Goodbye {
     /// Leaves groups and ends streams while the connections are still open, then notifies the peers.
     async fn depart(&self, has_served: bool) {
         self.shutdown.leave().await;
+
         let window = self.transport.departure_window(self.discovery.departure_window());
         let groups = timeout_at(self.shutdown.end(), self.groups.depart());
         let streams = timeout_at(self.shutdown.leave_by(), self.streams.depart(window));
@@ -95,6 +97,7 @@ impl Goodbye {
         let calls =
             has_served.then(|| sleep_until(self.shutdown.leave_by().min(Instant::now() + window)));
         let (groups, streams, _) = tokio::join!(groups, streams, OptionFuture::from(calls));
+
         for (what, result) in [("groups", groups), ("streams", streams)] {
             if result.is_err() {
                 tracing::warn!(
@@ -102,6 +105,7 @@ impl Goodbye {
                 );
             }
         }
+
         self.upper_tasks.cancel();
         let left = self.shutdown.end().saturating_duration_since(Instant::now());
         self.discovery.depart(window.min(left)).await;
@@ -112,7 +116,8 @@ impl Goodbye {
         let mut starts = self.transport.starts();
         if let Some(data_dir) = &self.data_dir {
             while starts.changed().await.is_ok() {
-                let (start, data_dir) = (*starts.borrow_and_update(), data_dir.clone());
+                let start = *starts.borrow_and_update();
+                let data_dir = data_dir.clone();
                 let keep = move || data_dir.keep_start(start);
                 if let Some(Err(error)) = self.tasks.blocking("network.start", keep).await {
                     tracing::warn!(%error, "cannot save the start time; check the data directory");

@@ -48,12 +48,14 @@ impl DataDir {
         let above = path.ancestors().map(Path::to_owned);
         let groups = std::fs::read_dir(path.join("groups")).into_iter().flatten().flatten();
         let entries =
-            ENTRIES.map(|name| path.join(name)).into_iter().chain(groups.map(|it| it.path()));
+            ENTRIES.map(|name| path.join(name)).into_iter().chain(groups.map(|group| group.path()));
         for path in above.chain(entries) {
             files::refuse_dangling_link(&path).map_err(|reason| Error::DataDir { path, reason })?;
         }
+
         let created = disk::block_on_real(Disk::Real.create_dir(path));
         created.map_err(|reason| Error::DataDir { path: path.to_owned(), reason })?;
+
         let failed = |reason| Error::DataDir { path: path.join(LOCK_FILE), reason };
         let lock = files::options().create(true).write(true).open(path.join(LOCK_FILE));
         let lock = lock.map_err(failed)?;
@@ -110,6 +112,7 @@ impl DataDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => now,
             Err(error) => return Err(failed(error)),
         };
+
         self.keep_start(start)?;
         Ok(start)
     }

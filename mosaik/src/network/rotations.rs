@@ -38,8 +38,9 @@ impl RotationRecord {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(reason) => return Err(Error::DataDir { path, reason }),
         };
-        let lines = content.split(['\n', '\r']).map(text::clean).filter(|it| !it.is_empty());
+        let lines = content.split(['\n', '\r']).map(text::clean).filter(|line| !line.is_empty());
         let mut recorded = BTreeSet::from_iter(lines.map(String::from));
+
         let groups =
             groups.iter().map(|(group, keys)| (format!("--rotated-keys {group:?}"), keys.clone()));
         let network = network.is_rotated().then(|| ("--rotated-secrets".into(), network.clone()));
@@ -47,6 +48,7 @@ impl RotationRecord {
         if let Some(flag) = recorded.iter().find(|flag| !given.contains_key(*flag)) {
             return Err(Error::RotationMissing { flag: flag.clone(), path });
         }
+
         for (flag, keyring) in &given {
             if keyring.previous() == Some(AccessKey::Original) && recorded.remove(flag) {
                 tracing::warn!(
@@ -68,10 +70,12 @@ impl RotationRecord {
                 flag
             });
         }
+
         while let Some(flag) = used.next().await {
             if !self.recorded.insert(flag) {
                 continue;
             }
+
             let path = self.path.clone();
             let flags = self.recorded.clone();
             if let Some(Err(error)) =
@@ -102,14 +106,17 @@ mod tests {
         name: &str,
         keys: Option<RotatedKeys>,
     ) -> Option<String> {
-        let groups = BTreeMap::from_iter(keys.map(|it| (name.to_owned(), Keyring::new(Some(it)))));
+        let keyring = keys.map(|keys| Keyring::new(Some(keys)));
+        let groups = BTreeMap::from_iter(keyring.map(|keyring| (name.to_owned(), keyring)));
         let record =
             match RotationRecord::open(dir, &Keyring::new(secrets).bound_to("old".into()), &groups)
             {
                 Err(Error::RotationMissing { flag, .. }) => return Some(flag),
                 record => record.unwrap(),
             };
-        groups.get("ledger").map(|it| it.bound_to("old".into()));
+        if let Some(keyring) = groups.get("ledger") {
+            drop(keyring.bound_to("old".into()));
+        }
         let kept = tokio::time::timeout(Duration::from_secs(1), record.keep(Tasks::new())).await;
         assert_eq!(kept.is_ok(), name == "ledger");
         None
@@ -122,7 +129,7 @@ mod tests {
         let new = Some(RotatedKeys::new("new"));
         let both = new.map(RotatedKeys::with_original);
         assert_eq!(run(dir, None, "legder", new).await, None);
-        for keys in [both, None, new.map(|it| it.with_previous("old")), None, new, new] {
+        for keys in [both, None, new.map(|rotated| rotated.with_previous("old")), None, new, new] {
             assert_eq!(run(dir, keys, "ledger", keys).await, None);
         }
         let path = dir.join(ROTATIONS_FILE);

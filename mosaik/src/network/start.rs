@@ -1,8 +1,7 @@
 //! Starts a node: checks its configuration, binds its socket and starts each subsystem.
 
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc};
 
-use futures::future::OptionFuture;
 use iroh::SecretKey;
 
 use super::{
@@ -21,185 +20,66 @@ use super::{
 #[cfg(feature = "prometheus")]
 use crate::telemetry::Exporter;
 use crate::{
-    discovery::{self, DiscoveryParts, SourceOptions},
-    functions::{Functions, FunctionsParts},
-    groups::{DirectoryLock, DiskStore, Groups, GroupsParts, NamedSettings, Storage, StorageError},
+    discovery::{self, Discovery, DiscoveryParts, SourceOptions},
+    functions::{self, Functions, FunctionsParts},
+    groups::{
+        self, DirectoryLock, DiskStore, Groups, GroupsParts, NamedSettings, Storage, StorageError,
+    },
     id::NetworkId,
     inspect::{InspectParts, Inspector},
     lifecycle::{Readiness, Shutdown},
-    streams::{Streams, StreamsParts},
+    streams::{self, Streams, StreamsParts},
     system::{clock::Clock, disk::Disk, random::Random, tasks::Tasks},
-    telemetry::Sampler,
+    telemetry::{Meters, Sampler},
     tickets::Zones,
     transport::{EndpointOptions, Internet, Keyring, Transport, TransportSetup},
 };
 
 /// Starts the node that `builder` describes; see [`NetworkBuilder::build`].
 pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
-    let again = builder.sim.is_some().then(|| NetworkBuilder { sim: None, ..builder.clone() });
-    let NetworkBuilder { config, name: network_name, secret, sim, is_unsampled } = builder;
-    let network_name = network_name.unwrap_or_default();
-    let is_secret = secret.as_ref().is_some_and(|secret| !secret.is_empty());
-    if secret.is_some() && !is_secret {
-        tracing::warn!("the network's secret is empty, and keeps nobody out: give it a value");
-    }
+    let restart = builder.sim.is_some().then(|| NetworkBuilder { sim: None, ..builder.clone() });
+    let NetworkBuilder { config, name, secret, sim, is_unsampled } = builder;
+    let name = name.unwrap_or_default();
+    let is_secret = check_secret(secret.as_deref());
+    let is_private = is_secret || config.rotated_secrets.is_some();
     let sim = sim.map(SimulatedNode::for_start);
-    let name = config.network_id.ok_or(Error::MissingNetworkId)?;
-    let original = NetworkId::from_hex_or_hash(&String::from_utf8_lossy(
-        secret.as_deref().unwrap_or_default(),
-    ));
-    let network_id = secret.map_or(name, |secret| name.derive(secret));
-    let is_nowhere = |address: &&SocketAddr| address.ip().is_unspecified() || address.port() == 0;
-    if let Some(&address) = config.advertise.iter().find(is_nowhere) {
-        return Err(Error::Advertised { address });
-    }
-    let mut discovery_config = config.discovery.clone().build()?;
-    if sim.is_some() {
-        isolate_from_machine(&mut discovery_config);
-    }
-    discovery_config.no_dht_bootstrap |= config.offline;
-    let streams_config = config.streams.clone().build()?;
-    let functions_config = config.functions.clone().build()?;
-    let groups_config = config.groups.clone().build()?;
-    config.transport.check()?;
-    let build = build_id::resolve(config.build_id.as_deref(), sim.is_some()).await?;
-    let simulated_disk = sim.as_ref().and_then(SimulatedNode::disk).cloned();
-    let data_dir = match &config.data_dir {
-        _ if simulated_disk.is_some() => None,
-        Some(path) => Some(Arc::new(DataDir::open_when_free(path).await?)),
-        None if config.storage == Storage::Disk => return Err(StorageError::NoDataDir.into()),
+
+    // Check the settings before anything is locked or bound.
+    let (network_id, keyring) = network_id_and_keyring(&config, secret.as_deref())?;
+    check_advertised(&config)?;
+    let discovery_config = discovery_config(&config, sim.is_some())?;
+    let settings = SubsystemSettings::resolve(&config, sim.is_some()).await?;
+
+    // Lock the data directory, and read what earlier runs have left in it.
+    let data_dir = open_data_dir(&config, sim.as_ref()).await?;
+    let rotations = match &data_dir {
+        Some(dir) => Some(RotationRecord::open(dir.path(), &keyring, &settings.group_keyrings)?),
         None => None,
     };
-    let keyring = Keyring::new(config.rotated_secrets).bound_to(original);
-    let group_keyrings = config
-        .rotated_keys
-        .iter()
-        .map(|(name, keys)| (name.clone(), Keyring::new(Some(*keys))))
-        .collect();
-    let rotations = data_dir
-        .as_ref()
-        .map(|it| RotationRecord::open(it.path(), &keyring, &group_keyrings))
-        .transpose()?;
-    let keys = sim.as_ref().map_or_else(Random::from_system, |sim| sim.net().keys().clone());
-    let secret_key = secret_key(&config, data_dir.as_deref(), &keys)?;
-    let random = match &sim {
-        Some(sim) => sim.net().node_random(secret_key.public()),
-        None => keys,
-    };
-    let clock = sim.as_ref().map_or_else(Clock::system, SimulatedNode::clock);
-    let tasks = Tasks::of_node(&network_id, &secret_key.public());
-    let leaving = Tasks::new();
-    let place: Option<(Disk, &Path, Arc<DirectoryLock>)> = match (simulated_disk, &data_dir) {
-        (Some(disk), _) => Some((Disk::Simulated(disk), Path::new("/data"), Arc::new(()))),
-        (None, Some(data_dir)) => Some((Disk::Real, data_dir.path(), data_dir.clone())),
-        (None, None) => None,
-    };
-    let store = place.map(|(disk, path, lock)| {
-        DiskStore::open(disk, path, lock, secret_key.public(), random.clone(), tasks.clone())
-    });
-    let store = OptionFuture::from(store).await.transpose()?;
-    let readiness = Readiness::starting();
-    let shutdown = Shutdown::new(config.shutdown_timeout, config.shutdown_delay, &readiness);
+    let node = NodeContext::new(config, network_id, data_dir.as_deref(), sim.as_ref())?;
+    let store = node.open_store(data_dir.as_ref(), sim.as_ref()).await?;
+
+    // Bind the sockets. The start of discovery is the last step that can fail.
     #[cfg(feature = "prometheus")]
-    let exporter = exporter(&config, &network_id, &readiness)?;
-    let (mut sampler, telemetry) = Sampler::new(&network_id);
-    let now = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
-    let parts = TransportSetup {
-        network: network_id,
-        keyring,
-        secret_key: secret_key.clone(),
-        start: data_dir.as_ref().map_or(Ok(now), |data_dir| data_dir.start(now))?,
-        config: config.transport.clone(),
-        clock: clock.clone(),
-        random: random.clone(),
-        tasks: tasks.clone(),
-    };
-    let transport = match &sim {
-        Some(sim) => Transport::simulated(parts, sim.net()),
-        None => Transport::bind(parts, options(&config, &secret_key)).await?,
-    };
-    let ways = DiscoveryMethods::of(&config, &discovery_config);
-    let discovery = discovery::start(DiscoveryParts {
-        network_id,
-        network_name: network_name.clone(),
-        secret_key: secret_key.clone(),
-        transport: transport.clone(),
-        clock: clock.clone(),
-        random: random.clone(),
-        tasks: tasks.clone(),
-        config: discovery_config,
-        gate: TicketGate::of(&config.ticket_validators),
-    });
-    let discovery = match discovery {
-        Ok(discovery) => discovery,
-        Err(error) => {
-            transport.close().await;
-            tasks.cancel();
-            return Err(error.into());
-        }
-    };
+    let exporter = exporter(&node.config, &network_id, &node.readiness)?;
+    let (sampler, telemetry) = Sampler::new(&network_id);
+    let transport = node.bind_transport(keyring, data_dir.as_deref(), sim.as_ref()).await?;
+    let ways = DiscoveryMethods::of(&node.config, &discovery_config);
+    let discovery = node.start_discovery(&name, discovery_config, &transport).await?;
+
+    // Start all that serves peers, before the first connection is accepted.
     let admission = Arc::new(NetworkAdmission::new(discovery.hello()));
     transport.set_admission(admission.clone());
-    let upper_tasks = tasks.child();
-    let zones = Zones::default();
-    let streams = Streams::start(StreamsParts {
-        transport: transport.clone(),
-        discovery: discovery.clone(),
-        tasks: upper_tasks.clone(),
-        random: random.clone(),
-        config: streams_config,
-        shutdown: shutdown.clone(),
-        local: secret_key.public(),
-        network_id,
-        telemetry: telemetry.clone(),
-        zones: zones.clone(),
-    });
-    let functions = Functions::start(FunctionsParts {
-        transport: transport.clone(),
-        discovery: discovery.clone(),
-        tasks: upper_tasks.clone(),
-        random: random.clone(),
-        config: functions_config,
-        shutdown: shutdown.clone(),
-        telemetry: telemetry.clone(),
-        zones: zones.clone(),
-    });
-    let groups = Groups::start(GroupsParts {
-        transport: transport.clone(),
-        discovery: discovery.clone(),
-        tasks: upper_tasks.clone(),
-        functions: functions.clone(),
-        clock,
-        random: random.clone(),
-        config: groups_config,
-        named: NamedSettings::new(group_keyrings, &config.awaited_restores, &readiness),
-        build,
-        storage: config.storage,
-        store,
-        local: secret_key.public(),
-        network_id,
-        telemetry,
-        zones: zones.clone(),
-        readiness: readiness.clone(),
-        shutdown: shutdown.clone(),
-    });
-    let inspector = Inspector::start(InspectParts {
-        transport: transport.clone(),
-        discovery: discovery.clone(),
-        streams: streams.clone(),
-        functions: functions.clone(),
-        groups: groups.clone(),
-        tasks: upper_tasks.clone(),
-        is_open: config.inspection,
-    });
-    if !config.ticket_validators.is_empty() {
-        watch_gate(&tasks, &discovery, &transport);
+    let subsystems = node.start_subsystems(settings, store, telemetry, &transport, &discovery);
+    if !node.config.ticket_validators.is_empty() {
+        watch_gate(&node.tasks, &discovery, &transport);
     }
     if let Some(rotations) = rotations {
-        tasks.spawn("network.rotations", rotations.keep(tasks.clone()));
+        node.tasks.spawn("network.rotations", rotations.keep(node.tasks.clone()));
     }
+
+    // Accept connections, and look for peers.
     transport.listen();
-    let is_private = is_secret || config.rotated_secrets.is_some();
     let sources = SourceOptions {
         data_dir: data_dir.as_deref().map(DataDir::path),
         // The bootstrap peers of a simulated restart stand for discovery on a LAN.
@@ -207,65 +87,400 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         // The public DHT is on by default, and must not slow a first try without any setting.
         awaits_dht: ways.by_dht && (is_private || !ways.by_public_dht),
     };
-    discovery.start_sources(sources, &random);
-    let goodbye = Goodbye {
-        tasks: tasks.clone(),
-        upper_tasks,
-        leaving: leaving.token().clone(),
-        shutdown: shutdown.clone(),
-        functions: functions.clone(),
-        groups: groups.clone(),
-        streams: streams.clone(),
-        discovery: discovery.clone(),
-        transport: transport.clone(),
-        data_dir,
-    };
-    tasks.spawn_uncancelled("network.goodbye", goodbye.run(ways.may_take_seconds()));
+    discovery.start_sources(sources, &node.random);
+
+    // Spawn the tasks that shut the node down and report its metrics.
+    let goodbye = node.goodbye(&subsystems, &transport, &discovery, data_dir);
+    node.tasks.spawn_uncancelled("network.goodbye", goodbye.run(ways.may_take_seconds()));
     if sim.is_none() && !is_unsampled {
+        node.spawn_sampler(sampler, &transport, &discovery, &subsystems.zones);
+    }
+    #[cfg(feature = "prometheus")]
+    let prometheus_addr = exporter.map(|exporter| exporter.serve(&node.tasks));
+
+    // A simulated node restarts with the same settings and key.
+    let restart = restart.map(|builder| builder.with_secret_key(node.secret_key.clone()));
+    let sim = sim.zip(restart).map(|(sim, builder)| sim.built_by(builder));
+
+    let local = LocalNode::new(network_id, node.secret_key, transport);
+    log_start(&local, &name, &ways, is_secret, is_private);
+    Ok(Network {
+        #[cfg(feature = "tee")]
+        tee: super::tee::Tee::new(discovery.clone(), node.tasks.clone()),
+        name,
+        zones: subsystems.zones,
+        local,
+        discovery,
+        streams: subsystems.streams,
+        functions: subsystems.functions,
+        groups: subsystems.groups,
+        inspector: subsystems.inspector,
+        admission,
+        tasks: node.tasks,
+        leaving: node.leaving,
+        shutdown: node.shutdown,
+        sim,
+        #[cfg(feature = "prometheus")]
+        prometheus_addr,
+    })
+}
+
+/// Returns true if the network has a secret, and warns of an empty one.
+fn check_secret(secret: Option<&[u8]>) -> bool {
+    let Some(secret) = secret else { return false };
+    if secret.is_empty() {
+        tracing::warn!("the network's secret is empty, and keeps nobody out: give it a value");
+    }
+    !secret.is_empty()
+}
+
+/// Derives the network's id from its name and secret, and the keys that admit peers to it.
+fn network_id_and_keyring(
+    config: &NetworkConfig,
+    secret: Option<&[u8]>,
+) -> Result<(NetworkId, Keyring), Error> {
+    let name = config.network_id.ok_or(Error::MissingNetworkId)?;
+    let network_id = secret.map_or(name, |secret| name.derive(secret));
+
+    let original =
+        NetworkId::from_hex_or_hash(&String::from_utf8_lossy(secret.unwrap_or_default()));
+    let keyring = Keyring::new(config.rotated_secrets).bound_to(original);
+    Ok((network_id, keyring))
+}
+
+/// Refuses an advertised address that no peer could dial.
+fn check_advertised(config: &NetworkConfig) -> Result<(), Error> {
+    let is_nowhere = |address: &&SocketAddr| address.ip().is_unspecified() || address.port() == 0;
+    match config.advertise.iter().find(is_nowhere) {
+        Some(&address) => Err(Error::Advertised { address }),
+        None => Ok(()),
+    }
+}
+
+/// Builds discovery's configuration, without the sources that an offline or simulated node lacks.
+fn discovery_config(
+    config: &NetworkConfig,
+    is_simulated: bool,
+) -> Result<discovery::Config, Error> {
+    let mut discovery = config.discovery.clone().build()?;
+    if is_simulated {
+        isolate_from_machine(&mut discovery);
+    }
+    discovery.no_dht_bootstrap |= config.offline;
+    Ok(discovery)
+}
+
+/// The checked settings of the subsystems above discovery.
+struct SubsystemSettings {
+    streams: streams::Config,
+    functions: functions::Config,
+    groups: groups::Config,
+    build_id: Arc<str>,
+    /// The rotated keys of groups and collections, by their names.
+    group_keyrings: BTreeMap<String, Keyring>,
+}
+
+impl SubsystemSettings {
+    /// Builds these settings, and checks those of the transport too.
+    async fn resolve(config: &NetworkConfig, is_simulated: bool) -> Result<Self, Error> {
+        let streams = config.streams.clone().build()?;
+        let functions = config.functions.clone().build()?;
+        let groups = config.groups.clone().build()?;
+        config.transport.check()?;
+
+        let build_id = build_id::resolve(config.build_id.as_deref(), is_simulated).await?;
+        let group_keyrings = config
+            .rotated_keys
+            .iter()
+            .map(|(name, keys)| (name.clone(), Keyring::new(Some(*keys))))
+            .collect();
+        Ok(Self { streams, functions, groups, build_id, group_keyrings })
+    }
+}
+
+/// Locks the data directory, if the node has one. A simulated disk takes its place.
+async fn open_data_dir(
+    config: &NetworkConfig,
+    sim: Option<&SimulatedNode>,
+) -> Result<Option<Arc<DataDir>>, Error> {
+    if sim.and_then(SimulatedNode::disk).is_some() {
+        return Ok(None);
+    }
+
+    match &config.data_dir {
+        Some(path) => Ok(Some(Arc::new(DataDir::open_when_free(path).await?))),
+        None if config.storage == Storage::Disk => Err(StorageError::NoDataDir.into()),
+        None => Ok(None),
+    }
+}
+
+/// The values that all layers of a starting node share. Its methods are the steps of [`start`].
+struct NodeContext {
+    config: NetworkConfig,
+    network_id: NetworkId,
+    secret_key: SecretKey,
+    random: Random,
+    clock: Clock,
+    /// All of the node's tasks.
+    tasks: Tasks,
+    /// Cancelled to begin a graceful shutdown.
+    leaving: Tasks,
+    readiness: Readiness,
+    shutdown: Shutdown,
+}
+
+/// The running subsystems above discovery.
+struct Subsystems {
+    /// Their tasks, which a shutdown cancels before those of discovery and the transport.
+    tasks: Tasks,
+    zones: Zones,
+    streams: Streams,
+    functions: Functions,
+    groups: Groups,
+    inspector: Inspector,
+}
+
+impl NodeContext {
+    /// Reads or generates the node's key. A simulated node gets its randomness and its clock from the
+    /// simulation.
+    fn new(
+        config: NetworkConfig,
+        network_id: NetworkId,
+        data_dir: Option<&DataDir>,
+        sim: Option<&SimulatedNode>,
+    ) -> Result<Self, Error> {
+        let keys = sim.map_or_else(Random::from_system, |sim| sim.net().keys().clone());
+        let secret_key = secret_key(&config, data_dir, &keys)?;
+        let random = match sim {
+            Some(sim) => sim.net().node_random(secret_key.public()),
+            None => keys,
+        };
+        let clock = sim.map_or_else(Clock::system, SimulatedNode::clock);
+
+        let tasks = Tasks::of_node(&network_id, &secret_key.public());
+        let leaving = Tasks::new();
+        let readiness = Readiness::starting();
+        let shutdown = Shutdown::new(config.shutdown_timeout, config.shutdown_delay, &readiness);
+
+        Ok(Self {
+            config,
+            network_id,
+            secret_key,
+            random,
+            clock,
+            tasks,
+            leaving,
+            readiness,
+            shutdown,
+        })
+    }
+
+    /// Opens the store of groups on the simulated disk or in the data directory, if there is either.
+    async fn open_store(
+        &self,
+        data_dir: Option<&Arc<DataDir>>,
+        sim: Option<&SimulatedNode>,
+    ) -> Result<Option<DiskStore>, Error> {
+        let simulated_disk = sim.and_then(SimulatedNode::disk).cloned();
+        let (disk, path, lock): (Disk, &Path, Arc<DirectoryLock>) = match (simulated_disk, data_dir)
+        {
+            (Some(disk), _) => (Disk::Simulated(disk), Path::new("/data"), Arc::new(())),
+            (None, Some(data_dir)) => (Disk::Real, data_dir.path(), data_dir.clone()),
+            (None, None) => return Ok(None),
+        };
+
+        let owner = self.secret_key.public();
+        let store =
+            DiskStore::open(disk, path, lock, owner, self.random.clone(), self.tasks.clone());
+        Ok(Some(store.await?))
+    }
+
+    /// Records the start time of this run and binds the node's sockets, which accept nothing yet.
+    async fn bind_transport(
+        &self,
+        keyring: Keyring,
+        data_dir: Option<&DataDir>,
+        sim: Option<&SimulatedNode>,
+    ) -> Result<Transport, Error> {
+        let now = u64::try_from(self.clock.now().timestamp_micros()).unwrap_or(0);
+        let start = match data_dir {
+            Some(data_dir) => data_dir.start(now)?,
+            None => now,
+        };
+
+        let setup = TransportSetup {
+            network: self.network_id,
+            keyring,
+            secret_key: self.secret_key.clone(),
+            start,
+            config: self.config.transport.clone(),
+            clock: self.clock.clone(),
+            random: self.random.clone(),
+            tasks: self.tasks.clone(),
+        };
+        match sim {
+            Some(sim) => Ok(Transport::simulated(setup, sim.net())),
+            None => Ok(Transport::bind(setup, options(&self.config, &self.secret_key)).await?),
+        }
+    }
+
+    /// Starts discovery. If that fails, it closes the transport and cancels the node's tasks.
+    async fn start_discovery(
+        &self,
+        network_name: &Arc<str>,
+        config: discovery::Config,
+        transport: &Transport,
+    ) -> Result<Discovery, Error> {
+        let started = discovery::start(DiscoveryParts {
+            network_id: self.network_id,
+            network_name: network_name.clone(),
+            secret_key: self.secret_key.clone(),
+            transport: transport.clone(),
+            clock: self.clock.clone(),
+            random: self.random.clone(),
+            tasks: self.tasks.clone(),
+            config,
+            gate: TicketGate::of(&self.config.ticket_validators),
+        });
+
+        if started.is_err() {
+            transport.close().await;
+            self.tasks.cancel();
+        }
+        Ok(started?)
+    }
+
+    /// Starts streams, functions, groups and the inspector.
+    fn start_subsystems(
+        &self,
+        settings: SubsystemSettings,
+        store: Option<DiskStore>,
+        telemetry: Meters,
+        transport: &Transport,
+        discovery: &Discovery,
+    ) -> Subsystems {
+        let tasks = self.tasks.child();
+        let zones = Zones::default();
+
+        let streams = Streams::start(StreamsParts {
+            transport: transport.clone(),
+            discovery: discovery.clone(),
+            tasks: tasks.clone(),
+            random: self.random.clone(),
+            config: settings.streams,
+            shutdown: self.shutdown.clone(),
+            local: self.secret_key.public(),
+            network_id: self.network_id,
+            telemetry: telemetry.clone(),
+            zones: zones.clone(),
+        });
+
+        let functions = Functions::start(FunctionsParts {
+            transport: transport.clone(),
+            discovery: discovery.clone(),
+            tasks: tasks.clone(),
+            random: self.random.clone(),
+            config: settings.functions,
+            shutdown: self.shutdown.clone(),
+            telemetry: telemetry.clone(),
+            zones: zones.clone(),
+        });
+
+        let restores = &self.config.awaited_restores;
+        let groups = Groups::start(GroupsParts {
+            transport: transport.clone(),
+            discovery: discovery.clone(),
+            tasks: tasks.clone(),
+            functions: functions.clone(),
+            clock: self.clock.clone(),
+            random: self.random.clone(),
+            config: settings.groups,
+            named: NamedSettings::new(settings.group_keyrings, restores, &self.readiness),
+            build: settings.build_id,
+            storage: self.config.storage,
+            store,
+            local: self.secret_key.public(),
+            network_id: self.network_id,
+            telemetry,
+            zones: zones.clone(),
+            readiness: self.readiness.clone(),
+            shutdown: self.shutdown.clone(),
+        });
+
+        let inspector = Inspector::start(InspectParts {
+            transport: transport.clone(),
+            discovery: discovery.clone(),
+            streams: streams.clone(),
+            functions: functions.clone(),
+            groups: groups.clone(),
+            tasks: tasks.clone(),
+            is_open: self.config.inspection,
+        });
+
+        Subsystems { tasks, zones, streams, functions, groups, inspector }
+    }
+
+    /// Collects all that the node's shutdown acts on.
+    fn goodbye(
+        &self,
+        subsystems: &Subsystems,
+        transport: &Transport,
+        discovery: &Discovery,
+        data_dir: Option<Arc<DataDir>>,
+    ) -> Goodbye {
+        Goodbye {
+            tasks: self.tasks.clone(),
+            upper_tasks: subsystems.tasks.clone(),
+            leaving: self.leaving.token().clone(),
+            shutdown: self.shutdown.clone(),
+            functions: subsystems.functions.clone(),
+            groups: subsystems.groups.clone(),
+            streams: subsystems.streams.clone(),
+            discovery: discovery.clone(),
+            transport: transport.clone(),
+            data_dir,
+        }
+    }
+
+    /// Runs the metrics sampler, with the sources that last as long as the node.
+    fn spawn_sampler(
+        &self,
+        mut sampler: Sampler,
+        transport: &Transport,
+        discovery: &Discovery,
+        zones: &Zones,
+    ) {
         sampler.add(transport.meter());
         sampler.add(discovery.meter());
         sampler.add(zones.meter());
-        sampler.add(Arc::new(readiness));
-        tasks.spawn("telemetry.sampler", sampler.run());
+        sampler.add(Arc::new(self.readiness.clone()));
+        self.tasks.spawn("telemetry.sampler", sampler.run());
     }
-    #[cfg(feature = "prometheus")]
-    let prometheus_addr = exporter.map(|exporter| exporter.serve(&tasks));
-    let again = again.map(|builder| builder.with_secret_key(secret_key.clone()));
-    let sim = sim.zip(again).map(|(sim, builder)| sim.built_by(builder));
-    let local = LocalNode::new(network_id, secret_key, transport);
+}
+
+/// Logs where the node listens and how it finds peers, and whether anyone could join its network.
+fn log_start(
+    local: &LocalNode,
+    network_name: &str,
+    ways: &DiscoveryMethods,
+    is_secret: bool,
+    is_private: bool,
+) {
     tracing::info!(
         "node {} is up in \"{network_name}\" ({}, fingerprint {}), {}; others are found \
          {ways}",
         local.id().fmt_short(),
         if is_secret { "with a secret" } else { "no secret" },
-        network_id.fmt_short(),
+        local.network_id().fmt_short(),
         AddressSummary(&local.addr()),
     );
+
     if ways.by_public_dht && !is_private {
         tracing::info!(
             "anyone who guesses the name \"{network_name}\" can join from anywhere: give the \
              network a secret, or turn the DHT off"
         );
     }
-    Ok(Network {
-        #[cfg(feature = "tee")]
-        tee: super::tee::Tee::new(discovery.clone(), tasks.clone()),
-        name: network_name,
-        zones,
-        local,
-        discovery,
-        streams,
-        functions,
-        groups,
-        inspector,
-        admission,
-        tasks,
-        leaving,
-        shutdown,
-        sim,
-        #[cfg(feature = "prometheus")]
-        prometheus_addr,
-    })
 }
 
 /// Binds the metrics address, if one is configured.

@@ -19,6 +19,7 @@ impl fmt::Display for AddressSummary<'_> {
         if addresses.is_empty() {
             return f.write_str("without an address of its own yet");
         }
+
         for (index, address) in addresses.iter().take(SHOWN).enumerate() {
             write!(f, "{} {address}", if index == 0 { "at" } else { "," })?;
         }
@@ -42,10 +43,11 @@ pub(super) struct DiscoveryMethods {
 
 impl DiscoveryMethods {
     pub(super) fn of(config: &NetworkConfig, discovery: &discovery::Config) -> Self {
-        let is_loopback =
-            !config.addresses.is_empty() && config.addresses.iter().all(|it| it.ip().is_loopback());
+        let is_loopback = !config.addresses.is_empty()
+            && config.addresses.iter().all(|address| address.ip().is_loopback());
         let is_dht_on = !discovery.no_dht_bootstrap && cfg!(feature = "dht");
         let is_own_dht = !discovery.dht_nodes.is_empty();
+
         Self {
             on_this_machine: discovery.local && cfg!(unix),
             on_the_lan: discovery.mdns && cfg!(feature = "mdns") && !is_loopback,
@@ -74,6 +76,7 @@ impl fmt::Display for DiscoveryMethods {
             1 => "through 1 bootstrap node".to_owned(),
             nodes => format!("through {nodes} bootstrap nodes"),
         });
+
         f.write_str(&ways.join(", "))?;
         f.write_str(if self.relays { "; relays are on" } else { "; relays are off" })
     }
@@ -97,7 +100,7 @@ mod tests {
         assert_eq!(with(0..0), "without an address of its own yet");
         assert_eq!(with(1..3), "at 10.0.0.1:1, 10.0.0.1:2");
         assert_eq!(
-            with(1..7).strip_suffix(" and 2 more").map(|it| it.matches(',').count()),
+            with(1..7).strip_suffix(" and 2 more").map(|shown| shown.matches(',').count()),
             Some(3)
         );
     }

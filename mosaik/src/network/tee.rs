@@ -189,6 +189,7 @@ impl Tee {
         if until.is_expired_at(issued_at) {
             return Err(TeeError::Expired);
         }
+
         let endorsements_version = self.endorsements_version();
         let endorsements = self.inputs.lock().endorsements.clone();
         let ticket =
@@ -205,15 +206,17 @@ impl Tee {
     /// Replaces a ticket once, when that is due; the new one has a task of its own.
     async fn renew(self, own: OwnTicket) {
         let is_shown =
-            || self.discovery.me().tickets_of(own.ticket.class).any(|it| *it == own.ticket);
+            || self.discovery.me().tickets_of(own.ticket.class).any(|shown| *shown == own.ticket);
         let interval = (self.lifetime / 30).clamp(MIN_CHECK_INTERVAL, CHECK_INTERVAL);
         let mut backoff = Backoff::new(interval, MAX_RETRY_PAUSE);
         let mut pause = backoff.pause();
+
         while is_shown() {
             sleep(pause).await;
             if !self.is_due(&own) {
                 continue;
             }
+
             let next = self.on_thread(Self::issue).await;
             if !is_shown() {
                 return;

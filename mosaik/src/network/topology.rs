@@ -71,6 +71,7 @@ impl Topology {
             roles.groups = entry.groups().clone();
         }
         topology.nodes.entry(local).or_default().consumes.clone_from(followed);
+
         for (stream, producer) in received {
             topology.flows.insert(Flow { stream, producer, consumer: local });
             topology.nodes.entry(producer).or_default().produces.insert(stream);
@@ -79,6 +80,7 @@ impl Topology {
             topology.flows.insert(Flow { stream, producer: local, consumer });
             topology.nodes.entry(consumer).or_default().consumes.insert(stream);
         }
+
         topology
     }
 }
