@@ -23,12 +23,14 @@ pub(super) fn watch(
         let _entered = runtime.enter();
         Signals::listen()?
     };
+
     let watching = async move {
         signals.first().await;
         let is_hurried = select! {
             () = drain => false,
             () = signals.second() => true,
         };
+
         sleep(DROPPED_WITHIN).await;
         tracing::warn!("the program's main function blocks its thread: leaving without it");
         select! {
@@ -38,6 +40,7 @@ pub(super) fn watch(
         }
         process::exit(0);
     };
+
     let thread = thread::Builder::new().name("mosaik-signals".to_owned());
     thread.spawn(move || runtime.block_on(body_dropped.run_until_cancelled(watching)))?;
     Ok(())

@@ -75,7 +75,7 @@ pub fn parse<A: MainArgs>() -> Result<(A, NetworkFlags), clap::Error> {
 fn arguments() -> Vec<OsString> {
     let mut arguments = Vec::from_iter(env::args_os());
     if let [.., before, last] = &mut arguments[..]
-        && let Some(text) = last.to_str().and_then(|it| it.strip_suffix('\r'))
+        && let Some(text) = last.to_str().and_then(|argument| argument.strip_suffix('\r'))
         && *before != "--network"
         && !text.starts_with("--network=")
         && !Path::new(last).exists()
@@ -118,11 +118,13 @@ impl NetworkFlags {
             true => Program::new("").label(("role", "observer")).log("off"),
             false => Program::new("").label(("role", "bootstrap")).tag("bootstrap"),
         };
+
         let mut settings = ProgramSettings::resolve(&program, self.0, NetworkCount::One, variable)?;
         settings.warnings.extend(unknown_variables(&Command::default(), env::vars_os()));
         if settings.networks.iter().any(|network| network.name.is_empty()) {
             return Err("name the network with --network or MOSAIK_NETWORK".into());
         }
+
         logging::start(&settings.log);
         Ok(NodeSettings(settings))
     }

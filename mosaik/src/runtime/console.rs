@@ -69,16 +69,19 @@ pub(super) fn serve(
     networks: &[Network],
 ) -> Result<Vec<Console>, ConsoleError> {
     let Some(config) = config else { return Ok(Vec::new()) };
-    let serve = |(at, network): (u16, &Network)| {
+
+    let mut consoles = Vec::new();
+    for (at, network) in (0_u16..).zip(networks) {
         let mut config = config.clone();
         if let Some(address) = config.address.as_mut().filter(|address| address.port() != 0) {
             address.set_port(address.port().saturating_add(at));
         }
+
         let query = if config.token.is_some() { "?token=…" } else { "" };
         let console = Console::serve(network, config)?;
         // Not a log line: a user who enabled the console needs its URL at any log level.
         eprintln!("The console of \"{}\" is at {}{query}", network.name(), console.url());
-        Ok(console)
-    };
-    (0..).zip(networks).map(serve).collect()
+        consoles.push(console);
+    }
+    Ok(consoles)
 }

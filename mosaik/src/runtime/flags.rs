@@ -281,16 +281,19 @@ pub(super) fn merge(program: Command, networks: NetworkCount) -> Command {
     let longs: Vec<String> = longs.map(str::to_owned).collect();
     let shorts: Vec<char> = own.iter().filter_map(|arg| arg.get_short()).collect();
     let has_subcommands = program.has_subcommands();
+
     let merged = MosaikFlags::augment_args(program);
     merged.mut_args(|arg| {
         if !arg.get_id().as_str().starts_with("mosaik-") {
             return arg;
         }
+
         // `app go --network x` as well as `app --network x go`.
         let mut arg = arg.global(has_subcommands);
         if networks == NetworkCount::Several {
             arg = several::adapt(arg);
         }
+
         if let Some(long) = arg.get_long().filter(|long| longs.iter().any(|taken| taken == long)) {
             let long = format!("mosaik-{long}");
             arg = arg.long(long);

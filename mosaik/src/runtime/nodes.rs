@@ -24,15 +24,19 @@ pub(super) struct NodeStartError {
 pub(super) async fn start(mut settings: ProgramSettings) -> Result<Vec<Network>, NodeStartError> {
     let mut networks = Vec::with_capacity(settings.networks.len());
     for own in mem::take(&mut settings.networks) {
-        let started = settings.builder(&own).build().await.and_then(|network| {
-            #[cfg(feature = "prometheus")]
-            {
-                // All networks share the port that was chosen for 0.
-                settings.prometheus_addr = network.prometheus_addr();
+        let started = match settings.builder(&own).build().await {
+            Ok(network) => {
+                #[cfg(feature = "prometheus")]
+                {
+                    // All networks share the port that was chosen for 0.
+                    settings.prometheus_addr = network.prometheus_addr();
+                }
+                networks.push(network);
+                own.folder.as_ref().map_or(Ok(()), Folder::keep_owner)
             }
-            networks.push(network);
-            own.folder.as_ref().map_or(Ok(()), Folder::keep_owner)
-        });
+            Err(error) => Err(error),
+        };
+
         if let Err(source) = started {
             leave(&networks).await;
             return Err(NodeStartError { network: own.name, source });
@@ -81,6 +85,7 @@ pub(super) fn closed(
             async move { (name, closed.await) }
         })
         .collect();
+
     async move {
         while let Some((name, closed)) = open.next().await {
             match closed {

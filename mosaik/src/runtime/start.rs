@@ -85,6 +85,7 @@ pub fn run_with_args<N: MainNetwork, A: MainArgs, Fut: Future>(
             return Outcome::stopped(u8::try_from(error.exit_code()).unwrap_or(2).into());
         }
     };
+
     let unknown = unknown_variables(&A::command(), env::vars_os());
     match start(&program, flags, &unknown, |network| body(network, args)) {
         Ok(outcome) => outcome,
@@ -109,6 +110,7 @@ fn start<N: MainNetwork, Fut: Future>(
     for warning in warnings.iter().chain(&settings.warnings) {
         tracing::warn!("{warning}");
     }
+
     let runtime = build(program).map_err(StartError::Runtime)?;
     let outcome = runtime.block_on(serve(settings, body));
     runtime.shutdown_timeout(BLOCKED_WITHIN);
@@ -140,6 +142,7 @@ async fn serve<N: MainNetwork, Fut: Future>(
     };
     let left = nodes::leave(&networks);
     let closed = nodes::closed(&networks);
+
     #[cfg(feature = "console")]
     let _consoles = match super::console::serve(console.as_ref(), &networks) {
         Ok(consoles) => consoles,
@@ -148,16 +151,19 @@ async fn serve<N: MainNetwork, Fut: Future>(
             return Err(error.into());
         }
     };
+
     let drained = nodes::drain(&networks);
     let body_dropped = CancellationToken::new();
     let watchdog = body_dropped.clone().drop_guard();
     blocked::watch(nodes::drain(&networks), nodes::leave(&networks), body_dropped)
         .map_err(StartError::Signals)?;
+
     #[cfg(unix)]
     if let Some(notifier) = super::systemd::Notifier::from_env() {
         // It outlives each node, and ends with the runtime.
         crate::system::tasks::Tasks::new().spawn("runtime.systemd", notifier.follow(&networks));
     }
+
     let networks = N::from_networks(networks);
     let current = networks.shared().map(CurrentNetworkGuard::set);
     let stopped = || Outcome::stopped(ExitCode::SUCCESS);
@@ -178,6 +184,7 @@ async fn serve<N: MainNetwork, Fut: Future>(
             }
         }
     };
+
     drop((watchdog, current));
     select! {
         () = left => {}

@@ -20,36 +20,44 @@ pub(super) struct Notifier(UnixDatagram);
 impl Notifier {
     /// Returns `None` unless the program runs as a service of `Type=notify`.
     pub(super) fn from_env() -> Option<Self> {
-        let address = env::var_os("NOTIFY_SOCKET").filter(|it| !it.is_empty())?;
-        let connect = || {
-            let socket = UnixDatagram::unbound()?;
-            socket.connect_addr(&parse(&address)?)?;
-            socket.set_nonblocking(true)?;
-            Ok(Self(socket))
-        };
-        let warn = |error: &io::Error| {
-            tracing::warn!(%error, "systemd cannot be notified at {}", address.display());
-        };
-        connect().inspect_err(warn).ok()
+        let address = env::var_os("NOTIFY_SOCKET").filter(|address| !address.is_empty())?;
+        match Self::connect(&address) {
+            Ok(notifier) => Some(notifier),
+            Err(error) => {
+                tracing::warn!(%error, "systemd cannot be notified at {}", address.display());
+                None
+            }
+        }
+    }
+
+    fn connect(address: &OsStr) -> io::Result<Self> {
+        let socket = UnixDatagram::unbound()?;
+        socket.connect_addr(&parse(address)?)?;
+        socket.set_nonblocking(true)?;
+        Ok(Self(socket))
     }
 
     /// Reports each change of the networks' readiness. Never returns.
     pub(super) fn follow(self, networks: &[Network]) -> impl Future<Output = ()> + use<> {
         let all: Vec<_> = networks
             .iter()
-            .map(|it| (it.readiness().clone(), it.shutdown_state().clone()))
+            .map(|network| (network.readiness().clone(), network.shutdown_state().clone()))
             .collect();
+
         async move {
-            let mut changes: Vec<_> = all.iter().map(|it| it.0.changes()).collect();
+            let mut changes: Vec<_> =
+                all.iter().map(|(readiness, _)| readiness.changes()).collect();
             loop {
                 // A node that was superseded stops alone, and the others go on.
-                let running = all.iter().filter(|node| !node.1.is_announced());
-                let running: Vec<_> = running.map(|it| &it.0).collect();
+                let running = all.iter().filter(|(_, shutdown)| !shutdown.is_announced());
+                let running: Vec<_> = running.map(|(readiness, _)| readiness).collect();
                 if let Err(error) = self.0.send(message(&running).as_bytes()) {
                     tracing::warn!(%error, "systemd cannot be notified");
                 }
+
                 // Cannot fail: `all` owns the senders.
-                let _ = select_all(changes.iter_mut().map(|it| Box::pin(it.changed()))).await;
+                let _ = select_all(changes.iter_mut().map(|receiver| Box::pin(receiver.changed())))
+                    .await;
             }
         }
     }

@@ -29,17 +29,17 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
         Some(ConsoleAddress::Default) => None,
         Some(ConsoleAddress::At(address)) => Some(address),
     };
+
     let token = match flags.console_token_file.or(env.path("MOSAIK_CONSOLE_TOKEN_FILE")) {
         Some(path) => {
             let path = text::path(&path);
-            let read = text::read_file(&path);
-            Some(
-                text::clean(&read.map_err(|source| SettingsError::ReadSecret { path, source })?)
-                    .into(),
-            )
+            let token = text::read_file(&path)
+                .map_err(|source| SettingsError::ReadSecret { path, source })?;
+            Some(text::clean(&token).into())
         }
         None => env.secret("MOSAIK_CONSOLE_TOKEN", "MOSAIK_CONSOLE_TOKEN_FILE")?,
     };
+
     let hosts =
         or_else(flags.console_host, || env.list("MOSAIK_CONSOLE_HOST", "host name", parsed))?;
     Ok(Some(Config { address, token, hosts }))

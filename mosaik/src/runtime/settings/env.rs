@@ -47,7 +47,8 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
                 format!("{name} is empty, and is ignored: give it its value, or unset it");
             self.warnings.borrow_mut().push(warning);
         }
-        Some(path).filter(|_| !is_empty)
+
+        (!is_empty).then_some(path)
     }
 
     pub(super) fn text(&self, name: &'static str) -> Result<Option<String>, SettingsError> {
@@ -100,18 +101,20 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         if !given.is_empty() {
             return Ok(given.iter().map(|text| self.normalize(flag, text)).collect());
         }
+
         let text = self.raw(name)?;
         if !is_list {
-            return Ok(Vec::from_iter(
-                Some(self.normalize(name, &text)).filter(|it| !it.is_empty()),
-            ));
+            let only = self.normalize(name, &text);
+            return Ok(if only.is_empty() { Vec::new() } else { vec![only] });
         }
         let list = self.normalize(name, text.trim());
         Ok(parts(&list).map(|part| self.normalize(name, part)).collect())
     }
 
     fn normalize(&self, source: impl Display, text: &str) -> String {
-        text::normalize(source, text, self.is_exact, |it| self.warnings.borrow_mut().push(it))
+        text::normalize(source, text, self.is_exact, |warning| {
+            self.warnings.borrow_mut().push(warning)
+        })
     }
 
     /// Reads the secret in the variable `name`. `file` is the variable that could have named a file
@@ -122,17 +125,21 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         file: &'static str,
     ) -> Result<Option<String>, SettingsError> {
         let text = self.raw(name)?;
-        if !(if self.is_exact { &text } else { clean(&text) }).is_empty() {
+        let content = if self.is_exact { text.as_str() } else { clean(&text) };
+        if !content.is_empty() {
             return Ok(Some(self.normalize(name, &text)));
         }
-        let empty = [name, file].into_iter().find(|name| (self.lookup)(name).is_some());
-        empty.map_or(Ok(None), |name| Err(SettingsError::EmptySecret { name }))
+
+        match [name, file].into_iter().find(|name| (self.lookup)(name).is_some()) {
+            Some(name) => Err(SettingsError::EmptySecret { name }),
+            None => Ok(None),
+        }
     }
 
     /// Reads the secret in a file, without the line end that editors add.
     pub(super) fn secret_file(&self, path: &Path) -> Result<String, SettingsError> {
         let path = text::path(path);
-        let warn = |it| self.warnings.borrow_mut().push(it);
+        let warn = |warning| self.warnings.borrow_mut().push(warning);
         text::read_secret(&path, true, || Ok(self.is_exact), warn)
             .map_err(|source| SettingsError::ReadSecret { path, source })
     }

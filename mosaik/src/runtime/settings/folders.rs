@@ -56,6 +56,7 @@ pub(super) fn assign(data_dir: &Path, networks: &[&str]) -> Result<Vec<Folder>, 
         }
         _ => Some(0),
     };
+
     let folders = names.into_iter().enumerate().map(|(index, name)| {
         if owned == Some(index) {
             let is_known = owner.as_ref() == Some(&name);

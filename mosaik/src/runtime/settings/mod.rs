@@ -12,7 +12,7 @@ mod unknown;
 
 #[cfg(feature = "prometheus")]
 use std::net::SocketAddr;
-use std::{ffi::OsString, fmt, time::Duration};
+use std::{ffi::OsString, fmt, path::PathBuf, time::Duration};
 
 use iroh::RelayMode;
 
@@ -85,6 +85,7 @@ impl ProgramSettings {
     ) -> Result<Self, SettingsError> {
         let env = Env::new(env, networks)?;
         let networks = networks::resolve(program, &flags, &env)?;
+
         let tags = env.names(("--tag", &flags.tag), ("MOSAIK_TAG", true))?;
         let tags = tags.iter().map(|tag| Tag::from(tag.as_str()));
         let labels =
@@ -95,13 +96,10 @@ impl ProgramSettings {
                 env.value("MOSAIK_FAILURE_DOMAIN", "name of at most 49 bytes", failure_domain)?
             }
         };
-        let read_keys = |path| {
-            RotatedKeys::from_file(&path)
-                .map_err(|source| SettingsError::ReadSecret { path, source })
-        };
         let key_files = or_else(flags.rotated_keys, || {
             env.list("MOSAIK_ROTATED_KEYS", "GROUP=FILE", group_file)
         })?;
+
         Ok(Self {
             networks,
             awaited_restores: or_else(flags.await_restore, || {
@@ -192,14 +190,7 @@ impl ProgramSettings {
             },
             #[cfg(feature = "console")]
             console: console::resolve(flags.console, &env)?,
-            log: match (flags.verbose, env.text("MOSAIK_LOG")?.or(env.text("RUST_LOG")?)) {
-                (0, Some(filter)) => logging::written(filter),
-                (0, None) => program.log.map_or_else(
-                    || logging::filter(0),
-                    |filter| logging::written(filter.to_owned()),
-                ),
-                (verbose, _) => logging::filter(verbose),
-            },
+            log: log_filter(program, flags.verbose, &env)?,
             warnings: env.warnings.take(),
         })
     }
@@ -214,6 +205,7 @@ impl ProgramSettings {
         let discovery = discovery.with_mdns(self.mdns);
         #[cfg(feature = "dht")]
         let discovery = discovery.with_dht(self.dht).with_dht_nodes(self.dht_nodes.clone());
+
         let mut builder = Network::builder(network.name.as_str())
             .named(&network.name)
             .with_discovery(discovery)
@@ -224,6 +216,7 @@ impl ProgramSettings {
             .with_shutdown_delay(self.shutdown_delay)
             .with_relay_mode(self.relays.clone())
             .with_address_services(self.address_services);
+
         for server in &self.address_servers {
             builder = builder.with_address_server(server.clone());
         }
@@ -244,8 +237,26 @@ impl ProgramSettings {
         if let Some(address) = self.prometheus_addr {
             builder = builder.with_prometheus_addr(address);
         }
+
         network.apply_to(builder)
     }
+}
+
+fn read_keys(path: PathBuf) -> Result<RotatedKeys, SettingsError> {
+    RotatedKeys::from_file(&path).map_err(|source| SettingsError::ReadSecret { path, source })
+}
+
+/// Returns the filter of `-v`, else that of the environment, else the program's.
+fn log_filter<F: Fn(&str) -> Option<OsString>>(
+    program: &Program,
+    verbose: u8,
+    env: &Env<F>,
+) -> Result<String, SettingsError> {
+    let of_env = env.text("MOSAIK_LOG")?.or(env.text("RUST_LOG")?);
+    Ok(match of_env.or_else(|| program.log.map(str::to_owned)) {
+        Some(filter) if verbose == 0 => logging::written(filter),
+        _ => logging::filter(verbose),
+    })
 }
 
 impl fmt::Debug for ProgramSettings {

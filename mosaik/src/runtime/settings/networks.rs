@@ -45,6 +45,7 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
     if names.is_empty() {
         names.push(program.network.to_owned());
     }
+
     let bind = or_else(flags.bind.clone(), || env.list("MOSAIK_BIND", "socket address", address))?;
     let advertise = or_else(flags.advertise.clone(), || {
         env.list("MOSAIK_ADVERTISE", "socket address", address)
@@ -59,6 +60,7 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
         });
     }
     check(&networks)?;
+
     assign_secrets(&mut networks, flags, env)?;
     assign_keys(&mut networks, flags, env)?;
     let data_dir = flags.data_dir.as_deref().map(text::path).or(env.path("MOSAIK_DATA_DIR"));
@@ -90,19 +92,18 @@ fn following(
     index: usize,
     network: &str,
 ) -> Result<Vec<SocketAddr>, SettingsError> {
-    let follow = |address: &SocketAddr| {
+    let mut shifted = Vec::new();
+    for &address in addresses {
         let port = match address.port() {
             0 => Some(0),
             port => u16::try_from(index).ok().and_then(|index| port.checked_add(index)),
         };
-        let port = port.ok_or_else(|| SettingsError::NoPort {
-            network: network.to_owned(),
-            index,
-            address: *address,
-        })?;
-        Ok(SocketAddr::new(address.ip(), port))
-    };
-    addresses.iter().map(follow).collect()
+        let Some(port) = port else {
+            return Err(SettingsError::NoPort { network: network.to_owned(), index, address });
+        };
+        shifted.push(SocketAddr::new(address.ip(), port));
+    }
+    Ok(shifted)
 }
 
 /// Checks that no two networks share a name or a listen address.
@@ -136,6 +137,7 @@ fn assign_secrets<F: Fn(&str) -> Option<OsString>>(
     let files =
         or_else(flags.network_secret_file.clone(), || env.paths("MOSAIK_NETWORK_SECRET_FILE"))?;
     let secrets = files.iter().map(|path| env.secret_file(path)).collect::<Result<Vec<_>, _>>()?;
+
     let common = match &secrets[..] {
         [] => env.secret("MOSAIK_NETWORK_SECRET", "MOSAIK_NETWORK_SECRET_FILE")?,
         [secret] => Some(secret.clone()),
@@ -146,6 +148,7 @@ fn assign_secrets<F: Fn(&str) -> Option<OsString>>(
             return Err(SettingsError::Secrets { networks, secrets });
         }
     };
+
     for (index, network) in networks.iter_mut().enumerate() {
         network.secret = common.clone().or_else(|| secrets.get(index).cloned());
     }
@@ -163,6 +166,7 @@ fn assign_keys<F: Fn(&str) -> Option<OsString>>(
     if !files.is_empty() && files.len() != networks.len() {
         return Err(SettingsError::Keys { networks: networks.len(), keys: files.len() });
     }
+
     let mut nodes = HashMap::new();
     for (index, path) in files.iter().enumerate() {
         let key = read_key_file(path).map_err(SettingsError::SecretKey)?;

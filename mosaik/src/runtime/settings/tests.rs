@@ -265,7 +265,10 @@ fn variables_and_flags_accept_common_notations() {
         let settings = settings.unwrap();
         let network = &settings.networks[0];
         assert_eq!(network.folder.clone().unwrap().path, Path::new("dd"));
-        assert_eq!(network.bind, ["0.0.0.0:9000", "127.0.0.1:4701"].map(|it| it.parse().unwrap()));
+        assert_eq!(
+            network.bind,
+            ["0.0.0.0:9000", "127.0.0.1:4701"].map(|text| text.parse().unwrap())
+        );
         assert_eq!(settings.tags[1..], ["x", "y"].map(Tag::from));
         assert_eq!((settings.offline, settings.storage), (true, Storage::Disk));
         let groups = settings.builder(network).config().groups.clone().build().unwrap();
@@ -290,7 +293,7 @@ fn build_id_comes_from_the_flag_or_the_variable() {
     let id = |flag: Option<&str>, variable| {
         let flags = MosaikFlags { build_id: flag.map(Into::into), ..MosaikFlags::default() };
         let settings = resolve(flags, &[("MOSAIK_BUILD_ID", variable)]);
-        settings.map(|it| it.builder(&it.networks[0]).config().build_id.clone())
+        settings.map(|settings| settings.builder(&settings.networks[0]).config().build_id.clone())
     };
     assert_eq!(id(Some("v2"), "v1").unwrap().as_deref(), Some("v2"));
     assert_eq!(id(None, "v1\r").unwrap().as_deref(), Some("v1"));

@@ -24,16 +24,21 @@ pub(in crate::runtime) fn unknown_variables(
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Vec<String> {
     let own: Vec<&OsStr> = flags::arguments(program).into_iter().filter_map(Arg::get_env).collect();
-    let warning = |(name, _): (OsString, OsString)| {
-        let given = name.to_str().filter(|_| !own.contains(&&*name))?;
-        let upper = given.trim_start_matches('\u{feff}').trim().to_ascii_uppercase();
-        let rest = upper.strip_prefix(PREFIX)?;
-        let nearest = KNOWN.split(' ').min_by_key(|known| strsim::osa_distance(known, rest))?;
-        (given.strip_prefix(PREFIX) != Some(nearest)).then(|| {
-            format!("the variable {given:?} has no effect; did you mean {PREFIX}{nearest}?")
-        })
-    };
-    variables.filter_map(warning).collect()
+    variables
+        .filter(|(name, _)| !own.contains(&name.as_os_str()))
+        .filter_map(|(name, _)| misspelling(name.to_str()?))
+        .collect()
+}
+
+/// Returns a warning if the name has mosaik's prefix, in any case, and is not a known variable.
+fn misspelling(given: &str) -> Option<String> {
+    let upper = given.trim_start_matches('\u{feff}').trim().to_ascii_uppercase();
+    let rest = upper.strip_prefix(PREFIX)?;
+    let nearest = KNOWN.split(' ').min_by_key(|known| strsim::osa_distance(known, rest))?;
+    if given.strip_prefix(PREFIX) == Some(nearest) {
+        return None;
+    }
+    Some(format!("the variable {given:?} has no effect; did you mean {PREFIX}{nearest}?"))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub trait Deployments {
 
 impl Deployments for [Network] {
     async fn deploy(&mut self, node: usize, build_id: &str) {
-        reconfigure(self, node, |it| it.with_build_id(build_id)).await;
+        reconfigure(self, node, |builder| builder.with_build_id(build_id)).await;
     }
 }
 

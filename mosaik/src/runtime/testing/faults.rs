@@ -122,10 +122,12 @@ impl Faults for [Network] {
 pub(super) async fn restart_as(nodes: &mut [Network], node: usize, next: SimulatedNode) {
     nodes.crash(node);
     nodes[node].ended().await;
+
     let ids: Vec<_> = nodes.iter().map(|node| node.local().id()).collect();
     let others = ids.iter().copied().filter(|other| *other != ids[node]).take(MAX_BOOTSTRAP_PEERS);
     let recorder = nodes[node].groups().recorder();
     let builder = next.builder(others);
+
     nodes[node] = builder
         .build()
         .await

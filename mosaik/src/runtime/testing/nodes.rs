@@ -57,10 +57,12 @@ pub(super) async fn connected(builders: Vec<NetworkBuilder>) -> Vec<Network> {
     let nodes = try_join_all(builders.into_iter().map(NetworkBuilder::build))
         .await
         .unwrap_or_else(|error| panic!("a node of the test could not be started: {error}"));
+
     if let Some((first, others)) = nodes.split_first() {
         let meeting = first.local().addr();
         join_all(others.iter().map(|node| node.discovery().dial(meeting.clone()))).await;
     }
+
     let expected = nodes.len().saturating_sub(1);
     join_all(nodes.iter().map(|node| async move {
         // Cannot fail: the watch closes only with its node, which is borrowed here.

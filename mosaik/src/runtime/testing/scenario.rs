@@ -131,11 +131,13 @@ fn run_boxed(scenario: &Scenario, body: &BoxedTest<'_>) {
         run_once(runtime, limit, Nodes::on_loopback(scenario.nodes), body);
         return;
     };
+
     let limit = scenario.limit.unwrap_or(SIMULATED_LIMIT);
     let (first_seed, runs) = match requested_seed(env::var(SEED).ok().as_deref()) {
         Some(seed) => (seed, 1),
         None => (first_seed, runs.max(1)),
     };
+
     for seed in (0..runs).map(|run| first_seed.wrapping_add(run)) {
         let nodes = Nodes::simulated(scenario.nodes, seed, scenario.has_disks);
         let run = AssertUnwindSafe(|| run_once(paused_runtime(), limit, nodes, body));
@@ -180,6 +182,7 @@ fn run_once(
             .await
             .unwrap_or_else(|_| panic!("the test took longer than {limit:?}"))
     });
+
     // Do not wait for threads that the test left blocked.
     runtime.shutdown_background();
     output

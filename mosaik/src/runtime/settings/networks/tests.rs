@@ -106,7 +106,9 @@ fn secret_is_shared_or_given_per_network() {
     let secrets = |networks: &[&str], paths: &[PathBuf], env: &[(&str, &str)]| {
         let flags = MosaikFlags { network_secret_file: paths.to_vec(), ..join(networks) };
         let networks = resolve(flags, env)?;
-        Ok::<_, SettingsError>(networks.into_iter().filter_map(|it| it.secret).collect::<Vec<_>>())
+        Ok::<_, SettingsError>(
+            networks.into_iter().filter_map(|network| network.secret).collect::<Vec<_>>(),
+        )
     };
     let env = [("MOSAIK_NETWORK_SECRET", "a,b")];
     assert_eq!(secrets(&["a", "b"], &[], &env).unwrap(), ["a,b", "a,b"]);
@@ -127,7 +129,8 @@ fn each_node_has_a_key_of_its_own() {
     let resolve = |paths: &[PathBuf]| {
         resolve(MosaikFlags { secret_key_file: paths.to_vec(), ..join(&["a", "b"]) }, &[])
     };
-    let keys = resolve(&paths).unwrap().into_iter().map(|it| it.secret_key.unwrap().to_bytes());
+    let keys =
+        resolve(&paths).unwrap().into_iter().map(|network| network.secret_key.unwrap().to_bytes());
     assert_eq!(keys.collect::<Vec<_>>(), [[7; 32], [8; 32]]);
     let error = resolve(&paths[..1]).unwrap_err();
     assert!(matches!(error, SettingsError::Keys { networks: 2, keys: 1 }), "{error}");
@@ -140,7 +143,8 @@ fn each_node_has_a_folder_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
     let flags = MosaikFlags { data_dir: Some(directory.path().to_owned()), ..join(&["a", "b"]) };
     let networks = resolve(flags, &[]).unwrap();
-    let folders: Vec<_> = networks.into_iter().map(|it| it.folder.unwrap().path).collect();
+    let folders: Vec<_> =
+        networks.into_iter().map(|network| network.folder.unwrap().path).collect();
     assert_eq!(folders[0], directory.path());
     assert!(folders[1].starts_with(directory.path().join("networks")), "{folders:?}");
 }

@@ -65,9 +65,11 @@ impl<M: GroupStateStruct + StateMachine> Lockable<kind::group> for M {
             LockDeclaration::of_formats(("group", M::INTENT, M::ID), formats, |_| {
                 &["command", "response", "state"]
             });
+
         let schemas = [checked_schema_of::<M::Query>(), checked_schema_of::<M::QueryResult>()];
         let queries = QUERY_ROLES.iter().zip(schemas);
-        let queries = queries.filter_map(|(role, it)| Some(((*role).into(), it.layout()?.clone())));
+        let queries =
+            queries.filter_map(|(role, schema)| Some(((*role).into(), schema.layout()?.clone())));
         if let Some(part) = declaration.entry.parts.first_mut() {
             part.layouts.extend(queries);
         }
@@ -108,7 +110,8 @@ impl LockDeclaration {
     }
 
     fn of_schemas(title: (&str, &str, UniqueId), schemas: &[(&str, Arc<Schema>)]) -> Self {
-        let layouts = schemas.iter().map(|(role, it)| Some(((*role).into(), it.layout()?.clone())));
+        let layouts =
+            schemas.iter().map(|(role, schema)| Some(((*role).into(), schema.layout()?.clone())));
         let layouts = layouts.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
         let part = |layouts| LockPart { name: String::new(), kind: title.0.into(), layouts };
         Self { entry: entry(title, 0, Vec::from_iter(layouts.map(part))), formats: None }

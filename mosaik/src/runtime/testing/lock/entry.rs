@@ -43,7 +43,7 @@ impl LockEntry {
     }
 
     pub(super) fn has_same_types(&self, other: &Self) -> bool {
-        let text = |it: &Self| Outline::new("", it.types()).to_string();
+        let text = |entry: &Self| Outline::new("", entry.types()).to_string();
         text(self) == text(other)
     }
 
@@ -54,6 +54,7 @@ impl LockEntry {
             let layouts = layouts.map(|(_, layout)| Layout::clone(layout).into());
             FormatPart { name: name.clone(), kind: kind.clone(), layouts: layouts.collect() }
         };
+
         // Without the fingerprint, the formats are compared part by part.
         let format = Format::new(MachineFormat::new(self.version, UniqueId::zero(), None), []);
         Format { parts: self.parts.iter().map(part).collect(), ..format }
@@ -83,6 +84,7 @@ impl LockEntry {
     pub(super) fn read(outline: &Outline) -> Result<Self, InvalidLine> {
         let title = outline.text.strip_suffix('"').and_then(|text| text.split_once(" \""));
         let (kind, name) = title.ok_or_else(|| outline.invalid())?;
+
         let mut id = UniqueId::from(name);
         let mut version = 0;
         let mut parts = Vec::new();
@@ -102,6 +104,7 @@ impl LockEntry {
                 _ => layouts.push(layout(line)?),
             }
         }
+
         if parts.is_empty() == layouts.is_empty() {
             return Err(outline.invalid());
         }

@@ -70,26 +70,10 @@ pub fn check(
         "force" => (true, true),
         other => return Err(format!("{VARIABLE} is `1` or `force`, not `{other}`")),
     };
+
     let declarations = sorted(declarations)?;
-    let locked = match fs::read(file) {
-        Ok(bytes) => match parse(&bytes) {
-            Ok(locked) => locked,
-            Err(_) if is_forced => Vec::new(),
-            Err(damage) => {
-                return Err(format!(
-                    "{damage}; restore the file from version control, or replace it unchecked with \
-                     {VARIABLE}=force"
-                ));
-            }
-        },
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.to_string()),
-        Err(_) if may_write => Vec::new(),
-        Err(_) => {
-            return Err(format!(
-                "the file is missing; run this test with {VARIABLE}=1, and commit the file"
-            ));
-        }
-    };
+    let locked = read_locked(file, may_write, is_forced)?;
+
     let verdicts = compare(&locked, &declarations);
     let list = |is_wanted: fn(&Result<String, String>) -> bool| -> String {
         let wanted = verdicts.iter().filter(|verdict| is_wanted(verdict));
@@ -97,6 +81,7 @@ pub fn check(
     };
     let changes = list(|_| true);
     let refusals = list(Result::is_err);
+
     if !refusals.is_empty() && !is_forced {
         return Err(format!(
             "these changes cannot be rolled out:\n{refusals}If no node and no stored data has the \
@@ -113,17 +98,44 @@ pub fn check(
              with {VARIABLE}=1, and commit the file."
         ));
     }
-    let entries = declarations.iter().map(|it| format!("\n{}", it.entry.outline()));
+
+    let entries =
+        declarations.iter().map(|declaration| format!("\n{}", declaration.entry.outline()));
     let text = format!("{COMMENT}{FORMAT}\n{}", entries.collect::<String>());
     fs::write(file, text).map_err(|error| format!("the file cannot be written: {error}"))?;
     Ok(changes)
+}
+
+/// Reads the file's entries. A missing file counts as empty if it may be written, and a damaged one
+/// if the update is forced.
+fn read_locked(file: &Path, may_write: bool, is_forced: bool) -> Result<Vec<LockEntry>, String> {
+    let bytes = match fs::read(file) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.to_string()),
+        Err(_) if may_write => return Ok(Vec::new()),
+        Err(_) => {
+            return Err(format!(
+                "the file is missing; run this test with {VARIABLE}=1, and commit the file"
+            ));
+        }
+    };
+
+    match parse(&bytes) {
+        Ok(locked) => Ok(locked),
+        Err(_) if is_forced => Ok(Vec::new()),
+        Err(damage) => Err(format!(
+            "{damage}; restore the file from version control, or replace it unchecked with \
+             {VARIABLE}=force"
+        )),
+    }
 }
 
 /// Sorts the declarations as the file does. Two that say the same, such as the two sides of a stream,
 /// become one.
 fn sorted(declarations: &[LockDeclaration]) -> Result<Vec<&LockDeclaration>, String> {
     let mut sorted = Vec::from_iter(declarations);
-    sorted.sort_by_key(|it| (&it.entry.kind, &it.entry.name, it.entry.id));
+    sorted.sort_by_key(|listed| (&listed.entry.kind, &listed.entry.name, listed.entry.id));
+
     let mut unique: Vec<&LockDeclaration> = Vec::new();
     for declaration in sorted {
         let entry = &declaration.entry;

@@ -30,8 +30,9 @@ pub(super) fn compare(locked: &[LockEntry], today: &[&LockDeclaration]) -> Vec<L
         };
         verdicts.push(titled(entry, verdict));
     }
-    let today = || today.iter().map(|it| &it.entry);
-    for old in locked.iter().filter(|old| !today().any(|it| it.is_same_declaration(old))) {
+
+    let today = || today.iter().map(|declaration| &declaration.entry);
+    for old in locked.iter().filter(|old| !today().any(|new| new.is_same_declaration(old))) {
         let mut added = today().filter(|new| find(new).is_none());
         let verdict = match added.find(|new| new.kind == old.kind || new.id == old.id) {
             Some(new) => Err(format!(
@@ -56,6 +57,7 @@ fn compare_formats(old: &LockEntry, new: &LockEntry, formats: &DeclaredFormats) 
     if !formats.has_rising_versions() {
         return Err(JoinError::Migration.to_string());
     }
+
     let binding = formats.bind(&Arc::new(old.format())).map_err(|refusal| {
         let unknown = "the types of an earlier version are not known; raise `version` and add \
             `migrate` from a declaration with the locked types";
@@ -68,6 +70,7 @@ fn compare_formats(old: &LockEntry, new: &LockEntry, formats: &DeclaredFormats) 
             old.version
         ));
     }
+
     let mut verdict =
         "deploy in any order; it switches once all members have the new types".to_owned();
     if let Some((role, limit)) = binding.down.as_ref().and_then(|down| down.first_limit()) {
@@ -97,6 +100,7 @@ fn compare_sides(old: &LockEntry, new: &LockEntry) -> LockVerdict {
     if !roles(old).eq(roles(new)) {
         return Err("a function that begins or ceases to stream needs another name".into());
     }
+
     let [first, second] = match &*new.kind {
         "stream" => ["consumers", "producers"],
         _ => ["handlers", "callers"],
@@ -107,6 +111,7 @@ fn compare_sides(old: &LockEntry, new: &LockEntry) -> LockVerdict {
         Some(limits) => format!("{order}. Until all nodes are new, {limits}"),
         None => order,
     };
+
     Ok(match (check(true), check(false)) {
         (Err(reason), Err(_)) => return Err(reason),
         (Ok(limits), Err(reason)) => and_unreadable(order(first, second, &reason), limits),
@@ -139,18 +144,23 @@ fn check_order<'a>(
         let reader_is_new = (at == 0) == receiver_is_new;
         let (reader, writer, age) =
             if reader_is_new { (new, old, "new") } else { (old, new, "old") };
+
         let verdict = match &**role {
             "request" => reader.can_read_parameters(writer),
             _ => reader.can_read(writer),
         };
-        let conversion = verdict.map_err(|it| {
-            let (now, locked) =
-                if reader_is_new { (it.reader, it.writer) } else { (it.writer, it.reader) };
+        let conversion = verdict.map_err(|conflict| {
+            let (now, locked) = if reader_is_new {
+                (conflict.reader, conflict.writer)
+            } else {
+                (conflict.writer, conflict.reader)
+            };
             format!(
                 "in the {role}, {} is {now} {NOW} and {locked} {LOCKED}; {}",
-                it.path, it.advice
+                conflict.path, conflict.advice
             )
         })?;
+
         let limits = conversion.limits().iter().filter(|limit| limit.kind != ReadLimitKind::Field);
         unreadable.extend(limits.map(|limit| format!("{age} nodes lack {limit} in the {role}")));
     }
