@@ -45,8 +45,9 @@ pub fn secret(source: impl Display, text: &str, out: &Output) -> anyhow::Result<
 
 /// Replaces each `@FILE` by the text of that file, and `-` by standard input.
 pub fn expand(values: &mut [String]) -> anyhow::Result<()> {
-    let inputs = values.iter().filter(|it| matches!(it.as_str(), "-" | "@-")).count();
+    let inputs = values.iter().filter(|value| matches!(value.as_str(), "-" | "@-")).count();
     ensure!(inputs <= 1, "only one argument can come from standard input");
+
     for value in values {
         if let Some(path) = value.strip_prefix('@').or((value == "-").then_some("-")) {
             let text = read_text(Path::new(path), MAX_VALUE_MIB);
@@ -68,6 +69,7 @@ fn read_text(path: &Path, max_mib: u64) -> anyhow::Result<String> {
     };
     let name = path.display();
     let text = text.with_context(|| format!("cannot read {name}"))?;
+
     let text = text::content(&text);
     ensure!(!text.is_empty(), "{name} is empty");
     Ok(text.to_owned())

@@ -20,18 +20,24 @@ impl GroupKeys {
     pub fn read(observer: &Observer, args: &KeyArgs, out: &Output) -> anyhow::Result<Self> {
         let from_files =
             args.key_file.iter().map(|path| files::read_secret(path, out).map(UniqueId::from));
+
         let variable = env::var_os("MOSAIK_GROUP_KEY").filter(|key| !key.is_empty());
-        let variable = variable.map(|key| key.into_string()).transpose();
-        let variable =
-            variable.map_err(|_| anyhow!("MOSAIK_GROUP_KEY is not text; set it as UTF-8"))?;
-        let variable =
-            variable.map(|key| files::secret("MOSAIK_GROUP_KEY", &key, out)).transpose()?;
+        let from_variable = match variable {
+            Some(key) => {
+                let key = key
+                    .into_string()
+                    .map_err(|_| anyhow!("MOSAIK_GROUP_KEY is not text; set it as UTF-8"))?;
+                Some(UniqueId::from(files::secret("MOSAIK_GROUP_KEY", &key, out)?))
+            }
+            None => None,
+        };
+
         Ok(Self {
             from_files: from_files
-                .chain(observer.rotated_keys.iter().flat_map(|it| it.keys()).map(Ok))
+                .chain(observer.rotated_keys.iter().flat_map(|rotated| rotated.keys()).map(Ok))
                 .collect::<Result<_, _>>()?,
             out: *out,
-            from_variable: variable.map(UniqueId::from),
+            from_variable,
         })
     }
 

@@ -29,11 +29,13 @@ const INTERRUPTED: u8 = 130;
 fn main() -> ExitCode {
     let (args, flags) = command::parse::<Args>().unwrap_or_else(|error| error.exit());
     let out = Output::new(args.json, args.yes);
+
     let outcome = tokio::runtime::Runtime::new().map_err(Into::into).and_then(|runtime| {
         let outcome = runtime.block_on(run(args, flags, &out));
         runtime.shutdown_timeout(Duration::from_millis(100));
         outcome
     });
+
     let is_cut_off = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
     match outcome {
         Ok(code) => code,
@@ -52,6 +54,7 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
         settings.warnings().iter().for_each(|warning| out.note(warning));
         anyhow::Ok(settings)
     };
+
     match args.command {
         Subcommand::Ticket(command) => {
             command::log_warnings();
@@ -70,6 +73,7 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
             files::expand(command.values())?;
             let settings = settings(true)?;
             let observer = Observer::start(settings.builder(), &args.access, out).await?;
+
             let outcome = tokio::select! {
                 outcome = commands::run(command, &observer, &settings, out) => outcome,
                 () = interrupted() => Ok(INTERRUPTED.into()),

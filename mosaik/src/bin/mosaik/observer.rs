@@ -1,6 +1,6 @@
 //! The command's own node.
 
-use std::{collections::BTreeMap, future::ready, time::Duration};
+use std::{collections::BTreeMap, future::ready, net::SocketAddr, time::Duration};
 
 use anyhow::{Context, anyhow};
 use futures::future::select_ok;
@@ -59,16 +59,19 @@ impl Observer {
             .map(|path| files::read_secret(path, out))
             .transpose()?;
         let shared = shared.map(SharedKey::new);
+
         // Only the key in a data directory is not known before the start.
         if builder.config().secret_key.is_none() && builder.config().data_dir.is_none() {
             builder = builder.with_secret_key(SecretKey::from_bytes(UniqueId::random().as_bytes()));
         }
         let id = builder.config().secret_key.as_ref().map(SecretKey::public);
+
         let tickets = access.ticket.iter().map(|path| ticket::read_own(path, id));
         let mut tickets = tickets.collect::<anyhow::Result<Vec<_>>>()?;
         let issue = |id| shared.as_ref().map(|key| key.issue(&id, Expiration::Never));
         tickets.extend(id.and_then(issue));
         let discovery = builder.config().discovery.clone().with_tickets(tickets);
+
         // It joins no group, so it stores none.
         let builder = builder.with_discovery(discovery.clone()).with_storage(Storage::Memory);
         let rotated_keys = builder.config().rotated_keys.values().copied().collect();
@@ -76,6 +79,7 @@ impl Observer {
         if let Some(ticket) = issue(network.local().id()) {
             network.discovery().add_ticket(ticket)?;
         }
+
         Ok(Self {
             network,
             discovery: discovery.build()?,
@@ -128,7 +132,7 @@ impl Observer {
 
     /// Names each member that holds a switch back, with its reason.
     pub fn holds<'a>(&self, holds: impl IntoIterator<Item = &'a HoldOverview>) -> String {
-        list(holds.into_iter().map(|it| format!("{} {}", self.title(&it.peer), it.text)))
+        list(holds.into_iter().map(|hold| format!("{} {}", self.title(&hold.peer), hold.text)))
     }
 
     /// Waits for a first peer, and takes its catalog. Returns false if none is found in time, or
@@ -138,17 +142,21 @@ impl Observer {
         let mut catalog = discovery.catalog_watch();
         // Commands that start together may find each other first, and know nothing yet.
         let is_observer = |peer: &PeerEntry| peer.label("role") == Some("observer");
-        let _ = timeout(self.wait, catalog.wait_for(|it| !it.peers().all(is_observer))).await;
+        let _ =
+            timeout(self.wait, catalog.wait_for(|catalog| !catalog.peers().all(is_observer))).await;
+
         let mut peers: Vec<_> =
-            discovery.catalog().peers().map(|it| (is_observer(it), *it.id())).collect();
+            discovery.catalog().peers().map(|record| (is_observer(record), *record.id())).collect();
         peers.sort();
         let found = !peers.is_empty();
+
         // Several, since one may be dead or may have only just started.
         let sync = |(_, peer)| timeout(self.timeout, discovery.sync_with(peer));
         let syncs: FuturesUnordered<_> = peers.into_iter().take(3).map(sync).collect();
-        let mut synced = syncs.filter(|it| ready(matches!(it, Ok(Ok(())))));
+        let mut synced = syncs.filter(|outcome| ready(matches!(outcome, Ok(Ok(())))));
         let is_admitted = synced.next().await.is_some();
         let _ = timeout(self.timeout / 10, synced.count()).await;
+
         found && (is_admitted || timeout(self.wait, self.is_refused()).await != Ok(true))
     }
 
@@ -165,6 +173,7 @@ impl Observer {
                 sleep(ASKED_AGAIN).await;
             }
         };
+
         let mut admissions: FuturesUnordered<_> =
             self.peers().into_iter().take(MAX_ASKED).map(admits).collect();
         tokio::select! {
@@ -178,6 +187,7 @@ impl Observer {
         if self.wait_for_peer().await {
             return Ok(());
         }
+
         let name = self.network.name();
         let reason = self.why_alone().await;
         Err(anyhow!("the network \"{name}\" cannot be joined: {reason}"))
@@ -189,11 +199,13 @@ impl Observer {
         if let Some(skew) = skew {
             return format!("{skew}; correct the wrong clock");
         }
+
         let mut failure = None;
         if self.network.refused_by().is_none() {
             let mut outcomes = self.ping_bootstrap().await.into_iter();
             failure = outcomes.find_map(|(peer, outcome)| Some((peer, outcome.err()?)));
         }
+
         match (self.network.refused_by(), failure) {
             (Some(peer), _) => {
                 let error = InspectError::NotAdmitted(CloseReason::NoTicket);
@@ -211,30 +223,33 @@ impl Observer {
         let ping = async |address: anyhow::Result<EndpointAddr>| {
             Ok(self.inspector().ping(address?).await?.rtt)
         };
+
         let direct = self.discovery.bootstrap_peers.iter();
-        let direct = direct.map(async |it| (it.id.short().to_string(), ping(Ok(it.clone())).await));
+        let direct = direct
+            .map(async |address| (address.id.short().to_string(), ping(Ok(address.clone())).await));
         let named = self.discovery.bootstrap_hosts.iter();
         let named =
-            named.map(async |it| (it.id.short().to_string(), ping(resolve(it).await).await));
+            named.map(async |host| (host.id.short().to_string(), ping(resolve(host).await).await));
         let any = self.discovery.bootstrap_names.iter();
-        let any = any.map(async |it| (it.clone(), ping(self.any_node_at(it).await).await));
+        let any = any.map(async |name| (name.clone(), ping(self.any_node_at(name).await).await));
+
         let (direct, named, any) = tokio::join!(join_all(direct), join_all(named), join_all(any));
         direct.into_iter().chain(named).chain(any).collect()
     }
 
     async fn any_node_at(&self, name: &str) -> anyhow::Result<EndpointAddr> {
-        let identify = |address| {
-            Box::pin(async move {
-                anyhow::Ok(
-                    EndpointAddr::new(self.inspector().identify(address).await?)
-                        .with_ip_addr(address),
-                )
-            })
-        };
         let found = lookup_host(name).await.context("the host is not found")?;
-        let requests = Vec::from_iter(found.take(MAX_ASKED).map(identify));
+        let requests = found.take(MAX_ASKED).map(|address| Box::pin(self.identify(address)));
+        let requests = Vec::from_iter(requests);
         anyhow::ensure!(!requests.is_empty(), "the host has no address");
-        Ok(select_ok(requests).await?.0)
+
+        let (node, _) = select_ok(requests).await?;
+        Ok(node)
+    }
+
+    async fn identify(&self, address: SocketAddr) -> anyhow::Result<EndpointAddr> {
+        let id = self.inspector().identify(address).await?;
+        Ok(EndpointAddr::new(id).with_ip_addr(address))
     }
 
     /// Asks all peers for their reports.
@@ -287,7 +302,8 @@ impl Observer {
 
 /// Returns true for the node of another command, which is no part of the service.
 pub fn is_command(peer: &PeerOverview, survey: &Survey) -> bool {
-    let is_member = matches!(survey.response(&peer.id), Some(Ok(it)) if !it.members.is_empty());
+    let is_member =
+        matches!(survey.response(&peer.id), Some(Ok(report)) if !report.members.is_empty());
     !is_member && peer.labels.get("role").is_some_and(|role| role == "observer")
 }
 

@@ -42,7 +42,7 @@ impl<T: Display> From<T> for Styled {
 /// Replaces control characters by their escapes.
 pub fn printable(text: &str) -> String {
     let escaped =
-        |it: char| if it.is_control() { it.escape_default().collect() } else { String::from(it) };
+        |c: char| if c.is_control() { c.escape_default().collect() } else { String::from(c) };
     if text.contains(char::is_control) { text.chars().map(escaped).collect() } else { text.into() }
 }
 
@@ -93,11 +93,14 @@ impl Output {
         const WIDEST: usize = 60;
         let heading: Vec<_> =
             heading.iter().map(|name| Tone::Dim.of(name.to_uppercase())).collect();
-        let rows: Vec<_> = [heading].into_iter().filter(|it| !it.is_empty()).chain(rows).collect();
+        let rows: Vec<_> =
+            [heading].into_iter().filter(|row| !row.is_empty()).chain(rows).collect();
+
         let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
-        for (width, cell) in rows.iter().flat_map(|row| (0..).zip(row)) {
-            widths[width] = cell.1.chars().count().clamp(widths[width], WIDEST);
+        for (column, cell) in rows.iter().flat_map(|row| (0..).zip(row)) {
+            widths[column] = cell.1.chars().count().clamp(widths[column], WIDEST);
         }
+
         rows.into_iter().try_for_each(|row| {
             let cells = row.into_iter().zip(&widths).flat_map(|(cell, width)| {
                 let gap = " ".repeat(width.saturating_sub(cell.1.chars().count()) + 2);
@@ -116,6 +119,7 @@ impl Output {
             io::stdin().is_terminal() && io::stderr().is_terminal(),
             "{risk}. Nothing was done, since there is no terminal to ask at: add --yes to go on"
         );
+
         write!(io::stderr(), "warning: {}.\nGo on? [y/N] ", printable(&risk.to_string()))?;
         // On another thread, so that Ctrl-C is noticed.
         let line = tokio::task::spawn_blocking(|| io::stdin().lines().next().transpose()).await??;

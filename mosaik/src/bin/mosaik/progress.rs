@@ -45,12 +45,18 @@ impl<'a> ProgressLine<'a> {
         if !is_due {
             return;
         }
+
         self.shown_at.set(Instant::now());
         self.shown.set(Some((stage, bytes)));
-        let [done, all] = [Some(bytes), total].map(|it| it.map(|it| scaled(it as f64, "B")));
-        let amount = [done, all].into_iter().flatten().collect::<Vec<_>>().join(" of ");
+
+        let done = scaled(bytes as f64, "B");
+        let amount = match total {
+            Some(total) => format!("{done} of {}", scaled(total as f64, "B")),
+            None => done,
+        };
         let text =
             format!("{}: {} {amount}", printable(self.name), format!("{stage:?}").to_lowercase());
+
         // Here and below, a failed write cannot be reported anywhere.
         let _ = if self.is_json {
             let progress = serde_json::json!({

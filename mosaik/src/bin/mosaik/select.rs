@@ -39,6 +39,7 @@ pub fn one<T>(
     let wanted =
         if is_name(wanted) { wanted } else { mosaik::private::command::text::clean(wanted) };
     let is_name = is_name(wanted);
+
     // A node that was given only the id reports no name.
     let digits = wanted.to_ascii_lowercase();
     let hashed = UniqueId::from(wanted).to_string();
@@ -47,6 +48,7 @@ pub fn one<T>(
             true => name.as_deref() == Some(wanted),
             false => *id == hashed || (digits.len() >= MIN_DIGITS && id.starts_with(&digits)),
         });
+
     let short = |id: &str| id.chars().take(10).collect::<String>();
     match found.len() {
         1 => Ok(found.remove(0).1),
@@ -102,18 +104,18 @@ pub async fn peer(observer: &Observer, wanted: &str) -> anyhow::Result<PeerId> {
 
 pub fn collection<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
     let collections = overview.groups.iter().filter(|group| group.is_collection);
-    one("collection", wanted, collections, |it| (it.id.to_string(), it.name.clone()))
+    one("collection", wanted, collections, |group| (group.id.to_string(), group.name.clone()))
         .map_err(|error| mention_unreported(overview, error))
 }
 
 pub fn group<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
-    one("group", wanted, &overview.groups, |it| (it.id.to_string(), it.name.clone()))
+    one("group", wanted, &overview.groups, |group| (group.id.to_string(), group.name.clone()))
         .map_err(|error| mention_unreported(overview, error))
 }
 
 /// The name and the kind of a group are known only from a member's report.
 fn mention_unreported(overview: &Overview, error: anyhow::Error) -> anyhow::Error {
-    if overview.groups.iter().all(|it| it.reported_by.is_some()) {
+    if overview.groups.iter().all(|group| group.reported_by.is_some()) {
         return error;
     }
     anyhow!("{error}. It may be a group whose members have not reported: see `mosaik doctor`")
@@ -122,8 +124,8 @@ fn mention_unreported(overview: &Overview, error: anyhow::Error) -> anyhow::Erro
 /// Returns the name of a group's outbox or topic. `field` may be missing if it has only one.
 pub fn outbox<'a>(group: &'a GroupOverview, field: Option<&'a str>) -> anyhow::Result<&'a str> {
     let name = name(&group.id, &group.name);
-    let outboxes = group.services.iter().flat_map(|it| &it.outboxes);
-    let outboxes = Vec::from_iter(outboxes.map(|it| it.name.as_str()));
+    let outboxes = group.services.iter().flat_map(|services| &services.outboxes);
+    let outboxes = Vec::from_iter(outboxes.map(|outbox| outbox.name.as_str()));
     match (field, &outboxes[..]) {
         (_, []) => bail!("{name} has no outbox and no topic"),
         (None, [only]) => Ok(only),
@@ -144,7 +146,7 @@ pub fn member_among(
     let catalog = observer.network.discovery().catalog();
     let label = |peer: &PeerId| match catalog.get(peer) {
         Some(record) => record.label("name").map(Into::into),
-        None => survey.reports().find_map(|(_, it)| it.departed.get(peer).cloned()),
+        None => survey.reports().find_map(|(_, report)| report.departed.get(peer).cloned()),
     };
     let peers = Vec::from_iter(peers);
     let error = match one(kind, wanted, &peers, |peer| (peer.to_string(), label(peer))) {
@@ -167,8 +169,12 @@ pub fn peer_or_member(
     survey: &Survey,
     wanted: &str,
 ) -> anyhow::Result<PeerId> {
-    let members =
-        observer.overview(survey).groups.into_iter().flat_map(|it| it.members).map(|it| it.peer);
+    let members = observer
+        .overview(survey)
+        .groups
+        .into_iter()
+        .flat_map(|group| group.members)
+        .map(|member| member.peer);
     member_among(
         observer,
         survey,
@@ -184,7 +190,7 @@ pub fn report<'a>(
     peer: &PeerId,
     group: &GroupOverview,
 ) -> Option<&'a MemberReport> {
-    survey.response(peer)?.ok()?.members.iter().find(|it| it.declaration.id == group.id)
+    survey.response(peer)?.ok()?.members.iter().find(|member| member.declaration.id == group.id)
 }
 
 /// Returns the member that serves a backup, a restore, a recovery, an upgrade or a write: `wanted`, or
@@ -197,29 +203,32 @@ pub fn operated_member(
     wanted: Option<PeerId>,
 ) -> anyhow::Result<PeerId> {
     let name = name(&group.id, &group.name);
-    let members = group.members.iter().filter(|it| wanted.is_none_or(|wanted| wanted == it.peer));
-    let reports = members.filter_map(|it| Some((it, report(survey, &it.peer, group)?)));
-    let best = reports.max_by_key(|(member, it)| {
+    let members =
+        group.members.iter().filter(|member| wanted.is_none_or(|wanted| wanted == member.peer));
+    let reports = members.filter_map(|member| Some((member, report(survey, &member.peer, group)?)));
+    let best = reports.max_by_key(|(member, report)| {
         let fits = !matches!(member.status, MemberStatus::Failed | MemberStatus::Refused);
         let leads = member.role == MemberRole::Leader;
         // A member that is still empty is no better than one that differs.
-        let is_confirmed = !group.is_unconfirmed(&member.peer) && it.committed > 0;
+        let is_confirmed = !group.is_unconfirmed(&member.peer) && report.committed > 0;
         (
             fits,
-            it.is_online,
-            !it.is_observer,
-            it.health.is_some(),
+            report.is_online,
+            !report.is_observer,
+            report.health.is_some(),
             is_confirmed,
             leads,
-            it.committed,
+            report.committed,
         )
     });
+
     let Some((member, report)) = best else {
         match wanted {
             Some(peer) => bail!("{} has not reported {name}", observer.title(&peer)),
             None => bail!("no member of {name} has reported"),
         }
     };
+
     if let Some(cause) = report.failure() {
         bail!("{name} has failed on {}: {cause}", observer.title(&member.peer));
     }

@@ -40,26 +40,31 @@ pub async fn run(command: StorageCommand, out: &Output) -> anyhow::Result<ExitCo
     let name = directory.display();
     fs::read_dir(&directory).with_context(|| format!("cannot read {name}"))?;
     let _lock = lock(&directory)?;
+
     let check = StorageCheck::run(&directory)?;
     ensure!(
         check.format.is_some() || !check.defects.is_empty() || !check.set_aside.is_empty(),
         "{name} holds no groups; name the directory that a node with disk storage gets as --data-dir"
     );
     out.either(&check, || print(&check, out))?;
+
     let mut is_sound = check.defects.is_empty();
     if let Some(target) = backup {
         ensure!(!check.groups.is_empty(), "there is no group to back up");
-        let paths = check.groups.iter().map(|it| target.join(file_name(&name_of(it), &it.id)));
+        let paths =
+            check.groups.iter().map(|group| target.join(file_name(&name_of(group), &group.id)));
         let paths: Vec<_> = paths.collect();
         confirm_replacing(&paths, out).await?;
         fs::create_dir_all(&target)
             .with_context(|| format!("cannot create {}", target.display()))?;
+
         for (group, path) in check.groups.iter().zip(paths) {
             let saved = save(group, &path, out).await;
             let saved = saved.with_context(|| format!("{} is not saved", name_of(group)));
             is_sound &= saved.inspect_err(|error| out.error(error)).is_ok();
         }
     }
+
     Ok(if is_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -86,24 +91,12 @@ fn print(check: &StorageCheck, out: &Output) -> std::io::Result<()> {
         let folder = check.folder.display();
         out.line(format_args!("{folder}: format {format}, of node {}", node.fmt_short()))?;
     }
-    let row = |group: &StoredGroup| {
-        let snapshot = group.snapshot_bytes.map(|bytes| scaled(bytes as f64, "B"));
-        let cells = [
-            name_of(group),
-            group.id.short().to_string(),
-            group.version.to_string(),
-            group.voters.to_string(),
-            snapshot.unwrap_or_else(|| "-".to_owned()),
-            group.entries.to_string(),
-            group.last_entry.unwrap_or(0).to_string(),
-            group.problem.unwrap_or_default().to_owned(),
-        ];
-        cells.map(Styled::from).into()
-    };
+
     let heading = ["GROUP", "ID", "VERSION", "VOTERS", "SNAPSHOT", "ENTRIES", "LAST", "PROBLEM"];
     if !check.groups.is_empty() {
         out.table(&heading, check.groups.iter().map(row).collect())?;
     }
+
     for folder in &check.set_aside {
         out.line(format_args!("set aside: {}", folder.display()))?;
     }
@@ -114,8 +107,24 @@ fn print(check: &StorageCheck, out: &Output) -> std::io::Result<()> {
     if check.defects.is_empty() { out.line("no damage") } else { Ok(()) }
 }
 
+fn row(group: &StoredGroup) -> Vec<Styled> {
+    let snapshot = group.snapshot_bytes.map(|bytes| scaled(bytes as f64, "B"));
+    let cells = [
+        name_of(group),
+        group.id.short().to_string(),
+        group.version.to_string(),
+        group.voters.to_string(),
+        snapshot.unwrap_or_else(|| "-".to_owned()),
+        group.entries.to_string(),
+        group.last_entry.unwrap_or(0).to_string(),
+        group.problem.unwrap_or_default().to_owned(),
+    ];
+    cells.map(Styled::from).into()
+}
+
 async fn save(group: &StoredGroup, path: &Path, out: &Output) -> anyhow::Result<()> {
     let parts = group.backup().await?;
+
     let cannot_write = || format!("cannot write {}", path.display());
     let mut partial = PartialFile::create(path).await.with_context(cannot_write)?;
     for part in parts {
@@ -123,6 +132,7 @@ async fn save(group: &StoredGroup, path: &Path, out: &Output) -> anyhow::Result<
     }
     partial.file.flush().await.with_context(cannot_write)?;
     let bytes = scaled(partial.finish(path).await.with_context(cannot_write)? as f64, "B");
+
     out.note(format_args!("saved {} to {} ({bytes})", name_of(group), path.display()));
     Ok(())
 }

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
-    groups::Consistency,
+    groups::{Consistency, Index},
     inspect::{GroupOverview, Overview, Survey},
     primitives::ShortFmtExt,
 };
@@ -52,6 +52,7 @@ pub async fn backup(
 ) -> anyhow::Result<()> {
     let run = BackupRun::start(observer, args, out).await?;
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
+
     if let Some(group) = &args.group {
         let group = select::group(&run.overview, group)?;
         confirm_replacing([&args.path], out).await?;
@@ -60,15 +61,20 @@ pub async fn backup(
             run.freeze(group).await?;
         }
         let saved = run.save(group, &args.path, consistency).await?;
-        return Ok(if is_standard(&args.path) { Ok(()) } else { out.either(&saved, || Ok(())) }?);
+        if !is_standard(&args.path) {
+            out.either(&saved, || Ok(()))?;
+        }
+        return Ok(());
     }
+
     ensure!(!is_standard(&args.path), "the groups of a node need a directory, not standard output");
     let groups = run.groups_of_node()?.into_iter();
     let mut files: Vec<_> =
-        groups.map(|it| (it, args.path.join(file_name(&name(it), &it.id)))).collect();
+        groups.map(|group| (group, args.path.join(file_name(&name(group), &group.id)))).collect();
     confirm_replacing(files.iter().map(|(_, path)| path), out).await?;
     fs::create_dir_all(&args.path)
         .with_context(|| format!("cannot create {}", args.path.display()))?;
+
     let mut outcomes = Vec::new();
     if is_final {
         run.confirm_freeze(&files).await?;
@@ -80,6 +86,7 @@ pub async fn backup(
             }
         }
     }
+
     for (group, path) in files {
         outcomes.push(run.save(group, &path, consistency).await);
     }
@@ -88,25 +95,29 @@ pub async fn backup(
 
 pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> anyhow::Result<()> {
     let mut run = BackupRun::start(observer, args, out).await?;
+
     // The members have often just started.
     let deadline = Instant::now() + observer.wait;
     let is_online = |all: &Overview| match &args.group {
-        Some(group) => select::group(all, group).is_ok_and(|it| it.is_online),
-        None => !all.groups.is_empty() && all.groups.iter().all(|it| it.is_online),
+        Some(group) => select::group(all, group).is_ok_and(|group| group.is_online),
+        None => !all.groups.is_empty() && all.groups.iter().all(|group| group.is_online),
     };
     while !is_online(&run.overview) && Instant::now() < deadline {
         sleep(Duration::from_millis(250)).await;
         run.survey = observer.survey().await;
         run.overview = observer.overview(&run.survey);
     }
+
     if let Some(group) = &args.group {
         let restored = run.load(select::group(&run.overview, group)?, &args.path).await?;
         return Ok(out.either(&restored, || Ok(()))?);
     }
+
     let groups = run.groups_of_node()?;
     let directory = args.path.display();
     let files = backups_in(&args.path).with_context(|| format!("cannot list {directory}"))?;
     ensure!(!files.is_empty(), "{directory} has no file that ends in {EXTENSION}");
+
     let mut outcomes = Vec::new();
     let mut unused = files.clone();
     for group in &groups {
@@ -114,9 +125,10 @@ pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> an
             out.note(format_args!("{directory} has no backup that is clearly of {}", name(group)));
             continue;
         };
-        unused.retain(|it| it != file);
+        unused.retain(|other| other != file);
         outcomes.push(run.load(group, &args.path.join(file)).await);
     }
+
     outcomes.extend(unused.iter().map(|file| {
         bail!("{file} fits no group of the node; name one: mosaik restore GROUP FILE")
     }));
@@ -147,15 +159,18 @@ impl<'a> BackupRun<'a> {
             matches!(self.survey.response(&node), Some(Ok(_))),
             "{title} has not reported its groups; start it, or name another node"
         );
-        let groups = self.overview.groups.iter().filter(|group| {
-            let zone = select::report(&self.survey, &node, group).map(|it| &it.declaration.zone);
-            if let Some(Some(_)) = zone {
+
+        let mut groups = Vec::new();
+        for group in &self.overview.groups {
+            let Some(report) = select::report(&self.survey, &node, group) else { continue };
+            if report.declaration.zone.is_some() {
                 self.out
                     .note(format_args!("{} is left out: a trust zone has no backups", name(group)));
+            } else {
+                groups.push(group);
             }
-            zone == Some(&None)
-        });
-        let groups: Vec<_> = groups.collect();
+        }
+
         ensure!(!groups.is_empty(), "{title} has no group");
         Ok(groups)
     }
@@ -165,28 +180,22 @@ impl<'a> BackupRun<'a> {
         for (group, path) in groups {
             self.keys.of(group)?;
             ensure!(group.is_online, "{} has no quorum; nothing is frozen", name(group));
-            match is_standard(path) {
-                true => {
-                    ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output")
-                }
-                false => drop(
-                    PartialFile::create(path)
-                        .await
-                        .with_context(|| format!("cannot write {}", path.display()))?,
-                ),
+            if is_standard(path) {
+                ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output");
+            } else {
+                let probe = PartialFile::create(path).await;
+                drop(probe.with_context(|| format!("cannot write {}", path.display()))?);
             }
         }
-        self.out
-            .confirm(format_args!(
-                "this stops all writes to {}",
-                list(groups.iter().map(|it| name(it.0)))
-            ))
-            .await
+
+        let names = list(groups.iter().map(|(group, _)| name(group)));
+        self.out.confirm(format_args!("this stops all writes to {names}")).await
     }
 
     async fn freeze(&self, group: &GroupOverview) -> anyhow::Result<()> {
         let name = name(group);
         let member = select::operated_member(self.observer, &self.survey, group, None)?;
+
         let freeze = async |key| {
             self.observer.inspector().set_frozen(member, group.id, &GroupKey::new(key), true).await
         };
@@ -194,6 +203,7 @@ impl<'a> BackupRun<'a> {
             .try_each(group, freeze)
             .await
             .with_context(|| format!("the freeze of {name} has failed"))?;
+
         self.out.note(format_args!("{name} is frozen until `mosaik groups resume {name}`"));
         Ok(())
     }
@@ -218,29 +228,25 @@ impl<'a> BackupRun<'a> {
             if consistency == Consistency::Weak && group.is_unconfirmed(&member) {
                 self.out.note(format_args!("this copy of {name} is unconfirmed, and may differ"));
             }
+
             let progress = ProgressLine::new(&name, None, self.out);
-            let write = async |writer: &mut (dyn AsyncWrite + Unpin)| {
-                let backup = async |key| {
-                    let key = GroupKey::new(key);
-                    let show = |it| progress.show(it);
-                    self.observer
-                        .inspector()
-                        .backup(member, group.id, &key, consistency, &mut *writer, show)
-                        .await
-                };
-                self.keys.try_each(group, backup).await
-            };
             if is_standard(path) {
                 ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output");
-                return Ok((member, write(&mut tokio::io::stdout()).await?, None));
+                let mut stdout = tokio::io::stdout();
+                let index =
+                    self.download(group, member, consistency, &mut stdout, &progress).await?;
+                return Ok((member, index, None));
             }
+
             let cannot_write = || format!("cannot write {}", path.display());
             let mut partial = PartialFile::create(path).await.with_context(cannot_write)?;
-            let index = write(&mut partial.file).await?;
+            let index =
+                self.download(group, member, consistency, &mut partial.file, &progress).await?;
             Ok((member, index, Some(partial.finish(path).await.with_context(cannot_write)?)))
         };
         let (member, index, bytes) =
             saving.await.with_context(|| format!("{name} is not saved"))?;
+
         let text = format!("saved {name} at index {index} from {}", self.observer.title(&member));
         match bytes {
             None => self.out.note(text),
@@ -253,11 +259,30 @@ impl<'a> BackupRun<'a> {
                 ))?;
             }
         }
+
         let file = path.to_string_lossy();
         Ok(json!({
             "group": group.id, "name": name, "member": member,
             "index": index.0, "file": file, "bytes": bytes,
         }))
+    }
+
+    /// Writes a member's backup of a group to `writer`, and returns its index.
+    async fn download(
+        &self,
+        group: &GroupOverview,
+        member: PeerId,
+        consistency: Consistency,
+        writer: &mut (dyn AsyncWrite + Unpin),
+        progress: &ProgressLine<'_>,
+    ) -> anyhow::Result<Index> {
+        let inspector = self.observer.inspector();
+        let backup = async |key| {
+            let key = GroupKey::new(key);
+            let show = |update| progress.show(update);
+            inspector.backup(member, group.id, &key, consistency, &mut *writer, show).await
+        };
+        self.keys.try_each(group, backup).await
     }
 
     async fn load(&self, group: &GroupOverview, path: &Path) -> anyhow::Result<Value> {
@@ -269,16 +294,21 @@ impl<'a> BackupRun<'a> {
                 let file = File::open(path)
                     .await
                     .with_context(|| format!("cannot read {}", path.display()))?;
-                let size = file.metadata().await.ok().filter(|it| it.is_file()).map(|it| it.len());
+                let size = match file.metadata().await {
+                    Ok(metadata) if metadata.is_file() => Some(metadata.len()),
+                    _ => None,
+                };
                 (Box::new(file), size)
             };
+
             // A node that only reads the group cannot restore it, so another member does.
-            let node = self.node.filter(|it| {
-                !select::report(&self.survey, it, group).is_some_and(|it| it.is_observer)
+            let node = self.node.filter(|node| {
+                !select::report(&self.survey, node, group).is_some_and(|report| report.is_observer)
             });
             let member = select::operated_member(self.observer, &self.survey, group, node)?;
-            if let Some(stale) =
-                group.reported_by.filter(|_| !group.is_online && group.committed > 0)
+            if let Some(stale) = group.reported_by
+                && !group.is_online
+                && group.committed > 0
             {
                 bail!(
                     "{} has a state already; to replace it, move the members' data directories aside, \
@@ -290,15 +320,17 @@ impl<'a> BackupRun<'a> {
                 group.is_online,
                 "it is offline; start its members, and wait until it is online"
             );
+
             let progress = ProgressLine::new(&name, size, self.out);
             let restore = async |key| {
                 let key = GroupKey::new(key);
-                let show = |it| progress.show(it);
+                let show = |update| progress.show(update);
                 self.observer.inspector().restore(member, group.id, &key, &mut reader, show).await
             };
             self.keys.try_each(group, restore).await
         };
         loading.await.with_context(|| format!("the restore of {name} has failed"))?;
+
         if !self.out.is_json {
             self.out.line(format_args!("restored {name} from {}", path.display()))?;
         }
@@ -325,9 +357,10 @@ impl<'a> BackupRun<'a> {
     fn finish(&self, outcomes: Vec<anyhow::Result<Value>>, verb: &str) -> anyhow::Result<()> {
         let done: Vec<_> = outcomes
             .iter()
-            .flat_map(|it| it.as_ref().inspect_err(|it| self.out.error(it)))
+            .flat_map(|outcome| outcome.as_ref().inspect_err(|error| self.out.error(error)))
             .collect();
         self.out.either(&done, || Ok(()))?;
+
         let failed = outcomes.len() - done.len();
         ensure!(failed == 0, "not {verb}: {failed} of {}", outcomes.len());
         Ok(())
@@ -338,14 +371,16 @@ pub async fn confirm_replacing(
     paths: impl IntoIterator<Item = &PathBuf>,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let existing: Vec<_> = paths.into_iter().filter(|it| !is_standard(it) && it.exists()).collect();
+    let existing: Vec<_> =
+        paths.into_iter().filter(|path| !is_standard(path) && path.exists()).collect();
     if let Some(other) = existing.iter().find(|path| !path.is_file()) {
         bail!("{} is no regular file; name a file, or - for standard output", other.display());
     }
+
     if existing.is_empty() {
         return Ok(());
     }
-    out.confirm(format_args!("this replaces {}", list(existing.iter().map(|it| it.display()))))
+    out.confirm(format_args!("this replaces {}", list(existing.iter().map(|path| path.display()))))
         .await
 }
 
@@ -359,7 +394,7 @@ fn is_standard(path: &Path) -> bool {
 
 /// Returns the part of a file name that follows from a group's name, which a peer has chosen.
 fn stem(name: &str) -> String {
-    let safe = |it: char| if it.is_ascii_alphanumeric() || "-_.".contains(it) { it } else { '_' };
+    let safe = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
     name.trim_start_matches(['.', '-']).chars().take(128).map(safe).collect()
 }
 
@@ -379,16 +414,20 @@ fn file_of<'f>(
     let stem = |group: &GroupOverview| stem(&name(group));
     let id = group.id.short().to_string();
     let name = stem(group);
-    let by_id = files.iter().find(|file| parts(file).is_some_and(|(_, it)| it == id));
-    let by_name: Vec<_> =
-        files.iter().filter(|file| parts(file).is_some_and(|(it, _)| it == name)).collect();
-    let is_unique = by_name.len() == 1 && groups.iter().filter(|it| stem(it) == name).count() == 1;
+
+    let by_id = files.iter().find(|file| parts(file).is_some_and(|(_, file_id)| file_id == id));
+    let by_name: Vec<_> = files
+        .iter()
+        .filter(|file| parts(file).is_some_and(|(file_stem, _)| file_stem == name))
+        .collect();
+    let is_unique =
+        by_name.len() == 1 && groups.iter().filter(|other| stem(other) == name).count() == 1;
     by_id.or_else(|| is_unique.then(|| by_name[0]))
 }
 
 fn backups_in(directory: &Path) -> io::Result<Vec<String>> {
     let names =
-        fs::read_dir(directory)?.map(|it| Ok(it?.file_name().to_string_lossy().into_owned()));
+        fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names: Vec<String> = names.collect::<io::Result<_>>()?;
     names.retain(|name| name.ends_with(EXTENSION));
     names.sort();
@@ -408,6 +447,7 @@ impl PartialFile {
         let mut options = OpenOptions::new();
         #[cfg(unix)]
         options.mode(0o600);
+
         Ok(Self {
             file: options.write(true).create_new(true).open(&path).await?,
             path: path.into(),

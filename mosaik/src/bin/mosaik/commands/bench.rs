@@ -57,6 +57,7 @@ async fn repeat<T, E>(span: Duration, work: impl AsyncFn() -> Result<T, E>) -> R
         work().await?;
         seconds.push(begun.elapsed().as_secs_f64());
     }
+
     seconds.sort_by(f64::total_cmp);
     Ok(seconds)
 }
@@ -88,6 +89,7 @@ pub async fn link(
     inspector.ping(peer).await?;
     let pings = repeat(span, async || inspector.ping(peer).await).await?;
     let speed = inspector.measure_link(peer, span).await?;
+
     let figures = vec![
         ("round trip, median", percentile(&pings, 50), "s"),
         ("round trip, 99th percentile", percentile(&pings, 99), "s"),
@@ -102,10 +104,12 @@ pub async fn machine(span: Duration, disk: Option<PathBuf>, out: &Output) -> any
     if cfg!(debug_assertions) {
         out.note("this is a debug build, which is many times slower than an installed one");
     }
+
     let directory = disk.unwrap_or_else(|| ".".into());
     let fsync = fsync(&directory, span).await;
     let fsync =
         fsync.with_context(|| format!("cannot write in {}; use --disk", directory.display()))?;
+
     let id = UniqueId::random();
     let nodes = try_join_all((0..3).map(|_| {
         let alone = discovery::Config::builder().with_local(false).with_mdns(false);
@@ -116,6 +120,7 @@ pub async fn machine(span: Duration, disk: Option<PathBuf>, out: &Output) -> any
             .build()
     }));
     let nodes = nodes.await?;
+
     let figures = timeout(8 * span + PATIENCE, measure(&nodes, span)).await;
     let mut figures = figures.context("the nodes of the benchmark do not respond")??;
     figures.push(("disk, median fsync", fsync, "s"));
@@ -143,6 +148,7 @@ async fn measure(
     let maps: Vec<_> = nodes.iter().map(open).collect();
     maps[0].when().online().await;
     let (write, writes) = latency_and_rate(span, async || maps[0].insert(1, 1).await).await?;
+
     Ok(vec![
         ("stream, 64 B items", small, "/s"),
         ("stream, 64 KiB items", large, "B/s"),
@@ -158,9 +164,11 @@ async fn stream_rate(nodes: &[Network], size: usize, span: Duration) -> anyhow::
     let id = UniqueId::random();
     let mut producer = nodes[0].streams().producer::<Bytes>().with_stream_id(id).build()?;
     let mut consumer = nodes[1].streams().consumer::<Bytes>().with_stream_id(id).build();
+
     let item = Bytes::from(vec![7; size]);
     let sending = tokio::spawn(async move { while producer.feed(item.clone()).await.is_ok() {} });
     consumer.recv().await;
+
     let begun = Instant::now();
     let mut count = 0_u64;
     // The clock is read seldom, since that takes longer than a small item.
@@ -168,6 +176,7 @@ async fn stream_rate(nodes: &[Network], size: usize, span: Duration) -> anyhow::
         count += 1;
     }
     sending.abort();
+
     Ok(count as f64 / begun.elapsed().as_secs_f64())
 }
 
@@ -177,8 +186,10 @@ async fn fsync(directory: &Path, span: Duration) -> io::Result<f64> {
     let file = File::create_new(&path)?;
     // Where an open file can be removed, an interrupted run leaves none behind.
     let is_removed = fs::remove_file(&path).is_ok();
+
     let append = async || (&file).write_all(&[7; 4096]).and_then(|()| file.sync_data());
     let seconds = repeat(span.min(Duration::from_secs(1)), append).await;
+
     drop(file);
     if !is_removed {
         fs::remove_file(&path)?;

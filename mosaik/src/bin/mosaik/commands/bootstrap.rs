@@ -33,6 +33,7 @@ pub async fn run(
     if let Some(validator) = gate.validator(true, out)? {
         builder = builder.require_ticket(validator);
     }
+
     let node = Observer::start(builder, access, out).await?;
     let outcome = serve(&node, &settings, out).await;
     node.network.shutdown().await;
@@ -46,6 +47,7 @@ async fn serve(node: &Observer, settings: &NodeSettings, out: &Output) -> anyhow
     let mut events = network.discovery().events();
     let mut interrupted = pin!(interrupted());
     let mut closed = pin!(network.closed());
+
     let addresses: Vec<_> = local.addr().ip_addrs().map(ToString::to_string).collect();
     let name = network.name();
     let id = local.id();
@@ -62,6 +64,7 @@ async fn serve(node: &Observer, settings: &NodeSettings, out: &Output) -> anyhow
             out.line(Tone::Bold.of(format_args!("  --bootstrap {id}@HOST:PORT")))
         },
     )?;
+
     loop {
         let (event, peer) = tokio::select! {
             () = &mut interrupted => return Ok(()),
@@ -81,8 +84,8 @@ async fn serve(node: &Observer, settings: &NodeSettings, out: &Output) -> anyhow
 /// Returns a directory for this network in the user's state directory, by the XDG convention.
 fn data_dir(network: &NetworkId) -> Option<PathBuf> {
     let state = env::var_os("XDG_STATE_HOME")
-        .map(|it| mosaik::private::command::text::path(it.as_ref()))
-        .filter(|it| it.is_absolute());
+        .map(|value| mosaik::private::command::text::path(value.as_ref()))
+        .filter(|path| path.is_absolute());
     let state = state.or_else(|| Some(env::home_dir()?.join(".local/state")))?;
     Some(state.join("mosaik/bootstrap").join(format!("{:.16}", network.to_string())))
 }

@@ -22,31 +22,24 @@ pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow
     let group = select::group(&overview, &args.group.group)?;
     let member = select::operated_member(observer, &survey, group, None)?;
     let outbox = select::outbox(group, args.field.as_deref())?;
+
+    let inspector = observer.inspector();
     let request = async |change| {
         let with_key = async |key| {
-            observer
-                .inspector()
-                .cursors(member, group.id, &GroupKey::new(key), outbox, change)
-                .await
+            inspector.cursors(member, group.id, &GroupKey::new(key), outbox, change).await
         };
         keys.try_each(group, with_key).await
     };
     let mut cursors = request(None).await?;
+
     if let Some(name) = args.subscriber.as_deref() {
-        let cursor = cursors.iter().find(|it| it.name == name);
+        let cursor = cursors.iter().find(|cursor| cursor.name == name);
         let cursor = cursor.with_context(|| {
             format!("there is no subscriber `{name}`; leave the name out to list them")
         })?;
+
         if let Some(change) = args.move_to.or(args.remove.then_some(CursorChange::Remove)) {
-            let effect = match change {
-                CursorChange::Remove => {
-                    "removes it; if the subscriber runs, it gets all items again"
-                }
-                CursorChange::MoveTo(to) if to < cursor.done => {
-                    "moves it back, and items come again; stop the subscriber first"
-                }
-                _ => "moves it forward, and items are skipped, also those that it could not decode",
-            };
+            let effect = effect_of(change, cursor);
             out.confirm(format_args!(
                 "the cursor of `{name}` is at {}; this {effect}",
                 cursor.done
@@ -54,7 +47,8 @@ pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow
             .await?;
             cursors = request(Some((name, change))).await?;
         }
-        cursors.retain(|it| args.remove || it.name == name);
+
+        cursors.retain(|cursor| args.remove || cursor.name == name);
     }
 
     let values = Vec::from_iter(cursors.iter().map(to_json));
@@ -76,6 +70,17 @@ pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow
         Ok(())
     })?;
     Ok(())
+}
+
+/// Says what a change of this cursor means for its subscriber.
+fn effect_of(change: CursorChange, cursor: &CursorReport) -> &'static str {
+    match change {
+        CursorChange::Remove => "removes it; if the subscriber runs, it gets all items again",
+        CursorChange::MoveTo(to) if to < cursor.done => {
+            "moves it back, and items come again; stop the subscriber first"
+        }
+        _ => "moves it forward, and items are skipped, also those that it could not decode",
+    }
 }
 
 fn to_json(cursor: &CursorReport) -> serde_json::Value {

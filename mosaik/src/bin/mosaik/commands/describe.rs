@@ -25,13 +25,15 @@ pub async fn run(observer: &Observer, name: &str, out: &Output) -> anyhow::Resul
         Ok(peer) => return node(observer, peer, out).await,
         Err(error) => error,
     };
+
     let overview = observer.overview_with_notes(&observer.survey().await, out);
     let group =
         select::group(&overview, name).map_err(|error| anyhow!("{no_peer}. Also, {error}"))?;
     let member = group.reported_by.with_context(|| format!("no member of {name} has reported"))?;
     let reports = observer.inspector().describe_one(member, group.id).await?.members;
-    let report = reports.iter().find(|it| it.declaration.id == group.id);
+    let report = reports.iter().find(|report| report.declaration.id == group.id);
     let report = report.with_context(|| format!("{} has left {name}", observer.title(&member)))?;
+
     Ok(out.either(&json!({ "group": group, "report": report }), || {
         let leader = group.leader.map_or("none".into(), |leader| observer.title(&leader));
         let state = format!(
@@ -49,8 +51,10 @@ pub async fn run(observer: &Observer, name: &str, out: &Output) -> anyhow::Resul
                 detail("shown", &text, out)?;
             }
         }
+
         out.line("")?;
-        let rows = group.members.iter().map(|it| groups::member_cells(observer, group, it).into());
+        let rows =
+            group.members.iter().map(|member| groups::member_cells(observer, group, member).into());
         out.table(&groups::MEMBER_HEADING, rows.collect())
     })?)
 }
@@ -58,112 +62,142 @@ pub async fn run(observer: &Observer, name: &str, out: &Output) -> anyhow::Resul
 async fn node(observer: &Observer, peer: PeerId, out: &Output) -> anyhow::Result<()> {
     let report = observer.inspector().describe(peer).await;
     let report = report.with_context(|| format!("{} is not described", observer.title(&peer)))?;
+
     Ok(out.either(&report, || {
         out.parts(["node ".into(), Tone::Bold.of(peer)])?;
         out.line(format_args!("  mosaik {}, up for {}", report.version, time(report.uptime)))?;
         if let Some(health) = &report.health {
-            let reasons = Some(health.unready.join("; ")).filter(|it| !it.is_empty());
-            detail("ready", &reasons.map_or("yes".into(), |it| format!("no: {it}")), out)?;
+            let reasons = health.unready.join("; ");
+            let ready =
+                if reasons.is_empty() { "yes".to_owned() } else { format!("no: {reasons}") };
+            detail("ready", &ready, out)?;
         }
+
         let catalog = observer.network.discovery().catalog();
         if let Some(entry) = catalog.get(&peer) {
             let labels = entry.labels().iter().map(|(name, value)| format!("{name}={value}"));
             detail("labels", &list(labels), out)?;
             detail("addresses", &list(entry.address().ip_addrs()), out)?;
         }
+
         parts(observer, peer, &report, out)
     })?)
 }
 
 fn parts(observer: &Observer, peer: PeerId, report: &NodeReport, out: &Output) -> io::Result<()> {
-    let declaration = |verb: &str, it, state: &str, out: &Output| {
-        out.line("")?;
-        declaration(verb, it, state, out)
-    };
-    for it in &report.producers {
-        let state = if it.is_online { "online" } else { "offline" };
-        let sent = it.sent;
-        let count = it.subscriptions.len();
+    for producer in &report.producers {
+        let state = if producer.is_online { "online" } else { "offline" };
+        let sent = producer.sent;
+        let count = producer.subscriptions.len();
         let state = format!("{state}; sent: {sent}, subscriptions: {count}");
-        declaration("produces", &it.declaration, &state, out)?;
+        section("produces", &producer.declaration, &state, out)?;
     }
-    for it in &report.consumers {
-        let received = it.received;
-        let missed = it.missed;
-        let count = it.producers.len();
+
+    for consumer in &report.consumers {
+        let received = consumer.received;
+        let missed = consumer.missed;
+        let count = consumer.producers.len();
         let state = format!("received: {received}, missed: {missed}, producers: {count}");
-        declaration("consumes", &it.declaration, &state, out)?;
-        for (peer, reason) in &it.refusals {
+        section("consumes", &consumer.declaration, &state, out)?;
+        for (peer, reason) in &consumer.refusals {
             detail("refused", &format!("{}: {reason}", observer.title(peer)), out)?;
         }
     }
-    for it in &report.handlers {
-        let errors = it.errors.map(|count| format!(" ({count} with an error)")).unwrap_or_default();
+
+    for handler in &report.handlers {
+        let errors =
+            handler.errors.map(|count| format!(" ({count} with an error)")).unwrap_or_default();
         let state = format!(
             "served: {}{errors}, failed: {}, running: {}",
-            it.served, it.failed, it.inflight
+            handler.served, handler.failed, handler.inflight
         );
-        declaration("serves", &it.declaration, &state, out)?;
+        section("serves", &handler.declaration, &state, out)?;
     }
-    for it in &report.callers {
-        declaration("calls", &it.declaration, &format!("handlers: {}", it.handlers.len()), out)?;
+
+    for caller in &report.callers {
+        let state = format!("handlers: {}", caller.handlers.len());
+        section("calls", &caller.declaration, &state, out)?;
     }
-    for it in &report.members {
-        let state = if it.failure().is_some() {
-            "failed"
-        } else if it.is_online {
-            "online"
-        } else {
-            "offline"
-        };
-        let leader = it.leader.map_or("none".into(), |leader| observer.title(&leader));
-        let state =
-            format!("{state}; leader: {leader}, term: {}, index: {}", it.term, it.committed);
-        let verb = if it.is_observer { "observes" } else { "member of" };
-        declaration(&format!("{verb} {}", it.kind), &it.declaration, &state, out)?;
-        let unready = it.health.as_ref().and_then(|it| it.unready.as_deref());
-        match it.failure() {
-            Some(cause) => detail("cause", cause, out)?,
-            None => detail("not ready", unready.unwrap_or_default(), out)?,
-        }
-        fields(it, out)?;
-        if let Some(upgrade) = it.upgrade.as_ref().map(|it| UpgradeOverview::of(peer, it)) {
-            detail("agreed", &upgrade.agreed.to_string(), out)?;
-            detail("own", &list(upgrade.others.values()), out)?;
-            detail("held back", &observer.holds(&upgrade.holds), out)?;
-        }
-        if let Some(results) = &it.results {
-            detail("build", if it.fields.is_empty() { &results.build } else { "" }, out)?;
-            detail("results", &groups::remarks_on_results(results, it.is_online).join("; "), out)?;
-        }
-        detail(
-            "disk",
-            if it.has_storage_failed { "has failed; see the node's log" } else { "" },
-            out,
-        )?;
+
+    for member in &report.members {
+        membership(observer, peer, member, out)?;
     }
     Ok(())
 }
 
-fn fields(it: &MemberReport, out: &Output) -> io::Result<()> {
-    for field in &it.fields {
-        let columns = list(field.columns.iter().map(|it| format!("{}: {}", it.role, name(it))));
+/// Prints a node's part in one group.
+fn membership(
+    observer: &Observer,
+    peer: PeerId,
+    member: &MemberReport,
+    out: &Output,
+) -> io::Result<()> {
+    let state = if member.failure().is_some() {
+        "failed"
+    } else if member.is_online {
+        "online"
+    } else {
+        "offline"
+    };
+    let leader = member.leader.map_or("none".into(), |leader| observer.title(&leader));
+    let state =
+        format!("{state}; leader: {leader}, term: {}, index: {}", member.term, member.committed);
+    let verb = if member.is_observer { "observes" } else { "member of" };
+    section(&format!("{verb} {}", member.kind), &member.declaration, &state, out)?;
+
+    let unready = member.health.as_ref().and_then(|health| health.unready.as_deref());
+    match member.failure() {
+        Some(cause) => detail("cause", cause, out)?,
+        None => detail("not ready", unready.unwrap_or_default(), out)?,
+    }
+    fields(member, out)?;
+
+    if let Some(upgrade) = &member.upgrade {
+        let upgrade = UpgradeOverview::of(peer, upgrade);
+        detail("agreed", &upgrade.agreed.to_string(), out)?;
+        detail("own", &list(upgrade.others.values()), out)?;
+        detail("held back", &observer.holds(&upgrade.holds), out)?;
+    }
+
+    if let Some(results) = &member.results {
+        detail("build", if member.fields.is_empty() { &results.build } else { "" }, out)?;
+        detail("results", &groups::remarks_on_results(results, member.is_online).join("; "), out)?;
+    }
+
+    if member.has_storage_failed {
+        detail("disk", "has failed; see the node's log", out)?;
+    }
+    Ok(())
+}
+
+/// Prints a declaration after an empty line.
+fn section(verb: &str, declared: &Declaration, state: &str, out: &Output) -> io::Result<()> {
+    out.line("")?;
+    declaration(verb, declared, state, out)
+}
+
+fn fields(member: &MemberReport, out: &Output) -> io::Result<()> {
+    for field in &member.fields {
+        let columns =
+            list(field.columns.iter().map(|column| format!("{}: {}", column.role, name(column))));
         let role = if field.name.is_empty() { "entries" } else { &field.name };
         detail(role, &format!("{} of {} ({columns})", field.kind, field.len), out)?;
     }
-    definitions(it.fields.iter().flat_map(|field| &field.columns), out)?;
-    it.services.iter().try_for_each(|it| services(it, out))
+    definitions(member.fields.iter().flat_map(|field| &field.columns), out)?;
+    member.services.iter().try_for_each(|report| services(report, out))
 }
 
-fn services(it: &ServicesReport, out: &Output) -> io::Result<()> {
-    let requests = it.client_requests;
-    let keys = it.keys;
+fn services(report: &ServicesReport, out: &Output) -> io::Result<()> {
+    let requests = report.client_requests;
+    let keys = report.keys;
     detail("clients", &format!("requests: {requests}, keys of once: {keys}"), out)?;
-    for (name, due) in &it.timers {
+
+    for (name, due) in &report.timers {
         let due = due.map_or("no deadline".into(), |due| format!("due {due}"));
         detail("timer", &format!("{name}: {due}"), out)?;
     }
-    for OutboxReport { name, len, subscribers, lags, .. } in &it.outboxes {
+
+    for OutboxReport { name, len, subscribers, lags, .. } in &report.outboxes {
         let name = if name.is_empty() { String::new() } else { format!("{name}; ") };
         detail("outbox", &format!("{name}items: {len}, subscribers: {subscribers}"), out)?;
         lags.iter()
@@ -172,15 +206,17 @@ fn services(it: &ServicesReport, out: &Output) -> io::Result<()> {
     Ok(())
 }
 
-fn declaration(verb: &str, it: &Declaration, state: &str, out: &Output) -> io::Result<()> {
-    let id = Tone::Dim.of(format_args!(" {}", it.id.short()));
-    out.parts([format!("{verb} ").into(), Tone::Bold.of(it.name()), id])?;
+fn declaration(verb: &str, declared: &Declaration, state: &str, out: &Output) -> io::Result<()> {
+    let id = Tone::Dim.of(format_args!(" {}", declared.id.short()));
+    out.parts([format!("{verb} ").into(), Tone::Bold.of(declared.name()), id])?;
+
     detail("state", state, out)?;
-    detail("zone", it.zone.as_deref().unwrap_or_default(), out)?;
-    let options = it.options.iter().map(|(name, value)| format!("{name}: {value}"));
+    detail("zone", declared.zone.as_deref().unwrap_or_default(), out)?;
+    let options = declared.options.iter().map(|(name, value)| format!("{name}: {value}"));
     detail("options", &options.collect::<Vec<_>>().join("; "), out)?;
-    it.types.iter().try_for_each(|it| detail(&it.role, &name(it), out))?;
-    definitions(&it.types, out)
+
+    declared.types.iter().try_for_each(|report| detail(&report.role, &name(report), out))?;
+    definitions(&declared.types, out)
 }
 
 fn name(report: &TypeReport) -> String {
@@ -194,7 +230,7 @@ fn definitions<'a>(
     out: &Output,
 ) -> io::Result<()> {
     let mut seen = BTreeSet::new();
-    for schema in types.into_iter().filter_map(|it| it.schema.as_ref()) {
+    for schema in types.into_iter().filter_map(|report| report.schema.as_ref()) {
         for line in format!("{schema:#}").lines().skip(1) {
             if seen.insert(line.to_owned()) {
                 detail("", line, out)?;

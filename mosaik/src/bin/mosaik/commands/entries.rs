@@ -34,6 +34,7 @@ async fn open(
 ) -> anyhow::Result<(CollectionView, VersionedEntries)> {
     let group = select::collection(overview, &args.collection.name)?;
     let member = member_to_read(observer, group, out)?;
+
     let mut query = EntryQuery::default();
     query.key = args.key.as_deref().map(select::value).transpose()?;
     query.field = args.collection.field.clone();
@@ -48,7 +49,10 @@ fn member_to_read(
 ) -> anyhow::Result<PeerId> {
     let member = group.member_to_read().context("no member has responded")?;
     if !group.is_online
-        && group.members.iter().any(|it| it.peer == member && it.status != MemberStatus::Failed)
+        && group
+            .members
+            .iter()
+            .any(|other| other.peer == member && other.status != MemberStatus::Failed)
     {
         out.note(format_args!("it is offline; this is the copy of {}", observer.title(&member)));
     }
@@ -74,6 +78,7 @@ pub async fn read(
 pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
     let keys = GroupKeys::read(observer, &args.collection.keys, out)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
+
     if select::collection(&overview, &args.collection.name).is_err()
         && let Ok(group) = select::group(&overview, &args.collection.name)
     {
@@ -81,6 +86,7 @@ pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow:
             args.collection.field.is_none() && args.limit.is_none(),
             "--field and --limit are for collections; select a part of a group's state by its path"
         );
+
         let member = member_to_read(observer, group, out)?;
         let path = args.key.as_deref().unwrap_or_default();
         let read = async |key| {
@@ -88,10 +94,11 @@ pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow:
         };
         return Ok(writeln!(io::stdout(), "{}", keys.try_each(group, read).await?)?);
     }
+
     let (_, entries) = open(observer, &overview, args, &keys, out).await?;
     if let Some(key) = &args.key {
         ensure!(
-            entries.fields.iter().any(|it| !it.entries.is_empty()),
+            entries.fields.iter().any(|field| !field.entries.is_empty()),
             "there is no entry `{key}`"
         );
     }
@@ -102,6 +109,7 @@ pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyho
     let keys = GroupKeys::read(observer, &args.collection.keys, out)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
     let (mut view, _) = open(observer, &overview, args, &keys, out).await?;
+
     loop {
         let mut updates = view.watch().try_flatten_stream().boxed();
         while let Some(update) = updates.next().await {
@@ -115,6 +123,7 @@ pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyho
             }
         }
         drop(updates);
+
         view = loop {
             sleep(AGAIN).await;
             let overview = observer.overview(&observer.survey().await);
@@ -138,12 +147,14 @@ fn print(entries: &VersionedEntries, args: &EntryArgs, out: &Output) -> io::Resu
             let name = if field.name.is_empty() { &args.collection.name } else { &field.name };
             let about = Tone::Dim.of(format_args!(": {kind} of {len} at version {version}"));
             out.parts([Tone::Bold.of(name), about])?;
+
             let heading: Vec<&str> = field.columns.iter().map(String::as_str).collect();
             let rows = field.entries.iter().map(|row| row.iter().map(Styled::from).collect());
             if field.entries.is_empty() { Ok(()) } else { out.table(&heading, rows.collect()) }
         })
     })?;
-    let is_cut = entries.fields.iter().any(|it| (it.entries.len() as u64) < it.len);
+
+    let is_cut = entries.fields.iter().any(|field| (field.entries.len() as u64) < field.len);
     if is_cut && args.key.is_none() {
         out.note("entries beyond --limit or beyond 4 MiB are left out");
     }
@@ -155,12 +166,10 @@ fn print_change(change: &EntryChange, out: &Output) -> io::Result<()> {
         let field =
             if change.field.is_empty() { String::new() } else { format!("{}: ", change.field) };
         let version = Tone::Dim.of(format_args!("{}  ", change.version));
-        let entry = Some(format!(" {}", change.entry)).filter(|text| text != " {}");
-        out.parts([
-            version,
-            field.into(),
-            Tone::Bold.of(&change.change),
-            entry.unwrap_or_default().into(),
-        ])
+        let entry = match change.entry.to_string().as_str() {
+            "{}" => String::new(),
+            entry => format!(" {entry}"),
+        };
+        out.parts([version, field.into(), Tone::Bold.of(&change.change), entry.into()])
     })
 }

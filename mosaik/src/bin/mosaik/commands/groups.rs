@@ -8,12 +8,12 @@ use mosaik::{
     groups::{KeptResponses, ResultsReport},
     inspect::{
         GroupOverview, GroupStatus, InspectError, Inspector, MemberOverview, MemberRole,
-        MemberStatus, UpgradeOverview,
+        MemberStatus, Survey, UpgradeOverview,
     },
     network::CloseReason,
     primitives::ShortFmtExt,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{members, upgrade};
@@ -40,7 +40,7 @@ pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
 
 /// Returns a row for each member; the first also describes the group.
 fn rows(observer: &Observer, group: &GroupOverview) -> Vec<Vec<Styled>> {
-    let agreed = group.upgrade.as_ref().map(|it| &it.agreed);
+    let agreed = group.upgrade.as_ref().map(|upgrade| &upgrade.agreed);
     let mut about = vec![
         Tone::Bold.of(select::name(&group.id, &group.name)),
         Styled::from(&group.kind),
@@ -48,12 +48,15 @@ fn rows(observer: &Observer, group: &GroupOverview) -> Vec<Vec<Styled>> {
         status(group),
         group.term.into(),
         group.committed.into(),
-        group.state.map_or("-".into(), |it| {
-            if it.is_near_limit() { Tone::Warning } else { Tone::Plain }.of(size(it.bytes))
+        group.state.map_or("-".into(), |state| {
+            let tone = if state.is_near_limit() { Tone::Warning } else { Tone::Plain };
+            tone.of(size(state.bytes))
         }),
-        agreed.map_or("-".into(), |it| format!("{} ({})", it.number, it.types).into()),
+        agreed
+            .map_or("-".into(), |version| format!("{} ({})", version.number, version.types).into()),
         tolerance(group),
     ];
+
     let blank = vec![Styled::from(""); about.len()];
     let rows = group.members.iter().map(|member| {
         let mut row = std::mem::replace(&mut about, blank.clone());
@@ -90,20 +93,27 @@ pub fn member_cells(
     let role = if member.role == MemberRole::Leader { Tone::Bold } else { Tone::Plain };
     let lag = member.lag.map_or("-".to_owned(), |lag| lag.to_string());
     let results = group.results.get(&member.peer);
-    let build = results.filter(|_| !group.is_collection).map_or("", |it| &it.build);
+    let build = match results {
+        Some(results) if !group.is_collection => results.build.as_str(),
+        _ => "",
+    };
+
     let tone = match member.status {
-        _ if results.is_some_and(|it| it.problem.is_some()) => Tone::Bad,
+        _ if results.is_some_and(|results| results.problem.is_some()) => Tone::Bad,
         MemberStatus::Online if group.is_unconfirmed(&member.peer) => Tone::Warning,
         MemberStatus::Online => Tone::Plain,
         MemberStatus::Offline | MemberStatus::Unknown => Tone::Warning,
         _ => Tone::Bad,
     };
-    let reason = group.reasons.get(&member.peer).map(|it| format!(": {it}")).unwrap_or_default();
-    let upgrade = group.upgrade.as_ref().map(|it| part_in_upgrade(it, member.peer));
+
+    let reason =
+        group.reasons.get(&member.peer).map(|reason| format!(": {reason}")).unwrap_or_default();
+    let upgrade = group.upgrade.as_ref().map(|upgrade| part_in_upgrade(upgrade, member.peer));
     let mut status = vec![format!("{}{reason}{}", member.status, upgrade.unwrap_or_default())];
     let is_online = member.status == MemberStatus::Online;
-    status.extend(results.into_iter().flat_map(|it| remarks_on_results(it, is_online)));
+    status.extend(results.into_iter().flat_map(|results| remarks_on_results(results, is_online)));
     let status = tone.of(status.join("; "));
+
     [observer.title(&member.peer).into(), role.of(member.role), lag.into(), build.into(), status]
 }
 
@@ -121,8 +131,9 @@ pub fn remarks_on_results(results: &ResultsReport, is_online: bool) -> Vec<Strin
 
 /// Returns the end of a member's status: its version if that is not the agreed one, and its holds.
 fn part_in_upgrade(upgrade: &UpgradeOverview, member: PeerId) -> String {
-    let own = upgrade.others.get(&member).map(|it| format!("; has {it}")).unwrap_or_default();
-    match list(upgrade.holds.iter().filter(|it| it.peer == member).map(|it| it.text)) {
+    let own =
+        upgrade.others.get(&member).map(|version| format!("; has {version}")).unwrap_or_default();
+    match list(upgrade.holds.iter().filter(|hold| hold.peer == member).map(|hold| hold.text)) {
         holds if holds.is_empty() => own,
         holds => format!("{own}; holds the switch back: {holds}"),
     }
@@ -141,163 +152,223 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     | RaiseTokens { group: args, .. }
     | Resume(args)
     | Scrub { group: args, .. }) = &change;
+
     let keys = GroupKeys::read(observer, &args.keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::group(&overview, &args.group)?;
-    let name = select::name(&group.id, &group.name);
-    let inspector = observer.inspector();
     keys.of(group)?;
-    let (value, text) = match &change {
-        StepDown(_) => {
-            let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
-            let step_down =
-                async |key| inspector.step_down(leader, group.id, &GroupKey::new(key)).await;
-            let done = keys.try_each(group, step_down).await;
-            done.with_context(|| format!("the leader of {name} has not stepped down"))?;
-            let next = timeout(observer.timeout, successor(inspector, leader, group.id)).await.ok();
-            let title = next.map_or("another voter".to_owned(), |next| observer.title(&next));
-            let text =
-                format!("{} has stepped down; {title} leads {name}", observer.title(&leader));
-            (json!({ "group": group.id, "previous": leader, "leader": next }), text)
-        }
-        Evict { peer, .. } => {
-            let members = group.members.iter().map(|member| member.peer);
-            // Only the leader knows the former members.
-            let peer = select::member_among(observer, &survey, "member", peer, members)
-                .or_else(|unknown| peer.parse().or(Err(unknown)))?;
-            let mut text = members::evict(observer, group, &keys, peer).await?;
-            if group.members.iter().all(|member| member.peer != peer) {
-                text += ". It was a former member, which scrubs no longer name: erase its disk";
-            }
-            (json!({ "group": group.id, "evicted": peer }), text)
-        }
-        Recover(_) => {
-            ensure!(!group.is_closed(), "{name} has a quorum, and is closed; see `mosaik doctor`");
-            // A majority that is only slow to reach must not be taken for dead.
-            let (patient, foreign) =
-                tokio::join!(observer.survey_patiently(), foreign_nodes(observer));
-            let patient = observer.overview(&patient);
-            let is_online = patient.groups.iter().any(|it| it.id == group.id && it.is_online);
-            ensure!(!is_online, "{name} has a quorum, and needs no recovery");
-            ensure!(
-                foreign.is_empty(),
-                "{name} may still run at {}, under another secret: give all nodes the same \
-                 --rotated-secrets. If that is another network, take it out of --bootstrap",
-                list(foreign)
-            );
-            let member = select::operated_member(observer, &survey, group, None)?;
-            out.confirm(risk_of_recovery(observer, group)).await?;
-            let recover =
-                async |key| inspector.recover(member, group.id, &GroupKey::new(key)).await;
-            let done = keys.try_each(group, recover).await;
-            done.with_context(|| format!("{name} is not recovered"))?;
-            let text = format!("{name} is recovered, and online at {}", observer.title(&member));
-            (json!({ "group": group.id, "member": member }), text)
-        }
-        Scrub { forget_keys, .. } => {
-            let member = select::operated_member(observer, &survey, group, None)?;
-            let kept = if *forget_keys { KeptResponses::Forget } else { KeptResponses::Keep };
-            out.confirm(format_args!(
-                "this erases the past of {name}, and its members' damaged logs"
-            ))
-            .await?;
-            let scrub =
-                async |key| inspector.scrub(member, group.id, &GroupKey::new(key), kept).await;
-            let report = keys
-                .try_each(group, scrub)
-                .await
-                .with_context(|| format!("{name} is not scrubbed"))?;
-            out.either(&report, || {
-                out.line(format_args!("{name} is scrubbed on {} members", report.scrubbed.len()))
-            })?;
-            if !forget_keys {
-                out.note("the responses that `once` keeps are not erased; --forget-keys does that");
-            }
-            let pending = list(
-                report
-                    .pending
-                    .iter()
-                    .map(|(peer, why)| format!("{} ({why})", observer.title(peer))),
-            );
-            ensure!(pending.is_empty(), "these members scrub as soon as they can: {pending}");
-            return Ok(());
-        }
-        Resume(_) => {
-            let member = select::operated_member(observer, &survey, group, None)?;
-            let is_frozen = select::report(&survey, &member, group)
-                .is_some_and(|it| it.declaration.options.contains_key("frozen"));
-            ensure!(is_frozen, "{name} is not frozen");
-            out.confirm(format_args!("{name} accepts writes again, which its final backup lacks"))
-                .await?;
-            let resume = async |key| {
-                inspector.set_frozen(member, group.id, &GroupKey::new(key), false).await
-            };
-            keys.try_each(group, resume)
-                .await
-                .with_context(|| format!("{name} may still be frozen"))?;
-            (json!({ "group": group.id }), format!("{name} accepts commands again"))
-        }
-        Upgrade(_) => upgrade::run(observer, &survey, group, &keys, out).await?,
-        ResetTime(_) => {
-            let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
-            let report = select::report(&survey, &leader, group);
-            let report =
-                report.with_context(|| format!("the leader of {name} has not reported"))?;
-            let seconds = report.time.as_ref().and_then(|it| it.ahead).with_context(|| {
-                format!("the time of {name} is not ahead of its clocks; if those are wrong, correct them first")
-            })?;
-            out.confirm(format_args!("the timestamps of {name} go back by {seconds} s. Make sure that the clocks are right")).await?;
-            let reset =
-                async |key| inspector.reset_time(leader, group.id, &GroupKey::new(key)).await;
-            let done = keys.try_each(group, reset).await;
-            done.with_context(|| format!("the time of {name} is not reset"))?;
-            let text =
-                format!("the time of {name} has gone back by {seconds} s; make a new backup");
-            (json!({ "group": group.id, "seconds": seconds }), text)
-        }
-        RaiseTokens { above, .. } => {
-            let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
-            out.confirm(format_args!("the leases, `once` keys and items of {name} may expire as they did when its time went ahead")).await?;
 
-            let raise = async |key| {
-                inspector.raise_tokens(leader, group.id, &GroupKey::new(key), *above).await
-            };
-            let done = keys.try_each(group, raise).await;
-            done.with_context(|| format!("the tokens of {name} are not raised"))?;
-            let text = format!(
-                "{name} gives out tokens and offsets above {above}; restart any holders of its locks"
-            );
-            (json!({ "group": group.id, "above": above }), text)
-        }
-        Accept(_) => {
-            let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
-            let title = observer.title(&leader);
-            ensure!(
-                select::report(&survey, &leader, group).is_some(),
-                "{title} leads {name}, and has not reported"
-            );
-            ensure!(group.is_closed(), "{name} is not closed, and has no results to accept");
-            out.confirm(format_args!(
-                "{name} goes on with the results of {title}, which replace acknowledged ones. To \
-                keep those, run the previous program instead, and give it time to stop"
-            ))
-            .await?;
-            let accept =
-                async |key| inspector.accept_results(leader, group.id, &GroupKey::new(key)).await;
-            let done = keys.try_each(group, accept).await;
-            done.with_context(|| format!("{name} has not opened"))?;
-            let text = format!("{name} is open, with the results of {title}");
-            (json!({ "group": group.id, "leader": leader }), text)
-        }
+    let name = select::name(&group.id, &group.name);
+    let run = ChangeRun { observer, survey: &survey, group, name, keys: &keys, out };
+    let (value, text) = match &change {
+        StepDown(_) => run.step_down().await?,
+        Evict { peer, .. } => run.evict(peer).await?,
+        Recover(_) => run.recover().await?,
+        Scrub { forget_keys, .. } => return run.scrub(*forget_keys).await,
+        Resume(_) => run.resume().await?,
+        Upgrade(_) => upgrade::run(observer, &survey, group, &keys, out).await?,
+        ResetTime(_) => run.reset_time().await?,
+        RaiseTokens { above, .. } => run.raise_tokens(*above).await?,
+        Accept(_) => run.accept().await?,
     };
     Ok(out.either(&value, || out.line(text))?)
 }
 
+/// The parts that the commands which change a group share. Most return their result as JSON and
+/// as text.
+struct ChangeRun<'a> {
+    observer: &'a Observer,
+    survey: &'a Survey,
+    group: &'a GroupOverview,
+    name: String,
+    keys: &'a GroupKeys,
+    out: &'a Output,
+}
+
+impl ChangeRun<'_> {
+    fn leader(&self) -> anyhow::Result<PeerId> {
+        self.group.leader.with_context(|| format!("{} has no leader to ask", self.name))
+    }
+
+    async fn step_down(&self) -> anyhow::Result<(Value, String)> {
+        let &Self { observer, group, ref name, keys, .. } = self;
+        let leader = self.leader()?;
+
+        let inspector = observer.inspector();
+        let step_down =
+            async |key| inspector.step_down(leader, group.id, &GroupKey::new(key)).await;
+        let done = keys.try_each(group, step_down).await;
+        done.with_context(|| format!("the leader of {name} has not stepped down"))?;
+
+        let next = timeout(observer.timeout, successor(inspector, leader, group.id)).await.ok();
+        let title = next.map_or("another voter".to_owned(), |next| observer.title(&next));
+        let text = format!("{} has stepped down; {title} leads {name}", observer.title(&leader));
+        Ok((json!({ "group": group.id, "previous": leader, "leader": next }), text))
+    }
+
+    async fn evict(&self, peer: &str) -> anyhow::Result<(Value, String)> {
+        let &Self { observer, survey, group, keys, .. } = self;
+        let members = group.members.iter().map(|member| member.peer);
+        // Only the leader knows the former members.
+        let peer = select::member_among(observer, survey, "member", peer, members)
+            .or_else(|unknown| peer.parse().or(Err(unknown)))?;
+
+        let mut text = members::evict(observer, group, keys, peer).await?;
+        if group.members.iter().all(|member| member.peer != peer) {
+            text += ". It was a former member, which scrubs no longer name: erase its disk";
+        }
+        Ok((json!({ "group": group.id, "evicted": peer }), text))
+    }
+
+    async fn recover(&self) -> anyhow::Result<(Value, String)> {
+        let &Self { observer, survey, group, ref name, keys, out } = self;
+        ensure!(!group.is_closed(), "{name} has a quorum, and is closed; see `mosaik doctor`");
+
+        // A majority that is only slow to reach must not be taken for dead.
+        let (patient, foreign) = tokio::join!(observer.survey_patiently(), foreign_nodes(observer));
+        let patient = observer.overview(&patient);
+        let is_online = patient.groups.iter().any(|other| other.id == group.id && other.is_online);
+        ensure!(!is_online, "{name} has a quorum, and needs no recovery");
+        ensure!(
+            foreign.is_empty(),
+            "{name} may still run at {}, under another secret: give all nodes the same \
+             --rotated-secrets. If that is another network, take it out of --bootstrap",
+            list(foreign)
+        );
+
+        let member = select::operated_member(observer, survey, group, None)?;
+        out.confirm(risk_of_recovery(observer, group)).await?;
+
+        let inspector = observer.inspector();
+        let recover = async |key| inspector.recover(member, group.id, &GroupKey::new(key)).await;
+        let done = keys.try_each(group, recover).await;
+        done.with_context(|| format!("{name} is not recovered"))?;
+
+        let text = format!("{name} is recovered, and online at {}", observer.title(&member));
+        Ok((json!({ "group": group.id, "member": member }), text))
+    }
+
+    /// Prints its result itself, since it then fails if a member has yet to scrub.
+    async fn scrub(&self, forget_keys: bool) -> anyhow::Result<()> {
+        let &Self { observer, survey, group, ref name, keys, out } = self;
+        let member = select::operated_member(observer, survey, group, None)?;
+        out.confirm(format_args!("this erases the past of {name}, and its members' damaged logs"))
+            .await?;
+
+        let inspector = observer.inspector();
+        let kept = if forget_keys { KeptResponses::Forget } else { KeptResponses::Keep };
+        let scrub = async |key| inspector.scrub(member, group.id, &GroupKey::new(key), kept).await;
+        let report =
+            keys.try_each(group, scrub).await.with_context(|| format!("{name} is not scrubbed"))?;
+
+        out.either(&report, || {
+            out.line(format_args!("{name} is scrubbed on {} members", report.scrubbed.len()))
+        })?;
+        if !forget_keys {
+            out.note("the responses that `once` keeps are not erased; --forget-keys does that");
+        }
+
+        let pending = list(
+            report.pending.iter().map(|(peer, why)| format!("{} ({why})", observer.title(peer))),
+        );
+        ensure!(pending.is_empty(), "these members scrub as soon as they can: {pending}");
+        Ok(())
+    }
+
+    async fn resume(&self) -> anyhow::Result<(Value, String)> {
+        let &Self { observer, survey, group, ref name, keys, out } = self;
+        let member = select::operated_member(observer, survey, group, None)?;
+        let is_frozen = select::report(survey, &member, group)
+            .is_some_and(|report| report.declaration.options.contains_key("frozen"));
+        ensure!(is_frozen, "{name} is not frozen");
+        out.confirm(format_args!("{name} accepts writes again, which its final backup lacks"))
+            .await?;
+
+        let inspector = observer.inspector();
+        let resume =
+            async |key| inspector.set_frozen(member, group.id, &GroupKey::new(key), false).await;
+        let done = keys.try_each(group, resume).await;
+        done.with_context(|| format!("{name} may still be frozen"))?;
+
+        Ok((json!({ "group": group.id }), format!("{name} accepts commands again")))
+    }
+
+    async fn reset_time(&self) -> anyhow::Result<(Value, String)> {
+        let &Self { observer, survey, group, ref name, keys, out } = self;
+        let leader = self.leader()?;
+        let report = select::report(survey, &leader, group);
+        let report = report.with_context(|| format!("the leader of {name} has not reported"))?;
+        let seconds = report.time.as_ref().and_then(|time| time.ahead).with_context(|| {
+format!("the time of {name} is not ahead of its clocks; if those are wrong, correct them first")
+})?;
+        out.confirm(format_args!(
+            "the timestamps of {name} go back by {seconds} s. Make sure that the clocks are right"
+        ))
+        .await?;
+
+        let inspector = observer.inspector();
+        let reset = async |key| inspector.reset_time(leader, group.id, &GroupKey::new(key)).await;
+        let done = keys.try_each(group, reset).await;
+        done.with_context(|| format!("the time of {name} is not reset"))?;
+
+        let text = format!("the time of {name} has gone back by {seconds} s; make a new backup");
+        Ok((json!({ "group": group.id, "seconds": seconds }), text))
+    }
+
+    async fn raise_tokens(&self, above: u64) -> anyhow::Result<(Value, String)> {
+        let &Self { observer, group, ref name, keys, out, .. } = self;
+        let leader = self.leader()?;
+        out.confirm(format_args!(
+            "the leases, `once` keys and items of {name} may expire as they did when its time \
+             went ahead"
+        ))
+        .await?;
+
+        let inspector = observer.inspector();
+        let raise =
+            async |key| inspector.raise_tokens(leader, group.id, &GroupKey::new(key), above).await;
+        let done = keys.try_each(group, raise).await;
+        done.with_context(|| format!("the tokens of {name} are not raised"))?;
+
+        let text = format!(
+            "{name} gives out tokens and offsets above {above}; restart any holders of its locks"
+        );
+        Ok((json!({ "group": group.id, "above": above }), text))
+    }
+
+    async fn accept(&self) -> anyhow::Result<(Value, String)> {
+        let &Self { observer, survey, group, ref name, keys, out } = self;
+        let leader = self.leader()?;
+        let title = observer.title(&leader);
+        ensure!(
+            select::report(survey, &leader, group).is_some(),
+            "{title} leads {name}, and has not reported"
+        );
+        ensure!(group.is_closed(), "{name} is not closed, and has no results to accept");
+        out.confirm(format_args!(
+            "{name} goes on with the results of {title}, which replace acknowledged ones. To \
+             keep those, run the previous program instead, and give it time to stop"
+        ))
+        .await?;
+
+        let inspector = observer.inspector();
+        let accept =
+            async |key| inspector.accept_results(leader, group.id, &GroupKey::new(key)).await;
+        let done = keys.try_each(group, accept).await;
+        done.with_context(|| format!("{name} has not opened"))?;
+
+        let text = format!("{name} is open, with the results of {title}");
+        Ok((json!({ "group": group.id, "leader": leader }), text))
+    }
+}
+
 fn risk_of_recovery(observer: &Observer, group: &GroupOverview) -> String {
-    let missing =
-        group.members.iter().filter(|it| it.role.votes() && it.status != MemberStatus::Offline);
-    let missing = list(missing.map(|it| observer.title(&it.peer)));
+    let missing = group
+        .members
+        .iter()
+        .filter(|member| member.role.votes() && member.status != MemberStatus::Offline);
+    let missing = list(missing.map(|member| observer.title(&member.peer)));
     format!(
         "{} goes on without {}, and loses the writes that only they hold. If they still run, the \
         writes of one side are lost later",
@@ -309,9 +380,12 @@ fn risk_of_recovery(observer: &Observer, group: &GroupOverview) -> String {
 /// Waits until a leader that has stepped down knows the result of the election.
 async fn successor(inspector: &Inspector, previous: PeerId, group: GroupId) -> PeerId {
     loop {
-        let members = inspector.status(previous).await.map(|it| it.members).unwrap_or_default();
-        let member = members.iter().find(|it| it.declaration.id == group);
-        if let Some(leader) = member.and_then(|it| it.leader).filter(|it| *it != previous) {
+        let members =
+            inspector.status(previous).await.map(|report| report.members).unwrap_or_default();
+        let member = members.iter().find(|member| member.declaration.id == group);
+        if let Some(leader) = member.and_then(|member| member.leader)
+            && leader != previous
+        {
             return leader;
         }
         sleep(Duration::from_millis(50)).await;
@@ -320,12 +394,10 @@ async fn successor(inspector: &Inspector, previous: PeerId, group: GroupId) -> P
 
 /// Returns the bootstrap nodes that respond with another network name or secret.
 async fn foreign_nodes(observer: &Observer) -> Vec<String> {
-    let is_foreign = |error: &anyhow::Error| {
-        matches!(
-            error.downcast_ref(),
-            Some(InspectError::NotAdmitted(CloseReason::DifferentNetwork))
-        )
-    };
     let pings = observer.ping_bootstrap().await.into_iter();
     pings.filter(|(_, pong)| pong.as_ref().is_err_and(is_foreign)).map(|(node, _)| node).collect()
+}
+
+fn is_foreign(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(InspectError::NotAdmitted(CloseReason::DifferentNetwork)))
 }

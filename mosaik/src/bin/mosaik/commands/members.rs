@@ -20,12 +20,11 @@ use crate::{
 
 /// Returns the groups in which a peer takes part, with that part.
 fn groups_of(overview: &Overview, peer: PeerId) -> Vec<(&GroupOverview, &MemberOverview)> {
-    let part = |group| Some((group, member(group, peer)?));
-    overview.groups.iter().filter_map(part).collect()
+    overview.groups.iter().filter_map(|group| Some((group, member(group, peer)?))).collect()
 }
 
 fn member(group: &GroupOverview, peer: PeerId) -> Option<&MemberOverview> {
-    group.members.iter().find(|it| it.peer == peer)
+    group.members.iter().find(|member| member.peer == peer)
 }
 
 /// Has the leader of a group evict a member.
@@ -37,6 +36,7 @@ pub async fn evict(
 ) -> anyhow::Result<String> {
     let name = select::name(&group.id, &group.name);
     let title = observer.title(&peer);
+
     let evicting = async {
         ensure!(group.reported_by.is_some(), "no member has reported");
         let leader = group.leader.context(
@@ -47,6 +47,7 @@ pub async fn evict(
         };
         keys.try_each(group, evict).await
     };
+
     evicting.await.with_context(|| format!("{title} was not evicted from {name}"))?;
     Ok(format!("{title} was evicted from {name}"))
 }
@@ -62,23 +63,26 @@ pub async fn remove(
     let overview = observer.overview_with_notes(&survey, out);
     let peer = select::peer_or_member(observer, &survey, peer)?;
     let title = observer.title(&peer);
+
     let mut groups = groups_of(&overview, peer);
-    groups.retain(|(_, it)| {
-        !matches!(it.role, MemberRole::Joining | MemberRole::Evicted | MemberRole::None)
+    groups.retain(|(_, member)| {
+        !matches!(member.role, MemberRole::Joining | MemberRole::Evicted | MemberRole::None)
     });
     if groups.is_empty() {
         return Ok(
             out.either(&json!([]), || out.line(format_args!("{title} is a member of no group")))?
         );
     }
+
     for (group, _) in groups.iter().filter(|(group, _)| group.reported_by.is_some()) {
         keys.of(group)?;
     }
-    if groups.iter().any(|(_, it)| it.status != MemberStatus::Unreachable) {
+    if groups.iter().any(|(_, member)| member.status != MemberStatus::Unreachable) {
         out.note(format_args!("{title} still runs, and joins again unless it is stopped"));
     }
-    let names = list(groups.iter().map(|(it, _)| select::name(&it.id, &it.name)));
+    let names = list(groups.iter().map(|(group, _)| select::name(&group.id, &group.name)));
     out.confirm(format_args!("this removes {title} from {names}, and gives up its copies")).await?;
+
     let mut evicted = Vec::new();
     for (group, _) in &groups {
         match evict(observer, group, &keys, peer).await {
@@ -91,6 +95,7 @@ pub async fn remove(
             Err(error) => out.error(&error),
         }
     }
+
     out.either(&evicted, || Ok(()))?;
     let left = groups.len() - evicted.len();
     ensure!(left == 0, "{title} is still in {left} of its {} groups", groups.len());
@@ -103,11 +108,13 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
     let peer = select::peer(observer, peer)
         .await
         .or_else(|_| select::peer_or_member(observer, &survey, peer))?;
+
     // It may be cut off from the others, and hold writes that they lack.
-    if survey.response(&peer).is_some_and(|it| it.is_err()) {
+    if survey.response(&peer).is_some_and(|response| response.is_err()) {
         survey.refresh(observer.inspector(), vec![peer], observer.timeout).await;
     }
     let overview = observer.overview_with_notes(&survey, out);
+
     let mut rows = Vec::new();
     let mut values = Vec::new();
     let mut may_stop = true;
@@ -123,6 +130,7 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
         );
         may_stop &= keeps_quorum;
     }
+
     out.either(&json!({ "peer": peer, "may_stop": may_stop, "groups": values }), || {
         out.table(&[], rows)?;
         let verdict = if may_stop { "may stop" } else { "must not stop now" };
@@ -146,30 +154,34 @@ fn without(
         MemberStatus::Failed | MemberStatus::Refused | MemberStatus::Unreachable
     );
     let own = select::report(survey, &member.peer, group);
+
     if !member.role.votes() {
         let votes_elsewhere =
-            own.is_some_and(|it| it.is_online && it.voters.contains(&member.peer));
+            own.is_some_and(|own| own.is_online && own.voters.contains(&member.peer));
         ensure!(member.role != MemberRole::Joining || !votes_elsewhere, "the group is split");
         // A recovery would go on from the longest log, which may be this one.
-        let is_observer = own.is_some_and(|it| it.is_observer);
+        let is_observer = own.is_some_and(|own| own.is_observer);
         ensure!(group.is_online || !has_copy || is_observer, "it has no quorum now");
         return Ok("the node does not vote".into());
     }
+
     ensure!(group.is_online, "it has no quorum now");
-    let others = || {
-        group
-            .members
-            .iter()
-            .filter(|it| it.peer != member.peer && it.status == MemberStatus::Online)
-    };
-    let is_ready = |peer| overview.peers.iter().any(|it| it.id == peer && it.unready.is_empty());
-    let online = others().filter(|it| it.role.votes() && is_ready(it.peer)).count();
+    let is_ready =
+        |peer| overview.peers.iter().any(|other| other.id == peer && other.unready.is_empty());
+    let online = group
+        .members
+        .iter()
+        .filter(|other| other.peer != member.peer && other.status == MemberStatus::Online)
+        .filter(|other| other.role.votes() && is_ready(other.peer))
+        .count();
+
     let option = |name| report.declaration.options.get(name).map_or("", String::as_str);
     // Such a member takes its vote along when it leaves. Others still count when they are gone.
     let leaves = option("storage") == "memory"
         && option("quorum").starts_with("elastic")
         && member.status == MemberStatus::Online;
     let votes = group.votes.saturating_sub(usize::from(leaves));
+
     let text = format!("{online} of {votes} voters stay online, and it needs {}", majority(votes));
     match votes {
         _ if online >= majority(votes) => Ok(text),

@@ -41,6 +41,7 @@ pub async fn run(
 ) -> anyhow::Result<ExitCode> {
     let _consoles = settings.console(&observer.network)?;
     observer.join().await?;
+
     let done = match command {
         Subcommand::Status => return status::run(observer, out).await,
         Subcommand::MayStop { peer } => return members::may_stop(observer, &peer, out).await,

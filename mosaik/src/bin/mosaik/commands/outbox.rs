@@ -51,6 +51,7 @@ pub async fn tap(
     let outbox = select::outbox(group, args.field.as_deref())?;
     let keys = GroupKeys::read(observer, &args.keys, out)?;
     let mut tap = OutboxTap { observer, out, keys, outbox, position: args.after, left: count };
+
     let mut noted = None;
     let mut ended = tap.follow(survey, group).await?;
     while let Some(error) = ended {
@@ -58,12 +59,14 @@ pub async fn tap(
         if noted.replace(tap.position) != Some(tap.position) {
             out.note(format_args!("the tap has ended ({error}); trying the other members"));
         }
+
         sleep(RETRY_PAUSE).await;
         let survey = observer.survey().await;
         let overview = observer.overview_with_notes(&survey, out);
-        let now = overview.groups.iter().find(|it| it.id == group.id && it.is_online);
+        let now = overview.groups.iter().find(|other| other.id == group.id && other.is_online);
         ended = match now {
-            Some(group) => match tap.follow(&survey, group).await.map_err(|it| it.downcast()) {
+            Some(group) => match tap.follow(&survey, group).await.map_err(|error| error.downcast())
+            {
                 Ok(ended) => ended,
                 Err(Ok(refusal)) => Some(refusal),
                 Err(Err(other)) => return Err(other),
@@ -89,6 +92,7 @@ impl OutboxTap<'_> {
             inspector.tap_outbox(member, group.id, &GroupKey::new(key), outbox, after).await
         };
         let mut batches = self.keys.try_each(group, open).await?;
+
         while self.left > 0 {
             let batch = match batches.next().await.unwrap_or(Err(InspectError::Timeout)) {
                 Ok(batch) => batch,
@@ -97,11 +101,12 @@ impl OutboxTap<'_> {
             if batch.lost > 0 {
                 self.out.note(format_args!("{} items were trimmed before this", batch.lost));
             }
+
             self.position = Some(batch.after);
-            for (offset, value) in
-                batch.items.iter().take(usize::try_from(self.left).unwrap_or(usize::MAX))
-            {
-                (self.position, self.left) = (Some(*offset), self.left - 1);
+            let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
+            for (offset, value) in batch.items.iter().take(wanted) {
+                self.position = Some(*offset);
+                self.left -= 1;
                 let text =
                     || self.out.parts([Tone::Dim.of(format_args!("{offset}  ")), value.into()]);
                 self.out.either(&OutboxItem { offset: offset.to_string(), value }, text)?;

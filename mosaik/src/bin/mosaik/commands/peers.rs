@@ -23,9 +23,11 @@ const CONCURRENT_PINGS: usize = 32;
 pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
     let survey = observer.survey().await;
     let peers = observer.overview(&survey).peers;
+
     let rows = peers.iter().map(|peer| {
         let report = survey.response(&peer.id).and_then(Result::ok);
-        let count = |count: fn(&_) -> usize| report.map_or("-".into(), |it| count(it).to_string());
+        let count =
+            |count: fn(&_) -> usize| report.map_or("-".into(), |report| count(report).to_string());
         let labels = peer.labels.iter().map(|(name, value)| format!("{name}={value}"));
         vec![
             Tone::Bold.of(peer.id.short()),
@@ -43,6 +45,7 @@ pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
             },
         ]
     });
+
     let heading =
         ["peer", "up", "rtt", "produces", "consumes", "serves", "groups", "labels", "address"];
     Ok(out.either(&peers, || out.table(&heading, rows.collect()))?)
@@ -80,6 +83,7 @@ pub async fn ping(
         None => observer.peers(),
     };
     let outcomes = pongs_of_all(observer, peers, count).await;
+
     let mut rows = Vec::<Vec<Styled>>::new();
     let mut values = Vec::new();
     for (peer, outcome) in &outcomes {
@@ -90,6 +94,7 @@ pub async fn ping(
                 let [min, median, max] = rtts.map(|rtt: Duration| rtt.as_secs_f64() * 1000.0);
                 // The fastest round trip bounds the error of the offset best.
                 let offset = pongs[0].clock_offset_ms;
+
                 let cells = rtts.map(time).into_iter().chain([format!("{offset:+} ms")]);
                 rows.push([title].into_iter().chain(cells.map(Into::into)).collect());
                 let rtt = json!({ "min": min, "median": median, "max": max });
@@ -102,6 +107,7 @@ pub async fn ping(
             }
         }
     }
+
     out.either(&values, || out.table(&["peer", "min", "median", "max", "clock"], rows))?;
     let silent = outcomes.iter().filter(|(_, outcome)| outcome.is_err()).count();
     ensure!(silent == 0, "no response from {silent} of {} peers", outcomes.len());

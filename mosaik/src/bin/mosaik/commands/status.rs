@@ -1,6 +1,6 @@
 //! `status`.
 
-use std::process::ExitCode;
+use std::{io, process::ExitCode};
 
 use anyhow::ensure;
 use mosaik::inspect::{GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus};
@@ -10,7 +10,7 @@ use super::groups;
 use crate::{
     doctor::{self, Severity},
     observer::{Observer, is_command},
-    output::{Output, Tone},
+    output::{Output, Styled, Tone},
     select,
 };
 
@@ -24,12 +24,14 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     let survey = observer.survey().await;
     let mut overview = observer.overview_with_notes(&survey, out);
     overview.peers.retain(|peer| !is_command(peer, &survey));
-    let responding = overview.peers.iter().filter(|it| it.has_reported).count();
+
+    let responding = overview.peers.iter().filter(|peer| peer.has_reported).count();
     ensure!(responding > 0, "no node has reported");
-    let unready = overview.peers.iter().filter(|it| !it.unready.is_empty()).count();
+    let unready = overview.peers.iter().filter(|peer| !peer.unready.is_empty()).count();
+
     let mut findings = doctor::health(observer, &survey);
-    findings.sort_by_key(|it| std::cmp::Reverse(it.status));
-    let has_problem = findings.iter().any(|it| it.status == Severity::Problem);
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.status));
+    let has_problem = findings.iter().any(|finding| finding.status == Severity::Problem);
     let (verdict, tone, code) = if has_problem {
         ("broken", Tone::Bad, ExitCode::FAILURE)
     } else if unready > 0 || overview.groups.iter().any(lacks_member) {
@@ -37,11 +39,13 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     } else {
         ("healthy", Tone::Good, ExitCode::SUCCESS)
     };
+
     let mut all: Vec<_> = overview.groups.iter().collect();
-    all.sort_by_key(|it| {
-        (it.status == GroupStatus::Online, !lacks_member(it), it.tolerated_failures)
+    all.sort_by_key(|group| {
+        (group.status == GroupStatus::Online, !lacks_member(group), group.tolerated_failures)
     });
-    let online = all.iter().filter(|it| it.status == GroupStatus::Online).count();
+    let online = all.iter().filter(|group| group.status == GroupStatus::Online).count();
+
     let value =
         json!({ "status": verdict, "peers": overview.peers, "groups": all, "findings": findings });
     out.either(&value, || {
@@ -57,33 +61,45 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
             tone.of(verdict),
             counts.into(),
         ])?;
-        let rows = all.iter().take(MAX_GROUPS).map(|group| {
-            let is_up = |it: &&MemberOverview| it.role.votes() && it.status == MemberStatus::Online;
-            vec![
-                Tone::Bold.of(select::name(&group.id, &group.name)),
-                groups::status(group),
-                group.leader.map_or("-".into(), |it| observer.title(&it)).into(),
-                format!("{} of {}", group.members.iter().filter(is_up).count(), group.votes).into(),
-                groups::tolerance(group),
-            ]
-        });
+
         if count > 0 {
+            let rows = all.iter().take(MAX_GROUPS).map(|group| row(observer, group));
             out.table(&["group", "state", "leader", "voters online", "tolerates"], rows.collect())?;
         }
-        let rest = |more: usize, command| match more {
-            0 => Ok(()),
-            _ => out.line(Tone::Dim.of(format_args!("and {more} more: see `mosaik {command}`"))),
-        };
-        rest(count.saturating_sub(MAX_GROUPS), "groups")?;
-        findings.iter().take(MAX_FINDINGS).try_for_each(|it| doctor::print(it, out))?;
-        rest(findings.len().saturating_sub(MAX_FINDINGS), "doctor")
+        print_rest(count.saturating_sub(MAX_GROUPS), "groups", out)?;
+
+        findings.iter().take(MAX_FINDINGS).try_for_each(|finding| doctor::print(finding, out))?;
+        print_rest(findings.len().saturating_sub(MAX_FINDINGS), "doctor", out)
     })?;
     Ok(code)
+}
+
+fn row(observer: &Observer, group: &GroupOverview) -> Vec<Styled> {
+    let is_up =
+        |member: &&MemberOverview| member.role.votes() && member.status == MemberStatus::Online;
+    vec![
+        Tone::Bold.of(select::name(&group.id, &group.name)),
+        groups::status(group),
+        group.leader.map_or("-".into(), |leader| observer.title(&leader)).into(),
+        format!("{} of {}", group.members.iter().filter(is_up).count(), group.votes).into(),
+        groups::tolerance(group),
+    ]
+}
+
+/// Names the command that lists the lines which are left out, if there are any.
+fn print_rest(more: usize, command: &str, out: &Output) -> io::Result<()> {
+    match more {
+        0 => Ok(()),
+        _ => out.line(Tone::Dim.of(format_args!("and {more} more: see `mosaik {command}`"))),
+    }
 }
 
 /// Returns true if the group is not known to be online, a member is not online, or the vote of an evicted one is not replaced yet.
 fn lacks_member(group: &GroupOverview) -> bool {
     let is_missing = |status| !matches!(status, MemberStatus::Online | MemberStatus::Unknown);
     group.status != GroupStatus::Online
-        || group.members.iter().any(|it| is_missing(it.status) || it.role == MemberRole::Evicted)
+        || group
+            .members
+            .iter()
+            .any(|member| is_missing(member.status) || member.role == MemberRole::Evicted)
 }

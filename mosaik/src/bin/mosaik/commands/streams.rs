@@ -21,6 +21,7 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<()> {
 fn rows(observer: &Observer, stream: &StreamOverview) -> Vec<Vec<Styled>> {
     let name = Tone::Bold.of(select::name(&stream.id, &stream.name));
     let title = |peer: &PeerId| Styled::from(observer.title(peer));
+
     let flows = stream.flows.iter().map(|flow| {
         let items = rate(flow.rate, "/s").into();
         let bytes = rate(flow.bytes_rate, "B/s").into();
@@ -33,15 +34,16 @@ fn rows(observer: &Observer, stream: &StreamOverview) -> Vec<Vec<Styled>> {
             flow.lag.into(),
         ]
     });
-    let ends: (BTreeSet<_>, BTreeSet<_>) =
-        stream.flows.iter().map(|it| (it.producer, it.consumer)).unzip();
+
+    let (sending, receiving): (BTreeSet<_>, BTreeSet<_>) =
+        stream.flows.iter().map(|flow| (flow.producer, flow.consumer)).unzip();
     let nobody = || Tone::Warning.of("none");
-    let producers = stream.producers.iter().filter(|it| !ends.0.contains(&it.peer));
-    let producers = producers
-        .map(|it| vec![name.clone(), title(&it.peer), nobody(), rate(it.rate, "/s").into()]);
-    let consumers = stream.consumers.difference(&ends.1);
-    flows
-        .chain(producers)
-        .chain(consumers.map(|it| vec![name.clone(), nobody(), title(it)]))
-        .collect()
+    let producers = stream.producers.iter().filter(|producer| !sending.contains(&producer.peer));
+    let producers = producers.map(|producer| {
+        vec![name.clone(), title(&producer.peer), nobody(), rate(producer.rate, "/s").into()]
+    });
+    let consumers = stream.consumers.difference(&receiving);
+    let consumers = consumers.map(|consumer| vec![name.clone(), nobody(), title(consumer)]);
+
+    flows.chain(producers).chain(consumers).collect()
 }

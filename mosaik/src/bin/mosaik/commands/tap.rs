@@ -66,8 +66,10 @@ pub async fn run(
     let overview = observer.overview_with_notes(&survey, out);
     let name = stream;
     let left = options.count.unwrap_or(u64::MAX);
-    let stream =
-        select::one("stream", name, &overview.streams, |it| (it.id.to_string(), it.name.clone()));
+    let stream = select::one("stream", name, &overview.streams, |stream| {
+        (stream.id.to_string(), stream.name.clone())
+    });
+
     if options.outbox.field.is_some() || options.outbox.after.is_some() || stream.is_err() {
         match select::group(&overview, name) {
             Ok(group) if options.from.is_none() && !options.subscribe => {
@@ -79,24 +81,28 @@ pub async fn run(
             ),
         }
     }
+
     let stream = stream?;
     let mut declared = survey.reports().flat_map(|(_, report)| report.streams());
     ensure!(
-        !declared.any(|it| it.id == stream.id && it.zone.is_some()),
+        !declared.any(|declaration| declaration.id == stream.id && declaration.zone.is_some()),
         InspectRefusal::InTrustZone
     );
-    let producers = stream.producers.iter().map(|it| it.peer).collect();
+
+    let producers = stream.producers.iter().map(|producer| producer.peer).collect();
     let from = match &options.from {
         Some(peer) => Some(select::peer_among(observer, "producer", peer, producers).await?),
         None => None,
     };
     let silent = overview.peers.iter().filter(|peer| peer.is_silent).map(|peer| peer.id).collect();
     let mut tap = StreamTap { observer, out, stream: stream.id, from, silent, left };
+
     if stream.producers.is_empty() {
         out.note("the stream has no producer; waiting for one");
     } else if stream.flows.is_empty() && !options.subscribe {
         out.note("the stream has no consumer, so it may send nothing; --subscribe makes this one");
     }
+
     while tap.left > 0 {
         if options.subscribe { tap.subscribe().await? } else { tap.copy().await? }
     }
@@ -113,8 +119,10 @@ impl StreamTap<'_> {
 
     fn producers(&self) -> Vec<PeerId> {
         let catalog = self.observer.network.discovery().catalog();
-        let all = catalog.peers().filter(|it| it.streams().contains(&self.stream));
-        all.map(|it| *it.id()).filter(|it| self.from.is_none_or(|from| from == *it)).collect()
+        let all = catalog.peers().filter(|record| record.streams().contains(&self.stream));
+        all.map(|record| *record.id())
+            .filter(|peer| self.from.is_none_or(|from| from == *peer))
+            .collect()
     }
 
     /// Taps every producer, also those that come later. It fails when all of them refuse.
@@ -124,6 +132,7 @@ impl StreamTap<'_> {
         let mut tapped = BTreeSet::new();
         let mut refused = BTreeSet::new();
         let mut noted = self.silent.clone();
+
         while self.left > 0 {
             let (producer, batch) = tokio::select! {
                 Some(next) = taps.next() => next,
@@ -136,12 +145,17 @@ impl StreamTap<'_> {
                     continue;
                 }
             };
+
             let title = self.observer.title(&producer);
             match batch {
                 Ok(batch) => {
                     noted.remove(&producer);
                     let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
-                    batch.values.iter().take(wanted).try_for_each(|it| self.print(producer, it))?;
+                    batch
+                        .values
+                        .iter()
+                        .take(wanted)
+                        .try_for_each(|value| self.print(producer, value))?;
                     if batch.missed > 0 && self.left > 0 {
                         self.out
                             .note(format_args!("{} items of {title} were left out", batch.missed));
@@ -171,11 +185,13 @@ impl StreamTap<'_> {
         let consumer = self.observer.network.streams().consumer::<OpaqueItem>();
         let consumer = consumer.require(move |peer| from.is_none_or(|from| from == *peer.id()));
         let mut consumer = consumer.with_stream_id(self.stream).build();
+
         let mut schemas = BTreeMap::new();
         let mut search = interval(SEARCH);
         let mut noted = self.silent.clone();
         let mut missed = 0;
         let mut events = consumer.events();
+
         while self.left > 0 {
             let delivery = tokio::select! {
                 delivery = consumer.recv_delivery() => delivery.context("the node has stopped")?,
@@ -184,6 +200,7 @@ impl StreamTap<'_> {
                     continue;
                 }
             };
+
             let earlier = std::mem::replace(&mut missed, consumer.missed());
             if missed > earlier {
                 self.out.note(format_args!("{} items were left out", missed - earlier));
@@ -192,6 +209,7 @@ impl StreamTap<'_> {
                 self.out.note("a producer has changed its type; items may be left out");
                 return Ok(());
             }
+
             let schema = match schemas.entry(delivery.producer) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(self.schema(delivery.producer).await),
@@ -235,6 +253,7 @@ impl StreamTap<'_> {
         let producers = self.producers();
         let have_all = !producers.is_empty() && producers.into_iter().all(is_final);
         ensure!(!have_all, InspectRefusal::NotAllowed);
+
         for (peer, error) in refusals.iter().filter(|(peer, _)| noted.insert(**peer)) {
             let title = self.observer.title(peer);
             self.out.note(format_args!("not subscribed to {title}: {error}"));
@@ -243,8 +262,11 @@ impl StreamTap<'_> {
     }
 
     async fn schema(&self, producer: PeerId) -> Option<Schema> {
-        let described = self.observer.network.discovery().describe(producer, self.stream).await;
-        described.ok()??.schema().cloned()
+        let discovery = self.observer.network.discovery();
+        match discovery.describe(producer, self.stream).await {
+            Ok(Some(description)) => description.schema().cloned(),
+            Ok(None) | Err(_) => None,
+        }
     }
 }
 

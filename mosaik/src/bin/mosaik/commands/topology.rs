@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, io};
 
 use mosaik::{
-    PeerId,
+    PeerId, UniqueId,
     inspect::{MemberRole, Overview},
 };
 
@@ -44,6 +44,7 @@ pub async fn run(observer: &Observer, format: TopologyFormat, out: &Output) -> a
     let nodes = overview.peers.iter().map(|peer| node(observer, &peer.id));
     let ends = edges.iter().flat_map(|edge| [edge.from.clone(), edge.to.clone()]);
     let vertices: BTreeSet<Vertex> = nodes.chain(ends).collect();
+
     Ok(out.either(&overview, || match format {
         TopologyFormat::Text => text(&vertices, &edges, out),
         TopologyFormat::Dot => dot(&vertices, &edges, out),
@@ -59,37 +60,44 @@ fn node(observer: &Observer, peer: &PeerId) -> Vertex {
     }
 }
 
+/// Returns the vertex of a stream, a group or a function.
+fn hub(kind: VertexKind, word: &str, id: &UniqueId, name: &Option<String>) -> Vertex {
+    let title = format!("{word} {}", select::name(id, name));
+    Vertex { kind, title, key: format!("h{}{:.16}", kind as u8, id.to_string()) }
+}
+
 fn edges(observer: &Observer, overview: &Overview) -> Vec<Edge> {
     let node = |peer: &PeerId| node(observer, peer);
-    let hub = |kind, word: &str, id: &mosaik::UniqueId, name| {
-        let title = format!("{word} {}", select::name(id, name));
-        Vertex { kind, title, key: format!("h{}{:.16}", kind as u8, id.to_string()) }
-    };
     let mut edges = Vec::new();
     let mut add = |from, to, label: String| edges.push(Edge { from, to, label });
-    for it in &overview.streams {
-        let name = select::name(&it.id, &it.name);
-        let hub = hub(VertexKind::Stream, "stream", &it.id, &it.name);
-        for flow in &it.flows {
+
+    for stream in &overview.streams {
+        let name = select::name(&stream.id, &stream.name);
+        let hub = hub(VertexKind::Stream, "stream", &stream.id, &stream.name);
+        for flow in &stream.flows {
             add(
                 node(&flow.producer),
                 node(&flow.consumer),
                 format!("{name} {}", rate(flow.rate, "/s")),
             );
         }
-        let ends: (BTreeSet<_>, BTreeSet<_>) =
-            it.flows.iter().map(|it| (it.producer, it.consumer)).unzip();
-        for producer in it.producers.iter().filter(|it| !ends.0.contains(&it.peer)) {
+
+        let (sending, receiving): (BTreeSet<_>, BTreeSet<_>) =
+            stream.flows.iter().map(|flow| (flow.producer, flow.consumer)).unzip();
+        for producer in stream.producers.iter().filter(|producer| !sending.contains(&producer.peer))
+        {
             add(node(&producer.peer), hub.clone(), "no consumer".into());
         }
-        for consumer in it.consumers.difference(&ends.1) {
+        for consumer in stream.consumers.difference(&receiving) {
             add(node(consumer), hub.clone(), "no producer".into());
         }
     }
-    for it in &overview.groups {
-        let hub = hub(VertexKind::Group, &it.kind, &it.id, &it.name);
-        for member in &it.members {
-            let term = (member.role == MemberRole::Leader).then(|| format!(", term {}", it.term));
+
+    for group in &overview.groups {
+        let hub = hub(VertexKind::Group, &group.kind, &group.id, &group.name);
+        for member in &group.members {
+            let term =
+                (member.role == MemberRole::Leader).then(|| format!(", term {}", group.term));
             add(
                 node(&member.peer),
                 hub.clone(),
@@ -97,17 +105,26 @@ fn edges(observer: &Observer, overview: &Overview) -> Vec<Edge> {
             );
         }
     }
-    for it in &overview.functions {
-        let hub = hub(VertexKind::Function, "function", &it.id, &it.name);
-        it.handlers.iter().for_each(|it| add(node(&it.peer), hub.clone(), "serves".into()));
-        it.callers.iter().for_each(|peer| add(node(peer), hub.clone(), "calls".into()));
+
+    for function in &overview.functions {
+        let hub = hub(VertexKind::Function, "function", &function.id, &function.name);
+        for handler in &function.handlers {
+            add(node(&handler.peer), hub.clone(), "serves".into());
+        }
+        for caller in &function.callers {
+            add(node(caller), hub.clone(), "calls".into());
+        }
     }
+
     edges
 }
 
 fn text(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result<()> {
     let mut by_node = std::collections::BTreeMap::<&str, Vec<&Edge>>::new();
-    edges.iter().for_each(|edge| by_node.entry(&edge.from.key).or_default().push(edge));
+    for edge in edges {
+        by_node.entry(&edge.from.key).or_default().push(edge);
+    }
+
     for vertex in vertices.iter().filter(|vertex| vertex.kind == VertexKind::Node) {
         out.line(Tone::Bold.of(&vertex.title))?;
         let rows = by_node.get(vertex.key.as_str()).into_iter().flatten().map(|edge| {
@@ -123,6 +140,7 @@ fn dot(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result<
     let quoted = |text: &str| printable(text).replace('\\', "\\\\").replace('"', "\\\"");
     out.line("digraph mosaik {")?;
     out.line("  rankdir=LR;")?;
+
     for Vertex { kind, title, key } in vertices {
         let shape = match kind {
             VertexKind::Node => "box",
@@ -132,6 +150,7 @@ fn dot(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result<
         };
         out.line(format_args!("  {key} [label=\"{}\", shape={shape}];", quoted(title)))?;
     }
+
     for Edge { from, to, label } in edges {
         let style = if to.kind == VertexKind::Node { "" } else { ", style=dashed, dir=none" };
         out.line(format_args!(
@@ -146,12 +165,14 @@ fn dot(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result<
 
 fn mermaid(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result<()> {
     // Mermaid reads HTML and Markdown in labels, so all other signs become entity codes.
-    let escape = |it: char| match it.is_alphanumeric() || " .,:/()-".contains(it) {
-        true => it.to_string(),
-        false => format!("#{};", u32::from(it)),
+    let escape = |c: char| match c.is_alphanumeric() || " .,:/()-".contains(c) {
+        true => c.to_string(),
+        false => format!("#{};", u32::from(c)),
     };
     let quoted = |text: &str| text.chars().map(escape).collect::<String>();
+
     out.line("flowchart LR")?;
+
     for Vertex { kind, title, key } in vertices {
         let (open, close) = match kind {
             VertexKind::Node => ("[", "]"),
@@ -161,6 +182,7 @@ fn mermaid(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Res
         };
         out.line(format_args!("  {key}{open}\"{}\"{close}", quoted(title)))?;
     }
+
     edges.iter().try_for_each(|Edge { from, to, label }| {
         let line = if to.kind == VertexKind::Node { "-->" } else { "-.-" };
         out.line(format_args!("  {} {line}|\"{}\"| {}", from.key, quoted(label), to.key))

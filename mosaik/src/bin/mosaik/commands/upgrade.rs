@@ -23,21 +23,29 @@ pub async fn run(
         ensure!(!group.is_online, select::too_old(observer, &member));
         bail!("{name} accepts no commands; see `mosaik doctor`");
     };
-    let holds = observer.holds(upgrade.holds.iter().filter(|it| !it.reason.yields_to_operator()));
+
+    let holds =
+        observer.holds(upgrade.holds.iter().filter(|hold| !hold.reason.yields_to_operator()));
     ensure!(
         holds.is_empty(),
         "{name} stays in {}: {holds}; run the new program on all members, and `mosaik remove` those \
         that are gone for good",
         upgrade.agreed,
     );
+
     // Members that wait for a migration are offline.
     let can_switch = group.is_online || !upgrade.holds.is_empty();
     ensure!(can_switch, "{name} accepts no commands; see `mosaik doctor`");
-    for it in group.members.iter().filter(|it| it.status == MemberStatus::Refused) {
-        out.note(format_args!("{name} refuses {}; see `mosaik doctor`", observer.title(&it.peer)));
+    for refused in group.members.iter().filter(|refused| refused.status == MemberStatus::Refused) {
+        out.note(format_args!(
+            "{name} refuses {}; see `mosaik doctor`",
+            observer.title(&refused.peer)
+        ));
     }
+
     // Only a member that has the new types knows when the group has switched to them.
-    let writes = |peer| select::report(survey, peer, group).is_some_and(|it| !it.is_observer);
+    let writes =
+        |peer| select::report(survey, peer, group).is_some_and(|report| !report.is_observer);
     let newer = upgrade.others.iter().find(|(peer, _)| writes(*peer));
     let (version, text) = match newer {
         Some((peer, version)) => {
@@ -49,6 +57,7 @@ pub async fn run(
             (version, format!("{name} works in {version}; there is nothing to switch to"))
         }
     };
+
     let request =
         async |key| observer.inspector().upgrade(member, group.id, &GroupKey::new(key)).await;
     keys.try_each(group, request).await.with_context(|| format!("{name} has not switched"))?;

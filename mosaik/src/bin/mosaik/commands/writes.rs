@@ -28,20 +28,24 @@ async fn open(
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::collection(&overview, &args.name)?;
     let member = select::operated_member(observer, &survey, group, None)?;
-    let fields = select::report(&survey, &member, group).map_or(&[][..], |it| &it.fields);
+
+    let fields = select::report(&survey, &member, group).map_or(&[][..], |report| &report.fields);
     let field = match (&args.field, fields) {
         (None, [only]) => Some(only),
-        (name, _) => fields.iter().find(|it| Some(&it.name) == name.as_ref()),
+        (name, _) => fields.iter().find(|field| Some(&field.name) == name.as_ref()),
     };
     let field = field.with_context(|| match fields {
         [only] if only.name.is_empty() => format!("{} has no fields", args.name),
         _ => format!(
             "name one of the fields {} with --field",
-            list(fields.iter().map(|it| &it.name))
+            list(fields.iter().map(|field| &field.name))
         ),
     })?;
+
     let mut query = EntryQuery::default();
-    (query.field, query.key, query.limit) = (args.field.clone(), key(field), 1);
+    query.field = args.field.clone();
+    query.key = key(field);
+    query.limit = 1;
     let (view, mut entries) = entries::read(observer, member, group, &keys, query).await?;
     Ok((view, entries.fields.pop().context("the member has not sent the field")?))
 }
@@ -61,13 +65,15 @@ pub async fn put(
     entry: &[String],
     out: &Output,
 ) -> anyhow::Result<()> {
-    let entry: Vec<_> = entry.iter().map(|it| select::value(it)).collect::<Result<_, _>>()?;
+    let entry: Vec<_> = entry.iter().map(|text| select::value(text)).collect::<Result<_, _>>()?;
     let has_key = |kind: &str| kind == "map" || kind.starts_with("queue");
-    let key = |it: &FieldReport| {
-        entry.first().filter(|_| has_key(&it.kind) && entry.len() == it.columns.len()).cloned()
+    let key = |field: &FieldReport| {
+        let is_keyed = has_key(&field.kind) && entry.len() == field.columns.len();
+        if is_keyed { entry.first().cloned() } else { None }
     };
     let (view, field) = open(observer, args, key, out).await?;
-    let capacity = field.kind.strip_prefix("queue/").and_then(|it| it.parse().ok());
+
+    let capacity = field.kind.strip_prefix("queue/").and_then(|digits| digits.parse().ok());
     match field.entries.first() {
         // The write is refused.
         _ if entry.len() != field.columns.len() => {}
@@ -80,6 +86,7 @@ pub async fn put(
         }
         _ => {}
     }
+
     print(view.put(&entry).await, "written to", args, out)
 }
 
@@ -91,6 +98,7 @@ pub async fn del(
 ) -> anyhow::Result<()> {
     let value = key.as_deref().map(select::value).transpose()?;
     let (view, field) = open(observer, args, |_| value, out).await?;
+
     // In other cases the removal is refused.
     if key.is_none() == (field.kind == "cell") && field.kind != "once" {
         let Some(old) = field.entries.first() else {
@@ -99,6 +107,7 @@ pub async fn del(
         out.confirm(format_args!("this deletes {} from {}", shown(old), args.name)).await?;
         check_unchanged(&view, old, args).await?;
     }
+
     print(view.remove().await, "removed from", args, out)
 }
 
@@ -109,7 +118,7 @@ async fn check_unchanged(
     args: &FieldArgs,
 ) -> anyhow::Result<()> {
     let now = view.read().await?.fields.pop();
-    let is_same = now.is_some_and(|now| now.entries.first().is_some_and(|it| it == old));
+    let is_same = now.is_some_and(|now| now.entries.first().is_some_and(|entry| entry == old));
     ensure!(is_same, "the entry has changed meanwhile; nothing was written to {}", args.name);
     Ok(())
 }

@@ -28,20 +28,11 @@ struct TimedReport {
 pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let local = observer.network.local().id();
     let reports = timed_reports(observer, survey).await;
-    let is_current = |record: &AccessRecord, of: &TimedReport| match reports.get(&record.peer) {
-        // The latest time of the record, and the earliest start of the peer's present run.
-        Some(peer) => {
-            of.received.saturating_add(peer.report.uptime)
-                >= peer.requested.saturating_add(record.age)
-        }
-        None => survey.response(&record.peer).is_some() || record.age < FORGOTTEN_AFTER,
-    };
+    let is_current =
+        |record: &AccessRecord, of: &TimedReport| is_current(record, of, &reports, survey);
     let rotations = reports.iter().flat_map(|(peer, timed)| {
-        timed
-            .report
-            .rotations
-            .iter()
-            .map(move |it| (Some(*peer).filter(|it| *it != local), timed, it))
+        let peer = (*peer != local).then_some(*peer);
+        timed.report.rotations.iter().map(move |rotation| (peer, timed, rotation))
     });
 
     // Two nodes with different keys refuse each other. The one that more nodes complain of is named.
@@ -57,6 +48,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
 
     let mut found = BTreeMap::<(String, &str), BTreeSet<PeerId>>::new();
     let mut add = |text, advice, peer| _ = found.entry((text, advice)).or_default().insert(peer);
+
     // This node has just met every other, and so knows who lacks the network's new secret.
     for (peer, timed, rotation) in rotations {
         let name = rotation.group.as_deref().unwrap_or("the network");
@@ -73,7 +65,8 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             ),
             _ => {}
         }
-        for record in rotation.outdated.iter().filter(|it| is_current(it, timed)) {
+
+        for record in rotation.outdated.iter().filter(|record| is_current(record, timed)) {
             let group = &rotation.group;
             if let Some(peer) = peer
                 && complaints.contains(&(group, peer, Some(record.peer)))
@@ -93,10 +86,11 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             );
         }
     }
-    for record in reports
+
+    let dry_runs = reports
         .values()
-        .flat_map(|timed| timed.report.dry_runs.iter().filter(|it| is_current(it, timed)))
-    {
+        .flat_map(|timed| timed.report.dry_runs.iter().filter(|record| is_current(record, timed)));
+    for record in dry_runs {
         let text =
             format!("would be refused by the validator {}: {}", record.validator, record.reason);
         let advice = match survey.response(&record.peer) {
@@ -107,10 +101,29 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         };
         add(text, advice, record.peer);
     }
+
     let findings = found.into_iter().map(|((text, advice), peers)| {
         Finding::warning("access", format_args!("{}: {text}", observer.titles(&peers)), advice)
     });
     findings.collect()
+}
+
+/// Returns true if a record in the report `of` is about the present run of its peer, or about a peer
+/// that has not reported and is not forgotten yet.
+fn is_current(
+    record: &AccessRecord,
+    of: &TimedReport,
+    reports: &BTreeMap<PeerId, TimedReport>,
+    survey: &Survey,
+) -> bool {
+    match reports.get(&record.peer) {
+        // The latest time of the record, and the earliest start of the peer's present run.
+        Some(peer) => {
+            of.received.saturating_add(peer.report.uptime)
+                >= peer.requested.saturating_add(record.age)
+        }
+        None => survey.response(&record.peer).is_some() || record.age < FORGOTTEN_AFTER,
+    }
 }
 
 /// Returns all reports, and requests anew those of nodes that have a record or are named in one. The times of a
@@ -118,29 +131,31 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
 async fn timed_reports(observer: &Observer, survey: &Survey) -> BTreeMap<PeerId, TimedReport> {
     let local = observer.network.local().id();
     let own = observer.inspector().status(local).await;
-    let known = BTreeMap::from_iter(survey.reports().chain(own.iter().map(|it| (local, it))));
+    let known =
+        BTreeMap::from_iter(survey.reports().chain(own.iter().map(|report| (local, report))));
+
     let mut involved = BTreeSet::new();
     for (peer, report) in &known {
-        let records = report.rotations.iter().flat_map(|it| &it.outdated).chain(&report.dry_runs);
-        involved.extend(records.flat_map(|it| [*peer, it.peer]));
+        let records =
+            report.rotations.iter().flat_map(|rotation| &rotation.outdated).chain(&report.dry_runs);
+        involved.extend(records.flat_map(|record| [*peer, record.peer]));
     }
+
     let started = Instant::now();
-    let request = async |(peer, known): (PeerId, &NodeReport)| {
-        let requested = started.elapsed();
-        if involved.contains(&peer)
-            && let Ok(Ok(report)) =
-                timeout(observer.timeout, observer.inspector().status(peer)).await
-        {
-            return (peer, TimedReport { report, requested, received: started.elapsed() });
-        }
-        (
-            peer,
-            TimedReport {
-                report: known.clone(),
-                requested: Duration::ZERO,
-                received: Duration::ZERO,
-            },
-        )
-    };
-    stream::iter(known).map(request).buffer_unordered(4).collect().await
+    stream::iter(known)
+        .map(async |(peer, known): (PeerId, &NodeReport)| {
+            let requested = started.elapsed();
+            if involved.contains(&peer)
+                && let Ok(Ok(report)) =
+                    timeout(observer.timeout, observer.inspector().status(peer)).await
+            {
+                return (peer, TimedReport { report, requested, received: started.elapsed() });
+            }
+
+            let report = known.clone();
+            (peer, TimedReport { report, requested: Duration::ZERO, received: Duration::ZERO })
+        })
+        .buffer_unordered(4)
+        .collect()
+        .await
 }

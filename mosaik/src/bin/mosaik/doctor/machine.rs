@@ -45,15 +45,17 @@ async fn multicast(observer: &Observer) -> Finding {
     if !observer.discovery.mdns {
         return Finding::skipped(CHECK, "turned off");
     }
+
     let address = observer.network.local().addr();
     let lan: Vec<IpAddr> =
-        address.ip_addrs().map(|it| it.ip()).filter(|it| !it.is_loopback()).collect();
+        address.ip_addrs().map(SocketAddr::ip).filter(|ip| !ip.is_loopback()).collect();
     let failure = match timeout(LOOPED_BACK, probe_multicast(lan.clone())).await {
         _ if lan.is_empty() => "this node has no address on a LAN".to_owned(),
         Ok(Ok(())) => return Finding::ok(CHECK, "this machine sends and receives multicast DNS"),
         Ok(Err(error)) => format!("UDP port 5353 cannot be used: {error}"),
         Err(_) => format!("a packet from {} did not come back", list(lan)),
     };
+
     let advice =
         "nodes on the LAN will not be found: allow multicast on UDP port 5353, or use --bootstrap";
     Finding::warning(CHECK, failure, advice)
@@ -64,6 +66,7 @@ async fn relay(observer: &Observer, config: &NetworkConfig) -> Finding {
     if config.offline || config.relay_mode == RelayMode::Disabled {
         return Finding::skipped(CHECK, "turned off");
     }
+
     let endpoint = observer.network.local().endpoint();
     match timeout(observer.wait, endpoint.online()).await {
         Ok(()) => {
@@ -82,12 +85,14 @@ async fn dht(observer: &Observer, config: &NetworkConfig) -> Finding {
     if config.offline || observer.discovery.no_dht_bootstrap {
         return Finding::skipped(CHECK, "turned off");
     }
+
     let failure =
         match timeout(observer.wait, probe_dht(observer.discovery.dht_nodes.clone())).await {
             Ok(Ok(())) => return Finding::ok(CHECK, "the DHT answers"),
             Ok(Err(reason)) => reason,
             Err(_) => format!("the DHT did not answer in {:?}", observer.wait),
         };
+
     let advice = "nodes on the internet will not be found: allow outgoing UDP, or use --bootstrap and --dht=false";
     Finding::warning(CHECK, failure, advice)
 }

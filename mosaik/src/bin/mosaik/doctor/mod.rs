@@ -82,6 +82,7 @@ pub async fn run(
     let mut findings = Vec::new();
     let config = settings.builder().config().clone();
     let metrics = settings.take_prometheus_addr().map(machine::metrics_port);
+
     let observer = match Observer::start(settings.builder(), access, out).await {
         Ok(observer) => {
             let address = observer.network.local().addr();
@@ -97,9 +98,11 @@ pub async fn run(
         }
         Err(error) => return Err(error),
     };
+
     let name = observer.network.name();
     let id = observer.network.network_id();
     findings.push(Finding::ok("network", format_args!("\"{name}\" has the fingerprint {id:?}")));
+
     let checks =
         async { tokio::join!(machine::check(&observer, &config), peers::check(&observer)) };
     let checked = tokio::select! {
@@ -109,6 +112,7 @@ pub async fn run(
     observer.network.shutdown().await;
     let Some((machine, peers)) = checked else { return Ok(crate::INTERRUPTED.into()) };
     findings.extend(metrics.into_iter().chain(machine).chain(peers));
+
     out.either(&findings, || findings.iter().try_for_each(|finding| print(finding, out)))?;
     let is_healthy = findings.iter().all(|finding| finding.status != Severity::Problem);
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -22,6 +22,7 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
     let (bootstrap, has_met) = tokio::join!(observer.ping_bootstrap(), observer.wait_for_peer());
     let mut findings: Vec<_> = bootstrap.into_iter().map(bootstrap_node).collect();
     let skew = *observer.network.discovery().clock_skew().borrow();
+
     if !has_met {
         let name = observer.network.name();
         let wait = observer.wait;
@@ -33,15 +34,18 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
         findings.extend(skew.map(|skew| Finding::problem("clock", skew, SET_THE_CLOCK)));
         return findings;
     }
+
     let survey = observer.survey_patiently().await;
     findings.extend(responses(observer, &survey));
     findings.extend(clocks(observer, responsive(observer, &survey)).await);
+
     // The record of such a peer is refused, so it is not in the catalog.
     let unlisted = skew.filter(|skew| survey.response(&skew.peer).is_none());
     if let Some(skew) = unlisted {
-        findings.retain(|it| it.check != "clock" || it.advice.is_some());
+        findings.retain(|finding| finding.check != "clock" || finding.advice.is_some());
         findings.push(Finding::problem("clock", skew, SET_THE_CLOCK));
     }
+
     findings.extend(settings::check(observer, &survey).await);
     findings.extend(super::access::check(observer, &survey).await);
     findings
@@ -56,6 +60,7 @@ fn bootstrap_node((peer, outcome): (String, anyhow::Result<Duration>)) -> Findin
         }
         Err(error) => error,
     };
+
     let advice = match error.downcast_ref() {
         Some(InspectError::Unsupported) => {
             return Finding::ok("bootstrap", format_args!("{peer} is reached"));
@@ -104,16 +109,16 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             Finding::warning("peers", format_args!("{peers}: {error}"), advice)
         });
     let mut findings: Vec<_> = failures.collect();
+
     let found = observer.peers().len();
     let responded = responsive(observer, survey).len();
     let text = format!("{found} found, {responded} responded");
-    findings.insert(
-        0,
-        match responded {
-            0 => Finding::problem("peers", text, "see the reasons below"),
-            _ => Finding::ok("peers", text),
-        },
-    );
+    let summary = match responded {
+        0 => Finding::problem("peers", text, "see the reasons below"),
+        _ => Finding::ok("peers", text),
+    };
+    findings.insert(0, summary);
+
     let versions: BTreeSet<_> = survey.reports().map(|(_, report)| &report.version).collect();
     if versions.len() > 1 {
         let text = format!("the nodes run the versions {}", list(versions));
@@ -133,6 +138,7 @@ async fn clocks(observer: &Observer, peers: Vec<PeerId>) -> Vec<Finding> {
         let Some(pong) = pongs.ok().and_then(|pongs| pongs.first().copied()) else { continue };
         let offset = Duration::from_millis(pong.clock_offset_ms.unsigned_abs());
         largest = largest.max(Some(offset));
+
         let side = if pong.clock_offset_ms > 0 { "ahead of" } else { "behind" };
         let text = format!("{} is {} {side} this machine", observer.title(&peer), time(offset));
         if offset > observer.discovery.max_time_drift {
@@ -143,7 +149,10 @@ async fn clocks(observer: &Observer, peers: Vec<PeerId>) -> Vec<Finding> {
             findings.push(Finding::warning("clock", text, SET_THE_CLOCK));
         }
     }
-    if let Some(largest) = largest.filter(|_| findings.is_empty()) {
+
+    if let Some(largest) = largest
+        && findings.is_empty()
+    {
         let text = format!("all peers are within {} ms of this machine", largest.as_millis() + 1);
         findings.push(Finding::ok("clock", text));
     }

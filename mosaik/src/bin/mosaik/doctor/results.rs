@@ -13,20 +13,25 @@ const CHECK: &str = "results";
 pub fn check(observer: &Observer, group: &GroupOverview) -> Vec<Finding> {
     let name = select::name(&group.id, &group.name);
     let mut findings = Vec::new();
-    for (problem, peers) in members_by(group, |it| it.problem.as_ref()) {
+
+    for (problem, peers) in members_by(group, |report| report.problem.as_ref()) {
         // The member's text includes the remedy.
         let text = format!("{name} on {} {problem}", observer.titles(&peers));
         findings.push(Finding { status: Severity::Problem, ..Finding::ok(CHECK, text) });
     }
-    for ((first, last), peers) in members_by(group, |it| it.recomputed) {
+
+    for ((first, last), peers) in members_by(group, |report| report.recomputed) {
         let peers = observer.titles(&peers);
         let text = format!("{name} on {peers}: commands {first} to {last} were computed anew");
         let advice = "their results may not be the acknowledged ones; check what depends on them";
         findings.push(Finding::warning(CHECK, text, advice));
     }
-    let differing = members_by(group, |it| {
-        let index = it.differs_at.filter(|_| it.problem.is_none())?;
-        Some((index, it.is_other_build.then_some(&it.build)))
+
+    let differing = members_by(group, |report| match report.differs_at {
+        Some(index) if report.problem.is_none() => {
+            Some((index, report.is_other_build.then_some(&report.build)))
+        }
+        _ => None,
     });
     for ((index, other_build), peers) in differing {
         let text = format!("{name} differs on {} after command {index}", observer.titles(&peers));

@@ -11,7 +11,7 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for group in groups {
         let name = select::name(&group.id, &group.name);
-        for outbox in group.services.iter().flat_map(|it| &it.outboxes) {
+        for outbox in group.services.iter().flat_map(|services| &services.outboxes) {
             for (subscriber, lag) in outbox.lags.iter().filter(|(_, lag)| *lag > outbox.len) {
                 let text = format!(
                     "{name} has trimmed {} items that the subscriber {subscriber:?} has not done",
@@ -21,7 +21,8 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
                 findings.push(Finding::warning(CHECK, text, advice));
             }
         }
-        for delay in group.services.iter().flat_map(|it| &it.delays).flatten() {
+
+        for delay in group.services.iter().flat_map(|services| &services.delays).flatten() {
             let (kind, advice) = match delay.is_timer {
                 true => ("timer", "the leader's log says if it panics, or leaves its deadline due"),
                 false => {

@@ -34,9 +34,12 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         _ if findings.is_empty() => vec![Finding::ok(check, format_args!("{count} checked"))],
         _ => findings,
     });
-    let least = groups.iter().filter_map(|it| it.tolerated_failures).min().filter(|it| *it > 0);
+
+    let least =
+        groups.iter().filter_map(|group| group.tolerated_failures).min().filter(|count| *count > 0);
     let tolerated =
         least.map(|count| format!("failures that each online group tolerates: at least {count}"));
+
     let all = all
         .chain(checks.upgrades())
         .chain(checks.levels())
@@ -57,6 +60,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .clock_skew()
         .borrow()
         .map(|skew| Finding::warning("clock", skew, "correct the clock that is wrong"));
+
     let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
     checks
         .groups()
@@ -74,6 +78,8 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
 /// The peers that have each value of one setting.
 type Holders = BTreeMap<String, BTreeSet<PeerId>>;
 
+type GroupNames = BTreeMap<UniqueId, String>;
+
 struct SettingsCheck<'a> {
     observer: &'a Observer,
     survey: &'a Survey,
@@ -88,6 +94,10 @@ fn disagreements<K: Ord>(all: impl Iterator<Item = (K, String, PeerId)>) -> BTre
     }
     subjects.retain(|_, holders| holders.len() > 1);
     subjects
+}
+
+fn group_name(names: &GroupNames, id: &UniqueId) -> String {
+    names.get(id).cloned().unwrap_or_else(|| id.short().to_string())
 }
 
 impl SettingsCheck<'_> {
@@ -106,13 +116,14 @@ impl SettingsCheck<'_> {
         id_follows_from: &str,
     ) -> Vec<Finding> {
         // One program may use a name twice on purpose; then some node has both ids.
-        let named = all
-            .iter()
-            .filter_map(|(peer, it)| Some((it.intent.as_ref()?, it.id.short().to_string(), *peer)));
+        let named = all.iter().filter_map(|(peer, declaration)| {
+            Some((declaration.intent.as_ref()?, declaration.id.short().to_string(), *peer))
+        });
         let ids = disagreements(named).into_iter().filter(|(_, holders)| {
             let peers: BTreeSet<_> = holders.values().flatten().collect();
             peers.len() == holders.values().map(BTreeSet::len).sum::<usize>()
         });
+
         let ids = ids.map(|(name, holders)| {
             let text = format!("{name} has different ids: {}", self.holders(&holders));
             Finding::warning(
@@ -126,12 +137,15 @@ impl SettingsCheck<'_> {
 
     async fn streams(&self) -> Vec<Finding> {
         const CHECK: &str = "streams";
-        let declared =
-            self.survey.reports().flat_map(|(peer, it)| it.streams().map(move |it| (peer, it)));
+        let declared = self
+            .survey
+            .reports()
+            .flat_map(|(peer, report)| report.streams().map(move |stream| (peer, stream)));
         let declared: Vec<_> = declared.collect();
         let mut findings = types::check(self.observer, CHECK, &declared).await;
         findings.extend(self.compare_ids(CHECK, &declared, "trust zone"));
-        for stream in self.overview.streams.iter().filter(|it| it.producers.is_empty()) {
+
+        for stream in self.overview.streams.iter().filter(|stream| stream.producers.is_empty()) {
             let name = select::name(&stream.id, &stream.name);
             let peers = self.observer.titles(&stream.consumers);
             let text = format!("{name} has no producer, and is consumed by {peers}");
@@ -141,6 +155,7 @@ impl SettingsCheck<'_> {
                 "start a producer, or check the stream's name",
             ));
         }
+
         for stream in self.overview.streams.iter().filter(|stream| stream.consumers.is_empty()) {
             let name = select::name(&stream.id, &stream.name);
             let peers: BTreeSet<_> =
@@ -149,6 +164,7 @@ impl SettingsCheck<'_> {
             if !peers.iter().all(|peer| matches!(self.survey.response(peer), Some(Ok(_)))) {
                 continue;
             }
+
             let peers = self.observer.titles(&peers);
             let text = format!("{name} has no consumer, and is produced by {peers}");
             findings.push(Finding::warning(
@@ -157,16 +173,17 @@ impl SettingsCheck<'_> {
                 "start a consumer, or check the stream's name",
             ));
         }
+
         for (peer, report) in self.survey.reports() {
             for producer in &report.producers {
                 findings.extend(self.backlog(&peer, &producer.declaration));
             }
-            for it in &report.consumers {
-                findings.extend(it.refusals.iter().take(1).map(|(producer, reason)| {
+            for consumer in &report.consumers {
+                findings.extend(consumer.refusals.iter().take(1).map(|(producer, reason)| {
                     let [peer, producer] = [&peer, producer].map(|peer| self.observer.title(peer));
                     let text = format!(
                         "{peer} does not get {} from {producer}: {reason}",
-                        it.declaration.name()
+                        consumer.declaration.name()
                     );
                     Finding::warning(
                         CHECK,
@@ -195,12 +212,17 @@ impl SettingsCheck<'_> {
 
     async fn functions(&self) -> Vec<Finding> {
         const CHECK: &str = "functions";
-        let declared =
-            self.survey.reports().flat_map(|(peer, it)| it.functions().map(move |it| (peer, it)));
+        let declared = self
+            .survey
+            .reports()
+            .flat_map(|(peer, report)| report.functions().map(move |function| (peer, function)));
         let declared: Vec<_> = declared.collect();
         let mut findings = types::check(self.observer, CHECK, &declared).await;
         findings.extend(self.compare_ids(CHECK, &declared, "ticket requirements and trust zone"));
-        for function in self.overview.functions.iter().filter(|it| it.handlers.is_empty()) {
+
+        for function in
+            self.overview.functions.iter().filter(|function| function.handlers.is_empty())
+        {
             // During a dry run, callers reach handlers that report another id.
             let mut callers = self.survey.reports().flat_map(|(_, report)| &report.callers);
             if callers
@@ -208,6 +230,7 @@ impl SettingsCheck<'_> {
             {
                 continue;
             }
+
             let name = select::name(&function.id, &function.name);
             let peers = self.observer.titles(&function.callers);
             let text = format!("{name} has no handler, and is called by {peers}");
@@ -234,38 +257,78 @@ impl SettingsCheck<'_> {
 
     fn groups(&self) -> Vec<Finding> {
         const CHECK: &str = "groups";
-        let members = || {
-            self.survey.reports().flat_map(|(peer, it)| it.members.iter().map(move |it| (peer, it)))
-        };
-        let declared: Vec<_> = members().map(|(peer, it)| (peer, &it.declaration)).collect();
+        let declared: Vec<_> =
+            self.members().map(|(peer, member)| (peer, &member.declaration)).collect();
         let mut findings = self.compare_ids(CHECK, &declared, "key, kind and trust zone");
         findings.extend(types::unreadable(self.observer, CHECK, &declared));
-        let names: BTreeMap<_, _> =
-            self.overview.groups.iter().map(|it| (it.id, select::name(&it.id, &it.name))).collect();
-        let name = |id: &UniqueId| names.get(id).cloned().unwrap_or_else(|| id.short().to_string());
-        let options = disagreements(members().flat_map(|(peer, it)| {
-            let value = |option| it.declaration.options.get(option).map_or("none", String::as_str);
+
+        let names: BTreeMap<_, _> = self
+            .overview
+            .groups
+            .iter()
+            .map(|group| (group.id, select::name(&group.id, &group.name)))
+            .collect();
+        findings.extend(self.differing_options(&names));
+        findings.extend(self.split_groups(&names));
+        findings.extend(self.overview.groups.iter().flat_map(|group| self.group(group)));
+
+        for (peer, member) in self.members() {
+            if member.has_storage_failed && member.failure().is_none() {
+                let text = format!(
+                    "{} cannot store {}",
+                    self.observer.title(&peer),
+                    member.declaration.name()
+                );
+                let advice = "see that node's log, and check its data directory and free space";
+                findings.push(Finding::problem(CHECK, text, advice));
+            }
+        }
+        findings
+    }
+
+    /// Returns each node's report of each of its groups.
+    fn members(&self) -> impl Iterator<Item = (PeerId, &MemberReport)> {
+        self.survey
+            .reports()
+            .flat_map(|(peer, report)| report.members.iter().map(move |member| (peer, member)))
+    }
+
+    /// Reports the options in which the members of a group must agree, and do not.
+    fn differing_options(&self, names: &GroupNames) -> Vec<Finding> {
+        const CHECK: &str = "groups";
+        let options = disagreements(self.members().flat_map(|(peer, member)| {
+            let value =
+                |option| member.declaration.options.get(option).map_or("none", String::as_str);
             MemberReport::AGREED_OPTIONS
-                .map(|option| ((it.declaration.id, option), value(option).to_owned(), peer))
+                .map(|option| ((member.declaration.id, option), value(option).to_owned(), peer))
         }));
-        let is_required = |id, option| {
-            members().any(|(_, it)| it.declaration.id == id && it.requires_equal(option))
-        };
-        for ((id, option), holders) in
-            options.into_iter().filter(|((id, it), _)| is_required(*id, *it))
-        {
-            let text = format!(
-                "the members of {} differ in {option}: {}",
-                name(&id),
-                self.holders(&holders)
-            );
-            let reports = || members().map(|(_, it)| it).filter(|it| it.declaration.id == id);
+
+        let mut findings = Vec::new();
+        for ((id, option), holders) in options {
+            let reports = || {
+                self.members()
+                    .map(|(_, member)| member)
+                    .filter(|member| member.declaration.id == id)
+            };
+            if !reports().any(|member| member.requires_equal(option)) {
+                continue;
+            }
+
             let may_differ = match option {
-                "quorum" => holders.keys().all(|it| it.starts_with("strict") && it != "strict 1"),
-                "tickets" => reports().any(|it| it.declaration.options.contains_key("dry_run")),
+                "quorum" => {
+                    holders.keys().all(|value| value.starts_with("strict") && value != "strict 1")
+                }
+                "tickets" => {
+                    reports().any(|member| member.declaration.options.contains_key("dry_run"))
+                }
                 _ => false,
             };
-            let is_refused = reports().any(|it| it.health.as_ref().is_none_or(|it| it.is_refused));
+            let is_refused = reports()
+                .any(|member| member.health.as_ref().is_none_or(|health| health.is_refused));
+
+            let name = group_name(names, &id);
+            let text =
+                format!("the members of {name} differ in {option}: {}", self.holders(&holders));
             findings.push(match may_differ && !is_refused {
                 true if option == "quorum" => Finding::warning(
                     CHECK,
@@ -280,32 +343,28 @@ impl SettingsCheck<'_> {
                 ),
             });
         }
-        let leaders = members().filter(|(peer, it)| it.is_online && it.leader == Some(*peer));
-        let leaders = leaders.map(|(peer, it)| (it.declaration.id, peer.to_string(), peer));
+        findings
+    }
+
+    /// Reports the groups that have several leaders.
+    fn split_groups(&self, names: &GroupNames) -> Vec<Finding> {
+        let leaders = self
+            .members()
+            .filter(|(peer, member)| member.is_online && member.leader == Some(*peer));
+        let leaders = leaders.map(|(peer, member)| (member.declaration.id, peer.to_string(), peer));
+
+        let mut findings = Vec::new();
         for (id, holders) in disagreements(leaders) {
             let text = format!(
                 "{} has several leaders: {}",
-                name(&id),
+                group_name(names, &id),
                 self.observer.titles(holders.values().flatten())
             );
             findings.push(Finding::problem(
-                CHECK,
-                text,
-                "the group is split; check that they reach each other. If old members have returned after a restore, stop them. If a node with an empty directory has founded it again, back up both and stop that node. If a node has missed a rotation, restart it with the current --rotated-keys",
-            ));
-        }
-        findings.extend(self.overview.groups.iter().flat_map(|it| self.group(it)));
-        for (peer, it) in
-            members().filter(|(_, it)| it.has_storage_failed && it.failure().is_none())
-        {
-            let peer = self.observer.title(&peer);
-            let name = it.declaration.name();
-            let advice = "see that node's log, and check its data directory and free space";
-            findings.push(Finding::problem(
-                CHECK,
-                format_args!("{peer} cannot store {name}"),
-                advice,
-            ));
+"groups",
+text,
+"the group is split; check that they reach each other. If old members have returned after a restore, stop them. If a node with an empty directory has founded it again, back up both and stop that node. If a node has missed a rotation, restart it with the current --rotated-keys",
+));
         }
         findings
     }
@@ -315,13 +374,14 @@ impl SettingsCheck<'_> {
         const CHECK: &str = "groups";
         let name = select::name(&group.id, &group.name);
         let mut findings = Vec::new();
-        let with = |status| group.members.iter().filter(move |it| it.status == status);
+        let with = |status| group.members.iter().filter(move |member| member.status == status);
         let reason = |peer| group.reasons.get(peer).map_or("", String::as_str);
-        for it in with(MemberStatus::Failed) {
+
+        for member in with(MemberStatus::Failed) {
             let text = format!(
                 "{name} has failed on {}: {}",
-                self.observer.title(&it.peer),
-                reason(&it.peer)
+                self.observer.title(&member.peer),
+                reason(&member.peer)
             );
             findings.push(Finding::problem(
                 CHECK,
@@ -329,9 +389,12 @@ impl SettingsCheck<'_> {
                 "correct the cause, and restart that node",
             ));
         }
-        for it in with(MemberStatus::Refused) {
-            let text =
-                format!("{name} refuses {}: {}", self.observer.title(&it.peer), reason(&it.peer));
+        for member in with(MemberStatus::Refused) {
+            let text = format!(
+                "{name} refuses {}: {}",
+                self.observer.title(&member.peer),
+                reason(&member.peer)
+            );
             findings.push(Finding::problem(
                 CHECK,
                 text,
@@ -340,9 +403,10 @@ impl SettingsCheck<'_> {
         }
         findings.extend(self.offline_members(group));
 
-        let all = self.observer.titles(group.members.iter().map(|it| &it.peer));
+        let all = self.observer.titles(group.members.iter().map(|member| &member.peer));
         let is_dead = with(MemberStatus::Unreachable).count() == group.members.len();
         let has_failed = with(MemberStatus::Failed).count() == group.members.len();
+
         if is_dead {
             let text = format!("no member of {name} responds; its nodes are {all}");
             findings.push(Finding::problem(
@@ -361,6 +425,7 @@ impl SettingsCheck<'_> {
                 secret look the same, so check that they do not run";
             findings.push(Finding::problem(CHECK, text, advice));
         }
+
         let option = |peer, option| {
             select::report(self.survey, &peer, group)?.declaration.options.get(option)
         };
@@ -373,11 +438,12 @@ impl SettingsCheck<'_> {
                 advice,
             ));
         }
-        findings.extend(group.members.iter().filter_map(|it| {
+
+        findings.extend(group.members.iter().filter_map(|member| {
             let text = format!(
                 "{} has not scrubbed {name}: {}",
-                self.observer.title(&it.peer),
-                option(it.peer, "unscrubbed")?
+                self.observer.title(&member.peer),
+                option(member.peer, "unscrubbed")?
             );
             Some(Finding::warning(CHECK, text, "correct the cause; it tries again by itself"))
         }));
@@ -436,12 +502,13 @@ impl SettingsCheck<'_> {
     /// Notes each group that waits for its switch.
     fn upgrades(&self) -> impl Iterator<Item = Finding> {
         self.overview.groups.iter().filter_map(|group| {
-            let upgrade = group.upgrade.as_ref().filter(|it| !it.holds.is_empty())?;
+            let upgrade = group.upgrade.as_ref().filter(|upgrade| !upgrade.holds.is_empty())?;
             let name = select::name(&group.id, &group.name);
             let holds = self.observer.holds(&upgrade.holds);
             let text = format!("{name} works in {}, and waits to switch: {holds}", upgrade.agreed);
-            let fails = upgrade.holds.iter().any(|it| it.reason == HoldReason::MigrationFails);
-            let advice = match upgrade.holds.iter().all(|it| it.reason.yields_to_operator()) {
+
+            let fails = upgrade.holds.iter().any(|hold| hold.reason == HoldReason::MigrationFails);
+            let advice = match upgrade.holds.iter().all(|hold| hold.reason.yields_to_operator()) {
                 true => format!("run `mosaik groups upgrade {name}`, or roll back"),
                 false if fails => "correct what that member's log names, or roll back".into(),
                 false => "run the new program on all members, or roll back".into(),
@@ -452,12 +519,14 @@ impl SettingsCheck<'_> {
 
     /// Warns of a group that lacks a member or tolerates no failure.
     fn redundancy(&self, group: &GroupOverview) -> Option<Finding> {
-        let is_missing = |it: &&MemberOverview| {
-            it.status == MemberStatus::Unreachable && it.role != MemberRole::Evicted
+        let is_missing = |member: &&MemberOverview| {
+            member.status == MemberStatus::Unreachable && member.role != MemberRole::Evicted
         };
-        let missing =
-            self.observer.titles(group.members.iter().filter(is_missing).map(|it| &it.peer));
+        let missing = self
+            .observer
+            .titles(group.members.iter().filter(is_missing).map(|member| &member.peer));
         let replace = "restart what is missing, or start a new node and use `mosaik remove`";
+
         let (text, advice) = match (group.tolerated_failures?, missing.is_empty()) {
             (0, true) => {
                 ("tolerates no failure".into(), "start more members; three voters tolerate one")
@@ -466,6 +535,7 @@ impl SettingsCheck<'_> {
             (more, false) => (format!("lacks {missing}, and tolerates {more} more"), replace),
             (_, true) => return None,
         };
+
         let name = select::name(&group.id, &group.name);
         Some(Finding::warning("quorum", format_args!("{name} {text}"), advice))
     }
@@ -476,7 +546,7 @@ impl SettingsCheck<'_> {
             .overview
             .peers
             .iter()
-            .filter(|it| !it.unready.is_empty() && !is_command(it, self.survey));
+            .filter(|peer| !peer.unready.is_empty() && !is_command(peer, self.survey));
         let findings = unready.map(|peer| {
             let text = format!(
                 "{} is not ready: {}",
@@ -489,6 +559,7 @@ impl SettingsCheck<'_> {
                 "stop no other node until it is, unless that reason says to",
             )
         });
+
         let outages = self.survey.reports().flat_map(|(peer, report)| {
             report.client_outages.values().map(move |reason| {
                 let text =
@@ -500,11 +571,17 @@ impl SettingsCheck<'_> {
                 )
             })
         });
+
         self.overview
             .groups
             .iter()
-            .filter_map(|it| self.redundancy(it))
-            .chain(self.overview.groups.iter().filter_map(|it| critical_domain(self.observer, it)))
+            .filter_map(|group| self.redundancy(group))
+            .chain(
+                self.overview
+                    .groups
+                    .iter()
+                    .filter_map(|group| critical_domain(self.observer, group)),
+            )
             .chain(findings)
             .chain(outages)
             .collect()
@@ -517,12 +594,16 @@ fn critical_domain(observer: &Observer, group: &GroupOverview) -> Option<Finding
         "{name} loses its quorum with the failure domain {}",
         group.critical_domain.as_ref()?
     );
+
     let catalog = observer.network.discovery().catalog();
     let lacks_domain = |peer: &&PeerId| {
-        catalog.get(peer).is_some_and(|it| it.label("failure-domain").is_none_or(str::is_empty))
+        catalog
+            .get(peer)
+            .is_some_and(|record| record.label("failure-domain").is_none_or(str::is_empty))
     };
-    let members = group.members.iter().filter(|it| it.role != MemberRole::Observer);
-    let without = Vec::from_iter(members.map(|it| &it.peer).filter(lacks_domain));
+    let members = group.members.iter().filter(|member| member.role != MemberRole::Observer);
+    let without = Vec::from_iter(members.map(|member| &member.peer).filter(lacks_domain));
+
     let advice = match without.is_empty() {
         true => "run healthy members in three domains or more".into(),
         false => format!(

@@ -12,6 +12,7 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
     for group in groups {
         let Some(state) = group.state else { continue };
         let name = select::name(&group.id, &group.name);
+
         if state.is_near_limit() {
             let text =
                 format!("the state of {name} takes {} of {}", size(state.bytes), size(state.limit));
@@ -23,24 +24,12 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
             };
             findings.push(Finding::warning(CHECK, text, advice));
         }
+
         if let percent @ 80.. = state.once_percent {
             let text = format!("the keys of `once` in {name} take {percent} % of one node's share");
-            let advice = match state
-                .once_caller
-                .map(|id| id.map(|byte| format!("{byte:02x}")).concat())
-            {
-                Some(_) if state.once_caller == Some([0; 5]) => {
-                    "those kept for over a day are refused first; raise `once_limit`".into()
-                }
-                Some(node) => format!(
-                    "node {node} holds the most, and is refused first; lower its `keep_for`, or raise `once_limit`"
-                ),
-                None => {
-                    "upgrade mosaik on all members and readers, so that `once_limit` applies".into()
-                }
-            };
-            findings.push(Finding::warning(CHECK, text, advice));
+            findings.push(Finding::warning(CHECK, text, once_advice(state.once_caller)));
         }
+
         if let Some(ms) = state.slow_clone_ms {
             let text = format!("each clone of the state of {name} delays its commands by {ms} ms");
             findings.push(Finding::warning(
@@ -51,4 +40,20 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Returns the remedy for too many keys of `once`, given the node that holds the most.
+fn once_advice(caller: Option<[u8; 5]>) -> String {
+    match caller {
+        Some([0, 0, 0, 0, 0]) => {
+            "those kept for over a day are refused first; raise `once_limit`".into()
+        }
+        Some(id) => {
+            let node = id.map(|byte| format!("{byte:02x}")).concat();
+            format!(
+                "node {node} holds the most, and is refused first; lower its `keep_for`, or raise `once_limit`"
+            )
+        }
+        None => "upgrade mosaik on all members and readers, so that `once_limit` applies".into(),
+    }
 }

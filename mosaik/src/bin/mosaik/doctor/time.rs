@@ -24,6 +24,7 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             ));
         }
     }
+
     for (peer, seconds) in skewed {
         let side = if seconds > 0 { "ahead of" } else { "behind" };
         let peer = observer.title(&peer);

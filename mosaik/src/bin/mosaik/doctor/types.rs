@@ -25,15 +25,17 @@ pub async fn check(
     all: &[(PeerId, &Declaration)],
 ) -> Vec<Finding> {
     let mut by_id = BTreeMap::<_, Vec<_>>::new();
-    for (peer, it) in all.iter().filter(|(_, it)| !it.types.is_empty()) {
-        by_id.entry(it.id).or_default().push((*peer, *it));
+    for (peer, declaration) in all.iter().filter(|(_, declaration)| !declaration.types.is_empty()) {
+        by_id.entry(declaration.id).or_default().push((*peer, *declaration));
     }
+
     let mut findings = unreadable(observer, check, all);
     for (id, ends) in by_id {
         let (_, first) = ends[0];
-        if ends.iter().all(|(_, it)| it.types == first.types) {
+        if ends.iter().all(|(_, declaration)| declaration.types == first.types) {
             continue;
         }
+
         // Equal fingerprints may hide different defaults and aliases, so each node gets a request.
         let peers: BTreeSet<_> = ends.iter().map(|(peer, _)| *peer).collect();
         let request = async |peer| {
@@ -41,6 +43,7 @@ pub async fn check(
             (peer, types.await.unwrap_or(Err(InspectError::Timeout)))
         };
         let mut responses = stream::iter(peers).map(request).buffered(CONCURRENT_REQUESTS);
+
         let name = first.name();
         let mut versions = Versions::new();
         while let Some((peer, response)) = responses.next().await {
@@ -56,6 +59,7 @@ pub async fn check(
                 }
             }
         }
+
         findings.push(compare(observer, check, &name, &versions));
     }
     findings
@@ -67,27 +71,34 @@ pub fn unreadable(
     check: &'static str,
     all: &[(PeerId, &Declaration)],
 ) -> Vec<Finding> {
-    let with_option = |option: &str| {
-        let mut peers = BTreeMap::<_, BTreeSet<PeerId>>::new();
-        for (peer, it) in all {
-            if let Some(text) = it.options.get(option) {
-                peers.entry((it.name(), text)).or_default().insert(*peer);
-            }
-        }
-        peers.into_iter().map(|((name, text), peers)| (name, observer.titles(&peers), text))
-    };
-    let types = with_option(Declaration::UNREADABLE).map(|(name, peers, text)| {
+    let types = with_option(observer, all, Declaration::UNREADABLE).map(|(name, peers, text)| {
         Finding::warning(
             check,
             format_args!("{name} has a type with unreadable values on {peers}"),
             text,
         )
     });
-    let snapshots = with_option(Declaration::UNRESTORABLE).map(|(name, peers, text)| {
+    let snapshots = with_option(observer, all, Declaration::UNRESTORABLE).map(|(name, peers, text)| {
         let text = format!("{name} has no new snapshot on {peers}, and its log grows: {text}");
         Finding::problem(check, text, "correct that type, or remove the value by a command; this clears with the next snapshot or restart")
     });
     types.chain(snapshots).collect()
+}
+
+/// Returns the name, the titles of the peers and the value, for each declaration with this option.
+fn with_option<'a>(
+    observer: &Observer,
+    all: &[(PeerId, &'a Declaration)],
+    option: &str,
+) -> impl Iterator<Item = (String, String, &'a String)> {
+    let mut peers = BTreeMap::<_, BTreeSet<PeerId>>::new();
+    for &(peer, declaration) in all {
+        if let Some(text) = declaration.options.get(option) {
+            peers.entry((declaration.name(), text)).or_default().insert(peer);
+        }
+    }
+
+    peers.into_iter().map(move |((name, text), peers)| (name, observer.titles(&peers), text))
 }
 
 fn compare(observer: &Observer, check: &'static str, name: &str, versions: &Versions) -> Finding {
@@ -95,9 +106,11 @@ fn compare(observer: &Observer, check: &'static str, name: &str, versions: &Vers
     for (reader, readers) in versions {
         for (writer, writers) in versions {
             match reader.can_read(writer) {
-                Ok(lacked) => limit = limit.or(lacked.into_iter().next().map(|it| (it, readers))),
+                Ok(lacked) => {
+                    limit = limit.or(lacked.into_iter().next().map(|part| (part, readers)))
+                }
                 Err(TypeConflict { role, path, reader, writer, advice, .. }) => {
-                    let [readers, writers] = [readers, writers].map(|it| observer.titles(it));
+                    let [readers, writers] = [readers, writers].map(|peers| observer.titles(peers));
                     let role = if role == "datum" { "item" } else { &*role };
                     let text = format!(
                         "{name} has different types: in the {role}, {path} is {reader} on {readers} \
@@ -108,6 +121,7 @@ fn compare(observer: &Observer, check: &'static str, name: &str, versions: &Vers
             }
         }
     }
+
     let limit = limit.map(|(part, on)| format!("; {part} is missing on {}", observer.titles(on)));
     let limit = limit.unwrap_or_default();
     Finding::note(

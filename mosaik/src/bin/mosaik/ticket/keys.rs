@@ -85,6 +85,7 @@ impl TicketKeyArgs {
         if self.is("shared") {
             return Ok(IssuerKey::Shared(SharedKey::new(files::read_secret(path, out)?)));
         }
+
         let text = files::read(path)?;
         let key = match from_hex(&text) {
             Some(bytes) if self.is("EdDSA") => {
@@ -92,10 +93,11 @@ impl TicketKeyArgs {
             }
             Some(bytes) => self.secret(&bytes),
             None => {
-                let mut algorithms = IN_PEM.into_iter().filter(|it| self.allows(*it));
+                let mut algorithms = IN_PEM.into_iter().filter(|algorithm| self.allows(*algorithm));
                 algorithms.find_map(|algorithm| SigningKey::from_pem(algorithm, &text).ok())
             }
         };
+
         let pem = "a private key in PKCS#8 form, as `openssl pkey -in FILE` prints it";
         key.map(IssuerKey::Jwt).with_context(|| self.unusable(&text, "signs", pem))
     }
@@ -108,15 +110,16 @@ impl TicketKeyArgs {
             // Checked as a node's id, which is such a key, since the conversion panics otherwise.
             Some(bytes) if self.is("EdDSA") => {
                 let key =
-                    <[u8; 32]>::try_from(bytes).ok().filter(|it| PeerId::from_bytes(it).is_ok());
+                    <[u8; 32]>::try_from(bytes).ok().filter(|key| PeerId::from_bytes(key).is_ok());
                 key.map(|key| EdDsa::new(key).into())
             }
             Some(bytes) => self.secret(&bytes),
             None => {
-                let mut algorithms = IN_PEM.into_iter().filter(|it| self.allows(*it));
-                algorithms.find_map(|it| VerifyingKey::from_pem(it, text).ok())
+                let mut algorithms = IN_PEM.into_iter().filter(|algorithm| self.allows(*algorithm));
+                algorithms.find_map(|algorithm| VerifyingKey::from_pem(algorithm, text).ok())
             }
         };
+
         let pem = "a public key, as `openssl pkey -in FILE -pubout` prints it";
         key.map(Jwt::with_key).with_context(|| self.unusable(text, "verifies", pem))
     }
@@ -135,11 +138,13 @@ impl TicketRequirement {
             ensure!(!has_claims, "the ticket of a shared key has no issuer or audience");
             return Ok(Some(Arc::new(SharedKey::new(files::read_secret(path, out)?))));
         }
+
         let text = files::read(path)?;
         let jwt = match reloads && text.starts_with('{') && path.is_file() {
             true => Jwt::with_key_set(JwkSet::from_file(path)?),
             false => self.key.jwt(&text)?,
         };
+
         let jwt = if self.strict_audience { jwt.strict_audience() } else { jwt };
         let jwt = self.issuer.iter().fold(jwt, Jwt::allow_issuer);
         Ok(Some(Arc::new(self.audience.iter().fold(jwt, Jwt::allow_audience))))

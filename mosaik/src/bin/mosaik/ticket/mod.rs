@@ -112,6 +112,7 @@ fn issue(args: IssueArgs, out: &Output) -> anyhow::Result<()> {
                 .build(&args.peer)
         }
     };
+
     let text = text::write(&ticket);
     Ok(out.either(&json!({ "ticket": text }), || out.line(&text))?)
 }
@@ -152,8 +153,10 @@ fn verify(
         ticket.class == validator.class(),
         "the ticket is not valid: it is of another kind than the key"
     );
+
     let subject = || TicketContent::of(&ticket).ok()?.subject();
     let peer = peer.or_else(subject).context("the ticket names no node; name one with --peer")?;
+
     let entry = PeerEntry::new(UniqueId::zero(), peer);
     let until = match validator.validate(&ticket.data, &entry) {
         Ok(until) if until.is_expired() => bail!("the ticket is not valid: expired"),
@@ -163,6 +166,7 @@ fn verify(
             bail!("the ticket is not valid: {}", explain(validator.reason(&ticket.data, &entry)))
         }
     };
+
     let text = format!("valid for {peer} until {}", until.as_deref().unwrap_or("the key changes"));
     Ok(out.either(&json!({ "peer": peer, "expires": until }), || out.line(Tone::Good.of(text)))?)
 }
@@ -173,6 +177,7 @@ fn node_key(path: &Path) -> anyhow::Result<SecretKey> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let made = options.write(true).create_new(true).open(path);
+
     match made.and_then(|mut file| writeln!(file, "{}", UniqueId::random())) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => {
             Err(error).with_context(|| format!("cannot write {}", path.display()))

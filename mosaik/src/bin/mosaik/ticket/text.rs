@@ -36,6 +36,7 @@ pub fn read(path: &Path) -> anyhow::Result<Ticket> {
             Some(Ticket::new(UniqueId::from_bytes(class.try_into().ok()?), data.into()))
         }),
     };
+
     ticket.with_context(|| {
         format!("{} holds neither a JSON Web Token nor CLASS:DATA", path.display())
     })
@@ -74,6 +75,7 @@ impl TicketContent {
             let kind = format!("class {}, {} bytes", ticket.class, ticket.data.len());
             return Ok(Self { kind, ..Self::default() });
         }
+
         let expires = match SharedKey::expiration(ticket).context("the ticket is malformed")? {
             Expiration::At(date) => Some(date.to_rfc3339()),
             Expiration::Never => None,
@@ -85,9 +87,11 @@ impl TicketContent {
         let parts: Vec<_> = token.split(|byte| *byte == b'.').collect();
         let [header, claims, _signature] = parts[..] else { return None };
         let object = |part| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
-        let (header, claims): (_, Map<_, _>) = (object(header)?, object(claims)?);
+        let header = object(header)?;
+        let claims: Map<_, _> = object(claims)?;
+
         let seconds = claims.get("exp").and_then(Value::as_f64);
-        let expires = seconds.and_then(|it| DateTime::from_timestamp(it as i64, 0));
+        let expires = seconds.and_then(|seconds| DateTime::from_timestamp(seconds as i64, 0));
         let expires = expires.map(|date| date.to_rfc3339());
         Some(Self { kind: "JSON Web Token".into(), expires, header, claims })
     }
