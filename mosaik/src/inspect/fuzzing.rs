@@ -33,6 +33,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let cell = Bytes::from("cell");
     let filter =
         RowFilter { field: Some(1), key: Some(cell.clone()), is_key_a_position: false, limit: 10 };
+
     let requests = [
         InspectRequest::Describe(SchemaChoice::Of(id)),
         InspectRequest::Tap { stream: id, is_sample: true },
@@ -60,6 +61,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             operation: GroupOperation::Backup { is_local: true },
         },
     ];
+
     let types = [("request", checked_schema_of::<Sample>())];
     let declaration =
         Declarations::new(SchemaChoice::All).declare((id, Some("prices")), None, types);
@@ -81,9 +83,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         health: Some(NodeHealthReport { unready: vec!["it leaves".into()], connected: vec![peer] }),
     };
     let extension = ReportExtension::of(&report);
+
     let write = RowWrite { field: 1, is_removal: false, cells: vec![cell.clone(); 2] };
-    let write = Decoder::new("inspect/write", |it| RowWrite::decode(it).is_some())
+    let write = Decoder::new("inspect/write", |bytes| RowWrite::decode(bytes).is_some())
         .sample(schema::encode(&write).unwrap_or_default());
+
     let cells = vec![(0, cell.clone())];
     let responses = [
         InspectResponse::Refused(InspectRefusal::Failed("no".into())),
@@ -115,9 +119,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             cells,
         }]),
     ];
-    let request = Decoder::new("inspect/request", |it| InspectRequest::from_bytes(it).is_ok());
-    let response =
-        Decoder::new("inspect/response", |it| schema::decode_prefix::<InspectResponse>(it).is_ok());
+
+    let request =
+        Decoder::new("inspect/request", |bytes| InspectRequest::from_bytes(bytes).is_ok());
+    let response = Decoder::new("inspect/response", |bytes| {
+        schema::decode_prefix::<InspectResponse>(bytes).is_ok()
+    });
+
     // A schema, and then a value that is read, shown and written again by it.
     let value = Decoder::new("inspect/value", |bytes| {
         let Ok((schema, value)) = schema::take::<Schema>(bytes) else { return false };
@@ -129,9 +137,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let sample: Sample =
         (Some(1), [("a".into(), Ok(-5)), ("b".into(), Err([7; 16]))].into(), vec![0.5]);
     let sample = schema::encode(&(&*schema_of::<Sample>(), sample)).unwrap_or_default();
+
     vec![
-        requests.iter().fold(request, |decoder, it| decoder.sample(it.to_bytes())),
-        responses.iter().fold(response, |decoder, it| decoder.sample(it.to_bytes())),
+        requests.iter().fold(request, |decoder, message| decoder.sample(message.to_bytes())),
+        responses.iter().fold(response, |decoder, message| decoder.sample(message.to_bytes())),
         value.sample(sample),
         write,
     ]

@@ -96,12 +96,17 @@ pub(super) struct ReportExtension {
 
 impl ReportExtension {
     pub(super) fn of(report: &NodeReport) -> Self {
-        let upgrade = |it: &MemberReport| Some((it.declaration.id, it.upgrade.clone()?));
-        let services = |it: &MemberReport| Some((it.declaration.id, it.services.clone()?));
-        let results = |it: &MemberReport| Some((it.declaration.id, it.results.clone()?));
-        let time = |it: &MemberReport| Some((it.declaration.id, it.time.clone()?));
-        let delays =
-            |it: &MemberReport| Some((it.declaration.id, it.services.as_ref()?.delays.clone()?));
+        let upgrade =
+            |member: &MemberReport| Some((member.declaration.id, member.upgrade.clone()?));
+        let services =
+            |member: &MemberReport| Some((member.declaration.id, member.services.clone()?));
+        let results =
+            |member: &MemberReport| Some((member.declaration.id, member.results.clone()?));
+        let time = |member: &MemberReport| Some((member.declaration.id, member.time.clone()?));
+        let delays = |member: &MemberReport| {
+            Some((member.declaration.id, member.services.as_ref()?.delays.clone()?))
+        };
+
         Self {
             node: report.health.clone(),
             delays: report.members.iter().filter_map(delays).collect(),
@@ -109,8 +114,8 @@ impl ReportExtension {
             client_outages: report.client_outages.clone(),
             rotations: report.rotations.clone(),
             dry_runs: report.dry_runs.clone(),
-            members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
-            handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
+            members: report.members.iter().filter_map(|member| member.health.clone()).collect(),
+            handler_errors: report.handlers.iter().filter_map(|handler| handler.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
             services: report.members.iter().filter_map(services).collect(),
             results: report.members.iter().filter_map(results).collect(),
@@ -118,26 +123,31 @@ impl ReportExtension {
             states: report
                 .members
                 .iter()
-                .filter_map(|it| Some((it.declaration.id, it.state?)))
+                .filter_map(|member| Some((member.declaration.id, member.state?)))
                 .collect(),
         }
     }
 
     pub(super) fn add_to(mut self, mut report: NodeReport) -> NodeReport {
-        report.members.iter_mut().zip(self.members).for_each(|(it, new)| it.health = Some(new));
+        for (member, health) in report.members.iter_mut().zip(self.members) {
+            member.health = Some(health);
+        }
         for member in &mut report.members {
             member.upgrade = self.upgrades.remove(&member.declaration.id);
             let delays = self.delays.remove(&member.declaration.id);
             member.services = self
                 .services
                 .remove(&member.declaration.id)
-                .map(|it| ServicesReport { delays, ..it });
+                .map(|services| ServicesReport { delays, ..services });
             member.results = self.results.remove(&member.declaration.id);
             member.state = self.states.remove(&member.declaration.id);
             member.time = self.times.remove(&member.declaration.id);
         }
-        let handlers = report.handlers.iter_mut().zip(self.handler_errors);
-        handlers.for_each(|(it, errors)| it.errors = Some(errors));
+
+        for (handler, errors) in report.handlers.iter_mut().zip(self.handler_errors) {
+            handler.errors = Some(errors);
+        }
+
         NodeReport {
             health: self.node,
             departed: self.departed,
@@ -152,8 +162,8 @@ impl ReportExtension {
 impl NodeReport {
     /// Returns the declarations of both ends of streams.
     pub fn streams(&self) -> impl Iterator<Item = &Declaration> {
-        let consumed = self.consumers.iter().map(|it| &it.declaration);
-        self.producers.iter().map(|it| &it.declaration).chain(consumed)
+        let consumed = self.consumers.iter().map(|consumer| &consumer.declaration);
+        self.producers.iter().map(|producer| &producer.declaration).chain(consumed)
     }
 
     /// Returns false if an id is produced, served or joined twice, which no node reports.
@@ -162,45 +172,57 @@ impl NodeReport {
             let mut seen = BTreeSet::new();
             all.all(|declaration| seen.insert(declaration.id))
         }
-        are_distinct(self.producers.iter().map(|it| &it.declaration))
-            && are_distinct(self.handlers.iter().map(|it| &it.declaration))
-            && are_distinct(self.members.iter().map(|it| &it.declaration))
+
+        are_distinct(self.producers.iter().map(|producer| &producer.declaration))
+            && are_distinct(self.handlers.iter().map(|handler| &handler.declaration))
+            && are_distinct(self.members.iter().map(|member| &member.declaration))
     }
 
     fn declarations(&self) -> impl Iterator<Item = &Declaration> {
-        self.streams().chain(self.functions()).chain(self.members.iter().map(|it| &it.declaration))
+        self.streams()
+            .chain(self.functions())
+            .chain(self.members.iter().map(|member| &member.declaration))
     }
 
     pub(super) fn types(&self) -> impl Iterator<Item = &TypeReport> {
-        let columns = self.members.iter().flat_map(|it| &it.fields).flat_map(|it| &it.columns);
-        self.declarations().flat_map(|it| &it.types).chain(columns)
+        let columns =
+            self.members.iter().flat_map(|member| &member.fields).flat_map(|field| &field.columns);
+        self.declarations().flat_map(|declaration| &declaration.types).chain(columns)
     }
 
     /// Estimates the memory of a report without schemas, in bytes.
     pub(super) fn footprint(&self) -> usize {
-        let fields: usize = self.members.iter().map(|it| it.fields.len()).sum();
-        let options: usize = self.declarations().map(|it| it.options.len()).sum();
-        let subscriptions: usize = self.producers.iter().map(|it| it.subscriptions.len()).sum();
-        let services = self.members.iter().filter_map(|it| it.services.as_ref());
-        let lags = services.clone().flat_map(|it| &it.outboxes).map(|it| 1 + it.lags.len());
-        let names: usize = lags
-            .chain(services.map(|it| it.timers.len() + it.delays.as_ref().map_or(0, Vec::len)))
-            .sum();
+        let fields: usize = self.members.iter().map(|member| member.fields.len()).sum();
+        let options: usize = self.declarations().map(|declaration| declaration.options.len()).sum();
+        let subscriptions: usize =
+            self.producers.iter().map(|producer| producer.subscriptions.len()).sum();
+        let unready = self.health.as_ref().map_or(0, |health| health.unready.len());
+        let records: usize =
+            self.rotations.iter().map(|rotation| 1 + rotation.outdated.len()).sum();
+
+        let services = self.members.iter().filter_map(|member| member.services.as_ref());
+        let lags = services
+            .clone()
+            .flat_map(|report| &report.outboxes)
+            .map(|outbox| 1 + outbox.lags.len());
+        let timers =
+            services.map(|report| report.timers.len() + report.delays.as_ref().map_or(0, Vec::len));
+        let names: usize = lags.chain(timers).sum();
+
         names * size_of::<OutboxReport>()
             + schema::encode(&(self, ReportExtension::of(self))).map_or(0, |bytes| 2 * bytes.len())
             + self.declarations().count() * size_of::<MemberReport>()
             + (self.types().count() + fields + options) * size_of::<TypeReport>()
-            + self.health.as_ref().map_or(0, |it| it.unready.len()) * size_of::<String>()
+            + unready * size_of::<String>()
             + subscriptions * size_of::<SubscriptionReport>()
-            + self.rotations.iter().map(|it| 1 + it.outdated.len()).sum::<usize>()
-                * size_of::<AccessRecord>()
+            + records * size_of::<AccessRecord>()
             + size_of_val(&self.dry_runs[..])
     }
 
     /// Returns the declarations of handlers and callers.
     pub fn functions(&self) -> impl Iterator<Item = &Declaration> {
-        let called = self.callers.iter().map(|it| &it.declaration);
-        self.handlers.iter().map(|it| &it.declaration).chain(called)
+        let called = self.callers.iter().map(|caller| &caller.declaration);
+        self.handlers.iter().map(|handler| &handler.declaration).chain(called)
     }
 }
 

@@ -46,7 +46,7 @@ impl PeerSearch {
             Err(error) if error.is_silence() => return,
             Ok(NodeReport { health: Some(health), .. }) => {
                 self.awaited
-                    .extend(health.connected.iter().filter(|it| self.pending.contains(*it)));
+                    .extend(health.connected.iter().filter(|other| self.pending.contains(*other)));
             }
             _ => self.awaited.clone_from(&self.pending),
         }
@@ -94,8 +94,9 @@ impl Survey {
     /// them does not report its connections.
     pub async fn refresh_all(&mut self, inspector: &Inspector, patience: Duration) {
         let parts = &inspector.0.parts;
-        let peers: Vec<_> = parts.discovery.catalog().peers().map(|it| *it.id()).collect();
+        let peers: Vec<_> = parts.discovery.catalog().peers().map(|record| *record.id()).collect();
         let search = watch::Sender::new(PeerSearch::new(&peers));
+
         let is_dead = async |peer| {
             sleep(patience / 10).await;
             let _ = search.subscribe().wait_for(PeerSearch::is_complete).await;
@@ -110,6 +111,7 @@ impl Survey {
             };
             (peer, response.unwrap_or(Err(InspectError::Timeout)))
         };
+
         let mut responses = stream::iter(peers).map(request).buffer_unordered(CONCURRENT_REQUESTS);
         while let Some((peer, response)) = responses.next().await {
             search.send_modify(|search| search.add(&peer, &response));
@@ -121,13 +123,19 @@ impl Survey {
     pub fn insert(&mut self, peer: PeerId, mut latest: Result<NodeReport, InspectError>) {
         let earlier = self.nodes.remove(&peer);
         self.bytes -= earlier.as_ref().map_or(0, |node| node.bytes);
+
         let mut bytes = latest.as_ref().map_or(0, NodeReport::footprint);
         if self.bytes + bytes > MAX_BYTES {
             let reason = "the reports of all peers take more than 256 MiB";
-            (latest, bytes) = (Err(InspectError::Interrupted(reason.into())), 0);
+            latest = Err(InspectError::Interrupted(reason.into()));
+            bytes = 0;
         }
         self.bytes += bytes;
-        let previous = earlier.and_then(|node| node.latest.ok()).filter(|_| latest.is_ok());
+
+        let previous = match earlier {
+            Some(node) if latest.is_ok() => node.latest.ok(),
+            _ => None,
+        };
         self.nodes.insert(peer, SurveyedNode { latest, previous, bytes });
     }
 

@@ -48,25 +48,38 @@ impl DeclaredTypes {
     /// Takes them from a report. Only a report of this node has layouts.
     pub(super) fn of(report: &NodeReport, id: UniqueId) -> Self {
         let mut types = Self::default();
-        let mut add = |declaration: &Declaration, is_source: bool| {
-            for report in declaration.types.iter().filter(|_| declaration.id == id) {
-                let layout = report.schema.as_ref().and_then(|it| it.layout().cloned());
-                let new = DeclaredType {
-                    report: report.clone(),
-                    layout: layout.map(Arc::unwrap_or_clone),
-                };
-                let is_written = is_source != (report.role == "request");
-                let known = if is_written { &mut types.writes } else { &mut types.reads };
-                if known.len() <= MAX_TYPES && !known.contains(&new) {
-                    known.push(new);
-                }
-            }
-        };
-        report.producers.iter().for_each(|it| add(&it.declaration, true));
-        report.handlers.iter().for_each(|it| add(&it.declaration, true));
-        report.consumers.iter().for_each(|it| add(&it.declaration, false));
-        report.callers.iter().for_each(|it| add(&it.declaration, false));
+        for producer in &report.producers {
+            types.add(&producer.declaration, id, true);
+        }
+        for handler in &report.handlers {
+            types.add(&handler.declaration, id, true);
+        }
+        for consumer in &report.consumers {
+            types.add(&consumer.declaration, id, false);
+        }
+        for caller in &report.callers {
+            types.add(&caller.declaration, id, false);
+        }
         types
+    }
+
+    /// Adds the types of a declaration if it has this id. A source is a producer or a handler.
+    fn add(&mut self, declaration: &Declaration, id: UniqueId, is_source: bool) {
+        if declaration.id != id {
+            return;
+        }
+
+        for report in &declaration.types {
+            let layout = report.schema.as_ref().and_then(|schema| schema.layout().cloned());
+            let new =
+                DeclaredType { report: report.clone(), layout: layout.map(Arc::unwrap_or_clone) };
+
+            let is_written = is_source != (report.role == "request");
+            let known = if is_written { &mut self.writes } else { &mut self.reads };
+            if known.len() <= MAX_TYPES && !known.contains(&new) {
+                known.push(new);
+            }
+        }
     }
 
     pub(super) fn is_sound(&self) -> bool {
@@ -81,9 +94,10 @@ impl DeclaredTypes {
     pub fn can_read(&self, writer: &Self) -> Result<Vec<String>, TypeConflict> {
         let mut lacked = Vec::new();
         for ours in &self.reads {
-            for theirs in writer.writes.iter().filter(|it| it.purpose() == ours.purpose()) {
-                let limits = ours.can_read(theirs).map_err(|it| {
-                    let Incompatibility { path, reader, writer, advice } = it;
+            for theirs in writer.writes.iter().filter(|written| written.purpose() == ours.purpose())
+            {
+                let limits = ours.can_read(theirs).map_err(|error| {
+                    let Incompatibility { path, reader, writer, advice } = error;
                     TypeConflict { role: ours.report.role.clone(), path, reader, writer, advice }
                 })?;
                 lacked.extend(limits.iter().map(ToString::to_string));
@@ -103,12 +117,14 @@ impl DeclaredType {
         let ours = &self.report;
         let theirs = &writer.report;
         if ours.role != theirs.role {
-            let kind = |it: &TypeReport| if it.role == "item" { "a stream" } else { "one value" };
+            let kind =
+                |report: &TypeReport| if report.role == "item" { "a stream" } else { "one value" };
             return Err(Incompatibility {
                 advice: "a function that begins or ceases to stream needs another name",
                 ..Incompatibility::of_kinds("the result", kind(ours), kind(theirs))
             });
         }
+
         let conversion = match (&self.layout, writer.layout.clone().map(Arc::new)) {
             (Some(reader), Some(writer)) if ours.role == "request" => {
                 reader.can_read_parameters(&writer)
@@ -124,11 +140,12 @@ impl DeclaredType {
 /// Names the difference between two types, one of which has no layout.
 fn unconvertible(reader: &TypeReport, writer: &TypeReport) -> Incompatibility {
     let schemas = reader.schema.as_ref().zip(writer.schema.as_ref());
-    let fingerprint = |it: &TypeReport| it.fingerprint.fmt_short().to_string();
+    let fingerprint = |report: &TypeReport| report.fingerprint.fmt_short().to_string();
     let (path, reader, writer) = match schemas.and_then(|(ours, theirs)| ours.difference(theirs)) {
-        Some(it) => (it.path, it.left, it.right),
+        Some(difference) => (difference.path, difference.left, difference.right),
         None => ("the type".into(), fingerprint(reader), fingerprint(writer)),
     };
+
     let advice = "an earlier release of mosaik, a `Datum` written by hand and a type of over 64 KiB \
         need equal types; upgrade mosaik first, with unchanged types";
     Incompatibility { path, reader, writer, advice }
@@ -146,7 +163,8 @@ mod tests {
         let schema = checked_schema_of::<T>();
         let report =
             Declarations::new(SchemaChoice::All).type_report(UniqueId::zero(), "datum", &schema);
-        let layout = schema.layout().filter(|_| has_layout).map(|it| Layout::clone(it));
+        let layout =
+            if has_layout { schema.layout().map(|layout| Layout::clone(layout)) } else { None };
         let types = vec![DeclaredType { report, layout }];
         DeclaredTypes { reads: types.clone(), writes: types }
     }

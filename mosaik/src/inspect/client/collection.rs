@@ -120,30 +120,43 @@ impl Inspector {
         query: &EntryQuery,
     ) -> Result<CollectionView> {
         let mut members = self.describe_one(member, group).await?.members.into_iter();
-        let report = members.find(|it| it.declaration.id == group && !it.fields.is_empty());
+        let report =
+            members.find(|report| report.declaration.id == group && !report.fields.is_empty());
         let report = report.ok_or(InspectRefusal::NotFound)?;
         let fields = report.fields;
         if !fields.iter().all(|field| (1..=MAX_COLUMNS).contains(&field.columns.len())) {
             return Err(InspectError::malformed());
         }
-        let no_field = || InspectError::Field(fields.iter().map(|it| it.name.clone()).collect());
+
         let field = match &query.field {
-            Some(name) => Some(fields.iter().position(|it| it.name == *name).ok_or_else(no_field)?),
+            Some(name) => {
+                let position = fields.iter().position(|field| field.name == *name);
+                Some(position.ok_or_else(|| no_field(&fields))?)
+            }
             None => (fields.len() == 1).then_some(0),
         };
-        let encode = |key| {
-            let schema = fields[field.ok_or_else(no_field)?].columns[0].schema.as_ref();
-            Ok::<_, InspectError>(schema.ok_or(InspectError::NoSchema)?.encode(key)?)
+        let key = match &query.key {
+            Some(key) => {
+                let field = field.ok_or_else(|| no_field(&fields))?;
+                let schema = fields[field].columns[0].schema.as_ref();
+                Some(schema.ok_or(InspectError::NoSchema)?.encode(key)?)
+            }
+            None => None,
         };
-        let key = query.key.as_ref().map(encode).transpose()?;
         let is_key_a_position = field.is_some_and(|at| fields[at].kind == "vec");
         let field = field.map(|at| at as u32);
         let filter = RowFilter { field, key, is_key_a_position, limit: query.limit };
+
         let store_id = query.store_id.unwrap_or_else(|| report.declaration.name().into());
         let proof = operator_proof(&GroupKey::new(store_id), &self.0.local(), &member);
         let inspector = self.clone();
         Ok(CollectionView { inspector, member, group, proof, filter, fields: fields.into() })
     }
+}
+
+/// Returns the error for a query that selects none of these fields.
+fn no_field(fields: &[FieldReport]) -> InspectError {
+    InspectError::Field(fields.iter().map(|field| field.name.clone()).collect())
 }
 
 impl CollectionView {
@@ -168,7 +181,10 @@ impl CollectionView {
     pub async fn watch(&self) -> Result<BoxStream<'static, Result<CollectionUpdate>>> {
         let (first, later) = self.inspector.request(self.member.into(), self.request(true)).await?;
         let view = self.clone();
-        Ok(stream::iter([Ok(first)]).chain(later).map(move |it| view.decode(it?)).boxed())
+        Ok(stream::iter([Ok(first)])
+            .chain(later)
+            .map(move |response| view.decode(response?))
+            .boxed())
     }
 
     /// Writes an entry to the selected field, and returns the new version. `entry` has a value for
@@ -184,8 +200,11 @@ impl CollectionView {
         let is_appended = matches!(&*report.kind, "vec" | "work queue" | "topic");
         let columns = &report.columns[if is_appended { report.columns.len() - 1 } else { 0 }..];
         if columns.len() != entry.len() {
-            return Err(InspectError::Columns(columns.iter().map(|it| it.role.clone()).collect()));
+            return Err(InspectError::Columns(
+                columns.iter().map(|column| column.role.clone()).collect(),
+            ));
         }
+
         let cells = columns.iter().zip(entry).map(|(column, value)| {
             Ok(column.schema.as_ref().ok_or(InspectError::NoSchema)?.encode(value)?)
         });
@@ -209,17 +228,16 @@ impl CollectionView {
 
     /// Returns the one selected field.
     fn field(&self) -> Result<(u32, &FieldReport)> {
-        let names = || InspectError::Field(self.fields.iter().map(|it| it.name.clone()).collect());
-        self.filter.field.map(|field| (field, &self.fields[field as usize])).ok_or_else(names)
+        let field = self.filter.field.ok_or_else(|| no_field(&self.fields))?;
+        Ok((field, &self.fields[field as usize]))
     }
 
     async fn write(&self, field: u32, is_removal: bool, cells: Vec<Bytes>) -> Result<u64> {
         // It is plain data, and all of it can be encoded.
         let write = schema::encode(&RowWrite { field, is_removal, cells }).unwrap_or_default();
-        let group = self.group;
-        let proof = self.proof;
         let operation = GroupOperation::Write;
-        let request = InspectRequest::Operate { group, proof, operation };
+        let request = InspectRequest::Operate { group: self.group, proof: self.proof, operation };
+
         match self.inspector.upload_to(self.member, request, &write[..], |_| {}).await? {
             InspectResponse::Written { version } => Ok(version),
             _ => Err(InspectError::malformed()),
@@ -238,8 +256,9 @@ impl CollectionView {
         let update = match response {
             InspectResponse::Entries { version, fields } => {
                 let mut seen = BTreeSet::new();
-                let fields = fields.iter().filter(|it| seen.insert(it.field));
-                let fields = fields.map(|it| self.entries(it, budget)).collect::<Option<_>>();
+                let fields = fields.iter().filter(|encoded| seen.insert(encoded.field));
+                let fields =
+                    fields.map(|encoded| self.entries(encoded, budget)).collect::<Option<_>>();
                 fields.map(|fields| CollectionUpdate::Entries(VersionedEntries { version, fields }))
             }
             InspectResponse::Changes(changes) => {
@@ -253,6 +272,7 @@ impl CollectionView {
 
     fn entries(&self, encoded: &EncodedField, budget: &mut ValueBudget) -> Option<FieldEntries> {
         let FieldReport { name, kind, columns, .. } = self.fields.get(encoded.field as usize)?;
+
         let mut rest = &encoded.cells[..];
         let mut entries = Vec::<Vec<DynamicValue>>::new();
         while !rest.is_empty() && entries.len() < self.filter.limit as usize {
@@ -269,6 +289,7 @@ impl CollectionView {
             // A value holds no NaN, so all are ordered.
             entries.sort_by(|a, b| a.partial_cmp(b).unwrap_or(std::cmp::Ordering::Equal));
         }
+
         let columns = columns.iter().map(|column| column.role.clone()).collect();
         let name = name.clone();
         let kind = kind.clone();
@@ -278,12 +299,14 @@ impl CollectionView {
     fn change(&self, encoded: EncodedChange, budget: &mut ValueBudget) -> Option<EntryChange> {
         let field = self.fields.get(encoded.field as usize)?;
         budget.spend(size_of::<EntryChange>() + field.name.len())?;
+
         let cells = encoded.cells.iter().map(|(column, cell)| {
             let column = field.columns.get(usize::from(*column))?;
             budget.spend(size_of::<String>() + column.role.len())?;
             Some((column.role.clone(), budget.show(column.schema.as_ref(), cell)))
         });
         let entry = DynamicValue::Object(cells.collect::<Option<_>>()?);
+
         let EncodedChange { version, change, .. } = encoded;
         Some(EntryChange { version, field: field.name.clone(), change, entry })
     }

@@ -48,12 +48,14 @@ impl Inspector {
         if peer.id != self.0.local() {
             self.connect(peer.clone()).await?;
         }
+
         let started = Instant::now();
         let date = self.0.parts.discovery.date();
         let (InspectResponse::Pong(theirs), _) = self.request(peer, InspectRequest::Ping).await?
         else {
             return Err(InspectError::malformed());
         };
+
         let rtt = started.elapsed();
         let clock_offset_ms = theirs.saturating_sub((date + rtt / 2).timestamp_millis());
         Ok(Pong { rtt, clock_offset_ms })
@@ -86,6 +88,7 @@ impl Inspector {
     async fn upload(&self, peer: PeerId, span: Duration) -> Result<f64> {
         let link = self.connect(peer.into()).await?;
         let (_, mut exchange) = bounded(send(&link, &InspectRequest::Upload)).await?;
+
         let sending = async {
             let mut sender = exchange.send_stream().await?;
             let started = Instant::now();
@@ -100,6 +103,7 @@ impl Inspector {
             Ok::<_, RequestError>((started, bytes))
         };
         let (started, bytes) = sending.await.map_err(InspectError::of_request)?;
+
         receive(&mut exchange, &InspectRequest::Upload).await?;
         exchange.conclude();
         Ok(bytes as f64 / started.elapsed().as_secs_f64())

@@ -124,9 +124,6 @@ impl Inspector {
     }
 
     async fn report(&self, peer: EndpointAddr, schemas: SchemaChoice) -> Result<NodeReport> {
-        let matches_request = |report: &NodeReport| {
-            schemas != SchemaChoice::None || report.types().all(|it| it.schema.is_none())
-        };
         let response =
             match self.request(peer.clone(), InspectRequest::DescribeExtended(schemas)).await {
                 Err(InspectError::Unsupported) => {
@@ -134,12 +131,20 @@ impl Inspector {
                 }
                 response => response,
             };
-        let report = match response?.0 {
-            InspectResponse::ExtendedReport(report, extension) => Some(extension.add_to(*report)),
-            InspectResponse::Report(report) => Some(*report),
-            _ => None,
+
+        let (response, _) = response?;
+        let report = match response {
+            InspectResponse::ExtendedReport(report, extension) => extension.add_to(*report),
+            InspectResponse::Report(report) => *report,
+            _ => return Err(InspectError::malformed()),
         };
-        report.filter(|it| it.is_sound() && matches_request(it)).ok_or_else(InspectError::malformed)
+
+        let matches_request = schemas != SchemaChoice::None
+            || report.types().all(|declared| declared.schema.is_none());
+        if !report.is_sound() || !matches_request {
+            return Err(InspectError::malformed());
+        }
+        Ok(report)
     }
 
     async fn change(
@@ -249,6 +254,7 @@ async fn request_remote(
         exchange.conclude();
         return Ok((first, stream::empty().boxed()));
     }
+
     exchange.release_quota();
     let messages = exchange.receive_stream(request.response_limit()).await;
     let state = (exchange, messages.map_err(InspectError::of_request)?);

@@ -153,6 +153,7 @@ impl Inspector {
         let proof = operator_proof(key, &self.0.local(), &member);
         let request = InspectRequest::ReadState { group, proof, path: path.into() };
         let (_, mut responses) = self.request(member.into(), request).await?;
+
         let is_json = |text: &str| {
             !text.contains(char::is_control) && serde_json::from_str::<IgnoredAny>(text).is_ok()
         };
@@ -185,11 +186,14 @@ impl Inspector {
         else {
             return Err(InspectError::malformed());
         };
+
         let mut bytes = 0;
         while bytes < total {
             let chunk = match next(&mut responses).await? {
-                InspectResponse::Chunk(it) if (1..=total - bytes).contains(&(it.len() as u64)) => {
-                    it
+                InspectResponse::Chunk(chunk)
+                    if (1..=total - bytes).contains(&(chunk.len() as u64)) =>
+                {
+                    chunk
                 }
                 _ => return Err(InspectError::malformed()),
             };
@@ -197,6 +201,7 @@ impl Inspector {
             bytes += chunk.len() as u64;
             progress(BackupProgress { stage: BackupStage::Receiving, bytes, total: Some(total) });
         }
+
         writer.flush().await.map_err(InspectError::of_io)?;
         Ok(Index(index))
     }
@@ -252,6 +257,7 @@ impl Inspector {
                 let length = limited.read_buf(&mut chunk).await.map_err(InspectError::of_io)?;
                 bytes += length as u64;
                 let total = (length == 0).then_some(bytes);
+
                 // If the member takes no more, its response gives the reason.
                 if length > 0 && !sink.send(chunk.into()).await {
                     return pending().await;
@@ -263,6 +269,7 @@ impl Inspector {
                 }
             }
         };
+
         tokio::select! {
             failed = sending => failed,
             result = result(&mut responses, &progress) => result,
@@ -279,10 +286,12 @@ impl Inspector {
             let (_, responses) = self.request_local(request, Some(upload)).await?;
             return Ok((UploadSink::Local(pipe), responses));
         }
+
         let sent = &request;
         let (_, mut exchange) = self
             .retry_while_pending(member.into(), |link| async move { send(&link, sent).await })
             .await?;
+
         let opening = async { exchange.send_stream().await.map_err(InspectError::of_request) };
         let sink = UploadSink::Remote(bounded(opening).await?);
         let responses = stream::try_unfold((exchange, request), |(mut exchange, request)| async {
@@ -341,5 +350,5 @@ async fn result(
 }
 
 fn done(result: InspectResponse) -> Result<()> {
-    (result == InspectResponse::Done).then_some(()).ok_or_else(InspectError::malformed)
+    if result == InspectResponse::Done { Ok(()) } else { Err(InspectError::malformed()) }
 }

@@ -11,7 +11,7 @@ use super::{Result, bounded};
 use crate::{
     groups::{
         GroupKey, Offset, OnceKey,
-        handles::untyped::{MethodTypes, UntypedClient},
+        handles::untyped::{CallTypes, MethodTypes, UntypedClient},
     },
     id::{GroupId, PeerId},
     inspect::{
@@ -66,10 +66,31 @@ impl GroupCall {
 fn method_name(variant: &str) -> String {
     let mut name = String::new();
     for letter in variant.chars() {
-        name.extend((letter.is_uppercase() && !name.is_empty()).then_some('_'));
+        if letter.is_uppercase() && !name.is_empty() {
+            name.push('_');
+        }
         name.extend(letter.to_lowercase());
     }
     name
+}
+
+/// Returns the error for a call of an unknown method, which lists the known ones.
+fn no_such_method(method: &str, types: &CallTypes) -> InspectError {
+    let commands = &types.commands;
+    let queries = &types.queries;
+    let names = commands.names.iter().chain(&queries.names).filter_map(|names| names.first());
+    // Those of timers begin so.
+    let names = names.filter(|name| !name.starts_with("__")).map(|name| method_name(name));
+    let mut names = Vec::from_iter(names);
+
+    for (methods, whole) in [(commands, "execute"), (queries, "query")] {
+        if methods.names.is_empty() && !types.is_generated {
+            names.push(whole.into());
+        }
+    }
+
+    let names = names.join(", ");
+    InspectError::Call(format!("there is no method `{method}`; there are: {names}"))
 }
 
 /// Consecutive items of an outbox or a topic.
@@ -105,8 +126,10 @@ impl Inspector {
         else {
             return Err(InspectError::malformed());
         };
+
         let client = UntypedClient::new(&self.0.parts.groups, (group, *key), &types, call.timeout);
         let client = client.ok_or_else(InspectError::malformed)?;
+
         let commands = &types.commands;
         let queries = &types.queries;
         let (response, schema) =
@@ -115,26 +138,9 @@ impl Inspector {
                     (client.execute(command?, call.once.as_ref()).await, &commands.response)
                 }
                 (None, Some(query)) => (client.query(query?).await, &queries.response),
-                (None, None) => {
-                    let names =
-                        commands.names.iter().chain(&queries.names).filter_map(|it| it.first());
-                    // Those of timers begin so.
-                    let names =
-                        names.filter(|name| !name.starts_with("__")).map(|it| method_name(it));
-                    let mut names = Vec::from_iter(names);
-                    let whole = [(commands, "execute"), (queries, "query")].into_iter();
-                    names.extend(
-                        whole
-                            .filter(|(it, _)| it.names.is_empty() && !types.is_generated)
-                            .map(|it| it.1.into()),
-                    );
-                    let method = &call.method;
-                    let names = names.join(", ");
-                    return Err(InspectError::Call(format!(
-                        "there is no method `{method}`; there are: {names}"
-                    )));
-                }
+                (None, None) => return Err(no_such_method(&call.method, &types)),
             };
+
         Ok(match DynamicValue::shown(Some(schema), &response.map_err(InspectError::Call)?) {
             DynamicValue::Object(mut variant) if types.is_generated && variant.len() == 1 => {
                 variant.remove(0).1
@@ -159,6 +165,7 @@ impl Inspector {
         let proof = operator_proof(key, &self.0.local(), &member);
         let change = change.map(|(name, change)| (name.into(), change));
         let request = InspectRequest::Cursors { group, proof, outbox: outbox.into(), change };
+
         match self.request(member.into(), request).await? {
             (InspectResponse::Cursors(mut cursors, skipped), _) => {
                 for (cursor, skipped) in cursors.iter_mut().zip(skipped) {
@@ -189,12 +196,14 @@ impl Inspector {
         else {
             return Err(InspectError::malformed());
         };
+
         let batches = stream::try_unfold((later, schema), |(mut later, schema)| async move {
             let next = async { later.next().await.ok_or_else(InspectError::malformed)? };
             let batch = match bounded(next).await? {
                 InspectResponse::OutboxItems(batch) if batch.items.len() <= MAX_TAP_ITEMS => batch,
                 _ => return Err(InspectError::malformed()),
             };
+
             let mut budget = ValueBudget::default();
             let items =
                 batch.items.iter().map(|(at, item)| (*at, budget.show(schema.as_deref(), item)));

@@ -58,21 +58,17 @@ impl Inspector {
         else {
             return Err(InspectError::malformed());
         };
+
         // The reader keeps to the pace of a sample even if the peer does not.
         let (most, pause) = match mode {
             TapMode::All => (MAX_TAP_ITEMS, Duration::ZERO),
             TapMode::Sample => (SAMPLE_ITEMS, SAMPLE_PAUSE / 2),
         };
-        let later = later.zip(stream::repeat(()).then(move |()| sleep(pause))).map(|(it, ())| it);
-        let decode = move |response| match response? {
-            InspectResponse::Datums { datums, missed } if datums.len() <= most => {
-                let mut budget = ValueBudget::default();
-                let values = datums.iter().map(|item| budget.show(schema.as_deref(), item));
-                Ok(TappedDatums { values: values.collect(), missed })
-            }
-            _ => Err(InspectError::malformed()),
-        };
-        Ok(later.map(decode).boxed())
+        let later = later
+            .zip(stream::repeat(()).then(move |()| sleep(pause)))
+            .map(|(response, ())| response);
+
+        Ok(later.map(move |response| tapped_items(response?, schema.as_deref(), most)).boxed())
     }
 
     /// Calls a function at any of its handlers that has the types of the peer `described_by`.
@@ -99,10 +95,12 @@ impl Inspector {
         if declaration.zone.is_some() {
             return Err(InspectRefusal::InTrustZone.into());
         }
+
         let request =
             declaration.schema("request").ok_or(InspectError::NoSchema)?.encode(request)?;
         let schema = declaration.schema("response").or(declaration.schema("item")).cloned();
         let error_schema = declaration.schema("error").cloned();
+
         let responses = self.0.parts.functions.call_encoded(&handler, request, timeout).await;
         let responses = responses.map_err(|error| failure(error, error_schema.as_ref()))?;
         let decode = move |response: std::result::Result<Bytes, _>| match response {
@@ -110,6 +108,22 @@ impl Inspector {
             Err(error) => Err(failure(error, error_schema.as_ref())),
         };
         Ok(responses.map(decode).boxed())
+    }
+}
+
+/// Decodes a response of a tap, which may have up to `most` items.
+fn tapped_items(
+    response: InspectResponse,
+    schema: Option<&Schema>,
+    most: usize,
+) -> Result<TappedDatums> {
+    match response {
+        InspectResponse::Datums { datums, missed } if datums.len() <= most => {
+            let mut budget = ValueBudget::default();
+            let values = datums.iter().map(|item| budget.show(schema, item));
+            Ok(TappedDatums { values: values.collect(), missed })
+        }
+        _ => Err(InspectError::malformed()),
     }
 }
 

@@ -64,21 +64,23 @@ impl GroupOverview {
     /// Returns true if its leader takes no commands because no member has the acknowledged state.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.leader.and_then(|leader| self.results.get(&leader)).is_some_and(|it| it.is_closed)
+        self.leader
+            .and_then(|leader| self.results.get(&leader))
+            .is_some_and(|results| results.is_closed)
     }
 
     /// Returns true if a member reports that it does not answer from its own state.
     #[must_use]
     pub fn is_unconfirmed(&self, member: &PeerId) -> bool {
-        self.results.get(member).is_some_and(|it| !it.is_confirmed)
+        self.results.get(member).is_some_and(|results| !results.is_confirmed)
     }
 
     /// Returns the member to read a collection from: [`Self::reported_by`], unless that one is
     /// unconfirmed and a confirmed one is online.
     #[must_use]
     pub fn member_to_read(&self) -> Option<PeerId> {
-        let online = self.members.iter().filter(|it| it.status == MemberStatus::Online);
-        let mut candidates = self.reported_by.into_iter().chain(online.map(|it| it.peer));
+        let online = self.members.iter().filter(|member| member.status == MemberStatus::Online);
+        let mut candidates = self.reported_by.into_iter().chain(online.map(|member| member.peer));
         candidates.find(|peer| !self.is_unconfirmed(peer)).or(self.reported_by)
     }
 }
@@ -181,14 +183,20 @@ pub(super) fn groups(catalog: &Catalog, survey: &Survey) -> Vec<GroupOverview> {
     let mut all = BTreeMap::<GroupId, Announcers<'_>>::new();
     for entry in catalog.iter() {
         let peer = *entry.id();
-        let mut add = |group, report| all.entry(group).or_default().insert(peer, report);
         match survey.response(&peer) {
             Some(Ok(report)) => {
-                report.members.iter().for_each(|it| _ = add(it.declaration.id, Some(it)));
+                for member in &report.members {
+                    all.entry(member.declaration.id).or_default().insert(peer, Some(member));
+                }
             }
-            _ => entry.groups().iter().for_each(|group| _ = add(*group, None)),
+            _ => {
+                for group in entry.groups().iter() {
+                    all.entry(*group).or_default().insert(peer, None);
+                }
+            }
         }
     }
+
     let overview =
         |(id, announcers)| (id, GroupReports::new(catalog, survey, announcers).group(id));
     by_name(all.into_iter().map(overview).collect(), |group| &group.name)
@@ -206,15 +214,18 @@ struct GroupReports<'a> {
 impl<'a> GroupReports<'a> {
     fn new(catalog: &'a Catalog, survey: &'a Survey, announcers: Announcers<'a>) -> Self {
         let reports = announcers.iter().filter_map(|(peer, report)| Some((*peer, (*report)?)));
-        let best = reports.max_by_key(|(peer, it)| {
-            let fits = it.health.as_ref().is_none_or(|it| it.failure.is_none() && !it.is_refused);
+        let best = reports.max_by_key(|(peer, report)| {
+            let fits = report
+                .health
+                .as_ref()
+                .is_none_or(|health| health.failure.is_none() && !health.is_refused);
             (
-                it.is_online,
+                report.is_online,
                 fits,
-                !it.voters.is_empty(),
-                it.term,
-                it.leader == Some(*peer),
-                it.committed,
+                !report.voters.is_empty(),
+                report.term,
+                report.leader == Some(*peer),
+                report.committed,
             )
         });
         Self { catalog, survey, announcers, best }
@@ -237,19 +248,22 @@ impl<'a> GroupReports<'a> {
         if let Some(failure) = report.failure() {
             return (MemberStatus::Failed, Some(failure.to_owned()));
         }
-        let unready = report.health.as_ref().and_then(|it| it.unready.clone());
+
+        let unready = report.health.as_ref().and_then(|health| health.unready.clone());
         let differs = |option: &&str| {
-            let value = |it: &'a MemberReport| it.declaration.options.get(*option);
+            let value = |member: &'a MemberReport| member.declaration.options.get(*option);
             report.requires_equal(option)
                 && self.best.is_some_and(|(_, best)| value(best) != value(report))
         };
         let option = MemberReport::AGREED_OPTIONS.into_iter().find(differs);
+
         // An older node does not report that it is refused.
-        let status = match report.health.as_ref().map_or(option.is_some(), |it| it.is_refused) {
-            true => MemberStatus::Refused,
-            false if report.is_online => MemberStatus::Online,
-            false => MemberStatus::Offline,
-        };
+        let status =
+            match report.health.as_ref().map_or(option.is_some(), |health| health.is_refused) {
+                true => MemberStatus::Refused,
+                false if report.is_online => MemberStatus::Online,
+                false => MemberStatus::Offline,
+            };
         (status, unready.or(option.map(|option| format!("it differs from the others in {option}"))))
     }
 
@@ -257,17 +271,17 @@ impl<'a> GroupReports<'a> {
     fn roles(&self) -> BTreeMap<PeerId, MemberRole> {
         let Some((_, best)) = self.best else { return BTreeMap::new() };
         let mut roles: BTreeMap<_, _> =
-            best.voters.iter().map(|it| (*it, MemberRole::Voter)).collect();
-        let evicted = best.health.iter().flat_map(|it| &it.evicted);
+            best.voters.iter().map(|voter| (*voter, MemberRole::Voter)).collect();
+        let evicted = best.health.iter().flat_map(|health| &health.evicted);
         roles.extend(evicted.map(|peer| (*peer, MemberRole::Evicted)));
+
         // A node that has restarted is a learner, and cannot cast the vote of its earlier run.
         for peer in &best.learners {
-            let is_observer = self.report(peer).is_some_and(|it| it.is_observer);
-            roles.insert(
-                *peer,
-                if is_observer { MemberRole::Observer } else { MemberRole::Learner },
-            );
+            let is_observer = self.report(peer).is_some_and(|report| report.is_observer);
+            let role = if is_observer { MemberRole::Observer } else { MemberRole::Learner };
+            roles.insert(*peer, role);
         }
+
         // Followers name a leader for some time after it is gone.
         let leads = |peer: &PeerId| match self.report(peer) {
             Some(own) => own.leader == Some(*peer),
@@ -279,82 +293,111 @@ impl<'a> GroupReports<'a> {
 
     /// Returns the view of the best report, or else that of any member that fits the group.
     fn upgrade(&self, members: &[MemberOverview]) -> Option<UpgradeOverview> {
-        let fits = |it: &&MemberOverview| {
-            !matches!(it.status, MemberStatus::Failed | MemberStatus::Refused)
+        let fits = |member: &&MemberOverview| {
+            !matches!(member.status, MemberStatus::Failed | MemberStatus::Refused)
         };
         let status = |peer| Some((peer, self.report(&peer)?.upgrade.as_ref()?));
-        let all: Vec<_> = members.iter().filter(fits).filter_map(|it| status(it.peer)).collect();
+        let all: Vec<_> =
+            members.iter().filter(fits).filter_map(|member| status(member.peer)).collect();
+
         let is_best = |peer| self.best.is_some_and(|(best, _)| best == peer);
         let (peer, status) = all.iter().max_by_key(|(peer, _)| is_best(*peer))?;
         let mut upgrade = UpgradeOverview::of(*peer, status);
-        all.iter().for_each(|(peer, status)| upgrade.add(*peer, status));
+        for (peer, status) in &all {
+            upgrade.add(*peer, status);
+        }
         Some(upgrade)
     }
 
     fn critical_domain(&self, report: &MemberReport, members: &[MemberOverview]) -> Option<String> {
-        let domain = |it: &MemberOverview| {
-            self.catalog.get(&it.peer)?.label(FAILURE_DOMAIN).filter(|it| !it.is_empty())
+        let domain = |member: &MemberOverview| {
+            self.catalog.get(&member.peer)?.label(FAILURE_DOMAIN).filter(|label| !label.is_empty())
         };
         let domains = Vec::from_iter(available_voters(members).map(domain));
-        let outside = |domain: &&str| domains.iter().filter(|it| **it != Some(domain)).count();
+        let outside =
+            |domain: &&str| domains.iter().filter(|other| **other != Some(domain)).count();
         let largest = domains.iter().flatten().copied().min_by_key(outside)?;
         (outside(&largest) < majority(report.voters.len())).then(|| largest.into())
     }
 
+    /// Returns the role of a node that is no member in the best report; `None` if it is left out.
+    fn unlisted_role(&self, peer: &PeerId, status: MemberStatus) -> Option<MemberRole> {
+        if self.best.is_none() {
+            return Some(MemberRole::Unknown);
+        }
+
+        match status {
+            // Only the record of a dead node is left.
+            MemberStatus::Unreachable => None,
+            MemberStatus::Failed | MemberStatus::Refused => Some(MemberRole::None),
+            // A reader that tails a member.
+            MemberStatus::Online if self.report(peer)?.is_observer => Some(MemberRole::Observer),
+            _ => Some(MemberRole::Joining),
+        }
+    }
+
+    /// Returns the members in the order of their roles, and the known reasons for their statuses.
+    fn members(&self) -> (Vec<MemberOverview>, BTreeMap<PeerId, String>) {
+        let roles = self.roles();
+        let lags: BTreeMap<_, _> =
+            self.best.iter().flat_map(|(_, best)| best.lags.iter().copied()).collect();
+        let peers: BTreeSet<_> = roles.keys().chain(self.announcers.keys()).collect();
+
+        let mut members = Vec::new();
+        let mut reasons = BTreeMap::new();
+        for &peer in peers {
+            let (status, reason) = self.status(&peer);
+            let role = roles.get(&peer).copied().or_else(|| self.unlisted_role(&peer, status));
+            let Some(role) = role else { continue };
+
+            let lag = if role == MemberRole::Leader { Some(0) } else { lags.get(&peer).copied() };
+            members.push(MemberOverview { peer, role, lag, status });
+            if let Some(reason) = reason {
+                reasons.insert(peer, reason);
+            }
+        }
+
+        members.sort_by_key(|member| member.role);
+        (members, reasons)
+    }
+
     fn group(&self, id: GroupId) -> GroupOverview {
         let (reported_by, best) = self.best.unzip();
-        let roles = self.roles();
-        let mut reasons = BTreeMap::new();
-        let lags: BTreeMap<_, _> = best.iter().flat_map(|it| it.lags.iter().copied()).collect();
-        let peers: BTreeSet<_> = roles.keys().chain(self.announcers.keys()).collect();
-        let member = |&peer| {
-            let (status, reason) = self.status(&peer);
-            let role = match (roles.get(&peer), status) {
-                (Some(role), _) => *role,
-                _ if best.is_none() => MemberRole::Unknown,
-                // Only the record of a dead node is left.
-                (_, MemberStatus::Unreachable) => return None,
-                (_, MemberStatus::Failed | MemberStatus::Refused) => MemberRole::None,
-                // A reader that tails a member.
-                (_, MemberStatus::Online) if self.report(&peer)?.is_observer => {
-                    MemberRole::Observer
-                }
-                _ => MemberRole::Joining,
-            };
-            reasons.extend(reason.map(|reason| (peer, reason)));
-            let lag = if role == MemberRole::Leader { Some(0) } else { lags.get(&peer).copied() };
-            Some(MemberOverview { peer, role, lag, status })
-        };
-        let mut members: Vec<_> = peers.into_iter().filter_map(member).collect();
-        members.sort_by_key(|member| member.role);
-        let is_online = best.is_some_and(|it| it.is_online);
+        let (members, reasons) = self.members();
+
+        let online = best.filter(|report| report.is_online);
+        let is_online = online.is_some();
         let status = match best {
             None => GroupStatus::Unknown,
-            _ if members.iter().any(|it| it.status == MemberStatus::Failed) => GroupStatus::Failed,
+            _ if members.iter().any(|member| member.status == MemberStatus::Failed) => {
+                GroupStatus::Failed
+            }
             _ if is_online => GroupStatus::Online,
             _ => GroupStatus::Offline,
         };
+
         let results = |peer: &PeerId| Some((*peer, self.report(peer)?.results.clone()?));
         let mut reports = self.announcers.values().flatten();
         GroupOverview {
             id,
             name: reports.find_map(|report| report.declaration.intent.clone()),
-            kind: best.map_or("group", |it| &it.kind).to_owned(),
-            is_collection: best.is_some_and(|it| !it.fields.is_empty()),
-            leader: members.iter().find(|it| it.role == MemberRole::Leader).map(|it| it.peer),
-            term: best.map_or(0, |it| it.term),
-            committed: best.map_or(0, |it| it.committed),
+            kind: best.map_or("group", |report| &report.kind).to_owned(),
+            is_collection: best.is_some_and(|report| !report.fields.is_empty()),
+            leader: members
+                .iter()
+                .find(|member| member.role == MemberRole::Leader)
+                .map(|member| member.peer),
+            term: best.map_or(0, |report| report.term),
+            committed: best.map_or(0, |report| report.committed),
             is_online,
             reported_by,
             status,
-            votes: best.map_or(0, |it| it.voters.len()),
-            tolerated_failures: best.filter(|_| is_online).map(|it| tolerated(it, &members)),
-            critical_domain: best
-                .filter(|_| is_online)
-                .and_then(|it| self.critical_domain(it, &members)),
+            votes: best.map_or(0, |report| report.voters.len()),
+            tolerated_failures: online.map(|report| tolerated(report, &members)),
+            critical_domain: online.and_then(|report| self.critical_domain(report, &members)),
             upgrade: self.upgrade(&members),
-            services: best.and_then(|it| it.services.clone()),
-            state: best.and_then(|it| it.state),
+            services: best.and_then(|report| report.services.clone()),
+            state: best.and_then(|report| report.state),
             results: self.announcers.keys().filter_map(results).collect(),
             members,
             reasons,
@@ -364,12 +407,15 @@ impl<'a> GroupReports<'a> {
 
 fn available_voters(members: &[MemberOverview]) -> impl Iterator<Item = &MemberOverview> {
     use MemberStatus::{Offline, Online, Unknown};
-    members.iter().filter(|it| it.role.votes() && matches!(it.status, Online | Offline | Unknown))
+    members
+        .iter()
+        .filter(|member| member.role.votes() && matches!(member.status, Online | Offline | Unknown))
 }
 
 /// Returns the failures that an online group tolerates: as its member reports them, or fewer if the
 /// survey has found voters missing since.
 fn tolerated(report: &MemberReport, members: &[MemberOverview]) -> usize {
     let found = available_voters(members).count().saturating_sub(majority(report.voters.len()));
-    report.health.as_ref().and_then(|it| it.tolerated_failures).map_or(found, |it| it.min(found))
+    let reported = report.health.as_ref().and_then(|health| health.tolerated_failures);
+    reported.map_or(found, |reported| reported.min(found))
 }

@@ -67,37 +67,43 @@ impl Inspector {
     /// Combines this node's catalog with the reports of a survey.
     #[must_use]
     pub fn overview(&self, survey: &Survey) -> Overview {
-        let discovery = &self.0.parts.discovery;
-        let catalog = discovery.catalog();
-        let peer = |entry: &PeerEntry| {
-            let id = *entry.id();
-            let address = entry.address();
-            let of_label = |(name, value)| Tag::hash(format!("{name}={value}").as_bytes());
-            let of_labels: Vec<Tag> = entry.labels().iter().map(of_label).collect();
-            let relays = address.relay_urls().map(ToString::to_string);
-            let response = survey.response(&id);
-            let health = response.and_then(Result::ok).and_then(|it| it.health.as_ref());
-            PeerOverview {
-                id,
-                is_local: id == catalog.local_id(),
-                addresses: address.ip_addrs().map(ToString::to_string).chain(relays).collect(),
-                labels: entry.labels().clone(),
-                tags: entry.tags().iter().filter(|tag| !of_labels.contains(tag)).copied().collect(),
-                started_ms: entry.started_at().timestamp_millis(),
-                rtt_ms: discovery.rtt(&id).map(|rtt| tenths(rtt.as_secs_f64() * 1000.0)),
-                has_reported: response.is_some_and(|it| it.is_ok()),
-                problem: response.and_then(Result::err).map(ToString::to_string),
-                is_silent: response.and_then(Result::err).is_some_and(InspectError::is_silence),
-                unready: health.map(|it| it.unready.clone()).unwrap_or_default(),
-            }
-        };
-        let mut peers: Vec<_> = catalog.iter().map(peer).collect();
+        let catalog = self.0.parts.discovery.catalog();
+        let peers =
+            catalog.iter().map(|entry| self.peer_overview(entry, catalog.local_id(), survey));
+        let mut peers: Vec<_> = peers.collect();
         peers.sort_by_key(|peer| peer.id);
+
         Overview {
             peers,
             streams: traffic::streams(&catalog, survey),
             groups: groups::groups(&catalog, survey),
             functions: traffic::functions(&catalog, survey),
+        }
+    }
+
+    fn peer_overview(&self, entry: &PeerEntry, local: PeerId, survey: &Survey) -> PeerOverview {
+        let id = *entry.id();
+        let address = entry.address();
+        let relays = address.relay_urls().map(ToString::to_string);
+        let of_label = |(name, value)| Tag::hash(format!("{name}={value}").as_bytes());
+        let of_labels: Vec<Tag> = entry.labels().iter().map(of_label).collect();
+
+        let rtt = self.0.parts.discovery.rtt(&id);
+        let response = survey.response(&id);
+        let health = response.and_then(Result::ok).and_then(|report| report.health.as_ref());
+
+        PeerOverview {
+            id,
+            is_local: id == local,
+            addresses: address.ip_addrs().map(ToString::to_string).chain(relays).collect(),
+            labels: entry.labels().clone(),
+            tags: entry.tags().iter().filter(|tag| !of_labels.contains(tag)).copied().collect(),
+            started_ms: entry.started_at().timestamp_millis(),
+            rtt_ms: rtt.map(|rtt| tenths(rtt.as_secs_f64() * 1000.0)),
+            has_reported: response.is_some_and(|response| response.is_ok()),
+            problem: response.and_then(Result::err).map(ToString::to_string),
+            is_silent: response.and_then(Result::err).is_some_and(InspectError::is_silence),
+            unready: health.map(|health| health.unready.clone()).unwrap_or_default(),
         }
     }
 }

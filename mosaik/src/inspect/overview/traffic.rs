@@ -98,10 +98,11 @@ fn name(known: &mut Option<String>, declaration: &Declaration) {
 /// Returns items, bytes and lag for each consumer's node.
 fn by_consumer(producer: &ProducerReport) -> BTreeMap<PeerId, [u64; 3]> {
     let mut totals = BTreeMap::<PeerId, [u64; 3]>::new();
-    for it in &producer.subscriptions {
-        let [items, bytes, lag] = totals.entry(it.consumer).or_default();
-        (*items, *bytes) = (items.saturating_add(it.datums), bytes.saturating_add(it.bytes));
-        *lag = it.lag.max(*lag);
+    for subscription in &producer.subscriptions {
+        let [items, bytes, lag] = totals.entry(subscription.consumer).or_default();
+        *items = items.saturating_add(subscription.datums);
+        *bytes = bytes.saturating_add(subscription.bytes);
+        *lag = subscription.lag.max(*lag);
     }
     totals
 }
@@ -118,13 +119,18 @@ impl StreamOverview {
         let sent = rate(now.sent, before.map(|(before, seconds)| (before.sent, seconds)));
         self.producers.push(PeerRate { peer, rate: sent });
         self.rate = sent.map(|sent| tenths(sent + self.rate.unwrap_or(0.0))).or(self.rate);
+
         let before = before.map(|(before, seconds)| (by_consumer(before), seconds));
         for (consumer, totals) in by_consumer(now) {
-            let before = before.as_ref().and_then(|(it, span)| Some((it.get(&consumer)?, *span)));
-            let of = |at: usize| rate(totals[at], before.map(|(it, seconds)| (it[at], seconds)));
+            let before =
+                before.as_ref().and_then(|(earlier, span)| Some((earlier.get(&consumer)?, *span)));
+            let of = |at: usize| {
+                rate(totals[at], before.map(|(earlier, seconds)| (earlier[at], seconds)))
+            };
             let rate = of(0);
             let bytes_rate = of(1);
             let lag = totals[2];
+
             self.consumers.insert(consumer);
             self.flows.push(FlowOverview { producer: peer, consumer, rate, bytes_rate, lag });
         }
@@ -142,17 +148,20 @@ pub(super) fn streams(catalog: &Catalog, survey: &Survey) -> Vec<StreamOverview>
             }
             continue;
         };
+
         let previous = survey.previous(&peer);
         let earlier = previous.iter().flat_map(|(report, seconds)| {
-            report.producers.iter().map(|it| (it.declaration.id, (it, *seconds)))
+            report.producers.iter().map(|producer| (producer.declaration.id, (producer, *seconds)))
         });
         let earlier: BTreeMap<_, _> = earlier.collect();
+
         for producer in &report.producers {
             let id = producer.declaration.id;
             let stream = all.entry(id).or_insert_with(|| StreamOverview::new(id));
             name(&mut stream.name, &producer.declaration);
             stream.add(peer, producer, earlier.get(&id).copied());
         }
+
         for consumer in &report.consumers {
             let id = consumer.declaration.id;
             let stream = all.entry(id).or_insert_with(|| StreamOverview::new(id));
@@ -160,6 +169,7 @@ pub(super) fn streams(catalog: &Catalog, survey: &Survey) -> Vec<StreamOverview>
             stream.consumers.insert(peer);
         }
     }
+
     by_name(all, |stream| &stream.name)
 }
 
@@ -180,11 +190,16 @@ pub(super) fn functions(catalog: &Catalog, survey: &Survey) -> Vec<FunctionOverv
             }
             continue;
         };
+
         let previous = survey.previous(&peer);
         let earlier = previous.iter().flat_map(|(report, seconds)| {
-            report.handlers.iter().map(|it| (it.declaration.id, (it.served, *seconds)))
+            report
+                .handlers
+                .iter()
+                .map(|handler| (handler.declaration.id, (handler.served, *seconds)))
         });
         let earlier: BTreeMap<_, _> = earlier.collect();
+
         for handler in &report.handlers {
             let id = handler.declaration.id;
             let function = all.entry(id).or_insert_with(|| FunctionOverview::new(id));
@@ -197,6 +212,7 @@ pub(super) fn functions(catalog: &Catalog, survey: &Survey) -> Vec<FunctionOverv
                 failed: handler.failed,
             });
         }
+
         for caller in &report.callers {
             let id = caller.declaration.id;
             let function = all.entry(id).or_insert_with(|| FunctionOverview::new(id));
@@ -204,5 +220,6 @@ pub(super) fn functions(catalog: &Catalog, survey: &Survey) -> Vec<FunctionOverv
             function.callers.insert(peer);
         }
     }
+
     by_name(all, |function| &function.name)
 }

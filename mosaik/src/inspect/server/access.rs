@@ -43,6 +43,7 @@ impl OperatorAccess {
             };
             refusal_of(end_of_access(&operator, held, &discovery, renew).await)
         });
+
         let guarded = stream::unfold(Some((feed, lost)), |state| async move {
             let (mut feed, mut lost) = state?;
             tokio::select! {
@@ -72,6 +73,7 @@ impl InspectServer {
         if operator == self.local() {
             return Ok(OperatorAccess { granted: None, discovery, check });
         }
+
         let peer = discovery.peer_info(&operator).ok_or(InspectRefusal::Pending)?;
         let until = check(&peer, None, &discovery).map_err(refusal_of)?;
         Ok(OperatorAccess { granted: Some((operator, until)), discovery, check })
@@ -88,20 +90,19 @@ impl InspectServer {
         let member = self.parts.groups.member(group).ok_or(InspectRefusal::NotFound)?;
         let config = member.config();
         let is_proved = |key: AccessKey| {
-            proof.equals(&operator_proof(
-                &key.or(config.profile.operator_key),
-                &operator,
-                &self.local(),
-            ))
+            let key = key.or(config.profile.operator_key);
+            proof.equals(&operator_proof(&key, &operator, &self.local()))
         };
         if operator != self.local() && config.keyring.verify(operator, is_proved).is_none() {
             return Err(InspectRefusal::WrongKey);
         }
+
         let validators = config.validators.clone();
         let check = move |peer: &PeerInfo, held, discovery: &Discovery| {
             Requirements::tickets(&validators).authorize(peer, held, discovery)
         };
         let access = self.admit(operator, Box::new(check))?;
+
         match member.failure() {
             Some(failure) => Err(InspectRefusal::Failed(failure.to_string())),
             None => Ok((member, access)),

@@ -40,9 +40,11 @@ pub(super) fn tap_outbox(
         return Err(InspectRefusal::InTrustZone);
     }
     ensure_restored(member).map_err(InspectRefusal::Failed)?;
+
     let outbox =
         member.service::<Outboxes>().all().into_iter().find(|outbox| outbox.name() == name);
     let outbox = outbox.ok_or(InspectRefusal::NotFound)?;
+
     let first = InspectResponse::Tapped(Some(Box::new((*outbox.schema()).clone())));
     let batches = stream::unfold((outbox, after), |(outbox, after)| async move {
         sleep(PAUSE).await;
@@ -67,13 +69,15 @@ impl InspectServer {
         if tap.is_in_zone() {
             return Err(InspectRefusal::InTrustZone);
         }
+
         let tap = Arc::new(tap);
         let source = tap.clone();
         let access =
-            self.admit(operator, Box::new(move |it, held, of| source.admits(it, held, of)))?;
+            self.admit(operator, Box::new(move |peer, held, of| source.admits(peer, held, of)))?;
         if !tap.start() {
             return Err(InspectRefusal::Busy);
         }
+
         let schema = tap.schema().filter(|schema| schema.to_send().is_some());
         let first = InspectResponse::Tapped(schema.cloned().map(Box::new));
         let batches = stream::unfold((tap, Duration::ZERO), move |(tap, wait)| async move {
@@ -100,11 +104,13 @@ impl InspectServer {
             return Err(InspectRefusal::Failed(reason.into()));
         }
         ensure_restored(&member).map_err(InspectRefusal::Failed)?;
+
         let content = member.collection().ok_or(InspectRefusal::NotFound)?.clone();
         let (version, entries) = self.scan(&content, &filter).await?;
         if !follows {
             return Ok((entries, None));
         }
+
         let cursor = content.changes_after(version);
         let watch = CollectionWatch { server: self.clone(), content, filter, cursor };
         let responses = stream::unfold(watch, |mut watch| async move {
@@ -124,6 +130,7 @@ impl InspectServer {
         let alone = self.scan.clone().lock_owned().await;
         let content = content.clone();
         let filter = filter.clone();
+
         let read = move || {
             let _alone = alone;
             // An entry that is requested by its key is sent, or refused as too large.
@@ -157,15 +164,24 @@ impl CollectionWatch {
                 self.cursor = self.content.changes_after(version);
                 return Some(vec![entries]);
             };
-            changes.retain(|change| {
-                let key = change.cells.first().filter(|_| !self.filter.is_key_a_position);
-                self.filter.selects_field(change.field)
-                    && key.is_none_or(|(_, key)| self.filter.selects_key(key))
-            });
+
+            changes.retain(|change| self.selects(change));
             if !changes.is_empty() {
                 return Some(in_responses(changes));
             }
+
             versions.changed().await.ok()?;
+        }
+    }
+
+    fn selects(&self, change: &EncodedChange) -> bool {
+        if !self.filter.selects_field(change.field) {
+            return false;
+        }
+
+        match change.cells.first() {
+            Some((_, key)) if !self.filter.is_key_a_position => self.filter.selects_key(key),
+            _ => true,
         }
     }
 }
@@ -176,12 +192,12 @@ fn in_responses(changes: Vec<EncodedChange>) -> Vec<InspectResponse> {
     let mut bytes = usize::MAX;
     for change in changes {
         let size = 64 + change.cells.iter().map(|(_, cell)| cell.len()).sum::<usize>();
-        match batches.last_mut().filter(|_| bytes.saturating_add(size) <= MAX_ENTRY_BYTES / 4) {
-            Some(batch) => {
+        match batches.last_mut() {
+            Some(batch) if bytes.saturating_add(size) <= MAX_ENTRY_BYTES / 4 => {
                 bytes += size;
                 batch.push(change);
             }
-            None => {
+            _ => {
                 bytes = size;
                 batches.push(vec![change]);
             }

@@ -82,12 +82,14 @@ impl InspectServer {
         let started = Instant::now();
         let scan = Arc::default();
         let server = Arc::new(Self { parts, started, requests, feeds, transfers, writes, scan });
+
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&server);
         server.parts.transport.serve(StreamKind::Inspect, move |link, send, recv| {
             let known = known.clone();
             async move {
-                let (peer, Some(server)) = (link.peer(), known.upgrade()) else { return };
+                let Some(server) = known.upgrade() else { return };
+                let peer = link.peer();
                 let exchange = Exchange::new(StreamKind::Inspect, link, (send, recv));
                 if let Err(error) = server.serve(peer, exchange).await {
                     tracing::debug!(peer = %peer.fmt_short(), %error, "an inspection has ended");
@@ -110,13 +112,41 @@ impl InspectServer {
             exchange.refuse(CloseReason::NoCapacity);
             return Ok(());
         };
+
         let limits = ReceiveLimits { bytes: REQUEST_BYTES, time: ARRIVAL };
         let request = exchange.receive_within(limits).await?.ok_or(RequestError::NoResponse)?;
         let request = match InspectRequest::from_bytes(&request) {
             Ok(request) => request,
             Err(reason) => return exchange.respond(Err(reason), Instant::now()).await,
         };
-        let share = match request {
+
+        let share = self.share_of(&request).map(Semaphore::try_acquire).transpose();
+        let (Ok(_share), Some(_lasting)) = (share, exchange.accept_lasting()) else {
+            return exchange.respond(Err(CloseReason::NoCapacity), Instant::now()).await;
+        };
+
+        let is_upload = request == InspectRequest::Upload;
+        let (pipe, upload) = request.has_upload().then(|| duplex(CHUNK_BYTES)).unzip();
+        let (first, feed) =
+            match exchange.until_cancelled(self.respond(peer, request, upload)).await? {
+                Ok(responses) => responses,
+                Err(refusal) => {
+                    let refusal = InspectResponse::Refused(refusal).to_bytes();
+                    return exchange.respond(Ok(refusal), Instant::now() + TIMEOUT).await;
+                }
+            };
+
+        match (feed, pipe) {
+            (Some(feed), Some(pipe)) => receive_upload(exchange, first, feed, pipe).await,
+            (Some(feed), None) => send_feed(exchange, first, feed).await,
+            (None, _) if is_upload => discard_upload(exchange, first).await,
+            (None, _) => exchange.respond(Ok(first.to_bytes()), Instant::now() + TIMEOUT).await,
+        }
+    }
+
+    /// Returns the limit that a request is under in addition to that of all requests.
+    fn share_of(&self, request: &InspectRequest) -> Option<&Semaphore> {
+        match request {
             InspectRequest::Tap { .. }
             | InspectRequest::TapOutbox { .. }
             | InspectRequest::Read { follows: true, .. } => Some(&self.feeds),
@@ -129,26 +159,6 @@ impl InspectServer {
             } => Some(&self.transfers),
             InspectRequest::Operate { operation: GroupOperation::Write, .. } => Some(&self.writes),
             _ => None,
-        };
-        let share = share.map(Semaphore::try_acquire).transpose();
-        let (Ok(_share), Some(_lasting)) = (share, exchange.accept_lasting()) else {
-            return exchange.respond(Err(CloseReason::NoCapacity), Instant::now()).await;
-        };
-        let is_upload = request == InspectRequest::Upload;
-        let (pipe, upload) = request.has_upload().then(|| duplex(CHUNK_BYTES)).unzip();
-        let (first, feed) =
-            match exchange.until_cancelled(self.respond(peer, request, upload)).await? {
-                Ok(responses) => responses,
-                Err(refusal) => {
-                    let refusal = InspectResponse::Refused(refusal).to_bytes();
-                    return exchange.respond(Ok(refusal), Instant::now() + TIMEOUT).await;
-                }
-            };
-        match (feed, pipe) {
-            (Some(feed), Some(pipe)) => receive_upload(exchange, first, feed, pipe).await,
-            (Some(feed), None) => send_feed(exchange, first, feed).await,
-            (None, _) if is_upload => discard_upload(exchange, first).await,
-            (None, _) => exchange.respond(Ok(first.to_bytes()), Instant::now() + TIMEOUT).await,
         }
     }
 
@@ -183,7 +193,8 @@ impl InspectServer {
                 return Ok((InspectResponse::Done, Some(access.guard(feed))));
             }
             InspectRequest::Tap { stream, is_sample } => {
-                return self.tap(operator, stream, is_sample).map(|(it, feed)| (it, Some(feed)));
+                let (first, feed) = self.tap(operator, stream, is_sample)?;
+                return Ok((first, Some(feed)));
             }
             InspectRequest::ReadState { group, proof, path } => {
                 let (member, access) = self.open_member(operator, &group, &proof)?;
@@ -233,7 +244,8 @@ impl InspectServer {
 
     fn report(&self, schemas: SchemaChoice) -> NodeReport {
         let InspectParts { transport, streams, functions, groups, .. } = &self.parts;
-        let connected = transport.links().iter().take(MAX_CONNECTED).map(|it| it.peer()).collect();
+        let connected =
+            transport.links().iter().take(MAX_CONNECTED).map(|link| link.peer()).collect();
         let declarations = &mut Declarations::new(schemas);
         let mut report = NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -254,8 +266,9 @@ impl InspectServer {
                 .chain(groups.named().rotations())
                 .collect(),
         };
+
         let members = BTreeSet::from_iter(
-            report.members.iter().flat_map(|it| it.voters.iter().chain(&it.learners)),
+            report.members.iter().flat_map(|member| member.voters.iter().chain(&member.learners)),
         );
         let departed = self.parts.discovery.departed_names().into_iter();
         report.departed = departed.filter(|(peer, _)| members.contains(peer)).collect();
@@ -276,11 +289,13 @@ async fn send_feed(
 ) -> Result<(), RequestError> {
     step(exchange.push(first.to_bytes())).await?;
     let mut sender = step(exchange.send_stream()).await?;
+
     while let Some(response) = exchange.until_cancelled(feed.next()).await? {
         step(sender.push(response.to_bytes())).await?;
         step(sender.flush()).await?;
         tokio::task::coop::consume_budget().await;
     }
+
     sender.finish();
     exchange.finish();
     Ok(())
@@ -295,6 +310,7 @@ async fn receive_upload(
 ) -> Result<(), RequestError> {
     step(exchange.push(first.to_bytes())).await?;
     let mut chunks = step(exchange.receive_stream(CHUNK_BYTES)).await?;
+
     let receiving = async move {
         while let Some(chunk) = step(chunks.next_bytes()).await? {
             // The operation reads no more, and its response gives the reason.
@@ -306,6 +322,7 @@ async fn receive_upload(
         drop(pipe);
         pending::<Result<(), RequestError>>().await
     };
+
     let responding = async {
         while let Some(response) = exchange.until_cancelled(feed.next()).await? {
             step(exchange.push(response.to_bytes())).await?;
@@ -313,6 +330,7 @@ async fn receive_upload(
         }
         Ok(())
     };
+
     tokio::select! {
         ended = receiving => ended,
         ended = responding => ended,
@@ -334,6 +352,7 @@ async fn discard_upload(
         }
         Ok(())
     };
+
     timeout(LONGEST_TRANSFER + TIMEOUT, discarding).await.unwrap_or(Err(RequestError::TimedOut))?;
     exchange.respond(Ok(InspectResponse::Done.to_bytes()), Instant::now() + TIMEOUT).await
 }

@@ -58,6 +58,7 @@ pub(super) fn start(
     if member.is_observer() && !matches!(operation, GroupOperation::Backup { .. }) {
         return Err(failed("this member only reads; ask another one"));
     }
+
     let name = member.config().title.name.clone();
     let (progress, shown) = watch::channel(None);
     let (request, work) = match (operation, upload) {
@@ -86,6 +87,7 @@ pub(super) fn start(
         (GroupOperation::Write, Some(upload)) => ("a write", write(member, upload).boxed()),
         (_, None) => return Err(failed("the request lacks its upload")),
     };
+
     tracing::info!("{name}: the operator {} requests {request}", operator.fmt_short());
     Ok(with_keep_alive(work, shown))
 }
@@ -140,11 +142,12 @@ pub(super) async fn cursors(
             operator.fmt_short()
         );
     }
+
     let outbox = member
         .service::<Outboxes>()
         .all()
         .into_iter()
-        .find(|it| it.name() == outbox)
+        .find(|candidate| candidate.name() == outbox)
         .ok_or(InspectRefusal::NotFound)?;
 
     let cursors = outbox.cursors(member, change).await.map_err(failed)?;
@@ -182,15 +185,17 @@ pub(super) fn read_state(
     if member.config().zone.is_some() {
         return Err(InspectRefusal::InTrustZone);
     }
+
     let schema = member.config().schemas().find(|(role, _)| role == "state");
     let (_, schema) = schema
         .ok_or_else(|| failed("only a `#[group_state]` has a schema of its state; use a query"))?;
+
     let work = async move {
         let scanning = scan.lock_owned().await;
         let state = backup::own_state(&member).await.map_err(failed)?;
         let select = move || {
             let _scanning = scanning;
-            schema.select(&state, &path).map(|it| it.to_string()).map_err(failed)
+            schema.select(&state, &path).map(|part| part.to_string()).map_err(failed)
         };
         let part = member
             .tasks()
@@ -232,9 +237,11 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
     if bytes.len() > MAX_COMMAND_BYTES {
         return Err(too_large());
     }
+
     let encode = move || content.command(&RowWrite::decode(&bytes).ok_or("it is malformed")?);
     let command = member.tasks().blocking("inspect.write", encode).await;
     let command = command.ok_or_else(|| failed("its type panics at the value"))?.map_err(failed)?;
+
     let call = member.submit(EncodedCall::One(command.encoded), Kind::Execute);
     let outcome =
         member.outcome_within(call.map_err(|_| too_large())?, Kind::Execute, WRITE_TIMEOUT);
@@ -242,20 +249,21 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
         CallAbort::QueueFull => InspectRefusal::Busy,
         CallAbort::Ended => failed(OperateError::GroupTerminated),
     })?;
-    Err(failed(match outcome {
+
+    match outcome {
         CallOutcome::Applied { index, reply } => match command.unchanged {
-            Some(reason) if reply.as_bytes() == [0] => reason,
-            _ => return Ok(once(InspectResponse::Written { version: index.0 })),
+            Some(reason) if reply.as_bytes() == [0] => Err(failed(reason)),
+            _ => Ok(once(InspectResponse::Written { version: index.0 })),
         },
-        CallOutcome::NotYet(needs) => return Err(failed(member.formats().not_yet(needs))),
+        CallOutcome::NotYet(needs) => Err(failed(member.formats().not_yet(needs))),
         CallOutcome::Refused { refusal, .. } => {
-            return Err(failed(format!("nothing was written: {refusal}")));
+            Err(failed(format!("nothing was written: {refusal}")))
         }
-        CallOutcome::Offline => "the collection is offline; nothing was written",
-        CallOutcome::Full { .. } => CommandRefusal::Full.message(),
+        CallOutcome::Offline => Err(failed("the collection is offline; nothing was written")),
+        CallOutcome::Full { .. } => Err(failed(CommandRefusal::Full.message())),
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
-            "the members refused it; nothing was written. The leader's log says why"
+            Err(failed("the members refused it; nothing was written. The leader's log says why"))
         }
-        _ => "the collection did not respond in time; it may still be written",
-    }))
+        _ => Err(failed("the collection did not respond in time; it may still be written")),
+    }
 }
