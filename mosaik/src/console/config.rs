@@ -78,6 +78,7 @@ impl Config {
             }
             _ => {}
         }
+
         let bound = listen(address).or_else(|error| match self.address {
             None => listen((Ipv4Addr::LOCALHOST, 0).into()),
             Some(_) => Err(error),

@@ -102,21 +102,24 @@ impl ConsoleFeeds {
             page.send(node).await?;
             let mut shown = <[Bytes; 4]>::default();
             let mut logged = None;
+
             loop {
                 let view = views.borrow_and_update().clone();
-                for view in view.iter() {
+                if let Some(view) = &view {
                     for (shown, section) in shown.iter_mut().zip(&view.sections) {
                         if shown != section {
                             shown.clone_from(section);
                             page.send(section.clone()).await?;
                         }
                     }
+
                     let log = view.log.after(logged.unwrap_or(0));
                     if logged.is_none() || !log.is_empty() {
                         logged = Some(log.last().map_or(0, |last| last.seq));
                         page.send(event("log", &log)).await?;
                     }
                 }
+
                 views.changed().await.map_err(|_| FeedEnd::Closed)?;
             }
         })
@@ -133,36 +136,48 @@ impl ConsoleFeeds {
             let mut missed = 0_u64;
             let mut updates = interval(UPDATE_INTERVAL);
             updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
             loop {
                 tokio::select! {
                     _ = updates.tick() => {}
                     Some((producer, batch)) = taps.next() => {
                         missed = missed.saturating_add(batch.missed);
                         let capacity = (10 * MAX_PRODUCERS).saturating_sub(values.len());
-                        values.extend(batch.values.iter().take(capacity).map(|it| item_json(producer, it)));
+                        values.extend(batch.values.iter().take(capacity).map(|value| item_json(producer, value)));
                         continue;
                     }
                 }
+
                 if !values.is_empty() || missed > 0 {
                     page.send(event("datums", &json!({ "missed": missed, "values": values })))
                         .await?;
-                    (values, missed) = (Vec::new(), 0);
+                    values = Vec::new();
+                    missed = 0;
                 }
+
                 let view = latest(&mut views).await?;
-                let streams = view.overview.streams.iter().filter(|it| it.id == stream);
-                let mut producers: BTreeSet<_> =
-                    streams.flat_map(|it| &it.producers).map(|it| it.peer).collect();
+                let streams = view.overview.streams.iter().filter(|known| known.id == stream);
+                let mut producers: BTreeSet<_> = streams
+                    .flat_map(|known| &known.producers)
+                    .map(|producer| producer.peer)
+                    .collect();
                 if let Some(refusal) = taps.refusal(&producers) {
                     return Err(refusal.clone().into());
                 }
-                let reported = producers.iter().find_map(|it| problem_of(&view, it).cloned());
-                producers.retain(|it| problem_of(&view, it).is_none());
+
+                let reported = producers.iter().find_map(|peer| problem_of(&view, peer).cloned());
+                producers.retain(|peer| problem_of(&view, peer).is_none());
                 taps.follow(&producers, |producer| {
                     let inspector = this.inspector.clone();
                     async move { inspector.tap(producer, stream, TapMode::Sample).await }
                 });
-                let failure = taps.failure().map(ToString::to_string).or(reported);
-                problem.show(failure.filter(|_| !taps.is_any_open()), &mut page).await?;
+
+                let failure = if taps.is_any_open() {
+                    None
+                } else {
+                    taps.failure().map(ToString::to_string).or(reported)
+                };
+                problem.show(failure, &mut page).await?;
             }
         })
     }
@@ -176,10 +191,12 @@ impl ConsoleFeeds {
             let mut open = BTreeMap::new();
             let mut shown = None;
             let mut problem = FeedProblem::default();
+
             loop {
                 let view = latest(&mut views).await?;
-                let known = view.overview.groups.iter().find(|it| it.id == group);
+                let known = view.overview.groups.iter().find(|known| known.id == group);
                 let known = known.ok_or(FeedEnd::Refused("No node has this collection.".into()))?;
+
                 let mut failure = Some("no member has responded".to_owned());
                 if let Some(member) = own_member(&view, known).or_else(|| known.member_to_read()) {
                     let read = async {
@@ -198,6 +215,7 @@ impl ConsoleFeeds {
                         Err(error) => failure = Some(error.to_string()),
                     }
                 }
+
                 problem.show(failure, &mut page).await?;
                 sleep(UPDATE_INTERVAL).await;
             }
@@ -225,12 +243,14 @@ where
     let (page, events) = mpsc::channel(0);
     let mut last = page.clone();
     let work = work(page);
+
     let working = stream::once(async move {
         if let Err(FeedEnd::Refused(text)) = work.await {
             let _ = last.send(event("refused", &json!({ "text": text }))).await;
         }
         None
     });
+
     let events = stream::select(events.map(Some), working).filter_map(std::future::ready).boxed();
     let kept_alive = stream::unfold(events, |mut events| async move {
         let alive = Some(event("alive", &()));
@@ -241,15 +261,16 @@ where
 
 fn problem_of<'a>(view: &'a NetworkView, peer: &PeerId) -> Option<&'a String> {
     let peers = &view.overview.peers;
-    peers[peers.binary_search_by_key(peer, |it| it.id).ok()?].problem.as_ref()
+    let index = peers.binary_search_by_key(peer, |known| known.id).ok()?;
+    peers[index].problem.as_ref()
 }
 
 /// Returns this node if it has a copy of the collection, which it reads without key or ticket.
 fn own_member(view: &NetworkView, group: &GroupOverview) -> Option<PeerId> {
     let local = view.overview.peers.iter().find(|peer| peer.is_local)?.id;
-    let has_copy = |it: &MemberOverview| {
-        let runs = matches!(it.status, MemberStatus::Online | MemberStatus::Offline);
-        it.peer == local && it.role != MemberRole::Joining && runs
+    let has_copy = |member: &MemberOverview| {
+        let runs = matches!(member.status, MemberStatus::Online | MemberStatus::Offline);
+        member.peer == local && member.role != MemberRole::Joining && runs
     };
     group.members.iter().any(has_copy).then_some(local)
 }
@@ -283,6 +304,7 @@ fn text(value: &DynamicValue) -> String {
             if self.0.len() < MAX_TEXT_BYTES { Ok(()) } else { Err(fmt::Error) }
         }
     }
+
     let mut text = Cut(String::new());
     if write!(text, "{value}").is_err() {
         text.0.push('…');

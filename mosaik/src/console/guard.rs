@@ -43,28 +43,40 @@ impl RequestGuard {
 
     pub(super) fn check<B>(&self, request: &Request<B>) -> RequestVerdict {
         let all = |name: HeaderName| {
-            request.headers().get_all(name).into_iter().map(|it| it.to_str().unwrap_or_default())
+            request
+                .headers()
+                .get_all(name)
+                .into_iter()
+                .map(|value| value.to_str().unwrap_or_default())
         };
+
         if !matches!(all(HOST).collect::<Vec<_>>()[..], [host] if self.is_known_host(host)) {
             return RequestVerdict::UnknownHost;
         }
+
         let mut sites = all(HeaderName::from_static("sec-fetch-site"));
-        if request.uri().path() != "/" && sites.any(|it| it == "cross-site" || it == "same-site") {
+        if request.uri().path() != "/"
+            && sites.any(|site| site == "cross-site" || site == "same-site")
+        {
             return RequestVerdict::CrossSite;
         }
+
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return RequestVerdict::NotRead;
         }
+
         let Some(token) = self.token else { return RequestVerdict::Allowed };
         let is_token = |given: &&str| blake3::hash(given.as_bytes()) == token;
-        let in_url = parameter(request, "token").filter(|_| request.uri().path() == "/");
-        if let Some(token) = in_url.filter(is_token) {
+        if request.uri().path() == "/"
+            && let Some(token) = parameter(request, "token").filter(is_token)
+        {
             let name = &self.cookie;
             return RequestVerdict::SignedIn(format!("{name}={token}; HttpOnly; SameSite=Lax"));
         }
+
         let cookies = all(COOKIE).flat_map(|line| line.split(';'));
-        let cookies =
-            cookies.filter_map(|it| it.trim().strip_prefix(&self.cookie)?.strip_prefix('='));
+        let cookies = cookies
+            .filter_map(|cookie| cookie.trim().strip_prefix(&self.cookie)?.strip_prefix('='));
         let bearers = all(AUTHORIZATION).filter_map(|line| line.strip_prefix("Bearer "));
         match cookies.chain(bearers).find(is_token) {
             Some(_) => RequestVerdict::Allowed,
@@ -94,7 +106,8 @@ mod tests {
     const TOKEN: &str = "0123456789abcdef";
 
     fn check(config: Config, path: &str, headers: &[(&str, &str)]) -> RequestVerdict {
-        let request = headers.iter().fold(Request::get(path), |it, (k, v)| it.header(*k, *v));
+        let request =
+            headers.iter().fold(Request::get(path), |builder, (k, v)| builder.header(*k, *v));
         RequestGuard::new(config, ([127, 0, 0, 1], 80).into()).check(&request.body(()).unwrap())
     }
 

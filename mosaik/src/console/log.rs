@@ -63,7 +63,8 @@ impl EventLog {
                 self.add(date, "joined", format!("{name} joined the network"));
             }
             Event::PeerDeparted(peer) => {
-                let name = peer_name(peer, earlier.get(peer).and_then(|it| it.label("name")));
+                let name =
+                    peer_name(peer, earlier.get(peer).and_then(|record| record.label("name")));
                 let was_silent = self.silent.remove(peer).is_some();
                 match discovery.has_departed(peer) {
                     true => self.add(date, "left", format!("{name} left the network")),
@@ -77,7 +78,7 @@ impl EventLog {
             }
             Event::PeerUpdated(peer) => {
                 let before = earlier.get(peer.id());
-                if before.is_some_and(|it| it.started_at() < peer.started_at())
+                if before.is_some_and(|record| record.started_at() < peer.started_at())
                     && !self.silent.contains(peer.id())
                 {
                     let name = peer_name(peer.id(), peer.label("name"));
@@ -116,52 +117,69 @@ impl EventLog {
         let present = declared(now);
         let ids: BTreeSet<_> = earlier.keys().chain(present.keys()).collect();
         for id in ids {
+            let (kind, _) = *id;
             match (earlier.get(id), present.get(id)) {
-                (None, Some(name)) => self.add(date, id.0, format!("{} {name} appeared", id.0)),
-                (Some(name), None) => self.add(date, id.0, format!("{} {name} is gone", id.0)),
+                (None, Some(name)) => self.add(date, kind, format!("{kind} {name} appeared")),
+                (Some(name), None) => self.add(date, kind, format!("{kind} {name} is gone")),
                 _ => {}
             }
         }
+
         let reported = before.groups.iter().filter(|group| group.reported_by.is_some());
         let earlier: BTreeMap<_, _> = reported.map(|group| (group.id, group)).collect();
         for group in now.groups.iter().filter(|group| group.reported_by.is_some()) {
-            let title = format!("{} {}", group.kind, name(&group.id, group.name.as_deref()));
-            let earlier = earlier.get(&group.id);
-            for peer in failed(group)
-                .filter(|peer| !earlier.is_some_and(|it| failed(it).any(|it| it == *peer)))
-            {
+            self.compare_group(earlier.get(&group.id).copied(), group, now, date);
+        }
+    }
+
+    /// Logs the differences between two reports of a group.
+    fn compare_group(
+        &mut self,
+        earlier: Option<&GroupOverview>,
+        group: &GroupOverview,
+        now: &Overview,
+        date: DateTime<Utc>,
+    ) {
+        let title = format!("{} {}", group.kind, name(&group.id, group.name.as_deref()));
+        for peer in failed(group) {
+            let had_failed =
+                earlier.is_some_and(|earlier| failed(earlier).any(|other| other == peer));
+            if !had_failed {
                 let cause = group.reasons.get(&peer).map_or("", String::as_str);
-                self.add(
-                    date,
-                    "failed",
-                    format!("{title} has failed on {}: {cause:.512}", name_in(now, &peer)),
-                );
+                let text = format!("{title} has failed on {}: {cause:.512}", name_in(now, &peer));
+                self.add(date, "failed", text);
             }
-            let Some(earlier) = earlier else { continue };
-            for (peer, results) in &group.results {
-                let Some(before) = earlier.results.get(peer) else { continue };
-                for (kind, text) in changes_of_results(before, results) {
-                    self.add(date, kind, format!("{title} on {} {text:.512}", name_in(now, peer)));
-                }
+        }
+
+        let Some(earlier) = earlier else { return };
+        for (peer, results) in &group.results {
+            let Some(before) = earlier.results.get(peer) else { continue };
+            for (kind, text) in changes_of_results(before, results) {
+                self.add(date, kind, format!("{title} on {} {text:.512}", name_in(now, peer)));
             }
-            match (earlier.is_online, group.is_online) {
-                (true, false) => self.add(date, "offline", format!("{title} accepts no commands")),
-                (false, true) => self.add(date, "online", format!("{title} accepts commands")),
-                _ => {}
-            }
-            if group.tolerated_failures == Some(0) && earlier.tolerated_failures > Some(0) {
-                self.add(date, "risk", format!("{title} tolerates no further failure"));
-            }
-            if let (Some(before), Some(now)) = (&earlier.upgrade, &group.upgrade)
-                && before.agreed != now.agreed
-            {
-                self.add(date, "upgrade", format!("{title} has switched to {}", now.agreed));
-            }
-            if let Some(leader) = group.leader.filter(|leader| Some(*leader) != earlier.leader) {
-                let leader = name_in(now, &leader);
-                let term = group.term;
-                self.add(date, "leader", format!("{title}: {leader} leads in term {term}"));
-            }
+        }
+
+        match (earlier.is_online, group.is_online) {
+            (true, false) => self.add(date, "offline", format!("{title} accepts no commands")),
+            (false, true) => self.add(date, "online", format!("{title} accepts commands")),
+            _ => {}
+        }
+        if group.tolerated_failures == Some(0) && earlier.tolerated_failures > Some(0) {
+            self.add(date, "risk", format!("{title} tolerates no further failure"));
+        }
+
+        if let (Some(before), Some(now)) = (&earlier.upgrade, &group.upgrade)
+            && before.agreed != now.agreed
+        {
+            self.add(date, "upgrade", format!("{title} has switched to {}", now.agreed));
+        }
+
+        if let Some(leader) = group.leader
+            && group.leader != earlier.leader
+        {
+            let leader = name_in(now, &leader);
+            let term = group.term;
+            self.add(date, "leader", format!("{title}: {leader} leads in term {term}"));
         }
     }
 }
@@ -181,32 +199,39 @@ fn name_in(overview: &Overview, id: &PeerId) -> String {
 }
 
 /// Returns the kind and the text of each event between two reports of a member.
-fn changes_of_results(
-    before: &ResultsReport,
-    now: &ResultsReport,
-) -> impl Iterator<Item = (&'static str, String)> {
-    let problem = now.problem.clone().filter(|_| before.problem.is_none());
-    let recomputed = now.recomputed.filter(|_| now.recomputed != before.recomputed);
-    let anew = |(first, last)| format!("has computed commands {first} to {last} anew");
-    let events = [
-        ("fault", problem),
-        ("recomputed", recomputed.map(anew)),
-        ("cured", (now.loads > before.loads).then(|| "has loaded the leader's state".into())),
-    ];
-    events.into_iter().filter_map(|(kind, text)| Some((kind, text?)))
+fn changes_of_results(before: &ResultsReport, now: &ResultsReport) -> Vec<(&'static str, String)> {
+    let mut events = Vec::new();
+    if let Some(problem) = &now.problem
+        && before.problem.is_none()
+    {
+        events.push(("fault", problem.clone()));
+    }
+    if let Some((first, last)) = now.recomputed
+        && now.recomputed != before.recomputed
+    {
+        events.push(("recomputed", format!("has computed commands {first} to {last} anew")));
+    }
+    if now.loads > before.loads {
+        events.push(("cured", "has loaded the leader's state".into()));
+    }
+    events
 }
 
 fn failed(group: &GroupOverview) -> impl Iterator<Item = PeerId> {
-    group.members.iter().filter(|it| it.status == MemberStatus::Failed).map(|it| it.peer)
+    group
+        .members
+        .iter()
+        .filter(|member| member.status == MemberStatus::Failed)
+        .map(|member| member.peer)
 }
 
 /// Returns the names of what is produced, served or replicated. A record announces all of these, so
 /// none appears only because a report has arrived.
 fn declared(overview: &Overview) -> BTreeMap<(&'static str, UniqueId), String> {
-    let streams = overview.streams.iter().filter(|it| !it.producers.is_empty());
-    let functions = overview.functions.iter().filter(|it| !it.handlers.is_empty());
-    let all = (streams.map(|it| ("stream", it.id, &it.name)))
-        .chain(functions.map(|it| ("function", it.id, &it.name)))
-        .chain(overview.groups.iter().map(|it| ("group", it.id, &it.name)));
+    let streams = overview.streams.iter().filter(|stream| !stream.producers.is_empty());
+    let functions = overview.functions.iter().filter(|function| !function.handlers.is_empty());
+    let all = (streams.map(|stream| ("stream", stream.id, &stream.name)))
+        .chain(functions.map(|function| ("function", function.id, &function.name)))
+        .chain(overview.groups.iter().map(|group| ("group", group.id, &group.name)));
     all.map(|(kind, id, known)| ((kind, id), name(&id, known.as_deref()))).collect()
 }

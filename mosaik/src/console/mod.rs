@@ -52,6 +52,7 @@ impl Console {
     pub fn serve(network: &Network, config: Config) -> Result<Self, ConsoleError> {
         let (listener, address) = config.bind()?;
         let tasks = network.tasks().child();
+
         let (worker, views) = Worker::new(network);
         let feeds = ConsoleFeeds {
             node: serde_json::json!({ "network": network.name(), "id": network.local().id() }),
@@ -60,6 +61,7 @@ impl Console {
             permits: Arc::new(Semaphore::new(feeds::MAX_VALUE_FEEDS)),
         };
         let site = ConsoleSite { guard: RequestGuard::new(config, address), feeds };
+
         tasks.spawn("console.worker", worker.run());
         tasks.spawn("console.server", server::run(listener, Arc::new(site), tasks.clone()));
         Ok(Self { address, _stop: Arc::new(tasks.cancel_on_drop()) })

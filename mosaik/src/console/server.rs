@@ -69,6 +69,7 @@ async fn serve_client(stream: HttpStream, site: Arc<ConsoleSite>) {
         };
         ready(Ok::<_, Infallible>(site.respond(&request).map(|body| body.map_frame(note))))
     });
+
     // A feed has a frame at least every `KEEP_ALIVE`, but is polled only while its client reads.
     let stalled = async { while timeout(3 * KEEP_ALIVE, progress.notified()).await.is_ok() {} };
     let serving =
@@ -106,6 +107,7 @@ impl ConsoleSite {
                 with(refusal, header::ALLOW, "GET, HEAD")
             }
         };
+
         let headers = [
             (header::CONTENT_SECURITY_POLICY, POLICY),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),

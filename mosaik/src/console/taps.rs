@@ -42,9 +42,13 @@ impl ProducerTaps {
         F: Future<Output = Result<Tap, InspectError>> + Send + 'static,
     {
         self.failures.retain(|producer, _| producers.contains(producer));
-        let mut idle: Vec<_> =
-            producers.iter().copied().filter(|it| !self.is_open.contains_key(it)).collect();
+        let mut idle: Vec<_> = producers
+            .iter()
+            .copied()
+            .filter(|producer| !self.is_open.contains_key(producer))
+            .collect();
         idle.sort_by_key(|producer| self.failures.get(producer).map(|(number, _)| *number));
+
         for producer in idle.into_iter().take(MAX_PRODUCERS - self.is_open.len()) {
             self.is_open.insert(producer, false);
             let ended = |error| stream::iter([TapEvent::Ended(error)]).boxed();
@@ -82,7 +86,10 @@ impl ProducerTaps {
 
     /// Returns a refusal if each of these producers has given a lasting one.
     pub(super) fn refusal(&self, producers: &BTreeSet<PeerId>) -> Option<&InspectError> {
-        let lasting = |it| self.failures.get(it).map(|it| &it.1).filter(|it| it.is_lasting());
+        let lasting = |producer| {
+            let (_, error) = self.failures.get(producer)?;
+            error.is_lasting().then_some(error)
+        };
         producers.iter().map(lasting).collect::<Option<Vec<_>>>()?.pop()
     }
 }
@@ -128,7 +135,8 @@ mod tests {
 
     #[test]
     fn producer_that_does_not_respond_delays_no_other() {
-        let (mut taps, producers) = (ProducerTaps::default(), peers(2));
+        let mut taps = ProducerTaps::default();
+        let producers = peers(2);
         let last = *producers.last().unwrap();
         taps.follow(&producers, |producer| async move {
             if producer == last { Ok(tap([Ok(batch())])) } else { pending().await }
@@ -140,10 +148,12 @@ mod tests {
 
     #[test]
     fn tap_ends_at_its_first_error_and_is_opened_again() {
-        let (mut taps, producers) = (ProducerTaps::default(), peers(1));
+        let mut taps = ProducerTaps::default();
+        let producers = peers(1);
         taps.follow(&producers, |_| ready(Ok(tap([Err(InspectError::Timeout), Ok(batch())]))));
         assert_eq!(drain(&mut taps), []);
         assert_eq!((taps.is_any_open(), taps.failure()), (false, Some(&InspectError::Timeout)));
+
         taps.follow(&producers, |_| ready(Ok(tap([Ok(batch())]))));
         taps.follow(&producers, |_| ready(Ok(tap([Ok(batch())]))));
         assert_eq!(drain(&mut taps).len(), 1);
@@ -152,7 +162,8 @@ mod tests {
 
     #[test]
     fn refusal_counts_only_if_all_producers_refuse() {
-        let (mut taps, producers) = (ProducerTaps::default(), peers(2));
+        let mut taps = ProducerTaps::default();
+        let producers = peers(2);
         let last = *producers.last().unwrap();
         taps.follow(&producers, |producer| {
             let broken = (producer == last).then(|| tap([Err(InspectError::Timeout)]));
@@ -160,6 +171,7 @@ mod tests {
         });
         drain(&mut taps);
         assert_eq!(taps.refusal(&producers), None);
+
         taps.follow(&producers, |_| ready(Err(InspectError::Unsupported)));
         drain(&mut taps);
         assert_eq!(taps.refusal(&producers), Some(&InspectError::Unsupported));
@@ -168,10 +180,12 @@ mod tests {
 
     #[test]
     fn producers_beyond_the_limit_are_tapped_only_if_others_fail() {
-        let (mut taps, producers) = (ProducerTaps::default(), peers(20));
+        let mut taps = ProducerTaps::default();
+        let producers = peers(20);
         taps.follow(&producers, |_| ready(Err(InspectError::Unsupported)));
         drain(&mut taps);
         assert_eq!(taps.refusal(&producers), None);
+
         taps.follow(&producers, |_| ready(Ok(tap([Ok(batch())]))));
         taps.follow(&producers, |_| ready(Ok(tap([Ok(batch())]))));
         let next = producers.iter().copied().skip(MAX_PRODUCERS).take(MAX_PRODUCERS);

@@ -67,6 +67,15 @@ struct PeerSchedule {
     version: PeerEntryVersion,
 }
 
+/// The reason why a peer's report is due, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ReportDue {
+    /// Its record is new or has changed.
+    Changed,
+    /// Its pause has ended at this time.
+    Since(Instant),
+}
+
 pub(super) struct Worker {
     discovery: Discovery,
     inspector: Inspector,
@@ -98,6 +107,7 @@ impl Worker {
         let mut earlier = self.discovery.catalog();
         let mut updates = interval(UPDATE_INTERVAL);
         updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             let is_shown = self.views.latest.borrow().is_some();
             tokio::select! {
@@ -135,11 +145,13 @@ impl Worker {
 
     fn update(&mut self) {
         if self.views.latest.is_closed() {
-            (self.survey, self.schedules) = Default::default();
+            self.survey = Survey::default();
+            self.schedules.clear();
             self.requests.clear();
             self.views.latest.send_replace(None);
             return;
         }
+
         let catalog = self.discovery.catalog();
         self.survey.retain(|peer| catalog.get(peer).is_some());
         self.schedules.retain(|peer, _| catalog.get(peer).is_some());
@@ -152,6 +164,7 @@ impl Worker {
         if let Some(before) = self.views.latest.borrow().as_ref() {
             self.log.compare(&before.overview, &overview, self.discovery.date());
         }
+
         let sections = [
             event("peers", &overview.peers),
             event("streams", &overview.streams),
@@ -166,15 +179,10 @@ impl Worker {
     /// former, those that announce most come first, so that names are known soon.
     fn request_reports(&mut self, catalog: &Catalog) {
         let now = Instant::now();
-        let due_at = |entry: &PeerEntry| match self.schedules.get(entry.id()) {
-            Some(PeerSchedule { due: None, .. }) => None,
-            Some(PeerSchedule { due, version }) if *version == entry.update_version() => {
-                due.filter(|due| *due <= now).map(Some)
-            }
-            _ => Some(None),
-        };
-        let mut due: Vec<_> = catalog.iter().filter_map(|it| Some((due_at(it)?, it))).collect();
-        due.sort_by_key(|(due_at, entry)| (*due_at, std::cmp::Reverse(announced(entry))));
+        let due = catalog.iter().filter_map(|entry| Some((self.report_due(entry, now)?, entry)));
+        let mut due: Vec<_> = due.collect();
+        due.sort_by_key(|(reason, entry)| (*reason, std::cmp::Reverse(announced(entry))));
+
         let free = MAX_REQUESTS.saturating_sub(self.requests.len()).min(REQUESTS_PER_UPDATE);
         for (_, entry) in due.into_iter().take(free) {
             let peer = *entry.id();
@@ -189,12 +197,26 @@ impl Worker {
         }
     }
 
+    /// Returns `None` while a request to the peer is in flight, or its pause lasts.
+    fn report_due(&self, entry: &PeerEntry, now: Instant) -> Option<ReportDue> {
+        match self.schedules.get(entry.id()) {
+            Some(PeerSchedule { due: None, .. }) => None,
+            Some(PeerSchedule { due: Some(due), version })
+                if *version == entry.update_version() =>
+            {
+                (*due <= now).then_some(ReportDue::Since(*due))
+            }
+            _ => Some(ReportDue::Changed),
+        }
+    }
+
     fn take(&mut self, peer: PeerId, response: Result<NodeReport, InspectError>) {
         let catalog = self.discovery.catalog();
         let (Some(entry), Some(schedule)) = (catalog.get(&peer), self.schedules.get_mut(&peer))
         else {
             return;
         };
+
         let is_idle = announced(entry) == 0 && catalog.peers_count() > REQUESTS_PER_UPDATE;
         let pause = match response {
             _ if is_idle => IDLE_PEER,
@@ -202,6 +224,7 @@ impl Worker {
             Ok(_) => Duration::ZERO,
         };
         schedule.due = Some(Instant::now() + pause);
+
         let is_silent = response.as_ref().is_err_and(InspectError::is_silence);
         self.log.peer_responded(entry, is_silent, self.discovery.date());
         self.survey.insert(peer, response);
