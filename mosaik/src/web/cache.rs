@@ -73,7 +73,7 @@ impl<T> EventPage<T> {
     }
 
     fn end(&self) -> Offset {
-        self.events.back().map_or(self.after, |it| it.offset)
+        self.events.back().map_or(self.after, |event| event.offset)
     }
 
     fn push(&mut self, event: Arc<CachedEvent<T>>) {
@@ -92,15 +92,17 @@ impl<T> EventPage<T> {
 
     /// Returns the next events, or `None` if the page lacks them.
     fn chunk(&self, position: Offset) -> Option<Vec<Arc<CachedEvent<T>>>> {
-        (self.after..self.end()).contains(&position).then(|| {
-            let first = self.events.partition_point(|it| it.offset <= position);
-            let mut size = 0;
-            let fits = |event: &&Arc<CachedEvent<T>>| {
-                size += event.size;
-                size <= CHUNK_BYTES.max(event.size)
-            };
-            self.events.range(first..).take_while(fits).cloned().collect()
-        })
+        if !(self.after..self.end()).contains(&position) {
+            return None;
+        }
+
+        let first = self.events.partition_point(|event| event.offset <= position);
+        let mut size = 0;
+        let fits = |event: &&Arc<CachedEvent<T>>| {
+            size += event.size;
+            size <= CHUNK_BYTES.max(event.size)
+        };
+        Some(self.events.range(first..).take_while(fits).cloned().collect())
     }
 }
 
@@ -162,12 +164,15 @@ impl<T: StateMachineMessage> EventCache<T> {
     async fn follow(&self) -> Result<Infallible, Interruption> {
         let mut position = self.outbox.end().await?;
         self.restart(Ok(EventPage::new(position)));
+
         loop {
             let page = self.read(position, usize::MAX).await?;
             position = page.end();
             self.pages.send_if_modified(|pages| {
                 let Some(Ok(recent)) = &mut pages.recent else { return false };
-                page.events.iter().for_each(|event| recent.push(event.clone()));
+                for event in &page.events {
+                    recent.push(event.clone());
+                }
                 recent.shrink();
                 !page.events.is_empty()
             });
@@ -181,9 +186,14 @@ impl<T: StateMachineMessage> EventCache<T> {
         loop {
             let (chunk, end) = {
                 let pages = changes.borrow_and_update();
-                let end = pages.recent.as_ref().map(|it| it.as_ref().map(EventPage::end));
-                (pages.chunk(position), end.transpose().map_err(OutboxError::clone)?)
+                let end = match &pages.recent {
+                    Some(Ok(recent)) => Some(recent.end()),
+                    Some(Err(error)) => return Err(Interruption::Failed(error.clone())),
+                    None => None,
+                };
+                (pages.chunk(position), end)
             };
+
             match (chunk, end) {
                 (Some(chunk), _) => {
                     return check_sequence(position, chunk[0].offset).map(|()| chunk);
@@ -198,6 +208,7 @@ impl<T: StateMachineMessage> EventCache<T> {
                 }
                 (None, _) => {}
             }
+
             last_end = end;
             // This value holds the sender.
             let _ = changes.changed().await;
@@ -223,6 +234,7 @@ impl<T: StateMachineMessage> EventCache<T> {
         if position < self.pages.borrow().trimmed {
             return Err(Interruption::Gap);
         }
+
         if self.pages.borrow().chunk(position).is_none() {
             let page = self.read(position, PAGE_BYTES).await?;
             self.update_quietly(|pages| pages.add_older(page));
@@ -255,6 +267,7 @@ impl<T: StateMachineMessage> EventCache<T> {
                 }
             }
         }
+
         let mut page = EventPage::new(position);
         let mut failure = None;
         for (offset, item) in batch.items {
@@ -262,7 +275,14 @@ impl<T: StateMachineMessage> EventCache<T> {
                 .as_ref()
                 .map_err(String::clone)
                 .and_then(|item| guarded(|| (self.render)(offset, item))?);
-            let text = text.map_err(|reason| failure = Some((offset, reason))).ok();
+            let text = match text {
+                Ok(text) => Some(text),
+                Err(reason) => {
+                    failure = Some((offset, reason));
+                    None
+                }
+            };
+
             let size =
                 item.as_ref().map_or(0, T::encoded_len) + text.as_ref().map_or(0, Bytes::len);
             page.push(Arc::new(CachedEvent {
@@ -275,6 +295,7 @@ impl<T: StateMachineMessage> EventCache<T> {
                 break;
             }
         }
+
         if let Some((offset, reason)) = failure {
             let name = &self.outbox.core().config().title.name;
             tracing::warn!(%offset, reason, "an item of {name} cannot be sent as an event; browsers get a `reset`");

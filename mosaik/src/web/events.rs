@@ -50,9 +50,10 @@ impl<T: StateMachineMessage> EventFeed<T> {
         view: impl Fn(&T) -> V + Send + Sync + 'static,
     ) -> Self {
         let render = move |offset, item: &T| {
-            let json = serde_json::to_string(&view(item)).map_err(|it| it.to_string())?;
+            let json = serde_json::to_string(&view(item)).map_err(|error| error.to_string())?;
             Ok(event("message", Some(&offset), &json))
         };
+
         let cache = Arc::new(EventCache::new(source.into(), Box::new(render)));
         let tasks = cache.outbox.core().tasks().child();
         tasks.spawn("web.feed", cache.clone().run());
@@ -95,11 +96,13 @@ impl<T: StateMachineMessage> EventFeed<T> {
             Some(last) => Ok((last, position_only(last))),
             None => start.await,
         };
+
         // A browser never reconnects after an error status, so a failure is an event too.
         let (position, first) = match start {
             Ok((position, first)) => (Some(position), first),
             Err(problem) => (None, problem_event(problem)),
         };
+
         EventStream {
             feed: self.clone(),
             first,
@@ -139,6 +142,7 @@ impl<T: StateMachineMessage> EventStream<T> {
         let deadline = Instant::now() + KEEP_ALIVE;
         let mut position = self.position.take()?;
         let mut texts = Vec::new();
+
         while texts.is_empty() {
             tokio::task::consume_budget().await;
             let reading = self.reading.get_or_insert_with(|| cache.clone().next(position).boxed());
@@ -153,6 +157,7 @@ impl<T: StateMachineMessage> EventStream<T> {
                 events = reading => events,
             };
             self.reading = None;
+
             let outcome = events.and_then(|events| {
                 for next in events {
                     position = next.offset;
@@ -166,6 +171,7 @@ impl<T: StateMachineMessage> EventStream<T> {
                 }
                 Ok(())
             });
+
             if let Err(interruption) = outcome {
                 texts.push(match interruption {
                     Interruption::Gap if self.has_state => {
@@ -181,6 +187,7 @@ impl<T: StateMachineMessage> EventStream<T> {
                 return Some(texts);
             }
         }
+
         self.position = Some(position);
         Some(texts)
     }
@@ -191,6 +198,7 @@ impl<T: StateMachineMessage> IntoResponse for EventStream<T> {
         let retry = self.feed.cache.outbox.core().random().jittered(RETRY, 0.5).as_millis();
         let first =
             stream::iter([format!("retry: {retry}\n").into(), std::mem::take(&mut self.first)]);
+
         let rest = stream::unfold(self, |mut this| async {
             // A single event may be large, and all streams then share its bytes.
             let part = match &this.next().await?[..] {
@@ -199,6 +207,7 @@ impl<T: StateMachineMessage> IntoResponse for EventStream<T> {
             };
             Some((part, this))
         });
+
         let headers = [
             ("content-type", EVENT_STREAM),
             ("cache-control", "no-store"),

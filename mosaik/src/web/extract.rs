@@ -35,9 +35,12 @@ impl IdempotencyKey {
 
     fn parse(parts: &Parts) -> Result<Self, Problem> {
         let mut values = parts.headers.get_all(IDEMPOTENCY_KEY).iter();
-        let only = values.next().filter(|_| values.next().is_none());
-        let text = only.and_then(|it| it.to_str().ok()).unwrap_or_default();
-        let key = text.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(text);
+        let text = match (values.next(), values.next()) {
+            (Some(only), None) => only.to_str().unwrap_or_default(),
+            _ => "",
+        };
+
+        let key = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text);
         if key.is_empty() || key.len() > MAX_KEY_BYTES {
             let detail = format!(
                 "Send one Idempotency-Key header of 1 to {MAX_KEY_BYTES} ASCII characters, such as a UUID."
@@ -77,9 +80,11 @@ impl<S: Send + Sync> FromRequestParts<S> for LastEventId {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         let header =
-            parts.headers.get(LAST_EVENT_ID).map(|it| String::from_utf8_lossy(it.as_bytes()));
+            parts.headers.get(LAST_EVENT_ID).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let mut parameters = parts.uri.query().unwrap_or_default().split('&');
-        let parameter = parameters.find_map(|it| it.strip_prefix(LAST_EVENT_ID)?.strip_prefix('='));
+        let parameter =
+            parameters.find_map(|pair| pair.strip_prefix(LAST_EVENT_ID)?.strip_prefix('='));
+
         let id = header.as_deref().or(parameter).filter(|id| !["", NO_POSITION].contains(id));
         id.map(str::parse).transpose().map(Self).map_err(|_| {
             Problem::new(StatusCode::BAD_REQUEST, "Last-Event-ID must be the id of an event.")

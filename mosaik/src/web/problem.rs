@@ -57,6 +57,7 @@ impl Problem {
             Some(cause) => tracing::debug!(status, cause, "an HTTP request has failed"),
             None => {}
         }
+
         serde_json::json!({
             "type": "about:blank",
             "title": self.status.canonical_reason().unwrap_or("Error"),

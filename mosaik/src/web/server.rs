@@ -28,7 +28,7 @@ use hyper_util::service::TowerToHyperService;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
+    sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError},
     time::timeout,
 };
 use tokio_util::task::TaskTracker;
@@ -78,6 +78,7 @@ fn serve_at_most(
         if let Ok(address) = listener.local_addr() {
             tracing::info!("HTTP is served at http://{address}");
         }
+
         // Otherwise axum builds the handlers' services for each request.
         let routes = routes.with_state(());
         let open = TaskTracker::new();
@@ -86,10 +87,12 @@ fn serve_at_most(
         let serve = |stream| {
             open.track_future(serve_client(stream, routes.clone(), streams.clone(), drain.clone()))
         };
+
         tokio::select! {
             () = http::accept_loop(&listener, &tasks, "web.client", "an HTTP client", limit, serve) => {}
             _ = tasks.until_cancelled(drain.started()) => {}
         }
+
         drop(listener);
         open.close();
         open.wait().await;
@@ -104,6 +107,7 @@ async fn serve_client(
 ) {
     // This fails only if the connection is closed already.
     let Ok(address) = configure(&stream.inner().socket) else { return };
+
     let routes = TowerToHyperService::new(routes);
     let is_awaited = AtomicBool::new(false);
     let stream_permit = stream.inner().permit.clone();
@@ -117,21 +121,14 @@ async fn serve_client(
                 .is_none_or(|media_type| media_type != EVENT_STREAM)
                 && response.status() != StatusCode::SWITCHING_PROTOCOLS;
             is_awaited.store(ends, Ordering::Relaxed);
+
             // An error closes the connection. Unlike after an error status, a browser then tries again.
-            let permit = (!ends)
-                .then(|| streams.clone().try_acquire_owned())
-                .transpose()
-                .inspect_err(|_| {
-                    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "")
-                        .with_cause(TOO_MANY_STREAMS)
-                        .report();
-                });
-            permit.map(|permit| {
-                *stream_permit.lock() = permit;
-                response
-            })
+            let permit = if ends { None } else { Some(acquire_stream(&streams)?) };
+            *stream_permit.lock() = permit;
+            Ok::<_, TryAcquireError>(response)
         })
     });
+
     let mut settings = http::connection(HEAD_TIMEOUT, BUFFER_BYTES);
     let mut connection =
         pin!(settings.keep_alive(true).serve_connection(stream, service).with_upgrades());
@@ -149,9 +146,17 @@ async fn serve_client(
             }
         }
     };
+
     if let Err(error) = served {
         tracing::debug!(%error, "cannot respond to an HTTP client");
     }
+}
+
+/// Takes the permit for an event stream or a WebSocket, and logs if none is left.
+fn acquire_stream(streams: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, TryAcquireError> {
+    streams.clone().try_acquire_owned().inspect_err(|_| {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "").with_cause(TOO_MANY_STREAMS).report();
+    })
 }
 
 /// Makes a body fail if its client stops sending it.
