@@ -43,6 +43,7 @@ impl<T> Cache<T> {
         if let Some(known) = known.filter(|known| holds(known)) {
             return known;
         }
+
         // Without the lock: signatures take a while.
         let read = Arc::new(read());
         self.with(changes, |known| known.insert(hash, ticket.len(), read.clone()));

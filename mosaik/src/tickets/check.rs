@@ -28,6 +28,7 @@ pub(crate) fn check_peer(
     if validators.is_empty() {
         return verdict;
     }
+
     let _date = Clock::fixed(now).set_for_thread();
     for validator in validators {
         match (check_one(&**validator, peer, now), verdict) {
@@ -60,6 +61,7 @@ fn check_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Ut
     if let Some(alternatives) = validator.alternatives() {
         return check_any(alternatives, peer, now);
     }
+
     match latest_expiration(validator, peer) {
         Some(until) if !until.is_expired_at(now) => Verdict::Valid(until),
         _ if peer.lacks_tickets_of(validator.class()) => Verdict::Pending,
@@ -90,10 +92,12 @@ fn reason(validator: &dyn TicketValidator, peer: &PeerEntry) -> &'static str {
             .reduce(|one, other| if one == "missing" { other } else { one })
             .unwrap_or("missing");
     }
+
     let Some(ticket) = peer.tickets_of(validator.class()).last() else { return "missing" };
     if validate_catching_panic(validator, &ticket.data, peer).is_ok() {
         return "expired";
     }
+
     let reason = AssertUnwindSafe(|| validator.reason(&ticket.data, peer));
     catch_unwind(reason).unwrap_or("panicked")
 }
@@ -106,6 +110,7 @@ fn latest_expiration(validator: &dyn TicketValidator, peer: &PeerEntry) -> Optio
             .filter_map(|validator| latest_expiration(&**validator, peer))
             .max();
     }
+
     let class = validator.class();
     peer.tickets_of(class)
         .filter_map(|ticket| validate_catching_panic(validator, &ticket.data, peer).ok())
@@ -146,7 +151,7 @@ impl PeerEntry {
         validators: &[impl AsRef<dyn TicketValidator>],
     ) -> Result<Option<Expiration>, InvalidTicket> {
         let mut earliest = None;
-        for validator in validators.iter().filter(|it| !it.as_ref().__is_dry_run()) {
+        for validator in validators.iter().filter(|validator| !validator.as_ref().__is_dry_run()) {
             let until = self.validate_ticket(validator.as_ref())?;
             earliest = Some(earliest.map_or(until, |earliest: Expiration| earliest.min(until)));
         }

@@ -41,12 +41,15 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         jwt.validate(bytes, &peer()).is_ok()
     })
     .sample(token.data.to_vec());
+
     let sets = Decoder::new("tickets/jwk-set", |bytes| {
         std::str::from_utf8(bytes).is_ok_and(|text| JwkSet::from_json(text).is_ok())
     })
     .sample(KEYS);
+
     let keyed =
         Decoder::new("tickets/shared-key", |bytes| shared().validate(bytes, &peer()).is_ok())
             .sample(shared().issue(peer().id(), Expiration::Never).data.to_vec());
+
     vec![tokens, sets, keyed]
 }

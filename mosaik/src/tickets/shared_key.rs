@@ -91,8 +91,10 @@ impl SharedKey {
     /// the ticket is malformed.
     #[must_use]
     pub fn expiration(ticket: &Ticket) -> Option<Expiration> {
-        let (content, _) =
-            ticket.data.split_last_chunk::<32>().filter(|_| ticket.class == CLASS)?;
+        if ticket.class != CLASS {
+            return None;
+        }
+        let (content, _) = ticket.data.split_last_chunk::<32>()?;
         expiration_in(content)
     }
 
@@ -150,7 +152,8 @@ mod tests {
 
     #[test]
     fn ticket_is_valid_for_its_peer_until_it_expires() {
-        let (key, peer) = (SharedKey::new("secret"), entry(1));
+        let key = SharedKey::new("secret");
+        let peer = entry(1);
         let date = DateTime::from_timestamp(1_900_000_000, 5000).unwrap();
         for until in [Expiration::Never, Expiration::At(date), Expiration::already_expired()] {
             let ticket = key.issue(peer.id(), until);
@@ -169,7 +172,8 @@ mod tests {
     #[test]
     fn empty_secret_refuses_every_peer() {
         for secret in [&b""[..], b"\n", b" \r\n", b"\"\"", b"\xef\xbb\xbf", b"\xff\xfe\r\0\n\0"] {
-            let (key, peer) = (SharedKey::new(secret), entry(1));
+            let key = SharedKey::new(secret);
+            let peer = entry(1);
             let ticket = key.issue(peer.id(), Expiration::Never);
             assert_eq!(key.validate(&ticket.data, &peer), Err(InvalidTicket), "{secret:?}");
             assert_eq!(

@@ -110,15 +110,18 @@ fn all_validators_must_be_passed_and_the_earliest_expiry_counts() {
 
 #[test]
 fn verdict_is_pending_while_a_ticket_body_is_missing() {
-    let (a, both) = (requiring(&["a"]), requiring(&["a", "b"]));
+    let a = requiring(&["a"]);
+    let both = requiring(&["a", "b"]);
     let bare = without_bodies(entry(&[("a", "9")]));
     assert_eq!(check(&a, &bare, at(5)), Verdict::Pending);
     assert!(are_lacking(&a, &bare));
     // The other ticket is certainly missing.
     assert_eq!(check(&both, &bare, at(5)), Verdict::Invalid);
+
     let mut come = bare.clone();
     assert!(come.attach_tickets([ticket("a", "9")]));
     assert_eq!(check(&a, &come, at(5)), until(9));
+
     // One that passes is enough, but the other is wanted all the same.
     let mut one = without_bodies(entry(&[("a", "9"), ("a", "99")]));
     one.attach_tickets([ticket("a", "9")]);
@@ -163,6 +166,7 @@ fn signed_record_carries_its_tickets_and_drops_forged_ones() {
     let decoded: SignedPeerEntry = serde_json::from_str(&json).unwrap();
     assert_eq!(decoded, signed);
     assert_eq!(decoded.tickets(), signed.tickets());
+
     let data = |text: &str| serde_json::to_string(text.as_bytes()).unwrap();
     assert!(json.contains(&data("9")));
     let forged = json.replace(&data("9"), &data("8"));

@@ -95,14 +95,11 @@ impl TrustZone {
     /// Returns a hash of the name and all requirements. Zones with equal digests are the same zone.
     #[must_use]
     pub fn digest(&self) -> UniqueId {
-        let requirement = |alternatives: &Vec<Arc<dyn TicketValidator>>| {
-            let mut signatures: Vec<_> = alternatives.iter().map(|it| it.signature()).collect();
-            signatures.sort_unstable();
-            UniqueId::from_parts(&signatures)
-        };
         // The order of configuration must not affect the digest.
-        let mut requirements: Vec<_> = self.requirements.iter().map(requirement).collect();
+        let mut requirements: Vec<_> =
+            self.requirements.iter().map(|alternatives| digest_of(alternatives)).collect();
         requirements.sort_unstable();
+
         let name = UniqueId::hash_str("mosaik trust zone").derive(&*self.name);
         name.derive(UniqueId::from_parts(&requirements).as_bytes())
     }
@@ -127,11 +124,20 @@ impl TrustZone {
         if self.requirements.is_empty() {
             return vec![requirement(&Vec::new())];
         }
+
         // Members of a group compare their validators in order.
         let mut validators: Vec<_> = self.requirements.iter().map(requirement).collect();
-        validators.sort_by_cached_key(|it| it.signature());
+        validators.sort_by_cached_key(|validator| validator.signature());
         validators
     }
+}
+
+/// Returns a hash of the signatures of some validators, whatever their order.
+fn digest_of(alternatives: &[Arc<dyn TicketValidator>]) -> UniqueId {
+    let mut signatures: Vec<_> =
+        alternatives.iter().map(|validator| validator.signature()).collect();
+    signatures.sort_unstable();
+    UniqueId::from_parts(&signatures)
 }
 
 /// Several validators, one of which must pass.
@@ -147,9 +153,7 @@ impl TicketValidator for ZoneRequirement {
     }
 
     fn signature(&self) -> UniqueId {
-        let mut signatures: Vec<_> = self.alternatives.iter().map(|it| it.signature()).collect();
-        signatures.sort_unstable();
-        self.class().derive(&*self.zone).derive(UniqueId::from_parts(&signatures).as_bytes())
+        self.class().derive(&*self.zone).derive(digest_of(&self.alternatives).as_bytes())
     }
 
     fn validate(&self, _: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
@@ -254,6 +258,7 @@ impl Zones {
                 self.get(name).unwrap_or_else(|| TrustZone::new(name.clone()))
             }
         };
+
         if zone.requirements.is_empty() {
             let name = &zone.name;
             tracing::error!(
@@ -261,6 +266,7 @@ impl Zones {
                  `network.zones().define(TrustZone::new(\"{name}\").require(..))`"
             );
         }
+
         let label = zone.label();
         self.0.lock().labels.insert(label.digest, label);
         zone

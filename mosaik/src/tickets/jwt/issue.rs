@@ -119,10 +119,12 @@ impl JwtTicketBuilder {
         }
         claims.entry("iat").or_insert_with(|| now.timestamp().into());
         claims.entry("sub").or_insert_with(|| peer.to_string().into());
+
         let mut header = json!({ "alg": self.key.algorithm().name(), "typ": "JWT" });
         if let Some(kid) = self.key.kid() {
             header["kid"] = kid.into();
         }
+
         let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
         let message = format!("{}.{}", encoded(&header), encoded(&Value::Object(claims)));
         let signature = URL_SAFE_NO_PAD.encode(self.key.sign(message.as_bytes()));

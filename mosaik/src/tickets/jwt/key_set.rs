@@ -91,6 +91,7 @@ impl JwkSet {
         let keys = KeyList::read(&text, Some(&path))?.usable;
         // The keys may change, so they do not count.
         let set = Self::of(keys, UniqueId::hash(b"keys in a file"), Some(path), text);
+
         let watched = Arc::downgrade(&set.0);
         let watching = thread::Builder::new().name("mosaik-jwk-set".into());
         watching.spawn(move || follow(&watched)).map_err(|source| JwtKeyError::File {
@@ -140,6 +141,7 @@ impl JwkSetState {
         if text == *known {
             return Ok(false);
         }
+
         self.keys.store(Arc::new(KeyList::read(&text, Some(path))?.usable));
         self.changes.fetch_add(1, Ordering::Release);
         *known = text;
@@ -164,6 +166,7 @@ fn follow(set: &Weak<JwkSetState>) {
         thread::sleep(POLL_INTERVAL);
         let Some(set) = set.upgrade() else { return };
         let Some(path) = set.file.as_deref().map(Path::display) else { return };
+
         match set.reload() {
             Ok(is_changed) => {
                 failures = 0;
@@ -201,17 +204,19 @@ impl KeyList {
         let set: Value = serde_json::from_str(text::clean(json))
             .map_err(|error| JwtKeyError::NoSet(error.to_string()))?;
         let no_array = || JwtKeyError::NoSet("it has no array `keys`".to_owned());
-        let location = file.map(|path| format!(" in {}", path.display())).unwrap_or_default();
-        let mut list = Self::default();
         let keys = match set.get("keys") {
             // Go writes an empty list so.
             Some(Value::Null) => &[][..],
             keys => keys.and_then(Value::as_array).ok_or_else(no_array)?,
         };
+
+        let location = file.map(|path| format!(" in {}", path.display())).unwrap_or_default();
+        let mut list = Self::default();
         for (number, jwk) in (1_usize..).zip(keys) {
             if jwk["use"] == "enc" {
                 continue;
             }
+
             let cause = match decode_key(jwk).map(|key| list.add(key?, jwk)) {
                 Some(Ok(())) => continue,
                 Some(Err(error)) => {
@@ -221,11 +226,13 @@ impl KeyList {
                 }
                 None => "it is malformed, or of an unsupported type or algorithm".to_owned(),
             };
+
             let kid = &jwk["kid"];
             tracing::warn!(
                 "the JWK set{location} is used without key {number} (kid {kid}): {cause}"
             );
         }
+
         if list.usable.is_empty() {
             tracing::warn!("the JWK set{location} has no usable key, and admits nobody");
         }
@@ -236,6 +243,7 @@ impl KeyList {
         if jwk["alg"] != ED25519 {
             self.listed_ids.push(key.id());
         }
+
         if jwk["key_ops"].as_array().is_some_and(|ops| !ops.iter().any(|op| op == "verify")) {
             let reason = "its `key_ops` lack `verify`".to_owned();
             return Err(JwtKeyError::Unusable { algorithm: key.algorithm(), reason });
@@ -274,6 +282,7 @@ fn decode_key(jwk: &Value) -> Option<Result<VerifyingKey, JwtKeyError>> {
             _ => continue,
         };
     }
+
     let jwk: Jwk = serde_json::from_value(members.into()).ok()?;
     let key = VerifyingKey::checked(algorithm_of(&jwk)?, DecodingKey::from_jwk(&jwk));
     Some(key.map(|key| match jwk.common.key_id {
@@ -300,19 +309,20 @@ fn algorithm_of(jwk: &Jwk) -> Option<JwtAlgorithm> {
         Some(KeyAlgorithm::EdDSA) => Some(JwtAlgorithm::EdDsa),
         Some(_) => return None,
     };
+
     let (natural, may_be): (_, fn(JwtAlgorithm) -> bool) = match &jwk.algorithm {
         AlgorithmParameters::EllipticCurve(key) => match key.curve {
-            EllipticCurve::P256 => (Some(JwtAlgorithm::Es256), |it| it == JwtAlgorithm::Es256),
-            EllipticCurve::P384 => (Some(JwtAlgorithm::Es384), |it| it == JwtAlgorithm::Es384),
+            EllipticCurve::P256 => (Some(JwtAlgorithm::Es256), |alg| alg == JwtAlgorithm::Es256),
+            EllipticCurve::P384 => (Some(JwtAlgorithm::Es384), |alg| alg == JwtAlgorithm::Es384),
             _ => return None,
         },
         AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
-            (Some(JwtAlgorithm::EdDsa), |it| it == JwtAlgorithm::EdDsa)
+            (Some(JwtAlgorithm::EdDsa), |alg| alg == JwtAlgorithm::EdDsa)
         }
         AlgorithmParameters::RSA(_) => {
-            (Some(JwtAlgorithm::Rs256), |it| matches!(&it.name()[..2], "RS" | "PS"))
+            (Some(JwtAlgorithm::Rs256), |alg| matches!(&alg.name()[..2], "RS" | "PS"))
         }
-        AlgorithmParameters::OctetKey(_) => (None, |it| it.name().starts_with("HS")),
+        AlgorithmParameters::OctetKey(_) => (None, |alg| alg.name().starts_with("HS")),
         _ => return None,
     };
     stated.or(natural).filter(|algorithm| may_be(*algorithm))

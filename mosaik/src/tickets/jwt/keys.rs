@@ -158,12 +158,10 @@ impl VerifyingKey {
         algorithm: JwtAlgorithm,
         key: Result<DecodingKey, jsonwebtoken::errors::Error>,
     ) -> Result<Self, JwtKeyError> {
-        let unusable = |reason: &dyn fmt::Display| JwtKeyError::Unusable {
-            algorithm,
-            reason: reason.to_string(),
-        };
+        let unusable = |reason: &dyn fmt::Display| unusable(algorithm, reason);
         let key = key.map_err(|error| unusable(&error))?;
         let content = content(&key).map_err(|error| unusable(&error))?;
+
         match algorithm {
             // `jsonwebtoken` assumes this length.
             JwtAlgorithm::EdDsa if content.len() != 32 => {
@@ -176,6 +174,7 @@ impl VerifyingKey {
             _ => {}
         }
         (CRYPTO.verifier_factory)(&algorithm.inner(), &key).map_err(|error| unusable(&error))?;
+
         // A validator's signature is public, and must not reveal a shared secret.
         let id = UniqueId::from_bytes(blake3::derive_key("mosaik 2026-12 jwt key", &content));
         let id = id.derive(algorithm.name());
@@ -251,13 +250,11 @@ impl SigningKey {
         algorithm: JwtAlgorithm,
         key: Result<EncodingKey, jsonwebtoken::errors::Error>,
     ) -> Result<Self, JwtKeyError> {
-        let unusable = |reason: &dyn fmt::Display| JwtKeyError::Unusable {
-            algorithm,
-            reason: reason.to_string(),
-        };
+        let unusable = |reason: &dyn fmt::Display| unusable(algorithm, reason);
         let key = key.map_err(|error| unusable(&error))?;
         let signer = (CRYPTO.signer_factory)(&algorithm.inner(), &key);
         let signed = signer.map_err(|error| unusable(&error))?.try_sign(b"a probe");
+
         // An RSA signature is as long as the modulus.
         let bits = 8 * signed.map_err(|error| unusable(&error))?.len();
         if algorithm.inner().family() == AlgorithmFamily::Rsa && !RSA_BITS.contains(&bits) {
@@ -322,6 +319,7 @@ fn rsa_fault(n: &[u8], e: &[u8]) -> Option<&'static str> {
         first.map_or(0, |at| 8 * (number.len() - at) - number[at].leading_zeros() as usize)
     };
     let is_odd = |number: &[u8]| number.last().is_some_and(|byte| byte & 1 == 1);
+
     if !RSA_BITS.contains(&bits(n)) {
         return Some(RSA_SIZE);
     }
@@ -349,9 +347,12 @@ fn content(key: &DecodingKey) -> Result<Vec<u8>, jsonwebtoken::errors::Error> {
     }
 }
 
+fn unusable(algorithm: JwtAlgorithm, reason: &dyn fmt::Display) -> JwtKeyError {
+    JwtKeyError::Unusable { algorithm, reason: reason.to_string() }
+}
+
 fn no_pem(algorithm: JwtAlgorithm) -> JwtKeyError {
-    let reason = "a shared secret is given by its bytes, and has no PEM form".to_owned();
-    JwtKeyError::Unusable { algorithm, reason }
+    unusable(algorithm, &"a shared secret is given by its bytes, and has no PEM form")
 }
 
 /// The bytes that an even number of hexadecimal digits stand for.

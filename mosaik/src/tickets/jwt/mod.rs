@@ -211,9 +211,13 @@ impl Jwt {
         let read = || token::read(token, &self.current_keys());
         let read = self.cache.read(token, changes, |_| true, read);
         let claims = (*read).as_ref().map_err(|refusal| *refusal)?;
+
         self.check_claims(claims, peer)?;
         let until = self.check_dates(claims, clock::now())?;
-        if let Some(audience) = claims.get("aud").filter(|_| !self.names_audience()) {
+
+        if let Some(audience) = claims.get("aud")
+            && !self.names_audience()
+        {
             if self.is_audience_strict {
                 return Err(JwtRefusal::Audience);
             }
@@ -235,25 +239,29 @@ impl Jwt {
         if self.are_spec_claims_required && !SPEC_CLAIMS.iter().all(|name| claims.has(name)) {
             return Err(JwtRefusal::MissingClaim);
         }
+
         let subject = claims.text("sub");
         match &self.subject {
             Some(expected) if subject != Some(expected) => return Err(JwtRefusal::Subject),
             None if subject != Some(&peer.id().to_string()) => {
-                let is_peer = subject.is_some_and(|it| it.len() == 64);
+                let is_peer = subject.is_some_and(|subject| subject.len() == 64);
                 return Err(if is_peer { JwtRefusal::OtherPeer } else { JwtRefusal::Subject });
             }
             _ => {}
         }
-        let allows = |allowed: &[String], it: &str| allowed.iter().any(|one| one == it);
+
+        let allows = |allowed: &[String], value: &str| allowed.iter().any(|one| one == value);
         // One issuer has signed it; audiences may be several.
         let issuer = claims.text("iss");
-        if !self.issuers.is_empty() && !issuer.is_some_and(|it| allows(&self.issuers, it)) {
+        if !self.issuers.is_empty() && !issuer.is_some_and(|issuer| allows(&self.issuers, issuer)) {
             return Err(JwtRefusal::Issuer);
         }
-        let is_meant = || claims.texts("aud").any(|it| allows(&self.audiences, it));
-        if !self.audiences.is_empty() && !is_meant() {
+        if !self.audiences.is_empty()
+            && !claims.texts("aud").any(|audience| allows(&self.audiences, audience))
+        {
             return Err(JwtRefusal::Audience);
         }
+
         let equals = |(name, value): (&String, &Value)| claims.get(name) == Some(value);
         if self.claims.iter().all(equals) { Ok(()) } else { Err(JwtRefusal::Claim) }
     }
@@ -265,11 +273,13 @@ impl Jwt {
             None if self.is_expiry_optional => Expiration::Never,
             None => return Err(JwtRefusal::NoExpiry),
         };
+
         let issued = claims.date("iat")?;
         let is_ahead = |date: Option<DateTime<Utc>>| date.is_some_and(|date| date > now + LEEWAY);
         if is_ahead(claims.date("nbf")?) || is_ahead(issued) {
             return Err(JwtRefusal::NotYetValid);
         }
+
         let after = |date: DateTime<Utc>, span: Duration| {
             let span = TimeDelta::from_std(span).unwrap_or(TimeDelta::MAX);
             date.checked_add_signed(span).unwrap_or(DateTime::<Utc>::MAX_UTC)
@@ -302,6 +312,7 @@ impl TicketValidator for Jwt {
             items.dedup();
             items.iter().map(|item| format!("{}:{item}", item.len())).collect()
         }
+
         let keys = self.keys.iter().map(VerifyingKey::id);
         let claims = self.claims.iter().map(|(name, value)| format!("{name}={value}"));
         let millis = |span: Option<Duration>| sorted(span.map(|span| span.as_millis()));
@@ -316,6 +327,7 @@ impl TicketValidator for Jwt {
             millis(self.max_lifetime),
             millis(self.max_age),
         ];
+
         let mut options = options.join("\n");
         // Only where it has an effect, so that other signatures stay.
         if self.is_audience_strict && !self.names_audience() {

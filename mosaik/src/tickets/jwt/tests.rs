@@ -58,7 +58,8 @@ fn signed_by(key: impl Into<SigningKey>, header: &str, claims: &str) -> Ticket {
 
 #[test]
 fn token_is_valid_for_its_peer_until_it_expires() {
-    let (jwt, ticket) = (Jwt::with_key(SECRET), issuer().build(peer(1).id()));
+    let jwt = Jwt::with_key(SECRET);
+    let ticket = issuer().build(peer(1).id());
     assert_eq!(validate(&jwt, &ticket, 10), Ok(at(3600).into()));
     assert_eq!(validate(&jwt, &ticket, 3599), Ok(at(3600).into()));
     assert_eq!(validate(&jwt, &ticket, 3600), Err("expired"));
@@ -78,6 +79,7 @@ fn malformed_tokens_are_refused() {
         let reason = refused(text.as_bytes()[..cut].to_vec()).unwrap_err();
         assert_eq!(reason, if cut < 3 { "malformed" } else { "truncated" }, "{cut}");
     }
+
     let claims = json!({ "sub": peer(1).id().to_string(), "exp": 1_900_000_000 }).to_string();
     for (header, reason) in [
         (r#"{"alg":"none"}"#, "unsigned"),
@@ -90,6 +92,7 @@ fn malformed_tokens_are_refused() {
         assert_eq!(validate(&jwt, &signed(header, &claims), 10), Err(reason), "{header}");
     }
     assert!(validate(&jwt, &signed(r#"{"alg":"HS256"}"#, &claims), 10).is_ok());
+
     let twice = r#"{"exp":1,"sub":"a","exp":1900000000}"#;
     assert_eq!(validate(&jwt, &signed(r#"{"alg":"HS256"}"#, twice), 10), Err("duplicate_claim"));
     let dated = r#"{"sub":"SUB","exp":"soon"}"#.replace("SUB", &peer(1).id().to_string());
@@ -121,7 +124,8 @@ fn each_refusal_is_counted_under_its_reason() {
 
 #[test]
 fn changed_token_does_not_pass() {
-    let (jwt, ticket) = (Jwt::with_key(SECRET), issuer().build(peer(1).id()));
+    let jwt = Jwt::with_key(SECRET);
+    let ticket = issuer().build(peer(1).id());
     for index in 0..ticket.data.len() {
         let mut forged = ticket.data.to_vec();
         forged[index] ^= 1;
@@ -148,9 +152,11 @@ fn claims_are_checked_only_if_required() {
     ] {
         assert_eq!(of_builder(&jwt, &with_claims).map(|_| ()), expected, "{jwt:?}");
     }
+
     assert_eq!(of_builder(&jwt().allow_issuer("office"), &issuer()), Err("issuer"));
     let several = issuer().claim("iss", json!(["another", "office"]));
     assert_eq!(of_builder(&jwt().allow_issuer("office"), &several), Err("issuer"));
+
     let team = issuer().subject("team");
     assert!(of_builder(&jwt().require_subject("team"), &team).is_ok());
     assert_eq!(of_builder(&jwt(), &team), Err("subject"));
@@ -187,7 +193,8 @@ fn dates_are_checked_against_the_validating_node_clock() {
 
 /// A pair of keys of each algorithm that has no files.
 fn pairs() -> Vec<(SigningKey, VerifyingKey)> {
-    let (p256, p384) = (Es256SigningKey::random(), Es384SigningKey::random());
+    let p256 = Es256SigningKey::random();
+    let p384 = Es384SigningKey::random();
     let ed = EdDsaSigningKey::from_bytes([9; 32]);
     vec![
         (SECRET.into(), SECRET.into()),
@@ -210,6 +217,7 @@ fn key_verifies_only_tokens_of_its_signing_key() {
             assert_eq!(result.is_ok(), is_its_own, "{index} {other}: {result:?}");
         }
     }
+
     let key = Es256SigningKey::from_bytes([3; 32]);
     let ticket = JwtTicketBuilder::new(key.clone()).expires_at(at(60).into()).build(peer(1).id());
     assert!(validate(&Jwt::with_key(key.verifying_key()), &ticket, 10).is_ok());
@@ -260,6 +268,7 @@ fn equivalent_validators_have_equal_signatures() {
     ];
     let signatures: std::collections::BTreeSet<_> = all.iter().map(Jwt::signature).collect();
     assert_eq!(signatures.len(), all.len());
+
     let shown = format!("{:?}", jwt(1));
     assert!(shown.contains("HS256") && !shown.contains("1, 1"), "{shown}");
 }

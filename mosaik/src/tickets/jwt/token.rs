@@ -25,6 +25,7 @@ pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, JwtRef
     if token.len() > MAX_BYTES {
         return Err(JwtRefusal::Oversized);
     }
+
     let token = std::str::from_utf8(token).map_err(|_| JwtRefusal::NotText)?;
     let parts = token.rsplit_once('.').and_then(|(message, signature)| {
         let (header, claims) = message.split_once('.')?;
@@ -35,6 +36,7 @@ pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, JwtRef
         let has_jwt_prefix = token.starts_with("eyJ");
         return Err(if has_jwt_prefix { JwtRefusal::Truncated } else { JwtRefusal::Malformed });
     };
+
     let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| JwtRefusal::Malformed);
     let header: Header =
         serde_json::from_slice(&decoded(header)?).map_err(|_| JwtRefusal::Malformed)?;
@@ -44,6 +46,7 @@ pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, JwtRef
     if header.crit.is_some() {
         return Err(JwtRefusal::Critical);
     }
+
     if keys.is_empty() {
         return Err(JwtRefusal::UnknownKey);
     }
@@ -57,6 +60,7 @@ pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, JwtRef
     if keys.peek().is_none() {
         return Err(JwtRefusal::UnknownKey);
     }
+
     let signature = match URL_SAFE_NO_PAD.decode(signature) {
         Ok(signature) => signature,
         Err(DecodeError::InvalidByte(..)) => return Err(JwtRefusal::Malformed),
@@ -64,8 +68,9 @@ pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, JwtRef
     };
     let algorithm = keys.peek().map(|key| key.algorithm());
     if !keys.any(|key| key.verifies(message.as_bytes(), &signature)) {
-        let is_whole = algorithm.is_some_and(|it| it.may_sign_with(signature.len()));
+        let is_whole = algorithm.is_some_and(|alg| alg.may_sign_with(signature.len()));
         return Err(if is_whole { JwtRefusal::Signature } else { JwtRefusal::Truncated });
     }
+
     Claims::read(&decoded(claims)?)
 }

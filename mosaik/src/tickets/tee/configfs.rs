@@ -125,12 +125,14 @@ impl ConfigFs {
     fn attempt(&self, report_data: &[u8; 64]) -> Result<Evidence, EvidenceError> {
         let request = self.begin()?;
         let platform = request.platform()?;
+
         let before = request.generation()?;
         request.write("inblob", report_data).map_err(|error| self.write_error(error))?;
         let is_ours = || Ok::<_, EvidenceError>(request.generation()? == before.wrapping_add(1));
         if !is_ours()? {
             return Err(EvidenceError::Refused);
         }
+
         let report = request.read("outblob")?;
         let certificates = match request.read("auxblob") {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -139,6 +141,7 @@ impl ConfigFs {
         if !is_ours()? {
             return Err(EvidenceError::Refused);
         }
+
         Ok(Evidence { platform, report: report.into(), certificates: certificates.into() })
     }
 }

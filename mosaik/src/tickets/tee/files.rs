@@ -21,6 +21,7 @@ pub(super) fn objects(content: &[u8]) -> Vec<Vec<u8>> {
     if content.first() == Some(&SEQUENCE) {
         return vec![content.to_vec()];
     }
+
     let text = text(content);
     // The parser ignores a last block that has no end.
     let blocks = pem::parse_many(&text).ok();
@@ -33,7 +34,8 @@ pub(super) fn objects(content: &[u8]) -> Vec<Vec<u8>> {
 pub(super) fn resembles_endorsement(name: &str, content: &[u8]) -> bool {
     let name = name.to_lowercase();
     let text = text(content);
-    let has_extension = |all: &[&str]| name.rsplit_once('.').is_some_and(|it| all.contains(&it.1));
+    let has_extension =
+        |all: &[&str]| name.rsplit_once('.').is_some_and(|(_, extension)| all.contains(&extension));
     let is_intel = has_extension(&["json"]) || text.starts_with('{');
     let is_amd = name.starts_with("snp-")
         || has_extension(&["cer", "crl", "crt", "der", "pem"])
@@ -46,7 +48,7 @@ pub(super) fn resembles_endorsement(name: &str, content: &[u8]) -> bool {
 pub(super) fn root(content: &[u8]) -> io::Result<Vec<u8>> {
     let is_root = |der: &Vec<u8>| {
         Certificate::from_der(der)
-            .is_ok_and(|it| it.tbs_certificate.issuer == it.tbs_certificate.subject)
+            .is_ok_and(|parsed| parsed.tbs_certificate.issuer == parsed.tbs_certificate.subject)
     };
     objects(content).into_iter().find(is_root).ok_or_else(no_root)
 }

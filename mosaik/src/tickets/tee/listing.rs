@@ -46,6 +46,7 @@ impl MeasurementListing {
         let unusable = || EvidenceError::Unusable("this is no ticket with evidence".to_owned());
         let decode = |platform| Some((platform, TicketBody::decode(ticket, platform).ok()?));
         let (platform, body) = Platform::ALL.into_iter().find_map(decode).ok_or_else(unusable)?;
+
         let report: Option<Vec<u8>> = match platform {
             #[cfg(feature = "tdx")]
             Platform::Tdx => super::tdx::unpack(&body.evidence),
@@ -56,6 +57,7 @@ impl MeasurementListing {
             #[allow(unreachable_patterns, reason = "not if all features are on")]
             _ => return Err(super::feature_missing(platform)),
         };
+
         let report = report.ok_or_else(unusable)?.into();
         Self::of_evidence(&Evidence { platform, report, certificates: bytes::Bytes::new() })
     }
@@ -70,7 +72,8 @@ impl MeasurementListing {
 #[cfg(feature = "tdx")]
 fn of_tdx(measurements: &super::tdx::Measurements) -> Vec<(&'static str, String)> {
     let registers = ["require_rtmr0", "require_rtmr1", "require_rtmr2", "require_rtmr3"];
-    let registers = registers.into_iter().zip([0, 1, 2, 3].map(|it| measurements.rtmr(it)));
+    let registers =
+        registers.into_iter().zip([0, 1, 2, 3].map(|register| measurements.rtmr(register)));
     let all = [("require_mrtd", measurements.mrtd())].into_iter().chain(registers);
     all.map(|(name, value)| (name, format!("\"{value}\""))).collect()
 }
@@ -80,8 +83,8 @@ fn of_cca(
     (initial, extended): (super::cca::RealmMeasurement, Vec<super::cca::RealmMeasurement>),
 ) -> Vec<(&'static str, String)> {
     let extended = extended.iter().enumerate();
-    let extended =
-        extended.map(|(it, value)| ("require_extended", format!("{it}, \"{value}\".parse()?")));
+    let extended = extended
+        .map(|(register, value)| ("require_extended", format!("{register}, \"{value}\".parse()?")));
     let initial = ("require_initial", format!("\"{initial}\".parse()?"));
     [initial].into_iter().chain(extended).collect()
 }

@@ -67,9 +67,11 @@ pub(crate) fn issue(
     (now, until): (DateTime<Utc>, Expiration),
 ) -> Result<Ticket, EvidenceError> {
     let platform = source.platform()?;
-    if !platform.feature().1 {
+    let (_, is_enabled) = platform.feature();
+    if !is_enabled {
         return Err(feature_missing(platform));
     }
+
     let statement = Statement::of(peer, now, until);
     let evidence = source.evidence(&statement.report_data(platform))?;
     let evidence: Vec<u8> = match platform {
@@ -86,7 +88,8 @@ pub(crate) fn issue(
 }
 
 fn feature_missing(platform: Platform) -> EvidenceError {
-    EvidenceError::FeatureMissing { platform, feature: platform.feature().0 }
+    let (feature, _) = platform.feature();
+    EvidenceError::FeatureMissing { platform, feature }
 }
 
 #[cfg(test)]

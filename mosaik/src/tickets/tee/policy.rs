@@ -50,6 +50,7 @@ impl AgeLimits {
         if statement.network != *peer.network_tag() {
             return Err(TeeRefusal::OtherNetwork);
         }
+
         let issued_at = date(statement.issued_at)?;
         let mut until = statement.expires_at()?;
         if until.is_expired_at(now) {
@@ -58,6 +59,7 @@ impl AgeLimits {
         if issued_at > now + LEEWAY {
             return Err(TeeRefusal::NotYetValid);
         }
+
         let after = |span: Duration| {
             let end = issued_at.checked_add_signed(to_delta(span));
             Expiration::At(end.unwrap_or(DateTime::<Utc>::MAX_UTC))
@@ -134,8 +136,10 @@ impl<V> TicketPolicy<V> {
         if peer.tickets_of(platform.ticket_class()).count() > MAX_TICKETS {
             return Err(TeeRefusal::TooMany);
         }
+
         let TicketBody { statement, evidence } = TicketBody::decode(ticket, platform)?;
         let until = self.limits.check(&statement, peer, now)?;
+
         let holds = |known: &Verification<V>| known.from <= now && now < known.until;
         let checked = self.cache().read(ticket, changes, holds, || {
             let (outcome, until) = match verify(&evidence, &statement.report_data(platform), now) {
@@ -144,6 +148,7 @@ impl<V> TicketPolicy<V> {
             };
             Verification { from: now, until, outcome }
         });
+
         let accepted = accept(checked.outcome.as_ref().map_err(|refusal| *refusal)?, now)?;
         Ok(until.min(accepted).min(Expiration::At(checked.until)))
     }
@@ -207,7 +212,8 @@ mod tests {
         let statement = Statement::of(&peer, hour(0), Expiration::Never);
         let ticket =
             TicketBody { statement, evidence: "evidence".into() }.into_ticket(Platform::Tdx);
-        let (policy, mut count) = (TicketPolicy::new(), 0);
+        let policy = TicketPolicy::new();
+        let mut count = 0;
         for (now, changes, verifications, until) in
             [(0, 0, 1, 10), (9, 0, 1, 10), (10, 0, 2, 20), (11, 1, 3, 21)]
         {

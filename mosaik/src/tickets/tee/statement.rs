@@ -64,6 +64,7 @@ impl Statement {
         hasher.update(self.network.as_bytes()).update(self.peer.as_bytes());
         hasher.update(&self.issued_at.to_le_bytes()).update(&self.expires_at.to_le_bytes());
         hasher.update(claims.as_bytes());
+
         let mut data = [0; 64];
         hasher.finalize_xof().fill(&mut data);
         data
@@ -139,11 +140,11 @@ mod tests {
             other.report_data(Platform::Tdx)
         };
         let others = [
-            change(|it| it.network = "other".into()),
-            change(|it| it.peer = SecretKey::from_bytes(&[2; 32]).public()),
-            change(|it| it.issued_at += 1),
-            change(|it| it.expires_at += 1),
-            change(|it| it.claims.started_at += 1),
+            change(|other| other.network = "other".into()),
+            change(|other| other.peer = SecretKey::from_bytes(&[2; 32]).public()),
+            change(|other| other.issued_at += 1),
+            change(|other| other.expires_at += 1),
+            change(|other| other.claims.started_at += 1),
             right.report_data(Platform::Snp),
         ];
         for other in others {
@@ -153,21 +154,22 @@ mod tests {
 
     #[test]
     fn report_data_are_those_of_the_guide_and_depend_on_the_version() {
-        let it = statement();
-        let claims = blake3::hash(&schema::encode(&it.claims).unwrap());
-        let (class, dates) =
-            (Platform::Tdx.ticket_class(), [it.issued_at, it.expires_at].map(i64::to_le_bytes));
+        let statement = statement();
+        let claims = blake3::hash(&schema::encode(&statement.claims).unwrap());
+        let class = Platform::Tdx.ticket_class();
+        let dates = [statement.issued_at, statement.expires_at].map(i64::to_le_bytes);
         let input = [
             class.as_bytes(),
-            it.network.as_bytes(),
-            it.peer.as_bytes(),
+            statement.network.as_bytes(),
+            statement.peer.as_bytes(),
             dates.as_flattened(),
             claims.as_bytes(),
         ]
         .concat();
+
         let matches = |version: u8| {
             let context = format!("mosaik 2026-12 tee report data v{version}");
-            it.report_data(Platform::Tdx).starts_with(&blake3::derive_key(&context, &input))
+            statement.report_data(Platform::Tdx).starts_with(&blake3::derive_key(&context, &input))
         };
         assert!(matches(1) && !matches(2));
     }
@@ -177,12 +179,14 @@ mod tests {
         let body = TicketBody { statement: statement(), evidence: vec![7; 300].into() };
         let ticket = body.clone().into_ticket(Platform::Tdx);
         assert_eq!(TicketBody::decode(&ticket.data, Platform::Tdx), Ok(body));
+
         let longer = [&ticket.data[..], &[0]].concat();
         let other_form = [&[2], &ticket.data[1..]].concat();
         for wrong in [&longer[..], &other_form, &ticket.data[..40], &[]] {
             assert_eq!(TicketBody::decode(wrong, Platform::Tdx), Err(TeeRefusal::Malformed));
         }
         assert_eq!(TicketBody::decode(&[1; 70_000], Platform::Tdx), Err(TeeRefusal::Oversized));
+
         // The length 300 in three bytes instead of two.
         let index = ticket.data.windows(2).position(|pair| pair == [0xac, 2]).unwrap();
         let long_length =

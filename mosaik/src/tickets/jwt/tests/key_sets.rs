@@ -22,12 +22,15 @@ fn keys_of_a_file_can_be_changed() {
         of_builder(&jwt, &JwtTicketBuilder::new(key).expires_at(at(60).into())).is_ok()
     };
     assert_eq!([passes(1), passes(2)], [true, false]);
+
     std::fs::write(file.path(), format!("\u{feff}{}\r\n", set_of(&[1, 2]))).unwrap();
     set.reload().unwrap();
     assert_eq!([passes(1), passes(2)], [true, true]);
+
     std::fs::write(file.path(), "{").unwrap();
     assert!(matches!(set.reload(), Err(JwtKeyError::NoSet(_))));
     assert_eq!([passes(1), passes(2)], [true, true], "they stay as they were");
+
     std::fs::write(file.path(), set_of(&[2])).unwrap();
     set.reload().unwrap();
     assert_eq!([passes(1), passes(2)], [false, true]);
@@ -156,7 +159,8 @@ fn ordered_set_keeps_its_released_id() {
     let key_id = |content: &[u8], alg: &str| {
         UniqueId::from_bytes(blake3::derive_key("mosaik 2026-12 jwt key", content)).derive(alg)
     };
-    let (short, padded) = (modulus(SHORT_RSA_PUBLIC), [vec![0], modulus(RSA_PUBLIC)].concat());
+    let short = modulus(SHORT_RSA_PUBLIC);
+    let padded = [vec![0], modulus(RSA_PUBLIC)].concat();
     let ed25519 = EdDsaSigningKey::from_bytes([9; 32]).verifying_key();
     let keys = [
         hmac_jwk(2),
@@ -166,6 +170,7 @@ fn ordered_set_keeps_its_released_id() {
         rsa_jwk(&short, &[1, 0, 1]),
         rsa_jwk(&padded, &[1, 0, 1]),
     ];
+
     let rsa_id = |n: &[u8]| key_id(&[n, b"/", &[1, 0, 1]].concat(), "RS256");
     let ids =
         [key_id(&[2; 32], "HS256"), key_id(&[1; 32], "HS256"), rsa_id(&short), rsa_id(&padded)];
@@ -175,7 +180,8 @@ fn ordered_set_keeps_its_released_id() {
 
 #[test]
 fn weak_and_nonsensical_keys_are_refused() {
-    let (n, e) = (modulus(RSA_PUBLIC), [1, 0, 1]);
+    let n = modulus(RSA_PUBLIC);
+    let e = [1, 0, 1];
     let even = [&n[..n.len() - 1], &[2]].concat();
     let identity = [&[1][..], &[0; 31]].concat();
     for jwk in [
@@ -196,6 +202,7 @@ fn weak_and_nonsensical_keys_are_refused() {
         let refused = validator_of(std::slice::from_ref(&jwk));
         assert!(matches!(refused, Err(JwtKeyError::Unusable { .. })), "{jwk}: {refused:?}");
     }
+
     let verifying = VerifyingKey::from_pem(JwtAlgorithm::Rs256, SHORT_RSA_PUBLIC).unwrap_err();
     let signing = SigningKey::from_pem(JwtAlgorithm::Rs256, SHORT_RSA).unwrap_err();
     for error in [verifying, signing] {
@@ -254,8 +261,8 @@ fn ed25519_is_another_name_of_eddsa() {
 
 #[test]
 fn strict_audience_refuses_tokens_for_other_services() {
-    let (strict, addressed) =
-        (|| Jwt::with_key(SECRET).strict_audience(), issuer().audience("net"));
+    let strict = || Jwt::with_key(SECRET).strict_audience();
+    let addressed = issuer().audience("net");
     assert_eq!(of_builder(&strict(), &addressed), Err("audience"));
     assert!(of_builder(&strict(), &issuer()).is_ok());
     assert!(of_builder(&strict().allow_audience("net"), &addressed).is_ok());
@@ -272,6 +279,7 @@ fn key_files_are_read_as_windows_saves_them() {
         let jwt = Jwt::with_key_set(JwkSet::from_file(file.path()).unwrap());
         assert_eq!(check_signer(&jwt, SECRET), Ok(()));
     }
+
     let clean = VerifyingKey::from_pem(JwtAlgorithm::Rs256, RSA_PUBLIC).unwrap();
     for (private, public) in windows_encodings(RSA).into_iter().zip(windows_encodings(RSA_PUBLIC)) {
         let public = VerifyingKey::from_pem(JwtAlgorithm::Rs256, public).unwrap();

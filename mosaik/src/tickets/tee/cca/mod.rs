@@ -153,6 +153,7 @@ impl Cca {
         if self.initial.is_empty() {
             return Err(TeeRefusal::NothingRequired);
         }
+
         self.policy.check(
             (Platform::Cca, ticket, peer),
             0,
@@ -173,11 +174,14 @@ impl Cca {
         if !SECURED.contains(&token.lifecycle) {
             return Err(TeeRefusal::Lifecycle);
         }
-        if !self.firmware.is_empty() && !token.firmware.iter().all(|it| self.firmware.contains(it))
+        if !self.firmware.is_empty()
+            && !token.firmware.iter().all(|component| self.firmware.contains(component))
         {
             return Err(TeeRefusal::Tcb);
         }
-        let has = |(register, it): (&usize, _)| token.extended.get(*register) == Some(it);
+
+        let has =
+            |(register, required): (&usize, _)| token.extended.get(*register) == Some(required);
         if !self.initial.contains(&token.initial) || !self.extended.iter().all(has) {
             return Err(TeeRefusal::Measurement);
         }
@@ -196,13 +200,13 @@ impl TicketValidator for Cca {
     /// Follows from all options.
     fn signature(&self) -> UniqueId {
         let mut options = self.policy.limits.options();
-        options.extend(self.initial.iter().map(|it| ("initial", it.to_string())));
-        let extended = self.extended.iter().map(|(register, it)| format!("{register}:{it}"));
-        options.extend(extended.map(|it| ("extended", it)));
+        options.extend(self.initial.iter().map(|initial| ("initial", initial.to_string())));
+        let extended = self.extended.iter().map(|(register, value)| format!("{register}:{value}"));
+        options.extend(extended.map(|text| ("extended", text)));
         let platforms = self.platforms.iter().map(|(id, key)| UniqueId::from_parts(&[id, key]));
-        options.extend(platforms.map(|it| ("platform", it.to_string())));
-        options.extend(self.personalization.map(|it| ("personalization", hex(&it))));
-        options.extend(self.firmware.iter().map(|it| ("firmware", it.to_string())));
+        options.extend(platforms.map(|digest| ("platform", digest.to_string())));
+        options.extend(self.personalization.map(|value| ("personalization", hex(&value))));
+        options.extend(self.firmware.iter().map(|component| ("firmware", component.to_string())));
         signature(Platform::Cca, options)
     }
 
@@ -227,8 +231,12 @@ impl TicketValidator for Cca {
 pub(super) fn measurements(
     evidence: &Evidence,
 ) -> Result<(RealmMeasurement, Vec<RealmMeasurement>), EvidenceError> {
-    let token = CcaEvidence::of(&evidence.report).and_then(|packed| packed.claims());
-    let token = token.filter(|_| evidence.platform == Platform::Cca);
     let unusable = || EvidenceError::Unusable("it is no token of ARM CCA".to_owned());
-    token.map(|token| (token.initial, token.extended)).ok_or_else(unusable)
+    if evidence.platform != Platform::Cca {
+        return Err(unusable());
+    }
+
+    let token = CcaEvidence::of(&evidence.report).and_then(|packed| packed.claims());
+    let token = token.ok_or_else(unusable)?;
+    Ok((token.initial, token.extended))
 }

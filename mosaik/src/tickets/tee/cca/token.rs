@@ -86,6 +86,7 @@ pub(in crate::tickets::tee) fn unpack(packed: &[u8]) -> Option<Vec<u8>> {
     let part = |key: i64, part: SignedPart| Some((key.into(), Value::Bytes(part.unpack()?)));
     let parts = vec![part(PLATFORM_PART, packed.platform)?, part(REALM_PART, packed.realm)?];
     let token = Value::Tag(TOKEN_TAG, Box::new(Value::Map(parts)));
+
     let mut bytes = Vec::new();
     ciborium::into_writer(&token, &mut bytes).ok()?;
     Some(bytes)
@@ -107,9 +108,10 @@ impl CcaEvidence {
         let realm = self.realm.claims()?;
         let measurement = |value: &Value| Some(RealmMeasurement::new(value.as_bytes()?.clone()));
         let lifecycle = platform.get(LIFECYCLE)?.as_integer()?;
-        let components = platform.get(COMPONENTS)?.as_array().filter(|it| !it.is_empty())?;
+        let components = platform.get(COMPONENTS)?.as_array().filter(|all| !all.is_empty())?;
         let component =
-            |it: &Value| measurement(ClaimMap::of(it.clone())?.get(COMPONENT_MEASUREMENT)?);
+            |value: &Value| measurement(ClaimMap::of(value.clone())?.get(COMPONENT_MEASUREMENT)?);
+
         Some(TokenClaims {
             firmware: components.iter().map(component).collect::<Option<_>>()?,
             personalization: realm.bytes(PERSONALIZATION)?.to_vec(),
@@ -136,7 +138,9 @@ pub(super) fn verify<'k>(
     let token = packed.claims().ok_or(TeeRefusal::Malformed)?;
     let platform = packed.platform.claims().ok_or(TeeRefusal::Malformed)?;
     let realm = packed.realm.claims().ok_or(TeeRefusal::Malformed)?;
+
     packed.platform.verify(key_of(&token.instance).ok_or(TeeRefusal::UntrustedRoot)?)?;
+
     // The platform vouches for the realm's key.
     let key = realm.bytes(REALM_KEY).ok_or(TeeRefusal::Malformed)?;
     let algorithm = match realm.get(REALM_KEY_HASH).and_then(Value::as_text) {
@@ -148,10 +152,12 @@ pub(super) fn verify<'k>(
     if platform.bytes(CHALLENGE) != Some(digest::digest(algorithm, key).as_ref()) {
         return Err(TeeRefusal::RealmBinding);
     }
+
     packed.realm.verify(&point(key).ok_or(TeeRefusal::Malformed)?)?;
+
     let profile = platform.get(PROFILE).and_then(Value::as_text).unwrap_or_default();
     let is_known = PLATFORM_PROFILES.contains(&profile)
-        && realm.get(PROFILE).is_none_or(|it| it.as_text() == Some(REALM_PROFILE));
+        && realm.get(PROFILE).is_none_or(|profile| profile.as_text() == Some(REALM_PROFILE));
     if is_known { Ok(token) } else { Err(TeeRefusal::Profile) }
 }
 
@@ -180,6 +186,7 @@ impl SignedPart {
             65 => (iana::Algorithm::ES256, &ECDSA_P256_SHA256_FIXED),
             _ => (iana::Algorithm::ES384, &ECDSA_P384_SHA384_FIXED),
         };
+
         if self.protected.len() > MAX_HEADER {
             return Err(TeeRefusal::Malformed);
         }
@@ -188,6 +195,7 @@ impl SignedPart {
         if header.header.alg != Some(coset::Algorithm::Assigned(name)) {
             return Err(TeeRefusal::Signature);
         }
+
         let signed =
             sig_structure_data(SignatureContext::CoseSign1, header, None, &[], &self.payload);
         let key = UnparsedPublicKey::new(algorithm, key);
@@ -204,8 +212,8 @@ impl ClaimMap {
     }
 
     fn get(&self, key: i64) -> Option<&Value> {
-        let is_it = |name: &Value| name.as_integer() == Some(key.into());
-        self.0.iter().find(|(name, _)| is_it(name)).map(|(_, value)| value)
+        let (_, value) = self.0.iter().find(|(name, _)| name.as_integer() == Some(key.into()))?;
+        Some(value)
     }
 
     fn bytes(&self, key: i64) -> Option<&[u8]> {
@@ -222,6 +230,7 @@ fn point(key: &[u8]) -> Option<Vec<u8>> {
     if key.len() == 97 {
         return Some(key.to_vec());
     }
+
     let key = CoseKey::from_slice(key).ok()?;
     let part = |name: iana::Ec2KeyParameter| {
         let label = Label::Int(iana::EnumI64::to_i64(&name));

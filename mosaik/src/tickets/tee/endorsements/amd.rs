@@ -35,6 +35,7 @@ impl AmdEndorsements {
         if file.count() == 0 {
             return None;
         }
+
         let before = self.count();
         self.certificates.extend(file.certificates);
         self.lists.extend(file.lists);
@@ -63,8 +64,8 @@ impl Endorsements {
         matches: impl Fn(&Certificate) -> bool,
     ) -> Option<Certificate> {
         let table = self.table.read();
-        let matching = table.amd.certificates.values().filter(|it| matches(it));
-        matching.max_by_key(|it| it.expires_at()).cloned()
+        let matching = table.amd.certificates.values().filter(|certificate| matches(certificate));
+        matching.max_by_key(|certificate| certificate.expires_at()).cloned()
     }
 
     /// Returns the newest revocation list that this authority has signed.

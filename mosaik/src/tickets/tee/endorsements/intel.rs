@@ -20,14 +20,18 @@ impl IntelEndorsements {
     pub(super) fn insert(&mut self, content: &[u8]) -> Option<Addition> {
         let collateral = Collateral::from_json(content)?;
         let version = collateral.version()?;
+
         let newest = match self.0.get(&version.fmspc) {
             Some((known, of_known)) => {
                 let newest = Collateral::newest([(known, of_known), (&collateral, &version)]);
-                Some(newest).filter(|newest| newest != known)
+                if newest == *known {
+                    return Some(Addition::Redundant);
+                }
+                newest
             }
-            None => Some(collateral.clone()),
+            None => collateral.clone(),
         };
-        let Some(newest) = newest else { return Some(Addition::Redundant) };
+
         // A file that has only some of the newest parts must not replace the one with the others.
         let part =
             (newest != collateral).then(|| format!("-{}", UniqueId::hash(content).fmt_short()));

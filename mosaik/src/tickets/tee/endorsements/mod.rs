@@ -125,17 +125,22 @@ impl Endorsements {
 
     fn load(&self, path: &Path) -> io::Result<()> {
         // A temporary file belongs to an `add` that has not returned.
-        if path.extension().is_some_and(|it| it == TEMPORARY) || !fs::metadata(path)?.is_file() {
+        if path.extension().is_some_and(|extension| extension == TEMPORARY)
+            || !fs::metadata(path)?.is_file()
+        {
             return Ok(());
         }
+
         let content = read_file(path)?;
         // A changed bit in a signature leaves a list that is well-formed, and revokes nothing.
         let digest = path.file_name().and_then(|name| name.to_str()?.strip_prefix("snp-"));
         let digest = digest.and_then(|digits| array_from_hex::<32>(digits.as_bytes()));
-        let is_intact = digest.is_none_or(|it| it == *crate::UniqueId::hash(&content).as_bytes());
+        let is_intact =
+            digest.is_none_or(|digest| digest == *crate::UniqueId::hash(&content).as_bytes());
         if is_intact && self.insert(&content).is_some() {
             return Ok(());
         }
+
         let unknown = EndorsementError::Unknown;
         #[cfg(any(feature = "tdx", feature = "snp"))]
         if super::files::resembles_endorsement(
@@ -159,6 +164,7 @@ impl Endorsements {
     pub fn add(&self, content: &[u8]) -> Result<(), EndorsementError> {
         let mut unsaved = self.unsaved.lock();
         let addition = self.insert(content).ok_or(EndorsementError::Unknown)?;
+
         let Some(folder) = &self.folder else { return Ok(()) };
         if let Addition::New(name) = addition {
             unsaved.insert(name, content.to_vec());
@@ -180,6 +186,7 @@ impl Endorsements {
         if content.len() as u64 > MAX_BYTES {
             return None;
         }
+
         let mut table = self.table.write();
         let addition: Option<Addition> = None;
         #[cfg(feature = "tdx")]
@@ -194,7 +201,7 @@ impl Endorsements {
 /// Creates a directory and its missing parents so that they survive a power failure.
 fn create_folder(folder: &Path) -> io::Result<()> {
     let folder = std::path::absolute(folder)?;
-    let missing = folder.ancestors().take_while(|it| !it.exists()).count();
+    let missing = folder.ancestors().take_while(|ancestor| !ancestor.exists()).count();
     fs::create_dir_all(&folder)?;
     folder.ancestors().skip(1).take(missing).try_for_each(sync_dir)
 }
@@ -219,6 +226,7 @@ fn save(path: &Path, content: &[u8]) -> io::Result<()> {
         Some(Addition::New(name)) if exists => path.with_file_name(name),
         _ => path.to_owned(),
     };
+
     let temporary = path.with_file_name(format!("{}.{TEMPORARY}", UniqueId::random()));
     let written = File::create(&temporary).and_then(|mut file| {
         file.write_all(content)?;

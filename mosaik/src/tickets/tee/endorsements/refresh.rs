@@ -80,6 +80,7 @@ impl Endorsements {
         requests.extend(self.table.read().intel.expiring(soon));
         #[cfg(feature = "snp")]
         requests.extend(self.table.read().amd.expiring(soon));
+
         let mut fetched = 0;
         let mut failure = None;
         for request in requests {
@@ -89,6 +90,7 @@ impl Endorsements {
                 reason,
             });
             let added = content.and_then(|content| self.add(&content));
+
             let missing = &mut self.table.write().missing;
             // Requests that never succeed must not keep new ones out.
             if added.is_ok() || missing.len() > MAX_MISSING / 2 {

@@ -44,6 +44,7 @@ impl Certificate {
         if !der::is_bounded(der) {
             return Err(TeeRefusal::Certificate);
         }
+
         let parsed = X509Certificate::from_der(der).map_err(|_| TeeRefusal::Certificate)?;
         let is_canonical = parsed.to_der().is_ok_and(|again| again == der)
             && parsed.signature_algorithm == parsed.tbs_certificate.signature
@@ -139,11 +140,12 @@ impl RevocationList {
     pub(in crate::tickets::tee) fn is_signed_by(&self, issuer: &Certificate) -> bool {
         let list = &self.parsed.tbs_cert_list;
         let issuer = &issuer.parsed.tbs_certificate;
-        let key = issuer.subject_public_key_info.subject_public_key.raw_bytes();
-        let key = UnparsedPublicKey::new(&RSA_PSS_2048_8192_SHA384, key);
         if list.issuer != issuer.subject {
             return false;
         }
+
+        let key = issuer.subject_public_key_info.subject_public_key.raw_bytes();
+        let key = UnparsedPublicKey::new(&RSA_PSS_2048_8192_SHA384, key);
         let signature = self.parsed.signature.raw_bytes();
         let is_signed = list.to_der().is_ok_and(|signed| key.verify(&signed, signature).is_ok());
         if !is_signed {
@@ -161,7 +163,7 @@ impl RevocationList {
 
     pub(super) fn revokes(&self, certificate: &Certificate) -> bool {
         let mut revoked = self.parsed.tbs_cert_list.revoked_certificates.iter().flatten();
-        revoked.any(|it| it.serial_number == certificate.parsed.tbs_certificate.serial_number)
+        revoked.any(|entry| entry.serial_number == certificate.parsed.tbs_certificate.serial_number)
     }
 }
 

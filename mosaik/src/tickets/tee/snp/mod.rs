@@ -184,6 +184,7 @@ impl Snp {
         if self.measurements.is_empty() {
             return Err(TeeRefusal::NothingRequired);
         }
+
         let trust = ChainPolicy {
             roots: &self.roots,
             endorsements: &self.endorsements,
@@ -223,18 +224,20 @@ impl TicketValidator for Snp {
     /// Follows from all options but the endorsements, which change with time.
     fn signature(&self) -> UniqueId {
         let mut options = self.policy.limits.options();
-        options.extend(self.measurements.iter().map(|it| ("measurement", it.to_string())));
-        options.extend(self.host_data.iter().map(|it| ("host_data", hex(it))));
+        options.extend(self.measurements.iter().map(|value| ("measurement", value.to_string())));
+        options.extend(self.host_data.iter().map(|data| ("host_data", hex(data))));
         let SnpTcb { bootloader, tee, snp, microcode, fmc } = self.least_tcb;
         options.push(("min_tcb", hex(&[bootloader, tee, snp, microcode, fmc])));
+
         let flags = [
             ("chip_key", self.is_cloud_key_refused),
             ("revocation_lists", self.are_revocations_required),
         ];
         let set = flags.into_iter().filter(|(_, is_set)| *is_set);
         options.extend(set.map(|(name, _)| (name, String::new())));
-        let roots = self.roots.iter().map(|it| UniqueId::hash(it.as_der()).to_string());
-        options.extend(roots.map(|it| ("root", it)));
+
+        let roots = self.roots.iter().map(|root| UniqueId::hash(root.as_der()).to_string());
+        options.extend(roots.map(|digest| ("root", digest)));
         signature(Platform::Snp, options)
     }
 
@@ -254,8 +257,11 @@ impl TicketValidator for Snp {
 
 /// Returns the measurement in evidence, without verifying it.
 pub(super) fn measurement(evidence: &Evidence) -> Result<Measurement, EvidenceError> {
-    let report = SnpReport::parse(&evidence.report).ok();
-    let report = report.filter(|_| evidence.platform == Platform::Snp);
     let unusable = || EvidenceError::Unusable("it is no report of AMD SEV-SNP".to_owned());
-    Ok(report.ok_or_else(unusable)?.measurement())
+    if evidence.platform != Platform::Snp {
+        return Err(unusable());
+    }
+
+    let report = SnpReport::parse(&evidence.report).map_err(|_| unusable())?;
+    Ok(report.measurement())
 }

@@ -36,6 +36,7 @@ impl SnpReport {
             return Err(TeeRefusal::Malformed);
         }
         let report = AttestationReport::from_bytes(bytes).map_err(|_| TeeRefusal::Malformed)?;
+
         // The library verifies what it writes, which need not be what it has read.
         let is_whole = report.to_bytes().is_ok_and(|again| again.as_ref() == bytes);
         let r = report.signature.r();
@@ -82,6 +83,7 @@ impl SnpReport {
         if !is_of_chip {
             return Err(TeeRefusal::OtherChip);
         }
+
         if signer.tcb() != Some(self.tcb()) {
             return Err(TeeRefusal::OtherTcb);
         }
@@ -97,7 +99,7 @@ impl SnpReport {
 
     /// Looks up the certificate of the signing key, and requests a VCEK that is missing.
     pub(super) fn signer_in(&self, endorsements: &Endorsements) -> Option<Certificate> {
-        let found = endorsements.snp_certificate(|it| self.check_signer(it).is_ok());
+        let found = endorsements.snp_certificate(|signer| self.check_signer(signer).is_ok());
         if found.is_none() && !self.is_by_cloud_key() {
             let tcb = self.0.reported_tcb;
             let id_length = if tcb.fmc.is_some() { 8 } else { 64 };
@@ -131,7 +133,8 @@ pub(in crate::tickets::tee) fn pack(
     let report = SnpReport::parse(&evidence.report)
         .map_err(|_| unusable("its report has a format that is not known"))?;
     let table =
-        |name| entry(&evidence.certificates, name).and_then(|it| Certificate::parse(it).ok());
+        |name| entry(&evidence.certificates, name).and_then(|der| Certificate::parse(der).ok());
+
     // The host's table is stale after a firmware update, and may lack the issuer.
     let signer = table(if report.is_by_cloud_key() { VLEK } else { VCEK });
     let signer = match signer {
@@ -139,7 +142,9 @@ pub(in crate::tickets::tee) fn pack(
         // Several certificates match a VLEK or a masked id. Only the node itself tries them all: a peer must not
         // be able to cause that work.
         stale => endorsements
-            .snp_certificate(|it| report.check_signer(it).is_ok() && report.is_signed_by(it))
+            .snp_certificate(|candidate| {
+                report.check_signer(candidate).is_ok() && report.is_signed_by(candidate)
+            })
             .or_else(|| report.signer_in(endorsements))
             .or(stale),
     };
@@ -148,13 +153,15 @@ pub(in crate::tickets::tee) fn pack(
             "the node's ticket lacks the processor's certificate: add it to the endorsements, here or at each peer"
         );
     }
+
     let is_issuer =
-        |issuer: &Certificate| signer.as_ref().is_some_and(|it| it.names_as_issuer(issuer));
+        |issuer: &Certificate| signer.as_ref().is_some_and(|signer| signer.names_as_issuer(issuer));
     let issuer = table(ASK).filter(is_issuer).or_else(|| endorsements.snp_certificate(is_issuer));
+
     let packed = SnpEvidence {
         report: evidence.report.to_vec(),
-        signer: signer.map(|it| it.as_der().to_vec()),
-        issuer: issuer.map(|it| it.as_der().to_vec()),
+        signer: signer.map(|signer| signer.as_der().to_vec()),
+        issuer: issuer.map(|issuer| issuer.as_der().to_vec()),
     };
     let packed = crate::schema::encode(&packed);
     packed.map(Into::into).map_err(|error| unusable(&error.to_string()))

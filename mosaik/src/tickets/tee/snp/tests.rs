@@ -14,7 +14,8 @@ fn verify_milan(
     roots: &[Certificate],
     now: DateTime<Utc>,
 ) -> Result<(VerifiedReport, DateTime<Utc>), TeeRefusal> {
-    let (report, own) = (fixture("snp/report_milan"), Endorsements::new());
+    let report = fixture("snp/report_milan");
+    let own = Endorsements::new();
     own.add(&fixture("snp/vcek_milan.der")).unwrap();
     let data = SnpReport::parse(&report).unwrap().0.report_data;
     let evidence =

@@ -47,6 +47,7 @@ pub(super) fn verify(
 ) -> Result<(VerifiedReport, DateTime<Utc>), TeeRefusal> {
     let packed: SnpEvidence = decode_strictly(packed)?;
     let report = SnpReport::parse(&packed.report)?;
+
     if report.0.report_data != *report_data {
         return Err(TeeRefusal::ReportData);
     }
@@ -59,6 +60,7 @@ pub(super) fn verify(
     if report.0.vmpl != 0 {
         return Err(TeeRefusal::Privilege);
     }
+
     let signer = match &packed.signer {
         Some(der) => Certificate::parse(der)?,
         None => report.signer_in(trust.endorsements).ok_or(TeeRefusal::NoCollateral)?,
@@ -68,6 +70,7 @@ pub(super) fn verify(
     if !report.is_signed_by(&signer) {
         return Err(TeeRefusal::Signature);
     }
+
     let verified = VerifiedReport {
         measurement: report.measurement(),
         host_data: report.0.host_data,
@@ -85,23 +88,25 @@ impl ChainPolicy<'_> {
         issuer: Option<&[u8]>,
         now: DateTime<Utc>,
     ) -> Result<DateTime<Utc>, TeeRefusal> {
-        let is_issuer = |it: &Certificate| signer.names_as_issuer(it);
+        let is_issuer = |candidate: &Certificate| signer.names_as_issuer(candidate);
         let issuer = issuer
             .map(Certificate::parse)
             .transpose()?
             .or_else(|| self.endorsements.snp_certificate(is_issuer))
-            .or_else(|| AMD_ISSUERS.iter().find(|it| is_issuer(it)).cloned())
+            .or_else(|| AMD_ISSUERS.iter().find(|candidate| is_issuer(candidate)).cloned())
             .ok_or(TeeRefusal::NoCollateral)?;
+
         let roots = if self.roots.is_empty() { &AMD_ROOTS } else { self.roots };
         let root = roots.iter().find(|root| issuer.verify(root).is_ok());
         let root = root.ok_or(TeeRefusal::UntrustedRoot)?;
         signer.verify(&issuer)?;
+
         let chain = [root, &issuer, signer];
-        if !chain.iter().all(|it| it.is_valid_at(now)) {
+        if !chain.iter().all(|certificate| certificate.is_valid_at(now)) {
             return Err(TeeRefusal::CertificateExpired);
         }
         let until = self.check_revocations(chain, now)?;
-        Ok(chain.iter().map(|it| it.expires_at()).fold(until, Ord::min))
+        Ok(chain.iter().map(|certificate| certificate.expires_at()).fold(until, Ord::min))
     }
 
     /// Checks a chain against the lists that are here, expired ones too. Only the root's can be required: AMD
@@ -112,12 +117,13 @@ impl ChainPolicy<'_> {
         now: DateTime<Utc>,
     ) -> Result<DateTime<Utc>, TeeRefusal> {
         let [of_root, of_issuer] =
-            [root, issuer].map(|it| self.endorsements.snp_revocation_list(it));
+            [root, issuer].map(|authority| self.endorsements.snp_revocation_list(authority));
         if of_root.as_ref().is_some_and(|list| list.revokes(issuer))
             || of_issuer.is_some_and(|list| list.revokes(signer))
         {
             return Err(TeeRefusal::Revoked);
         }
+
         if of_root.is_none() {
             self.endorsements
                 .request(EndorsementRequest::SnpRevocationList { product: root.product() });

@@ -62,10 +62,12 @@ impl Collateral {
         let date = |text: &str| Some(DateTime::parse_from_rfc3339(text).ok()?.to_utc());
         let identity: serde_json::Value = serde_json::from_str(&self.enclave_identity).ok()?;
         let end = date(&info.next_update)?.min(date(identity["nextUpdate"].as_str()?)?);
+
         let lists = [&self.processor_revocations, &self.root_revocations]
             .map(|der| CertificateList::from_der(der).ok().map(|list| list.tbs_cert_list));
         let utc = |time: Time| DateTime::<Utc>::from(time.to_system_time());
         let list_ends = lists.iter().filter_map(|list| list.as_ref()?.next_update.map(utc));
+
         // Collateral for SGX has the same form and the same FMSPC.
         (info.id == "TDX").then_some(CollateralVersion {
             fmspc: fmspc(&info.fmspc)?,
@@ -78,19 +80,20 @@ impl Collateral {
 
     /// Combines two versions: the newer statements on firmware, and the newer of each revocation list.
     pub(in crate::tickets::tee) fn newest(mut both: [(&Self, &CollateralVersion); 2]) -> Self {
-        both.sort_by_key(|(_, it)| (it.evaluation, it.issued_at));
+        both.sort_by_key(|(_, version)| (version.evaluation, version.issued_at));
+        let [(older, of_older), (newer, of_newer)] = both;
+
         let newest_list = |list: usize| {
-            let [older, newer] = both;
-            if older.1.lists_issued_at[list] > newer.1.lists_issued_at[list] {
-                older.0
+            if of_older.lists_issued_at[list] > of_newer.lists_issued_at[list] {
+                older
             } else {
-                newer.0
+                newer
             }
         };
         Self {
             processor_revocations: newest_list(0).processor_revocations.clone(),
             root_revocations: newest_list(1).root_revocations.clone(),
-            ..both[1].0.clone()
+            ..newer.clone()
         }
     }
 
@@ -122,9 +125,11 @@ impl Collateral {
         objects
             .into_iter()
             .chain(&self.enclave_signer)
-            .all(|it| it.is_empty() || der::is_bounded(it))
+            .all(|object| object.is_empty() || der::is_bounded(object))
             && self.enclave_signer.as_ref() != Some(&self.tcb_signer)
-            && [&self.tcb_signature, &self.enclave_signature].iter().all(|it| it.len() == 64)
+            && [&self.tcb_signature, &self.enclave_signature]
+                .iter()
+                .all(|signature| signature.len() == 64)
     }
 
     pub(super) fn has_revocation_lists(&self) -> bool {
@@ -133,7 +138,10 @@ impl Collateral {
 }
 
 fn fmspc(text: &str) -> Option<[u8; 6]> {
-    let digits = u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 12)?;
+    if text.len() != 12 {
+        return None;
+    }
+    let digits = u64::from_str_radix(text, 16).ok()?;
     digits.to_be_bytes()[2..].try_into().ok()
 }
 

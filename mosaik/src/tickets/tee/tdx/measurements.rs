@@ -136,7 +136,7 @@ impl MeasurementsCriteria {
     pub fn matches(&self, measurements: &Measurements) -> bool {
         let required = [self.mrtd].into_iter().chain(self.rtmr);
         let actual = [measurements.mrtd].into_iter().chain(measurements.rtmr);
-        required.zip(actual).all(|(required, actual)| required.is_none_or(|it| it == actual))
+        required.zip(actual).all(|(required, actual)| required.is_none_or(|value| value == actual))
     }
 
     /// Names the criteria: equal ones have the same.
@@ -147,7 +147,8 @@ impl MeasurementsCriteria {
 
     pub(super) fn text(&self) -> String {
         let all = [self.mrtd].into_iter().chain(self.rtmr);
-        let texts = all.map(|it| it.map_or_else(|| "any".to_owned(), |it| it.to_string()));
+        let texts = all
+            .map(|required| required.map_or_else(|| "any".to_owned(), |value| value.to_string()));
         texts.collect::<Vec<_>>().join(",")
     }
 

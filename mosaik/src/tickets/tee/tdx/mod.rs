@@ -14,6 +14,8 @@ mod verify;
 
 use std::{io, time::Duration};
 
+use chrono::{DateTime, Utc};
+
 #[cfg(feature = "tdx-attest")]
 pub use self::library::TdxAttest;
 pub(super) use self::{
@@ -240,28 +242,34 @@ impl Tdx {
     fn is_bounded(&self) -> bool {
         let mut variants = self.variants.iter();
         self.baseline.mrtd.is_some()
-            || !self.variants.is_empty() && variants.all(|it| it.mrtd.is_some())
+            || !self.variants.is_empty() && variants.all(|variant| variant.mrtd.is_some())
     }
 
     fn check(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
         if !self.is_bounded() {
             return Err(TeeRefusal::NothingRequired);
         }
+
         let given = (&self.roots[..], self.endorsements.as_ref());
         self.policy.check(
             (Platform::Tdx, ticket, peer),
             self.endorsements.as_ref().map_or(0, Endorsements::changes),
             |evidence, report_data, now| verify::verify(evidence, report_data, given, now),
-            |verified, now| {
-                let runs =
-                    |criteria: &MeasurementsCriteria| criteria.matches(&verified.measurements);
-                let is_variant = self.variants.is_empty() || self.variants.iter().any(runs);
-                if !runs(&self.baseline) || !is_variant {
-                    return Err(TeeRefusal::Measurement);
-                }
-                self.tcb.check(verified, now)
-            },
+            |verified, now| self.accept(verified, now),
         )
+    }
+
+    fn accept(
+        &self,
+        verified: &VerifiedQuote,
+        now: DateTime<Utc>,
+    ) -> Result<Expiration, TeeRefusal> {
+        let runs = |criteria: &MeasurementsCriteria| criteria.matches(&verified.measurements);
+        let is_variant = self.variants.is_empty() || self.variants.iter().any(runs);
+        if !runs(&self.baseline) || !is_variant {
+            return Err(TeeRefusal::Measurement);
+        }
+        self.tcb.check(verified, now)
     }
 }
 
@@ -280,8 +288,8 @@ impl TicketValidator for Tdx {
     fn signature(&self) -> UniqueId {
         let mut options = self.policy.limits.options();
         options.push(("baseline", self.baseline.text()));
-        options.extend(self.variants.iter().map(|it| ("variant", it.text())));
-        options.extend(self.roots.iter().map(|it| ("root", UniqueId::hash(it).to_string())));
+        options.extend(self.variants.iter().map(|variant| ("variant", variant.text())));
+        options.extend(self.roots.iter().map(|root| ("root", UniqueId::hash(root).to_string())));
         options.extend(self.tcb.options());
         signature(Platform::Tdx, options)
     }

@@ -38,9 +38,13 @@ impl Quote {
         if bytes.len() > MAX_QUOTE {
             return Err(TdxTicketError::InvalidFormat);
         }
+
         let parsed = DcapQuote::parse(bytes).map_err(|_| TdxTicketError::InvalidFormat)?;
-        let report = parsed.report.as_td10().filter(|_| parsed.header.tee_type == TEE_TYPE);
-        let report = *report.ok_or(TdxTicketError::InvalidFormat)?;
+        if parsed.header.tee_type != TEE_TYPE {
+            return Err(TdxTicketError::InvalidFormat);
+        }
+
+        let report = *parsed.report.as_td10().ok_or(TdxTicketError::InvalidFormat)?;
         Ok(Self { bytes: Bytes::copy_from_slice(bytes), parsed, report })
     }
 
@@ -63,8 +67,11 @@ impl Quote {
     /// Returns the measurements of the trust domain.
     #[must_use]
     pub const fn measurements(&self) -> Measurements {
-        let it = &self.report;
-        Measurements::new(it.mr_td, [it.rt_mr0, it.rt_mr1, it.rt_mr2, it.rt_mr3])
+        let report = &self.report;
+        Measurements::new(
+            report.mr_td,
+            [report.rt_mr0, report.rt_mr1, report.rt_mr2, report.rt_mr3],
+        )
     }
 
     /// Returns the 64 bytes that the program put into the quote.
@@ -120,6 +127,7 @@ impl PackedQuote {
         let Some((certificates, _)) = chain.split_first_chunk::<2>() else {
             return Err(unusable("its quote does not bring the processor's certificate"));
         };
+
         let signed = quote.bytes.get(..quote.parsed.signed_length());
         let enclave = &data.qe_report_data;
         Ok(Self {
@@ -149,10 +157,11 @@ impl PackedQuote {
             (Some([5, 0]), Some([4, 0])) => 54 + 885,
             _ => return false,
         };
+
         let parts =
             [&self.signed, &self.signature, &self.key, &self.enclave, &self.enclave_signature];
         parts.map(Vec::len) == [signed, 64, 64, 384, 64]
-            && self.certificates.iter().all(|it| der::is_bounded(it))
+            && self.certificates.iter().all(|certificate| der::is_bounded(certificate))
     }
 
     /// Returns the quote in the form that verifiers expect.
@@ -160,7 +169,8 @@ impl PackedQuote {
         if !self.has_right_lengths() {
             return None;
         }
-        let chain: String = self.certificates.iter().map(|it| super::pem(it)).collect();
+
+        let chain: String = self.certificates.iter().map(|der| super::pem(der)).collect();
         let enclave = [
             &self.enclave[..],
             &self.enclave_signature,
@@ -175,6 +185,7 @@ impl PackedQuote {
         let size = length(&enclave)?;
         let data = [&self.signature[..], &self.key, &kind, &size, &enclave].concat();
         let quote = [&self.signed[..], &length(&data)?, &data].concat();
+
         let quote = Quote::parse(&quote).ok()?;
         // Parts of other lengths could make the same quote.
         (Self::of(&quote).ok()? == *self).then_some(quote)

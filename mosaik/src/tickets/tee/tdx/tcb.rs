@@ -107,6 +107,7 @@ impl TcbPolicy {
         if until.is_expired_at(now) {
             return Err(TeeRefusal::TcbStatus);
         }
+
         if quote.evaluation < self.min_evaluation {
             return Err(TeeRefusal::RolledBack);
         }
@@ -116,7 +117,7 @@ impl TcbPolicy {
         if !quote.advisories.iter().all(|id| self.allows_advisory(id)) {
             return Err(TeeRefusal::Advisory);
         }
-        if self.rejected_settings.iter().any(|it| quote.settings.contains(it)) {
+        if self.rejected_settings.iter().any(|setting| quote.settings.contains(setting)) {
             return Err(TeeRefusal::Configuration);
         }
         Ok(until)
@@ -133,11 +134,13 @@ impl TcbPolicy {
             ("min_evaluation", self.min_evaluation.to_string()),
             ("min_tcb", hex(&self.min_svn)),
         ];
-        options.extend(self.statuses.iter().map(|it| ("status", format!("{it:?}"))));
-        options.extend(self.allowed_advisories.iter().map(|it| ("allow_advisory", it.clone())));
-        options.extend(self.rejected_advisories.iter().map(|it| ("reject_advisory", it.clone())));
-        options.extend(self.rejected_settings.iter().map(|it| ("setting", format!("{it:?}"))));
-        options.extend(self.out_of_date_for.map(|it| ("grace", it.as_millis().to_string())));
+        options.extend(self.statuses.iter().map(|status| ("status", format!("{status:?}"))));
+        options.extend(self.allowed_advisories.iter().map(|id| ("allow_advisory", id.clone())));
+        options.extend(self.rejected_advisories.iter().map(|id| ("reject_advisory", id.clone())));
+        options.extend(
+            self.rejected_settings.iter().map(|setting| ("setting", format!("{setting:?}"))),
+        );
+        options.extend(self.out_of_date_for.map(|span| ("grace", span.as_millis().to_string())));
         options
     }
 }

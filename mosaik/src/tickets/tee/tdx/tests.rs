@@ -20,7 +20,8 @@ fn evidence(name: &str) -> Evidence {
 
 /// Returns a quote packed with the collateral of the same or another one, and its report data.
 fn packed(quote: &str, collateral: &str) -> (Vec<u8>, [u8; 64]) {
-    let (evidence, endorsements) = (evidence(quote), Endorsements::new());
+    let evidence = evidence(quote);
+    let endorsements = Endorsements::new();
     endorsements.add(&fixture(&format!("tdx/{collateral}_collateral.json"))).unwrap();
     let data = Quote::of_evidence(&evidence).unwrap().report_data();
     (pack(&evidence, &endorsements, DateTime::UNIX_EPOCH).unwrap(), data)
@@ -85,7 +86,7 @@ fn padding_by_the_host_does_not_leave_the_machine() {
     let plain = evidence("tdx_quote");
     let padded =
         Evidence { report: [&plain.report[..], b"guest memory"].concat().into(), ..plain.clone() };
-    let [plain, padded] =
-        [plain, padded].map(|it| pack(&it, &Endorsements::new(), DateTime::UNIX_EPOCH).unwrap());
+    let [plain, padded] = [plain, padded]
+        .map(|quote| pack(&quote, &Endorsements::new(), DateTime::UNIX_EPOCH).unwrap());
     assert_eq!(plain, padded);
 }

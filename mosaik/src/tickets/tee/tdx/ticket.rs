@@ -127,21 +127,25 @@ impl TryFrom<Ticket> for TdxTicket {
         if ticket.class != TICKET_CLASS {
             return Err(TdxTicketError::InvalidTicketType);
         }
-        let read = || {
-            let TicketBody { statement, evidence } =
-                TicketBody::decode(&ticket.data, Platform::Tdx)?;
-            let packed: TdxEvidence = decode_strictly(&evidence)?;
-            let quote = packed.quote.unpack().ok_or(TeeRefusal::Malformed)?;
-            date(statement.issued_at).and(date(statement.claims.started_at))?;
-            Ok((statement.expires_at()?, statement, quote))
-        };
-        let read: Result<_, TeeRefusal> = read();
-        let (expiration, statement, quote) = read.map_err(|_| TdxTicketError::InvalidFormat)?;
+
+        let (expiration, statement, quote) =
+            decode(&ticket.data).map_err(|_| TdxTicketError::InvalidFormat)?;
         if quote.report_data() != statement.report_data(Platform::Tdx) {
             return Err(TdxTicketError::InvalidReportData);
         }
         Ok(Self { ticket, statement, expiration, quote })
     }
+}
+
+/// Takes a ticket apart, and checks that its dates are in range.
+fn decode(ticket: &[u8]) -> Result<(Expiration, Statement, Quote), TeeRefusal> {
+    let TicketBody { statement, evidence } = TicketBody::decode(ticket, Platform::Tdx)?;
+    let packed: TdxEvidence = decode_strictly(&evidence)?;
+    let quote = packed.quote.unpack().ok_or(TeeRefusal::Malformed)?;
+
+    date(statement.issued_at)?;
+    date(statement.claims.started_at)?;
+    Ok((statement.expires_at()?, statement, quote))
 }
 
 impl TryFrom<&[u8]> for TdxTicket {

@@ -56,6 +56,7 @@ pub(in crate::tickets::tee) fn pack(
         }
         valid.map(|(collateral, _)| collateral)
     });
+
     let packed =
         crate::schema::encode(&TdxEvidence { quote: PackedQuote::of(&quote)?, collateral });
     packed.map(Into::into).map_err(|error| EvidenceError::Unusable(error.to_string()))
@@ -77,6 +78,7 @@ pub(super) fn verify(
     if quote.report_data() != *report_data {
         return Err(TeeRefusal::ReportData);
     }
+
     let attributes = u64::from_le_bytes(quote.report().td_attributes);
     if attributes & DEBUG != 0 {
         return Err(TeeRefusal::Debug);
@@ -84,8 +86,9 @@ pub(super) fn verify(
     if attributes & MIGRATABLE != 0 {
         return Err(TeeRefusal::Migratable);
     }
+
     let fmspc = quote.fmspc().ok_or(TeeRefusal::Certificate)?;
-    let collateral = match endorsements.and_then(|it| it.collateral(fmspc)) {
+    let collateral = match endorsements.and_then(|store| store.collateral(fmspc)) {
         Some((own, version)) if now < version.expires_at => own,
         Some((own, version)) => {
             // A revocation outlasts the collateral that reported it.
@@ -94,19 +97,17 @@ pub(super) fn verify(
             {
                 return Err(TeeRefusal::Revoked);
             }
-            check_carried(
-                packed.collateral.ok_or(TeeRefusal::CollateralExpired)?,
-                fmspc,
-                version.evaluation,
-            )?
+
+            let carried = packed.collateral.ok_or(TeeRefusal::CollateralExpired)?;
+            check_carried(carried, fmspc, version.evaluation)?
         }
         None => check_carried(packed.collateral.ok_or(TeeRefusal::NoCollateral)?, fmspc, 0)?,
     };
+
     let claims = verify_to_roots(roots, &quote, &collateral, now)?;
-    let date = |seconds: u64| {
-        let date = i64::try_from(seconds).ok().and_then(|it| DateTime::from_timestamp(it, 0));
-        date.ok_or(TeeRefusal::Collateral)
-    };
+    let until = i64::try_from(claims.earliest_expiration_date).ok();
+    let until = until.and_then(|seconds| DateTime::from_timestamp(seconds, 0));
+
     let verified = VerifiedQuote {
         measurements: quote.measurements(),
         status: claims.tcb.status.into(),
@@ -116,7 +117,7 @@ pub(super) fn verify(
         settings: settings(&claims),
         advisories: claims.tcb.advisory_ids,
     };
-    Ok((verified, date(claims.earliest_expiration_date)?))
+    Ok((verified, until.ok_or(TeeRefusal::Collateral)?))
 }
 
 /// Checks the collateral in a ticket, which is used only if the validator has no valid one.
@@ -128,8 +129,11 @@ fn check_carried(
     fmspc: [u8; 6],
     min_evaluation: u32,
 ) -> Result<Collateral, TeeRefusal> {
-    let version = carried.is_canonical().then(|| carried.version()).flatten();
-    let version = version.ok_or(TeeRefusal::Collateral)?;
+    if !carried.is_canonical() {
+        return Err(TeeRefusal::Collateral);
+    }
+
+    let version = carried.version().ok_or(TeeRefusal::Collateral)?;
     if version.fmspc != fmspc {
         return Err(TeeRefusal::OtherFmspc);
     }
@@ -148,6 +152,7 @@ fn verify_to_roots(
     if !collateral.has_revocation_lists() {
         return Err(TeeRefusal::NoRevocationList);
     }
+
     let intel = roots.is_empty().then(QuoteVerifier::new_prod);
     let verifiers = roots.iter().cloned().map(QuoteVerifier::new).chain(intel);
     verifiers
@@ -203,6 +208,7 @@ fn refusal(error: &str) -> TeeRefusal {
         ("service TD", TeeRefusal::Configuration),
         ("certificate", TeeRefusal::Certificate),
     ];
+
     let reason = reasons.into_iter().find(|(words, _)| error.contains(words));
     tracing::debug!(error, "a quote was refused");
     reason.map_or(TeeRefusal::Signature, |(_, refusal)| refusal)
