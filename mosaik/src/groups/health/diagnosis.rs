@@ -35,6 +35,7 @@ pub(crate) struct OutsiderView {
 /// or if there is none to join and there are too few nodes to found one.
 pub(crate) fn outside_incarnation(peers: &PeerStatuses<'_>, view: OutsiderView) -> Option<Outage> {
     let statuses = || peers.bonded.values().map(Box::as_ref);
+
     if let Some((leader, _)) = peers.bonded.iter().find(|(_, status)| status.leading) {
         return view.awaits_leader.then_some(match peers.candidates {
             ..MAX_MEMBERS => Outage::NotAdded { by: *leader },
@@ -44,6 +45,7 @@ pub(crate) fn outside_incarnation(peers: &PeerStatuses<'_>, view: OutsiderView) 
     if let Some(by) = peers.full {
         return Some(Outage::NotAdmitted { by });
     }
+
     let members = || statuses().filter(|status| status.stage == Stage::Member);
     if let Some(longest) = members().max_by_key(|status| (status.open, status.index)) {
         // Only members know the voter set, so this count is an upper bound.
@@ -53,15 +55,18 @@ pub(crate) fn outside_incarnation(peers: &PeerStatuses<'_>, view: OutsiderView) 
         let voters = usize::from(longest.voters);
         return quorum_lost(members().filter(votes).count().min(voters), voters);
     }
+
     if view.is_observer {
         return statuses().all(|status| status.observer).then_some(Outage::NoVoters);
     }
+
     let quorum = view.founding_quorum;
     let needed = match quorum {
         FoundingQuorum::Voters => view.strict?,
         FoundingQuorum::Members(needed) => needed,
         FoundingQuorum::Promised => return Some(Outage::Removed),
     };
+
     let candidates = || statuses().filter(|status| !status.observer);
     let others = candidates().filter(|status| status.founding_quorum != quorum).count();
     let founders = 1 + candidates().count() - others;

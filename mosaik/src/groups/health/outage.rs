@@ -60,6 +60,7 @@ impl Outage {
             true => "If they are gone for good, call `recover()` on a remaining member",
             false => "Otherwise it goes on without them after `reform_after`",
         };
+
         match self {
             Self::QuorumLost { left, voters, needed } if is_on_disk => format!(
                 "{name}: {left} of its {voters} {noun} can be reached, {needed} are needed; start \
@@ -121,11 +122,19 @@ impl From<Outage> for GroupEvent {
     }
 }
 
+/// An outage whose report is not due yet.
+#[derive(Clone, Copy, Debug)]
+struct PendingOutage {
+    outage: Outage,
+    since: Instant,
+    due: Instant,
+}
+
 /// Reports each outage once, and only if it outlasts its delay.
 #[derive(Debug, Default)]
 pub(crate) struct OutageWatch {
     /// The current outage, its start, and the time at which its report is due.
-    present: Option<(Outage, Instant, Instant)>,
+    present: Option<PendingOutage>,
     /// The last outage reported since the group was online.
     reported: Option<Outage>,
 }
@@ -146,17 +155,21 @@ impl OutageWatch {
     ) -> Option<Outage> {
         let present = self.present.take();
         let outage = outage?;
-        let is_same = |other: &Outage| discriminant(other) == discriminant(&outage);
         if self.is_reported(&outage) {
             return None;
         }
-        let since = present.filter(|(before, _, _)| is_same(before)).map_or(now, |(_, at, _)| at);
+
+        let since = match present {
+            Some(before) if discriminant(&before.outage) == discriminant(&outage) => before.since,
+            _ => now,
+        };
         let due = since + outage.report_delay(founds);
         if now >= due {
             self.reported = Some(outage);
             return Some(outage);
         }
-        self.present = Some((outage, since, due));
+
+        self.present = Some(PendingOutage { outage, since, due });
         None
     }
 
@@ -165,9 +178,9 @@ impl OutageWatch {
         self.reported.is_some_and(|reported| discriminant(&reported) == discriminant(outage))
     }
 
-    /// Returns the time at which `see` must be called again if nothing changes.
+    /// Returns the time at which `observe` must be called again if nothing changes.
     pub(crate) fn due(&self) -> Option<Instant> {
-        self.present.map(|(_, _, due)| due)
+        self.present.map(|pending| pending.due)
     }
 }
 
@@ -179,12 +192,15 @@ mod tests {
 
     #[test]
     fn outage_is_reported_once_until_the_group_is_online_again() {
-        let (mut watch, begin) = (OutageWatch::default(), Instant::now());
+        let mut watch = OutageWatch::default();
+        let begin = Instant::now();
         let see = |watch: &mut OutageWatch, outage, after: u64| {
             watch.observe(outage, false, begin + Duration::from_secs(after))
         };
+
         assert_eq!(see(&mut watch, Some(HALF), 0), None);
         assert_eq!(watch.due(), Some(begin + LOST));
+
         // The outage ends before it is reported.
         assert_eq!(see(&mut watch, None, 1), None);
         assert_eq!((watch.due(), see(&mut watch, Some(HALF), 2)), (None, None));
@@ -193,9 +209,11 @@ mod tests {
             let outage = (after % 7 != 0).then_some(HALF);
             assert_eq!((see(&mut watch, outage, after), watch.due()), (None, None));
         }
+
         watch.recovered();
         assert_eq!(see(&mut watch, Some(HALF), 100), None);
         assert_eq!(see(&mut watch, Some(HALF), 102), Some(HALF));
+
         // An outage of another kind is reported separately.
         assert_eq!(see(&mut watch, Some(Outage::NoVoters), 103), None);
         assert_eq!(see(&mut watch, Some(Outage::NoVoters), 113), Some(Outage::NoVoters));

@@ -30,16 +30,20 @@ impl Redundancy {
         is_reachable: impl Fn(&MemberId) -> bool,
     ) -> Option<Self> {
         let voters: BTreeSet<MemberId> = configs.iter().flatten().copied().collect();
-        let failed: BTreeSet<_> = voters.iter().filter(|it| !is_reachable(it)).copied().collect();
-        let tolerated_failures = quorum_margin(configs, |it| !failed.contains(it)).unwrap_or(0);
+        let failed: BTreeSet<_> =
+            voters.iter().filter(|voter| !is_reachable(voter)).copied().collect();
+        let tolerated_failures =
+            quorum_margin(configs, |voter| !failed.contains(voter)).unwrap_or(0);
         (!configs.is_empty()).then_some(Self { tolerated_failures, voters: voters.len(), failed })
     }
 
     /// Returns the log text for a group that tolerates no failure.
     pub(crate) fn explain(&self, title: &Title) -> String {
-        let (Title { name, voters: noun, .. }, voters) = (title, self.voters);
+        let Title { name, voters: noun, .. } = title;
+        let voters = self.voters;
         let failed = self.failed.iter().filter_map(MemberId::peer);
         let failed: Vec<_> = failed.map(|peer| peer.fmt_short().to_string()).collect();
+
         let cause = match failed.len() {
             0 => format!("the number of its {noun} has fallen to {voters}; add a node"),
             count => format!(
@@ -73,6 +77,7 @@ impl RedundancyWatch {
     /// Records the state of a group that is online, and returns the change to log, if any.
     pub(crate) fn observe(&mut self, state: &Redundancy, now: Instant) -> Option<RedundancyChange> {
         self.was_redundant |= state.voters >= 3;
+
         if state.tolerated_failures > 0 {
             self.due = None;
             return std::mem::take(&mut self.is_reported).then_some(RedundancyChange::Restored);
@@ -80,6 +85,7 @@ impl RedundancyWatch {
         if !self.was_redundant || self.is_reported {
             return None;
         }
+
         self.due.get_or_insert(now + REPORT_DELAY);
         self.due.take_if(|due| *due <= now)?;
         self.is_reported = true;
@@ -108,7 +114,9 @@ mod tests {
 
     #[test]
     fn tolerated_failures_are_the_reachable_voters_beyond_a_majority() {
-        let tolerated = |configs, failed| state(configs, failed).map(|it| it.tolerated_failures);
+        let tolerated = |configs, failed| {
+            state(configs, failed).map(|redundancy| redundancy.tolerated_failures)
+        };
         assert_eq!(tolerated(&[], &[]), None);
         assert_eq!(tolerated(&[&[1, 2]], &[]), Some(0));
         assert_eq!(tolerated(&[&[1, 2, 3, 4]], &[]), Some(1));
@@ -120,7 +128,8 @@ mod tests {
 
     #[test]
     fn only_a_lasting_loss_of_redundancy_is_reported() {
-        let (mut watch, start) = (RedundancyWatch::default(), Instant::now());
+        let mut watch = RedundancyWatch::default();
+        let start = Instant::now();
         let mut observe = |voters: &[u64], failed: &[u64], seconds| {
             watch.observe(&state(&[voters], failed).unwrap(), start + Duration::from_secs(seconds))
         };

@@ -41,11 +41,13 @@ impl OutageReporter {
         let due = self.outages.observe(outage, founds, Instant::now());
         let is_on_disk = config.storage() == Storage::Disk;
         let explain = |outage: Outage| outage.explain(&config.title, is_strict, is_on_disk);
+
         if let Some(outage) = due {
             tracing::warn!(group = %config.group_id().fmt_short(), "{}", explain(outage));
             emit(outage.into());
         }
-        outage.filter(|it| self.outages.is_reported(it)).map(explain)
+
+        outage.filter(|outage| self.outages.is_reported(outage)).map(explain)
     }
 
     /// Warns if the group has tolerated no failure for a while.
@@ -58,6 +60,7 @@ impl OutageReporter {
         let now = Instant::now();
         let group = config.group_id().fmt_short();
         let title = &config.title;
+
         match self.redundancy.observe(state, now) {
             Some(RedundancyChange::Lost) => tracing::warn!(%group, "{}", state.explain(title)),
             Some(RedundancyChange::Restored) => {
@@ -65,6 +68,7 @@ impl OutageReporter {
             }
             None => {}
         }
+
         self.redundancy.due().map(|due| due.duration_since(now))
     }
 }

@@ -42,12 +42,14 @@ impl StateReport {
         bytes: Option<u64>,
     ) -> Self {
         let (once_percent, once_caller) = keys.usage().fill();
+        let clone_ms = size.clone_ms.load(Relaxed);
+
         Self {
             once_percent,
             once_caller,
             bytes: bytes.unwrap_or(size.bytes.load(Relaxed)),
             limit: config.consensus().state_limit,
-            slow_clone_ms: Some(size.clone_ms.load(Relaxed)).filter(|it| *it >= SLOW_CLONE_MS),
+            slow_clone_ms: (clone_ms >= SLOW_CLONE_MS).then_some(clone_ms),
         }
     }
 

@@ -60,34 +60,38 @@ impl SlowMemberWatch {
         now: Instant,
     ) -> Vec<SlowMember> {
         let before = std::mem::take(&mut self.0);
-        let mut slow = Vec::new();
-        let lags = |it: &&MemberProgress| {
-            it.behind > 0 && it.acknowledged.is_some_and(|age| age < SILENCE)
+
+        let lags = |progress: &&MemberProgress| {
+            progress.behind > 0 && progress.acknowledged.is_some_and(|age| age < SILENCE)
         };
+
+        let mut slow = Vec::new();
         for &MemberProgress { member, received, .. } in members.iter().filter(lags) {
             let fresh =
                 RateWindow { start: now, received, written, slow_since: None, is_reported: false };
             let mut window = before.get(&member).copied().unwrap_or(fresh);
+
             let span = now.duration_since(window.start);
             if span >= WINDOW {
                 let rate = |bytes: u64| bytes as f64 / span.as_secs_f64();
                 let received = rate(received.saturating_sub(window.received));
                 let written = rate(written.saturating_sub(window.written));
+
                 if received >= written {
                     window = fresh;
                 } else if span.mul_f64(1.0 - received / written) <= TOLERANCE {
                     window.slow_since = None;
                 } else if now >= *window.slow_since.get_or_insert(now) + BURST {
-                    slow.extend((!window.is_reported).then_some(SlowMember {
-                        member,
-                        received,
-                        written,
-                    }));
+                    if !window.is_reported {
+                        slow.push(SlowMember { member, received, written });
+                    }
                     window = RateWindow { is_reported: true, ..fresh };
                 }
             }
+
             self.0.insert(member, window);
         }
+
         slow
     }
 }
@@ -99,7 +103,8 @@ mod tests {
     /// Returns the seconds at which a member is reported. It has received `received(second)` bytes,
     /// while 1,000 a second are written.
     fn reported(received: impl Fn(u64) -> u64, behind: u64, silence: u64) -> Vec<u64> {
-        let (mut watch, start) = (SlowMemberWatch::default(), Instant::now());
+        let mut watch = SlowMemberWatch::default();
+        let start = Instant::now();
         let is_reported = |second: &u64| {
             let progress = MemberProgress {
                 member: MemberId::from(1),

@@ -125,6 +125,7 @@ impl MemberHealth {
             rejection_logged_at: Mutex::default(),
             meters,
         };
+
         health.set(Some(Unready::Waiting(format!("{} is being opened", config.title.name))));
         health
     }
@@ -140,6 +141,7 @@ impl MemberHealth {
     pub(crate) fn should_log_rejection(&self, kind: &'static str) -> bool {
         let mut logged_at = self.rejection_logged_at.lock();
         logged_at.retain(|_, at| at.elapsed() < REJECTION_INTERVAL);
+
         let is_due = !logged_at.contains_key(kind);
         logged_at.entry(kind).or_insert_with(Instant::now);
         is_due
@@ -158,9 +160,11 @@ impl MemberHealth {
         if self.unready.load().as_deref() == unready.as_ref() || self.failure.get().is_some() {
             return;
         }
+
         let is_own_fault = matches!(unready, Some(Unready::Refused(_) | Unready::OutdatedKey(_)));
         self.unready.store(unready.map(Arc::new));
-        let reason = self.unready().filter(|_| self.counts);
+
+        let reason = if self.counts { self.unready() } else { None };
         if is_own_fault { self.guard.set(reason) } else { self.guard.set_until_ready(reason) }
     }
 
@@ -181,10 +185,12 @@ impl MemberHealth {
         if self.failure.get().is_some() {
             return;
         }
+
         self.unready.store(None);
         if failure.cause == FailureCause::Stopped {
             return self.guard.set(None);
         }
+
         let failure = self.failure.get_or_init(|| Arc::new(failure));
         self.meters.add(failure.clone());
         if self.counts {
@@ -198,16 +204,19 @@ impl MemberHealth {
 pub(crate) fn report_unreadable(config: &GroupConfig) -> Option<String> {
     let group = config.id.fmt_short();
     let name = &config.title.name;
+
     let mut reason = None;
     for (role, schema) in config.schemas() {
         let Some(UnreadablePart { text, variants }) = schema.unreadable() else { continue };
         tracing::warn!(%group, "{name} has a type with unreadable values: {text}");
+
         // The outermost variant is the method.
         if *variants == 1 && role != "state" && config.formats.own.is_of_machine() {
             reason = Some(format!("{name} has a command that cannot be called: {text}"));
         }
     }
-    reason.filter(|_| config.holds_readiness)
+
+    if config.holds_readiness { reason } else { None }
 }
 
 impl From<GroupFailure> for ErrorText {
