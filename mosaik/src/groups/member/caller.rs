@@ -180,8 +180,9 @@ impl GroupCaller {
     }
 
     pub(crate) fn set_client_online(&self, is_online: bool) {
-        self.leader_status
-            .send_if_modified(|it| std::mem::replace(&mut it.online, is_online) != is_online);
+        self.leader_status.send_if_modified(|status| {
+            std::mem::replace(&mut status.online, is_online) != is_online
+        });
     }
 
     /// Returns the error with which the member has ended, if it has.
@@ -211,11 +212,13 @@ impl GroupCaller {
         if call.bytes() > MAX_COMMAND_BYTES {
             return Err(InvalidCall::TooLarge(call.bytes()));
         }
+
         self.reader.require_raft();
         let call = match TraceContext::current().and_then(|trace| trace.encode()) {
             Some(trace) => call.with_trace(trace),
             None => call,
         };
+
         Ok(match self.queue().submit(call, kind, self.limit()) {
             Ok(submitted) => StartedCall::Queued(submitted),
             Err(call) => StartedCall::Waiting(call),
@@ -234,6 +237,7 @@ impl GroupCaller {
         if self.config().quorum == Quorum::Elastic {
             return Err(InvalidCall::Once(OnceError::Elastic));
         }
+
         self.submit(EncodedCall::Keyed(Box::new((call, key))), kind)
     }
 
@@ -257,10 +261,12 @@ impl GroupCaller {
     ) -> Result<CallOutcome, CallAbort> {
         let since = Instant::now();
         let (id, mut outcome) = self.outcome_of(started, kind).await?;
+
         while outcome == CallOutcome::Timeout && since.elapsed() < limit {
             let Some(resumed) = self.queue().resume(id, kind, self.limit()) else { break };
             (_, outcome) = resumed.outcome().await.ok_or(CallAbort::Ended)?;
         }
+
         self.queue().forget(id);
         Ok(outcome)
     }
@@ -278,6 +284,7 @@ impl GroupCaller {
                 self.tasks().until_cancelled(submitted).await.ok_or(CallAbort::Ended)?
             }
         };
+
         submitted.ok_or(CallAbort::QueueFull)?.outcome().await.ok_or(CallAbort::Ended)
     }
 

@@ -89,7 +89,11 @@ impl RowWrite {
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         // Empty cells take a byte each on the wire, and far more in memory.
         let (_, _, cells): (u32, bool, usize) = schema::decode_prefix(bytes).ok()?;
-        (cells <= Self::MAX_CELLS).then(|| schema::decode(bytes).ok())?
+        if cells > Self::MAX_CELLS {
+            return None;
+        }
+
+        schema::decode(bytes).ok()
     }
 }
 

@@ -78,6 +78,7 @@ impl MemberCounters {
         let first = u64::from(before.term.is_zero() && !now.term.is_zero());
         let more = if before.term.is_zero() { first } else { (now.term - before.term).0 };
         self.elections.fetch_add(more, Ordering::Relaxed);
+
         let mut led = self.led.lock();
         if now.leader.is_some() && now.leader != *led {
             *led = now.leader;
@@ -115,12 +116,14 @@ impl Metered for Meter {
         let Self { core, traffic } = self;
         let group = *core.config().group_id();
         sample.add(&telemetry::GROUPS_ACTIVE, 1);
+
         let (voters, learners) = core.node().map_or((0, 0), |node| {
             let view = node.view();
             let members = &view.borrow().members;
             (members.voters.len() as u64, members.learners.len() as u64)
         });
-        let lag = core.node().and_then(|node| node.progress().iter().map(|it| it.behind).max());
+        let lag =
+            core.node().and_then(|node| node.progress().iter().map(|member| member.behind).max());
         let counts = core.counts();
         let seen = *core.leader_status().borrow();
         // A borrow in the list would last for the whole loop, and a nested one can deadlock.
@@ -129,6 +132,7 @@ impl Metered for Meter {
         let state = state_report(core);
         let recomputed =
             results.recomputed.map_or(0, |(first, last)| last.saturating_sub(first) + 1);
+
         for (metric, value) in [
             (&telemetry::GROUP_BONDS, bonds),
             (&telemetry::GROUP_BYTES_SENT, traffic.sent.bytes()),
@@ -150,7 +154,10 @@ impl Metered for Meter {
                 core.service::<ServedReaders>().count(Instant::now()) as u64,
             ),
             (&telemetry::GROUP_TIMER_RUNS, counts.timer_runs.load(Ordering::Relaxed)),
-            (&telemetry::GROUP_CLOCK_SKEW, core.clock().report(core).map_or(0, |it| it.largest())),
+            (
+                &telemetry::GROUP_CLOCK_SKEW,
+                core.clock().report(core).map_or(0, |report| report.largest()),
+            ),
             (&telemetry::GROUP_STATE_BYTES, state.bytes),
             (&telemetry::GROUP_STATE_LIMIT, state.limit),
             (&telemetry::GROUP_VOTERS, voters),
@@ -166,7 +173,10 @@ impl Metered for Meter {
         ] {
             sample.of(group, metric, value);
         }
-        core.service::<ServiceMeters>().0.lock().iter().for_each(|meter| meter(core, sample));
+
+        for meter in core.service::<ServiceMeters>().0.lock().iter() {
+            meter(core, sample);
+        }
         if core.config().is_collection() {
             let snapshots = counts.snapshots.load(Ordering::Relaxed);
             sample.of(group, &telemetry::COLLECTION_SYNCS, snapshots);
@@ -180,6 +190,6 @@ pub(crate) fn state_report(core: &MemberState) -> StateReport {
         core.config(),
         core.service(),
         core.service(),
-        core.collection().map(|it| it.bytes()),
+        core.collection().map(|collection| collection.bytes()),
     )
 }

@@ -49,7 +49,8 @@ impl ReaderControl {
 
     /// Returns the state of a tailing reader, if this is one and it has a state.
     pub(crate) async fn freeze(&self) -> Option<Box<dyn SnapshotSource>> {
-        let (freezes, (request, frozen)) = (self.freezes.lock().clone()?, oneshot::channel());
+        let freezes = self.freezes.lock().clone()?;
+        let (request, frozen) = oneshot::channel();
         freezes.send(request).await.ok()?;
         frozen.await.ok()
     }

@@ -162,7 +162,7 @@ impl MemberState {
     /// The bond with a member, if there is one.
     pub(crate) fn bond_with(&self, member: &MemberId) -> Option<BondHandle> {
         let bonds = self.bonds.borrow();
-        bonds.iter().map(|it| &it.bond).find(|bond| bond.member() == *member).cloned()
+        bonds.iter().map(|bonded| &bonded.bond).find(|bond| bond.member() == *member).cloned()
     }
 
     /// Returns a member's peer id. Looks among the known peers first, because validating a public
@@ -171,8 +171,9 @@ impl MemberState {
         if member.is_of(&self.local()) {
             return Some(self.local());
         }
+
         let bonds = self.bonds.borrow();
-        let known = bonds.iter().map(|it| it.bond.peer()).find(|peer| member.is_of(peer));
+        let known = bonds.iter().map(|bonded| bonded.bond.peer()).find(|peer| member.is_of(peer));
         drop(bonds);
         known.or_else(|| member.peer())
     }
@@ -222,6 +223,7 @@ impl MemberState {
         if !self.reader.enlist() {
             return;
         }
+
         let core = self.clone();
         self.tasks().spawn("groups.enlist", async move {
             // The group may have ended meanwhile.
@@ -239,14 +241,18 @@ impl MemberState {
     pub(crate) fn redundancy(&self) -> Option<Redundancy> {
         let node = self.node()?;
         let configs = node.current_view().members.configs.clone();
-        let is_bonded = |voter: &MemberId| self.bond_with(voter).is_some_and(|it| !it.is_over());
-        Redundancy::new(&configs, |it| *it == node.me() || is_bonded(it) && !node.is_silent(it))
+
+        let is_bonded =
+            |voter: &MemberId| self.bond_with(voter).is_some_and(|bond| !bond.is_over());
+        Redundancy::new(&configs, |voter| {
+            *voter == node.me() || is_bonded(voter) && !node.is_silent(voter)
+        })
     }
 
     /// Returns the number of voters that may still fail before the group loses its quorum, as this
     /// member knows it; 0 also if it is lost. See [`Self::redundancy`].
     pub(crate) fn tolerated_failures(&self) -> Option<usize> {
-        self.redundancy().map(|it| it.tolerated_failures)
+        self.redundancy().map(|redundancy| redundancy.tolerated_failures)
     }
 
     /// Makes a collection's entries readable for operators. Called once, before the member is shared.
@@ -292,8 +298,13 @@ impl MemberState {
 
     fn set_storage_error(&self, error: Option<StorageError>) -> bool {
         let before = self.storage_error.swap(error.clone().map(Arc::new));
-        let new = error.filter(|error| before.as_deref() != Some(error));
-        new.map(|error| self.emit(GroupEvent::StorageFailed(error))).is_some()
+        let Some(error) = error else { return false };
+        if before.as_deref() == Some(&error) {
+            return false;
+        }
+
+        self.emit(GroupEvent::StorageFailed(error));
+        true
     }
 
     pub(crate) fn health(&self) -> &MemberHealth {
@@ -310,11 +321,13 @@ impl MemberState {
         if let FailureCause::Storage(error) = &cause {
             self.set_storage_error(Some(error.clone()));
         }
+
         let failure = GroupFailure::new(self.config(), cause);
         if *failure.cause() != FailureCause::Stopped {
             self.caller.set_failure(&failure);
         }
         self.health.end(failure);
+
         self.node.store(None);
         self.caller.close();
         self.handlers.lock().clear();
@@ -338,6 +351,7 @@ impl MemberState {
         if !matches!(operation, Operation::Withdraw) {
             self.reader.require_raft();
         }
+
         let (done, outcome) = oneshot::channel();
         let sent = self.operations.send((operation, done)).await;
         sent.map_err(|_| OperateError::GroupTerminated)?;

@@ -140,14 +140,15 @@ impl<T: Send + 'static> CursorWatcher<T> {
         })
     }
 
-    fn next(&self, is_it: fn(&LogBaseline, &LogEndTracker) -> bool) -> Wait<T, GroupFailure> {
+    fn next(&self, is_met: fn(&LogBaseline, &LogEndTracker) -> bool) -> Wait<T, GroupFailure> {
         let watched = self.watched.clone();
         let project = self.project;
         let before = {
             let watched = watched.borrow();
             LogBaseline { end: watched.end(), cuts: watched.cuts() }
         };
-        self.core.wait(async move { project(wait(watched, move |now| is_it(&before, now)).await) })
+
+        self.core.wait(async move { project(wait(watched, move |now| is_met(&before, now)).await) })
     }
 }
 
@@ -159,15 +160,16 @@ struct LogBaseline {
 
 async fn wait(
     mut watched: watch::Receiver<LogEndTracker>,
-    is_it: impl Fn(&LogEndTracker) -> bool,
+    is_met: impl Fn(&LogEndTracker) -> bool,
 ) -> Cursor {
     loop {
         {
             let now = watched.borrow_and_update();
-            if is_it(&now) {
+            if is_met(&now) {
                 return now.end();
             }
         }
+
         if watched.changed().await.is_err() {
             std::future::pending::<()>().await;
         }

@@ -31,6 +31,7 @@ impl PanicBreaker {
     pub(crate) fn on_panic(&self, source: PanicSource, clone_time: Duration, now: Instant) {
         let mut debts = self.0.lock();
         debts.retain(|_, debt| debt.paid_at > now);
+
         if clone_time >= MIN_CLONE_TIME {
             let paid_at = debts.get(&source).map_or(now, |debt| debt.paid_at) + clone_time * DEBT;
             debts.insert(source, PanicDebt { paid_at, allowed: clone_time * ALLOWED_DEBT });

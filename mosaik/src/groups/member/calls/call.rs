@@ -60,18 +60,27 @@ impl EncodedCall {
     /// Converts the call to the agreed format. The error names what that lacks.
     pub(super) fn translate(&self, down: &Translation) -> Result<Self, Box<str>> {
         match self {
-            Self::Traced(it) => return Ok(it.0.translate(down)?.with_trace(it.1.clone())),
-            Self::Keyed(it) => return Ok(Self::Keyed(Box::new((it.0.translate(down)?, it.1)))),
+            Self::Traced(traced) => {
+                let (call, trace) = &**traced;
+                return Ok(call.translate(down)?.with_trace(trace.clone()));
+            }
+            Self::Keyed(keyed) => {
+                let (call, key) = &**keyed;
+                return Ok(Self::Keyed(Box::new((call.translate(down)?, *key))));
+            }
             Self::One(_) | Self::Many(_) => {}
         }
+
         let fidelity = Fidelity::Lossless;
         #[cfg(any(test, feature = "faults"))]
         let fidelity = {
             use crate::test_hooks::faults::{Fault, is_present};
             if is_present(Fault::DropsNewFields) { Fidelity::Lossy } else { fidelity }
         };
-        let call =
-            Self::Many(down.sent_commands(self.commands(), fidelity).map_err(|it| it.needs())?);
+
+        let call = Self::Many(
+            down.sent_commands(self.commands(), fidelity).map_err(|error| error.needs())?,
+        );
         if call.bytes() > MAX_COMMAND_BYTES { Err("a shorter encoding".into()) } else { Ok(call) }
     }
 

@@ -20,17 +20,27 @@ pub(super) struct CallFormat {
 impl CallFormat {
     /// Returns the outcome of a call that cannot be sent.
     pub(super) fn refusal(&self, call: &EncodedCall) -> Option<CallOutcome> {
-        let lacking = || call.translate(self.down.as_ref()?).err();
-        let not_yet = (self.refuses_keys && call.has_key()).then(|| SERVICES.into());
-        not_yet.or_else(lacking).map(CallOutcome::NotYet).or_else(|| self.outdated(call))
+        if self.refuses_keys && call.has_key() {
+            return Some(CallOutcome::NotYet(SERVICES.into()));
+        }
+        if let Some(down) = &self.down
+            && let Err(lacking) = call.translate(down)
+        {
+            return Some(CallOutcome::NotYet(lacking));
+        }
+
+        self.outdated(call)
     }
 
     /// Returns a call as it is sent. One that has its sequence number keeps it: if a later format no
     /// longer fits it, it is sent as undecodable.
     pub(super) fn translate<'a>(&self, call: &'a EncodedCall) -> Cow<'a, EncodedCall> {
         let Some(down) = &self.down else { return Cow::Borrowed(call) };
-        let translated = call.translate(down).ok().filter(|_| self.outdated(call).is_none());
-        Cow::Owned(translated.unwrap_or_else(|| call.undecodable()))
+
+        match call.translate(down) {
+            Ok(translated) if self.outdated(call).is_none() => Cow::Owned(translated),
+            _ => Cow::Owned(call.undecodable()),
+        }
     }
 
     pub(super) fn outdated(&self, call: &EncodedCall) -> Option<CallOutcome> {

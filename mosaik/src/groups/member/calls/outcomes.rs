@@ -23,7 +23,10 @@ type FormattedOutcome = (ApplyOutcome, Option<Arc<Format>>);
 pub(crate) struct ClientOutcomes(Mutex<BTreeMap<(SessionId, u64), Vec<FormattedOutcome>>>);
 
 /// Collects the outcomes of a session until it is dropped.
-pub(crate) struct OutcomeCollector<'a>(&'a ClientOutcomes, (SessionId, u64));
+pub(crate) struct OutcomeCollector<'a> {
+    outcomes: &'a ClientOutcomes,
+    id: (SessionId, u64),
+}
 
 impl ClientOutcomes {
     pub(crate) fn collect(&self, session: SessionId) -> OutcomeCollector<'_> {
@@ -31,7 +34,7 @@ impl ClientOutcomes {
         let last = waiting.range((session, 0)..=(session, u64::MAX)).next_back();
         let id = (session, last.map_or(0, |((_, number), _)| number + 1));
         waiting.insert(id, Vec::new());
-        OutcomeCollector(self, id)
+        OutcomeCollector { outcomes: self, id }
     }
 
     pub(crate) fn deliver<'f>(
@@ -43,6 +46,7 @@ impl ClientOutcomes {
         if waiting.is_empty() {
             return;
         }
+
         for outcome in outcomes {
             for (_, collected) in
                 waiting.range_mut((outcome.session, 0)..=(outcome.session, u64::MAX))
@@ -55,13 +59,13 @@ impl ClientOutcomes {
 
 impl OutcomeCollector<'_> {
     pub(crate) fn finish(self) -> Vec<FormattedOutcome> {
-        self.0.0.lock().get_mut(&self.1).map(std::mem::take).unwrap_or_default()
+        self.outcomes.0.lock().get_mut(&self.id).map(std::mem::take).unwrap_or_default()
     }
 }
 
 impl Drop for OutcomeCollector<'_> {
     fn drop(&mut self) {
-        self.0.0.lock().remove(&self.1);
+        self.outcomes.0.lock().remove(&self.id);
     }
 }
 
@@ -72,12 +76,16 @@ pub(crate) fn select_outcomes<T>(
     calls: &Range<u64>,
 ) -> Vec<(ApplyOutcome, T)> {
     use ApplyOutcomeKind::{Executed, Forgotten, Repeated};
-    let completes = |it: &ApplyOutcome| matches!(it.kind, Executed(_) | Repeated(_) | Forgotten);
-    outcomes.retain(|(it, _)| calls.contains(&it.sequence));
-    let end = outcomes.pop_if(|(it, _)| !completes(it));
-    outcomes.retain(|(it, _)| completes(it));
-    outcomes.sort_by_key(|(it, _)| it.sequence);
-    outcomes.dedup_by_key(|(it, _)| it.sequence);
+
+    let completes =
+        |outcome: &ApplyOutcome| matches!(outcome.kind, Executed(_) | Repeated(_) | Forgotten);
+
+    outcomes.retain(|(outcome, _)| calls.contains(&outcome.sequence));
+    let end = outcomes.pop_if(|(outcome, _)| !completes(outcome));
+
+    outcomes.retain(|(outcome, _)| completes(outcome));
+    outcomes.sort_by_key(|(outcome, _)| outcome.sequence);
+    outcomes.dedup_by_key(|(outcome, _)| outcome.sequence);
     outcomes.extend(end);
     outcomes
 }

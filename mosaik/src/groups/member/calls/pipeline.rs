@@ -44,10 +44,12 @@ impl LinkEstimate {
             self.latency = round_trip;
             return;
         }
+
         // A larger request that is much faster shows that the sample was of a stall.
         if round_trip < self.latency / 2 {
             self.latency = Duration::ZERO;
         }
+
         let transmission = round_trip.saturating_sub(self.latency);
         let in_time =
             bytes as f64 * limit.saturating_sub(self.latency).div_duration_f64(2 * transmission);
@@ -96,31 +98,37 @@ pub(crate) async fn send_batches<S: BatchSender>(
     let mut next_at: Option<Instant> = None;
     // It outlasts the turns of the loop, which new calls cause too.
     let mut abandoned = std::pin::pin!(sender.abandoned());
+
     loop {
         queue.gather_if_busy().await;
         let is_open = sender.is_open();
         if queue.session().is_none() || !is_open && under_way.is_empty() {
             return Ok(());
         }
+
         let max_bytes = queue.max_batch_bytes();
         let has_capacity = under_way.len() < MAX_FORWARDS as usize
             && bytes_under_way < max_bytes.max(MAX_FORWARDS as usize * OVERLAPPED_BYTES);
-        let overlaps_at = next_at.filter(|_| is_open && has_capacity);
+        let overlaps_at = if is_open && has_capacity { next_at } else { None };
         let may_send = under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
         if may_send && let Some(batch) = queue.take(MAX_BATCH_CALLS, max_bytes) {
             let sent_at = Instant::now();
             bytes_under_way += batch.run.bytes().len();
+
             let parts = batch.run.bytes().len().div_ceil(OVERLAPPED_BYTES);
-            let overlapping = spacing.filter(|it| parts == 1 || *it >= LARGE_SPACING);
+            let overlapping = spacing.filter(|gap| parts == 1 || *gap >= LARGE_SPACING);
             next_at = overlapping.map(|spacing| sent_at + spacing * parts as u32);
+
             let response = sender.send(&batch);
             under_way.push_back(async move { (batch, response.await, sent_at.elapsed()) });
             continue;
         }
+
         // The queue may have refused all its calls, for the format that the sender knows.
         if under_way.is_empty() && !sender.is_open() {
             return Ok(());
         }
+
         // Without waiting calls, the timer of `overlaps_at` would wake a thread for nothing.
         let is_spaced = !may_send && queue.has_work();
         tokio::select! {
@@ -129,6 +137,7 @@ pub(crate) async fn send_batches<S: BatchSender>(
                 if sender.on_response(&batch, response)?.is_break() {
                     return Ok(());
                 }
+
                 abandoned.set(sender.abandoned());
                 spacing = Some(round_trip / MAX_FORWARDS);
                 bytes_under_way -= batch.run.bytes().len();

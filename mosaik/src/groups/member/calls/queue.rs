@@ -54,6 +54,7 @@ impl SubmittedCall {
         let outcome = (&mut self.outcome).await;
         self.is_resolved = true;
         let outcome = outcome.ok()?;
+
         if matches!(outcome, CallOutcome::Panicked { .. }) {
             let pause = self.queue.panics.lock().on_panic(started.elapsed(), Instant::now());
             // Callers may run outside of tokio, where a timer panics.
@@ -61,6 +62,7 @@ impl SubmittedCall {
                 Box::pin(sleep(pause)).await;
             }
         }
+
         Some((self.id, outcome))
     }
 }
@@ -136,6 +138,7 @@ impl Queue {
     ) -> Result<SubmittedCall, EncodedCall> {
         let (waiter, outcome) = oneshot::channel();
         let mut calls = self.calls.lock();
+
         let is_full = calls.len() >= MAX_CALLS || calls.bytes() + call.bytes() > MAX_CALL_BYTES;
         if is_full && calls.len() > 0 {
             return Err(call);
@@ -144,16 +147,19 @@ impl Queue {
             // The waiter is dropped: the group has ended.
             return Ok(SubmittedCall { queue: self.clone(), id: 0, outcome, is_resolved: true });
         }
+
         let is_first = calls.next_expiry().is_none();
         let is_news = !calls.has_work();
         let id = calls.push(call, kind, waiter, until);
         drop(calls);
+
         if is_first {
             self.deadline_added.notify_one();
         }
         if is_news {
             self.wake.notify_one();
         }
+
         Ok(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
 
@@ -168,6 +174,7 @@ impl Queue {
         let until = deadline(limit);
         let _waiting = CapacityWaitGuard::new(self);
         let _head = timeout_at(until, self.admission_order.lock()).await.ok()?;
+
         loop {
             let capacity_freed = self.capacity_freed.notified();
             match self.enqueue(call, kind, until) {
@@ -187,12 +194,14 @@ impl Queue {
     ) -> Option<SubmittedCall> {
         let (waiter, outcome) = oneshot::channel();
         let resumed = self.calls.lock().resume(id, kind, waiter, deadline(limit));
+
         match resumed {
             Ok(()) => {}
             // Cannot fail: `outcome` is the receiver.
             Err(ResumeError::Completed(waiter, outcome)) => drop(waiter.send(outcome)),
             Err(ResumeError::Unknown(_)) => return None,
         }
+
         self.deadline_added.notify_one();
         Some(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
@@ -241,6 +250,7 @@ impl Queue {
                 }
                 calls.len()
             };
+
             tokio::task::yield_now().await;
             if self.calls.lock().len() == before {
                 return;
@@ -260,12 +270,14 @@ impl Queue {
         let batch = calls.take(max_calls, max_bytes);
         let refused = calls.take_refused();
         drop(calls);
+
         if let Some(batch) = &batch {
             self.is_busy.store(batch.calls > 1, Ordering::Relaxed);
         }
         if !refused.is_empty() {
             self.update(|_, notifications| *notifications = refused);
         }
+
         batch
     }
 
@@ -324,14 +336,17 @@ impl Queue {
     ) -> T {
         let mut notifications = Vec::new();
         let mut calls = self.calls.lock();
+
         let lowest = calls.lowest();
         let changed = change(&mut calls, &mut notifications);
         if calls.lowest() > lowest {
             *self.progressed_at.lock() = Some(Instant::now());
         }
+
         let has_work = calls.has_work();
         let has_capacity = calls.len() < MAX_CALLS;
         drop(calls);
+
         notify(notifications);
         if has_capacity && self.waiting.load(Ordering::Relaxed) > 0 {
             self.capacity_freed.notify_one();
@@ -339,6 +354,7 @@ impl Queue {
         if has_work {
             self.wake.notify_one();
         }
+
         changed
     }
 
@@ -364,6 +380,7 @@ impl Queue {
         self.closed.store(true, Ordering::Relaxed);
         let waiting = calls.drain();
         drop(calls);
+
         drop(waiting);
         self.capacity_freed.notify_waiters();
     }

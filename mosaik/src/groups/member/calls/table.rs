@@ -1,4 +1,8 @@
 //! Tracks the send order, deadlines and outcomes of this node's calls, without I/O.
+//!
+//! A call waits in `unsent` until a batch takes it, which gives it a sequence number. It then stays in
+//! `sent` until the group has applied it, and is sent again to each new leader. If its caller times out
+//! meanwhile, the call stays too, and its outcome is kept until the caller resumes or forgets it.
 
 use std::{
     borrow::Cow,
@@ -29,7 +33,7 @@ struct OutstandingCall<W> {
     /// The waiting caller; `None` once it has received an outcome or a timeout.
     caller: Option<WaitingCaller<W>>,
     /// True if the outcome must be kept for [`CallTable::resume`].
-    kept: bool,
+    keeps_outcome: bool,
     /// True if the caller has stopped waiting and will not resume.
     is_forgotten: bool,
     /// True if the call was sent at least once, in this session or an earlier one.
@@ -65,7 +69,7 @@ pub(crate) struct CallTable<W> {
     /// The sequence number of the first call in `sent`, or of the next call if `sent` is empty.
     lowest: u64,
     /// The number of calls in `sent` that were sent to the current leader.
-    given: usize,
+    sent_to_leader: usize,
     /// The most calls in `sent`.
     window: usize,
     session: Option<SessionId>,
@@ -87,7 +91,7 @@ impl<W> Default for CallTable<W> {
             unsent: VecDeque::new(),
             sent: VecDeque::new(),
             lowest: 1,
-            given: 0,
+            sent_to_leader: 0,
             window: usize::MAX,
             session: None,
             bytes: 0,
@@ -106,6 +110,11 @@ impl<W> OutstandingCall<W> {
         (last <= limit).then_some(last)
     }
 
+    /// Takes the caller if its deadline has passed. One that has resumed has a later deadline.
+    fn take_overdue_caller(&mut self, now: Instant) -> Option<WaitingCaller<W>> {
+        self.caller.take_if(|caller| caller.until <= now)
+    }
+
     /// Adds the outcome to `notifications` if a caller waits, or to `kept` if one may resume.
     fn complete(
         self,
@@ -114,11 +123,12 @@ impl<W> OutstandingCall<W> {
         kept: &mut HashMap<u64, CallOutcome>,
     ) {
         let Some(WaitingCaller { waiter, kind, .. }) = self.caller else {
-            if self.kept {
+            if self.keeps_outcome {
                 kept.insert(self.id, outcome);
             }
             return;
         };
+
         let outcome = match (kind, outcome) {
             (
                 Kind::Feed,
@@ -137,13 +147,14 @@ impl<W> CallTable<W> {
     pub(crate) fn push(&mut self, call: EncodedCall, kind: Kind, waiter: W, until: Instant) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
+
         self.bytes += call.bytes();
         self.deadlines.push_back((until, id));
         self.unsent.push_back(OutstandingCall {
             id,
             call,
             caller: Some(WaitingCaller { waiter, kind, until }),
-            kept: false,
+            keeps_outcome: false,
             is_forgotten: false,
             was_sent: false,
             was_fed: false,
@@ -151,6 +162,7 @@ impl<W> CallTable<W> {
             requests: 0,
             appended: None,
         });
+
         id
     }
 
@@ -182,28 +194,32 @@ impl<W> CallTable<W> {
 
     /// Ends the session because its replicated state is gone. Unanswered calls become unsent again.
     pub(crate) fn close(&mut self) {
-        self.begin_numbers();
-        for held in std::mem::take(&mut self.sent).into_iter().rev() {
-            self.unsent.push_front(OutstandingCall { appended: None, ..held });
+        self.end_session();
+        for outstanding in std::mem::take(&mut self.sent).into_iter().rev() {
+            self.unsent.push_front(OutstandingCall { appended: None, ..outstanding });
         }
     }
 
-    fn begin_numbers(&mut self) {
+    /// Forgets the session. The sequence numbers of the next one begin anew.
+    fn end_session(&mut self) {
         self.session = None;
-        (self.lowest, self.given) = (1, 0);
+        self.lowest = 1;
+        self.sent_to_leader = 0;
     }
 
     /// Completes all sent calls as `Lost`, because the group has forgotten the session but kept its
     /// state. They may have been applied, so resending could apply them twice. Returns the number
     /// of lost calls whose callers have already received `Appended`.
     pub(crate) fn lose(&mut self, notifications: &mut CallNotifications<W>) -> usize {
-        self.begin_numbers();
+        self.end_session();
+
         let mut fed = 0;
-        for held in std::mem::take(&mut self.sent) {
-            self.bytes -= held.call.bytes();
-            fed += usize::from(held.was_fed);
-            held.complete(CallOutcome::Lost, notifications, &mut self.kept_outcomes);
+        for outstanding in std::mem::take(&mut self.sent) {
+            self.bytes -= outstanding.call.bytes();
+            fed += usize::from(outstanding.was_fed);
+            outstanding.complete(CallOutcome::Lost, notifications, &mut self.kept_outcomes);
         }
+
         fed
     }
 
@@ -212,9 +228,10 @@ impl<W> CallTable<W> {
     /// unknown.
     pub(crate) fn lose_all_sent(&mut self, notifications: &mut CallNotifications<W>) -> usize {
         self.close();
-        let unsent = std::mem::take(&mut self.unsent);
-        let (sent, unsent) = unsent.into_iter().partition(|held| held.was_sent);
-        (self.sent, self.unsent) = (sent, unsent);
+
+        let all = std::mem::take(&mut self.unsent);
+        (self.sent, self.unsent) = all.into_iter().partition(|outstanding| outstanding.was_sent);
+
         self.lose(notifications)
     }
 
@@ -225,9 +242,10 @@ impl<W> CallTable<W> {
         notifications: &mut CallNotifications<W>,
     ) {
         self.close();
+
         self.bytes = 0;
-        for held in std::mem::take(&mut self.unsent) {
-            held.complete(outcome.clone(), notifications, &mut self.kept_outcomes);
+        for outstanding in std::mem::take(&mut self.unsent) {
+            outstanding.complete(outcome.clone(), notifications, &mut self.kept_outcomes);
         }
     }
 
@@ -243,12 +261,13 @@ impl<W> CallTable<W> {
 
     /// Returns true if there is a call to send.
     pub(crate) fn has_work(&self) -> bool {
-        self.session.is_some() && (self.given < self.sent.len() || !self.unsent.is_empty())
+        self.session.is_some() && (self.sent_to_leader < self.sent.len() || !self.unsent.is_empty())
     }
 
     /// Sets the format in which calls are sent, and sends the outstanding ones again.
     pub(crate) fn set_format(&mut self, generation: u8, down: Option<Translation>) {
-        (self.format.generation, self.format.down) = (generation, down);
+        self.format.generation = generation;
+        self.format.down = down;
         self.rewind();
     }
 
@@ -278,59 +297,73 @@ impl<W> CallTable<W> {
     /// Returns the next batch for the leader: up to `max_calls` calls that fit into `max_bytes`.
     /// The first call is included whatever its size.
     pub(crate) fn take(&mut self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
-        let first = self.lowest + self.given as u64;
+        let first = self.lowest + self.sent_to_leader as u64;
         let session = self.session?;
         let mut run =
             RunBuilder::new(session, first, self.lowest).in_generation(self.format.generation);
+
         let mut calls = 0;
         let mut bytes = 0;
-        while calls < max_calls {
-            if self.given == self.sent.len() && (self.given >= self.window || !self.promote()) {
-                break;
-            }
-            let held = &self.sent[self.given];
-            let call = match held.refusal {
-                Some(_) => Cow::Owned(held.call.undecodable()),
-                None => self.format.translate(&held.call),
+        while calls < max_calls && self.prepare_next() {
+            let outstanding = &self.sent[self.sent_to_leader];
+            let call = match outstanding.refusal {
+                Some(_) => Cow::Owned(outstanding.call.undecodable()),
+                None => self.format.translate(&outstanding.call),
             };
+
             bytes += call.bytes();
             if bytes > max_bytes && calls > 0 {
                 break;
             }
+
             call.add_to(&mut run);
-            self.sent[self.given].requests = held.requests.saturating_add(1);
+            self.sent[self.sent_to_leader].requests = outstanding.requests.saturating_add(1);
             calls += 1;
-            self.given += 1;
+            self.sent_to_leader += 1;
         }
+
         (calls > 0).then(|| Batch { session, first, calls, run: run.finish() })
     }
 
-    /// Gives the next unsent call that fits the agreed format a sequence number. Returns false if
-    /// there is none.
-    fn promote(&mut self) -> bool {
-        while let Some(held) = self.unsent.pop_front() {
-            let Some(refusal) = self.format.refusal(&held.call) else {
-                self.sent.push_back(OutstandingCall { was_sent: true, ..held });
+    /// Returns true if `sent` has a call that the current leader lacks. If it has none and the window
+    /// allows, an unsent call moves there.
+    fn prepare_next(&mut self) -> bool {
+        self.sent_to_leader != self.sent.len()
+            || self.sent_to_leader < self.window && self.number_next_unsent()
+    }
+
+    /// Gives the next unsent call that fits the agreed format a sequence number, and refuses those
+    /// before it. Returns false if there is none.
+    fn number_next_unsent(&mut self) -> bool {
+        while let Some(outstanding) = self.unsent.pop_front() {
+            let Some(refusal) = self.format.refusal(&outstanding.call) else {
+                self.sent.push_back(OutstandingCall { was_sent: true, ..outstanding });
                 return true;
             };
-            self.bytes -= held.call.bytes();
-            let outcome = if held.was_sent { CallOutcome::Lost } else { refusal };
-            held.complete(outcome, &mut self.refused, &mut self.kept_outcomes);
+
+            self.bytes -= outstanding.call.bytes();
+            // An earlier session may have applied it.
+            let outcome = if outstanding.was_sent { CallOutcome::Lost } else { refusal };
+            outstanding.complete(outcome, &mut self.refused, &mut self.kept_outcomes);
         }
         false
     }
 
     /// Marks all outstanding calls for resending to the current leader.
     pub(crate) fn rewind(&mut self) {
-        self.given = 0;
+        self.sent_to_leader = 0;
+
         // Entries that an earlier leader appended may be lost.
-        self.sent.iter_mut().for_each(|held| held.appended = None);
+        for outstanding in &mut self.sent {
+            outstanding.appended = None;
+        }
     }
 
     /// Resends from `expected`, the first sequence number that the group has not applied.
     pub(crate) fn rewind_to(&mut self, expected: u64) {
-        let given = usize::try_from(expected.saturating_sub(self.lowest)).unwrap_or(usize::MAX);
-        self.given = self.given.min(given);
+        let sent_to_leader =
+            usize::try_from(expected.saturating_sub(self.lowest)).unwrap_or(usize::MAX);
+        self.sent_to_leader = self.sent_to_leader.min(sent_to_leader);
     }
 
     /// Records that the leader has appended the batch, with its first command at `index`.
@@ -343,17 +376,21 @@ impl<W> CallTable<W> {
         if self.session != Some(batch.session) {
             return;
         }
+
         for number in batch.first..batch.first.saturating_add(batch.calls) {
             let Some(position) = self.position(number) else { continue };
-            let held = &mut self.sent[position];
-            held.appended = Some(index);
-            let is_feed =
-                |caller: &mut WaitingCaller<W>| caller.kind == Kind::Feed && held.refusal.is_none();
-            if let Some(caller) = held.caller.take_if(is_feed) {
-                held.was_fed = true;
+
+            let outstanding = &mut self.sent[position];
+            outstanding.appended = Some(index);
+
+            if outstanding.refusal.is_none()
+                && let Some(caller) = outstanding.caller.take_if(|caller| caller.kind == Kind::Feed)
+            {
+                outstanding.was_fed = true;
                 notifications.push((caller.waiter, CallOutcome::Appended { index }));
             }
-            index = index + held.call.count();
+
+            index = index + outstanding.call.count();
         }
     }
 
@@ -365,17 +402,21 @@ impl<W> CallTable<W> {
         refusal: RequestRefusal,
         notifications: &mut CallNotifications<W>,
     ) {
+        if self.session != Some(batch.session) {
+            return;
+        }
+
         for number in batch.first..batch.first + batch.calls {
-            if let Some(at) = self.position(number).filter(|_| self.session == Some(batch.session))
+            let Some(position) = self.position(number) else { continue };
+            let outstanding = &mut self.sent[position];
+            outstanding.refusal = Some(refusal);
+
+            // The caller of a call that an earlier request has carried waits for the log to decide.
+            if outstanding.requests == 1
+                && let Some(caller) = outstanding.caller.take()
             {
-                let held = &mut self.sent[at];
-                held.refusal = Some(refusal);
-                if let Some(caller) = held.caller.take_if(|_| held.requests == 1) {
-                    notifications.push((
-                        caller.waiter,
-                        CallOutcome::Refused { index: Index::zero(), refusal },
-                    ));
-                }
+                let outcome = CallOutcome::Refused { index: Index::zero(), refusal };
+                notifications.push((caller.waiter, outcome));
             }
         }
     }
@@ -388,31 +429,47 @@ impl<W> CallTable<W> {
         notifications: &mut CallNotifications<W>,
     ) {
         use ApplyOutcomeKind::*;
-        let refused = |error| CallOutcome::KeyRefused { index, error };
+
         let resolved = match kind {
-            Executed(response) | Repeated(response) => match response {
-                MachineResponse::Applied(reply) => CallOutcome::Applied { index, reply },
-                MachineResponse::Unencodable => CallOutcome::Undecodable { index },
-                MachineResponse::Undecodable => self
-                    .position(sequence)
-                    .and_then(|at| match self.sent[at].refusal {
-                        Some(refusal) => Some(CallOutcome::Refused { index, refusal }),
-                        None => self.format.outdated(&self.sent[at].call),
-                    })
-                    .unwrap_or(CallOutcome::Rejected { index }),
-                MachineResponse::Skipped(cause) => CallOutcome::skipped(index, cause),
-                MachineResponse::KeyReused => refused(OnceError::KeyReused),
-                MachineResponse::KeysFull => refused(OnceError::Full),
-            },
+            Executed(response) | Repeated(response) => self.outcome_of(sequence, index, response),
             Gap { expected } => return self.rewind_to(expected),
             Forgotten => CallOutcome::Lagging { index: last },
             // After `Closed` the incarnation has ended, and the calls are sent again in the next.
             Closed | Opened | UnknownSession => return,
         };
+
         self.complete(sequence, resolved, notifications);
     }
 
-    /// Converts a response to this node's own format. `up` returns `None` if there is no way to it.
+    /// Returns the outcome of the call with this sequence number, which the group has applied at `index`.
+    fn outcome_of(&self, number: u64, index: Index, response: MachineResponse) -> CallOutcome {
+        match response {
+            MachineResponse::Applied(reply) => CallOutcome::Applied { index, reply },
+            MachineResponse::Unencodable => CallOutcome::Undecodable { index },
+            MachineResponse::Undecodable => self.undecodable_outcome(number, index),
+            MachineResponse::Skipped(cause) => CallOutcome::skipped(index, cause),
+            MachineResponse::KeyReused => {
+                CallOutcome::KeyRefused { index, error: OnceError::KeyReused }
+            }
+            MachineResponse::KeysFull => CallOutcome::KeyRefused { index, error: OnceError::Full },
+        }
+    }
+
+    /// Returns the outcome of a call that the machine could not decode. This node may have sent it so on
+    /// purpose, to use its sequence number up.
+    fn undecodable_outcome(&self, number: u64, index: Index) -> CallOutcome {
+        let rejected = CallOutcome::Rejected { index };
+        let Some(position) = self.position(number) else { return rejected };
+
+        let outstanding = &self.sent[position];
+        match outstanding.refusal {
+            Some(refusal) => CallOutcome::Refused { index, refusal },
+            None => self.format.outdated(&outstanding.call).unwrap_or(rejected),
+        }
+    }
+
+    /// Converts a response to this node's own format. `up` returns `None` if there is no way to it, and
+    /// `Some(None)` if the response is in that format already.
     pub(crate) fn translate_outcome(
         &self,
         outcome: &mut ApplyOutcome,
@@ -424,11 +481,12 @@ impl<W> CallTable<W> {
             return;
         };
         let MachineResponse::Applied(reply) = response else { return };
+
         let translated = match up() {
             Some(None) => return,
-            Some(Some(up)) => {
-                self.commands(outcome.sequence).and_then(|it| up.reply(it, reply.as_bytes()).ok())
-            }
+            Some(Some(up)) => self
+                .commands(outcome.sequence)
+                .and_then(|commands| up.reply(commands, reply.as_bytes()).ok()),
             None => None,
         };
         *response = translated.map_or(MachineResponse::Unencodable, MachineResponse::Applied);
@@ -443,43 +501,38 @@ impl<W> CallTable<W> {
         notifications: &mut CallNotifications<W>,
     ) {
         let Some(position) = self.position(number) else { return };
-        let passed = match &outcome {
-            CallOutcome::Applied { index, .. }
-            | CallOutcome::Undecodable { index }
-            | CallOutcome::Rejected { index }
-            | CallOutcome::Appended { index }
-            | CallOutcome::Panicked { index, .. }
-            | CallOutcome::Full { index }
-            | CallOutcome::KeyRefused { index, .. }
-            | CallOutcome::Refused { index, .. }
-            | CallOutcome::Lagging { index } => *index,
-            CallOutcome::NotYet(_)
-            | CallOutcome::Outdated(_)
-            | CallOutcome::Offline
-            | CallOutcome::Timeout
-            | CallOutcome::Lost => Index::zero(),
-        };
-        self.lowest += position as u64;
-        self.given = self.given.saturating_sub(position);
-        for held in self.sent.drain(..position) {
-            self.bytes -= held.call.bytes();
-            held.complete(
-                CallOutcome::Lagging { index: passed },
-                notifications,
-                &mut self.kept_outcomes,
-            );
+
+        let index = index_of(&outcome).unwrap_or(Index::zero());
+        for _ in 0..position {
+            if let Some(earlier) = self.pop_sent() {
+                earlier.complete(
+                    CallOutcome::Lagging { index },
+                    notifications,
+                    &mut self.kept_outcomes,
+                );
+            }
         }
-        let Some(held) = self.sent.pop_front() else { return };
-        self.lowest += 1;
-        self.given = self.given.saturating_sub(1);
-        self.bytes -= held.call.bytes();
+
+        let Some(outstanding) = self.pop_sent() else { return };
+
         // Answered calls need no deadline.
-        while self.deadlines.front().is_some_and(|(_, id)| *id <= held.id) {
+        while self.deadlines.front().is_some_and(|(_, id)| *id <= outstanding.id) {
             self.deadlines.pop_front();
         }
-        held.complete(outcome, notifications, &mut self.kept_outcomes);
+
+        outstanding.complete(outcome, notifications, &mut self.kept_outcomes);
     }
 
+    /// Removes the call with the lowest sequence number.
+    fn pop_sent(&mut self) -> Option<OutstandingCall<W>> {
+        let outstanding = self.sent.pop_front()?;
+        self.lowest += 1;
+        self.sent_to_leader = self.sent_to_leader.saturating_sub(1);
+        self.bytes -= outstanding.call.bytes();
+        Some(outstanding)
+    }
+
+    /// Returns the position in `sent` of the call with this sequence number.
     fn position(&self, number: u64) -> Option<usize> {
         let position = usize::try_from(number.checked_sub(self.lowest)?).ok()?;
         (position < self.sent.len()).then_some(position)
@@ -493,30 +546,53 @@ impl<W> CallTable<W> {
         committed: Index,
         notifications: &mut CallNotifications<W>,
     ) {
-        while let Some((_, id)) = self.deadlines.front().copied().filter(|(until, _)| *until <= now)
+        while let Some(&(until, id)) = self.deadlines.front()
+            && until <= now
         {
             self.deadlines.pop_front();
-            let is_over = |caller: &mut WaitingCaller<W>| caller.until <= now;
-            if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
-                let held = &mut self.sent[at];
-                let Some(caller) = held.caller.take_if(is_over) else { continue };
-                let committed = held.committed(committed).filter(|_| caller.kind != Kind::Response);
-                let lagging = committed.map(|index| CallOutcome::Lagging { index });
-                held.kept = lagging.is_none() && !held.is_forgotten;
-                notifications.push((caller.waiter, lagging.unwrap_or(CallOutcome::Timeout)));
-            } else if let Ok(at) = self.unsent.binary_search_by_key(&id, |held| held.id) {
-                let held = &mut self.unsent[at];
-                let Some(caller) = held.caller.take_if(is_over) else { continue };
-                if held.was_sent {
-                    held.kept = !held.is_forgotten;
-                    notifications.push((caller.waiter, CallOutcome::Timeout));
-                } else {
-                    self.bytes -= held.call.bytes();
-                    self.unsent.remove(at);
-                    notifications.push((caller.waiter, CallOutcome::Offline));
-                }
+
+            if let Some(position) = position_of_id(&self.sent, id) {
+                notifications.extend(self.expire_sent(position, now, committed));
+            } else if let Some(position) = position_of_id(&self.unsent, id) {
+                notifications.extend(self.expire_unsent(position, now));
             }
         }
+    }
+
+    /// Returns the outcome for the caller of a call in `sent`, if its deadline has passed.
+    fn expire_sent(
+        &mut self,
+        position: usize,
+        now: Instant,
+        committed: Index,
+    ) -> Option<(W, CallOutcome)> {
+        let outstanding = &mut self.sent[position];
+        let caller = outstanding.take_overdue_caller(now)?;
+
+        if caller.kind != Kind::Response
+            && let Some(index) = outstanding.committed(committed)
+        {
+            outstanding.keeps_outcome = false;
+            return Some((caller.waiter, CallOutcome::Lagging { index }));
+        }
+
+        outstanding.keeps_outcome = !outstanding.is_forgotten;
+        Some((caller.waiter, CallOutcome::Timeout))
+    }
+
+    /// Like [`Self::expire_sent`], for a call in `unsent`. It is removed unless an earlier session has sent it.
+    fn expire_unsent(&mut self, position: usize, now: Instant) -> Option<(W, CallOutcome)> {
+        let outstanding = &mut self.unsent[position];
+        let caller = outstanding.take_overdue_caller(now)?;
+
+        if outstanding.was_sent {
+            outstanding.keeps_outcome = !outstanding.is_forgotten;
+            return Some((caller.waiter, CallOutcome::Timeout));
+        }
+
+        self.bytes -= outstanding.call.bytes();
+        self.unsent.remove(position);
+        Some((caller.waiter, CallOutcome::Offline))
     }
 
     /// Returns the next deadline, if there is one.
@@ -536,11 +612,13 @@ impl<W> CallTable<W> {
         if let Some(outcome) = self.kept_outcomes.remove(&id) {
             return Err(ResumeError::Completed(waiter, outcome));
         }
-        let Some(held) = self.find(id) else { return Err(ResumeError::Unknown(waiter)) };
-        held.caller = Some(WaitingCaller { waiter, kind, until });
-        held.kept = false;
-        held.is_forgotten = false;
+
+        let Some(outstanding) = self.find(id) else { return Err(ResumeError::Unknown(waiter)) };
+        outstanding.caller = Some(WaitingCaller { waiter, kind, until });
+        outstanding.keeps_outcome = false;
+        outstanding.is_forgotten = false;
         self.deadlines.push_back((until, id));
+
         Ok(())
     }
 
@@ -548,26 +626,54 @@ impl<W> CallTable<W> {
     /// before its deadline.
     pub(crate) fn forget(&mut self, id: u64) {
         self.kept_outcomes.remove(&id);
-        if let Some(held) = self.find(id) {
-            held.is_forgotten = true;
-            held.kept = false;
+        if let Some(outstanding) = self.find(id) {
+            outstanding.is_forgotten = true;
+            outstanding.keeps_outcome = false;
         }
     }
 
     fn find(&mut self, id: u64) -> Option<&mut OutstandingCall<W>> {
-        if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
-            return self.sent.get_mut(at);
+        if let Some(position) = position_of_id(&self.sent, id) {
+            return self.sent.get_mut(position);
         }
-        let at = self.unsent.binary_search_by_key(&id, |held| held.id).ok()?;
-        self.unsent.get_mut(at)
+
+        let position = position_of_id(&self.unsent, id)?;
+        self.unsent.get_mut(position)
     }
 
     /// Removes all calls and returns their waiters, when the group ends on this node.
     pub(crate) fn drain(&mut self) -> Vec<W> {
         let ended = std::mem::take(self);
         self.next_id = ended.next_id;
-        let all = ended.sent.into_iter().chain(ended.unsent).filter_map(|held| held.caller);
+
+        let all =
+            ended.sent.into_iter().chain(ended.unsent).filter_map(|outstanding| outstanding.caller);
         all.map(|caller| caller.waiter).collect()
+    }
+}
+
+/// Finds a call in `sent` or in `unsent`, both of which are ordered by id.
+fn position_of_id<W>(calls: &VecDeque<OutstandingCall<W>>, id: u64) -> Option<usize> {
+    calls.binary_search_by_key(&id, |outstanding| outstanding.id).ok()
+}
+
+/// Returns the log index that an outcome names.
+fn index_of(outcome: &CallOutcome) -> Option<Index> {
+    match outcome {
+        CallOutcome::Applied { index, .. }
+        | CallOutcome::Undecodable { index }
+        | CallOutcome::Rejected { index }
+        | CallOutcome::Appended { index }
+        | CallOutcome::Panicked { index, .. }
+        | CallOutcome::Full { index }
+        | CallOutcome::KeyRefused { index, .. }
+        | CallOutcome::Refused { index, .. }
+        | CallOutcome::Lagging { index } => Some(*index),
+        CallOutcome::NotYet(_)
+        | CallOutcome::Outdated(_)
+        | CallOutcome::Offline
+        | CallOutcome::Timeout
+        | CallOutcome::Lost => None,
     }
 }
 

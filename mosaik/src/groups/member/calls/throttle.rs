@@ -26,8 +26,10 @@ impl PanicThrottle {
         if self.paused_until.is_some_and(|until| until + CALM <= now) {
             *self = Self::default();
         }
+
         self.panics = self.panics.saturating_add(1);
         self.cost = took.max(self.cost * 3 / 4);
+
         let pause = match self.panics {
             ..=FREE_PANICS => Duration::ZERO,
             _ => (self.remaining(now) + MIN_PAUSE.max(self.cost * FACTOR)).min(MAX_PAUSE),

@@ -89,7 +89,7 @@ impl Confirmation {
     }
 
     pub(crate) fn unconfirmed(&self) -> Option<UnconfirmedRange> {
-        self.provenance.unconfirmed.filter(|_| !self.is_suspended)
+        if self.is_suspended { None } else { self.provenance.unconfirmed }
     }
 
     pub(crate) fn differs_at(&self) -> Option<Index> {
@@ -98,7 +98,8 @@ impl Confirmation {
 
     /// Returns true if this build is known to have computed another state than the acknowledged one.
     pub(crate) fn differs_by_build(&self) -> bool {
-        self.unconfirmed().is_some_and(|it| it.is_of_other_build && it.differs_at.is_some())
+        self.unconfirmed()
+            .is_some_and(|range| range.is_of_other_build && range.differs_at.is_some())
     }
 
     pub(crate) fn applied(&self) -> Index {
@@ -129,7 +130,11 @@ impl Confirmation {
 
     /// Returns the last command up to which the state is right; `None` if the member is confirmed.
     pub(crate) fn exact_until(&self) -> Option<Index> {
-        (!self.is_confirmed()).then(|| self.unconfirmed().map_or(self.applied, |it| it.after))
+        if self.is_confirmed() {
+            return None;
+        }
+
+        Some(self.unconfirmed().map_or(self.applied, |range| range.after))
     }
 
     fn unconfirm(
@@ -145,6 +150,7 @@ impl Confirmation {
             differs_at: None,
             responses_differ: false,
         });
+
         range.after = range.after.min(after);
         range.until = range.until.max(until);
         range.is_of_other_build |= is_of_other_build;
@@ -158,6 +164,7 @@ impl Confirmation {
         if self.runs_leading_build() {
             return was_exact && std::mem::take(&mut self.has_stopped_in_order);
         }
+
         self.unconfirm(before, last, true);
         was_exact
     }
@@ -176,10 +183,12 @@ impl Confirmation {
         if !self.adopt(LeadingBuild { number, build, after: last }) {
             return false;
         }
+
         // The first leading build has also acknowledged the commands before its entry.
         if before.is_none() && self.matched < last && !self.runs_leading_build() {
             self.unconfirm(self.matched, last, true);
         }
+
         if let Some(StateSource { member, compares_with }) = source {
             self.forget_digests();
             if member == me && self.runs_leading_build() {
@@ -194,9 +203,10 @@ impl Confirmation {
                 self.unconfirm(last, last, false);
             }
         }
+
         // A switch of versions has its own snapshot.
-        let is_change =
-            source.is_some() || before.is_some_and(|it| it.build.version == build.version);
+        let is_change = source.is_some()
+            || before.is_some_and(|previous| previous.build.version == build.version);
         is_change && !last.is_zero() && self.unconfirmed().is_none()
     }
 
@@ -218,7 +228,7 @@ impl Confirmation {
     /// Records that the member's own stored snapshot, whose provenance it has, ends at `index`.
     pub(crate) fn on_resumed(&mut self, index: Index) {
         self.applied = index;
-        self.matched = self.provenance.unconfirmed.map_or(index, |it| it.after);
+        self.matched = self.provenance.unconfirmed.map_or(index, |range| range.after);
     }
 
     /// Records a snapshot from a leader whose state is right up to `exact_until`, or wholly.
@@ -230,6 +240,7 @@ impl Confirmation {
     ) {
         self.forget_digests();
         self.provenance.unconfirmed = None;
+
         if let Some(after) = exact_until.filter(|until| *until < index) {
             self.unconfirm(after, index, true);
         }
@@ -239,13 +250,18 @@ impl Confirmation {
                 self.unconfirm(index, leading.after, true);
             }
         }
+
         self.on_resumed(index);
     }
 
     pub(crate) fn on_repeated(&mut self, after: Index, last: Index) {
-        let untested = self.repeated.filter(|(_, last)| self.matched < *last);
-        self.repeated =
-            Some(untested.map_or((after, last), |it| (it.0.min(after), it.1.max(last))));
+        self.repeated = match self.repeated {
+            // The earlier commands are still untested.
+            Some((known_after, known_last)) if self.matched < known_last => {
+                Some((known_after.min(after), known_last.max(last)))
+            }
+            _ => Some((after, last)),
+        };
     }
 
     fn forget_digests(&mut self) {
@@ -278,11 +294,13 @@ impl Confirmation {
     fn compare(&mut self) {
         let Some((id, agreed)) = self.agreed else { return };
         let Some((own, digest)) = self.own.take_if(|(own, _)| own.id == id) else { return };
+
         // Another build that has computed nothing has the acknowledged state, whatever its `digest` is.
         let is_untouched = own.was_exact && !own.was_confirmed;
         if self.has_unsuitable_digest || is_untouched && digest != agreed {
             return;
         }
+
         if digest.state != agreed.state {
             let after = if own.was_confirmed { self.matched } else { id.index };
             self.unconfirm(after, id.index, !self.runs_leading_build())
@@ -290,6 +308,7 @@ impl Confirmation {
                 .get_or_insert(id.index);
             return;
         }
+
         self.matched = id.index;
         let Some(range) = &mut self.provenance.unconfirmed else { return };
         range.differs_at = None;

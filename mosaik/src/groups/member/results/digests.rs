@@ -29,8 +29,10 @@ impl DigestTable {
             self.0.push_back((id, BTreeMap::new()));
             self.0.len() - 1
         });
+
         let digests = &mut self.0[position].1;
         digests.insert(peer, digest);
+
         let Some(own) = digests.get(&me) else { return Vec::new() };
         let new =
             digests.iter().filter(|(other, _)| **other != me && (peer == me || **other == peer));
@@ -38,7 +40,8 @@ impl DigestTable {
     }
 
     pub(crate) fn get(&self, id: CheckpointId, peer: &PeerId) -> Option<ReplicaDigest> {
-        self.0.iter().find(|(known, _)| *known == id)?.1.get(peer).copied()
+        let (_, digests) = self.0.iter().find(|(known, _)| *known == id)?;
+        digests.get(peer).copied()
     }
 }
 
@@ -53,15 +56,17 @@ pub(crate) fn agreed_digest(
     if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::OverrulesMajority) {
         return Some(own);
     }
+
     let votes = |digest: &ReplicaDigest| {
-        others.iter().flatten().filter(|it| it.state == digest.state).count()
+        others.iter().flatten().filter(|other| other.state == digest.state).count()
     };
     let rival =
-        others.iter().flatten().copied().filter(|it| it.state != own.state).max_by_key(votes);
+        others.iter().flatten().copied().filter(|other| other.state != own.state).max_by_key(votes);
     let against = rival.as_ref().map_or(0, votes);
     if against >= majority(voters) {
         return rival;
     }
-    let expected = others.iter().filter(|it| it.is_none()).count();
+
+    let expected = others.iter().filter(|other| other.is_none()).count();
     (against + expected < majority(voters)).then_some(own)
 }

@@ -26,7 +26,9 @@ pub(crate) struct Build {
 impl Build {
     /// Returns true if it computes the group's results. Another version has declared that it does.
     pub(crate) fn runs(self, leading: Option<LeadingBuild>) -> bool {
-        leading.is_none_or(|it| it.build.id == self.id || it.build.version != self.version)
+        leading.is_none_or(|leading| {
+            leading.build.id == self.id || leading.build.version != self.version
+        })
     }
 }
 

@@ -84,12 +84,12 @@ impl ResultsState {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.leader.is_closed || self.peers.leader.is_some_and(|it| it.leader.is_closed)
+        self.leader.is_closed || self.peers.leader.is_some_and(|claim| claim.leader.is_closed)
     }
 
     /// Returns true while the log may be the only way to the acknowledged state, and must not be purged.
     pub(crate) fn keeps_log(&self) -> bool {
-        self.confirmation.unconfirmed().is_some_and(|it| it.is_of_other_build)
+        self.confirmation.unconfirmed().is_some_and(|range| range.is_of_other_build)
             && (!self.was_led || self.is_closed())
     }
 }
@@ -102,6 +102,7 @@ impl MemberResults {
                 Build { id: SessionId::derive(&&*build_id).0, version: config.format().version }
             }
         };
+
         let confirmation = Confirmation::new(build, Provenance::default());
         let state = watch::Sender::new(ResultsState { confirmation, ..ResultsState::default() });
         Self { build_id, state, relay: LeaderRelay::new(functions) }
@@ -125,11 +126,12 @@ impl MemberResults {
 
     /// Changes the state. Watchers wake for a new claim, a matching checkpoint or a replaced state.
     pub(crate) fn update<R>(&self, change: impl FnOnce(&mut ResultsState) -> R) -> R {
+        let watched = |state: &ResultsState| {
+            (state.claim(), state.confirmation.matched(), state.confirmation.replacements())
+        };
+
         let mut output = None;
         self.state.send_if_modified(|state| {
-            let watched = |it: &ResultsState| {
-                (it.claim(), it.confirmation.matched(), it.confirmation.replacements())
-            };
             let before = watched(state);
             output = Some(change(state));
             before != watched(state)
@@ -163,10 +165,15 @@ impl MemberResults {
         ) {
             return true;
         }
-        self.read(|it| is_met(&it.confirmation) && !it.shows_unconfirmed && !it.is_stopping)
+
+        self.read(|state| {
+            is_met(&state.confirmation) && !state.shows_unconfirmed && !state.is_stopping
+        })
     }
 
     pub(crate) fn report(&self) -> ResultsReport {
-        self.read(|it| it.findings.report(&self.build_id, &it.confirmation, it.is_closed()))
+        self.read(|state| {
+            state.findings.report(&self.build_id, &state.confirmation, state.is_closed())
+        })
     }
 }

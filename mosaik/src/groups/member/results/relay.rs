@@ -51,6 +51,7 @@ impl LeaderRelay {
                 config.zone,
             )
         });
+
         let mut callers = self.callers.lock();
         let caller =
             callers.entry(id).or_insert_with(|| Arc::new(members.caller::<Req, Res, ()>(id)));

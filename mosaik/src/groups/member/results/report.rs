@@ -95,39 +95,43 @@ impl Findings {
             differs_at: state
                 .differs_at()
                 .or(self.differing.values().min().copied())
-                .map(|it| it.0),
+                .map(|index| index.0),
             loads: self.loads,
             recomputed: self.recomputed,
             is_closed,
-            problem: is_closed.then(|| CLOSED.into()).or_else(|| self.problem(state)),
+            problem: if is_closed { Some(CLOSED.into()) } else { self.problem(state) },
         }
     }
 
     fn problem(&self, state: &Confirmation) -> Option<String> {
-        let differs_at =
-            state.unconfirmed().filter(|it| !it.is_of_other_build).and(state.differs_at());
-        Some(if let Some(excess) = &self.excess {
-            excess.clone()
-        } else if state.has_unsuitable_digest {
-            UNSUITABLE_DIGEST.into()
-        } else if self.streak > 1
-            && (differs_at.is_some() || self.has_loaded_lately(Instant::now()))
-        {
-            format!(
+        if let Some(excess) = &self.excess {
+            return Some(excess.clone());
+        }
+        if state.has_unsuitable_digest {
+            return Some(UNSUITABLE_DIGEST.into());
+        }
+
+        let differs_at = match state.unconfirmed() {
+            Some(range) if !range.is_of_other_build => state.differs_at(),
+            _ => None,
+        };
+        if self.streak > 1 && (differs_at.is_some() || self.has_loaded_lately(Instant::now())) {
+            return Some(format!(
                 "differs from the leader's state again after each load ({} times); {NOT_DETERMINISTIC}",
                 self.streak
-            )
-        } else if let Some(index) = differs_at {
-            format!(
+            ));
+        }
+        if let Some(index) = differs_at {
+            return Some(format!(
                 "differs from the agreed state after command {index}, and loads it; {NOT_DETERMINISTIC}"
-            )
-        } else {
-            let (peer, index) = self.differing.first_key_value()?;
-            format!(
-                "differs from {} after command {index}; it is cured once no member runs an earlier \
-                release of mosaik",
-                peer.fmt_short()
-            )
-        })
+            ));
+        }
+
+        let (peer, index) = self.differing.first_key_value()?;
+        Some(format!(
+            "differs from {} after command {index}; it is cured once no member runs an earlier \
+             release of mosaik",
+            peer.fmt_short()
+        ))
     }
 }

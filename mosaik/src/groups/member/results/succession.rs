@@ -41,10 +41,15 @@ impl SuccessionView {
     /// Returns the build that has a majority of the voters, unless it leads.
     pub(crate) fn challenger(&self) -> Option<Build> {
         let builds = || {
-            self.others.iter().map(|it| it.claim.build).chain(self.votes.then_some(self.own.build))
+            self.others
+                .iter()
+                .map(|voter| voter.claim.build)
+                .chain(self.votes.then_some(self.own.build))
         };
-        let has_majority =
-            |build: &Build| builds().filter(|it| it == build).count() >= majority(self.voters);
+        let has_majority = |build: &Build| {
+            builds().filter(|other| other == build).count() >= majority(self.voters)
+        };
+
         builds().filter(|build| !build.runs(self.own.leading)).find(has_majority)
     }
 
@@ -53,8 +58,8 @@ impl SuccessionView {
         let eligible = self
             .others
             .iter()
-            .filter(|it| it.is_eligible && it.is_willing && it.claim.build == build);
-        eligible.max_by_key(|it| self.rank(&it.claim)).map(|it| it.member)
+            .filter(|voter| voter.is_eligible && voter.is_willing && voter.claim.build == build);
+        eligible.max_by_key(|voter| self.rank(&voter.claim)).map(|voter| voter.member)
     }
 
     pub(crate) fn has_all_voters(&self) -> bool {
@@ -62,7 +67,7 @@ impl SuccessionView {
     }
 
     fn responding(&self) -> impl Iterator<Item = &VoterResults> {
-        self.others.iter().filter(|it| it.may_respond)
+        self.others.iter().filter(|voter| voter.may_respond)
     }
 
     /// Orders members by how much of the acknowledged state they have.
@@ -77,14 +82,17 @@ impl SuccessionView {
         if own.is_exact && self.challenger() == Some(own.build) {
             return Succession::Lead;
         }
-        let best = self.responding().max_by_key(|it| (self.rank(&it.claim), it.is_eligible));
-        if let Some(best) = best.filter(|it| self.rank(&it.claim) > self.rank(own)) {
+
+        let best =
+            self.responding().max_by_key(|voter| (self.rank(&voter.claim), voter.is_eligible));
+        if let Some(best) = best.filter(|voter| self.rank(&voter.claim) > self.rank(own)) {
             return Succession::Transfer(best.member);
         }
+
         // The commands after the latest snapshot of an orderly stop have had no response.
-        let mut claims = self.responding().map(|it| &it.claim).chain([own]);
+        let mut claims = self.responding().map(|voter| &voter.claim).chain([own]);
         let is_unacknowledged =
-            !own.differs && self.has_all_voters() && claims.all(|it| it.has_stopped_in_order);
+            !own.differs && self.has_all_voters() && claims.all(|claim| claim.has_stopped_in_order);
         if own.is_exact || is_unacknowledged { Succession::Lead } else { Succession::Recompute }
     }
 }

@@ -34,13 +34,14 @@ impl MemberWriter {
 
         let catalog = self.0.discovery().catalog();
         let before = self.0.bonds.borrow().clone();
-        let kept =
-            |bond: &BondHandle| before.iter().find(|it| it.bond.id() == bond.id())?.entry.clone();
-        let bonded = |bond: BondHandle| {
-            let entry = catalog.get_signed(&bond.peer()).cloned();
-            BondedPeer { entry: entry.or_else(|| kept(&bond)), bond }
+        let kept_record = |bond: &BondHandle| {
+            before.iter().find(|known| known.bond.id() == bond.id())?.entry.clone()
         };
-        self.0.bonds.send_replace(Arc::new(bonds.into_iter().map(bonded).collect()));
+        let bonded = bonds.into_iter().map(|bond| {
+            let entry = catalog.get_signed(&bond.peer()).cloned();
+            BondedPeer { entry: entry.or_else(|| kept_record(&bond)), bond }
+        });
+        self.0.bonds.send_replace(Arc::new(bonded.collect()));
     }
 
     pub(crate) fn set_node(&self, node: Option<Arc<RaftNode>>) {
@@ -51,6 +52,7 @@ impl MemberWriter {
     pub(crate) fn set_leader_status(&self, now: LeaderStatus) {
         let before = self.0.leader_status.send_replace(now);
         self.0.counts.record_status_change(&before, &now);
+
         if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
             self.0.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
         }

@@ -66,7 +66,7 @@ impl TimeEstimate {
     /// resumed at an earlier time. This member would end its leases early if it led with its own.
     pub(super) fn follow(&mut self, term: Term, time: Duration, now: Instant) {
         if time > self.logged && std::mem::replace(&mut self.followed, term) != term {
-            let is_near = self.running(now).is_some_and(|it| it <= time + MAX_STANDSTILL);
+            let is_near = self.running(now).is_some_and(|running| running <= time + MAX_STANDSTILL);
             self.anchor = is_near.then_some((time, now));
         }
     }
@@ -76,6 +76,7 @@ impl TimeEstimate {
         if std::mem::replace(&mut self.logged, time) >= time {
             return;
         }
+
         self.anchor = match self.anchor {
             // The entry may have been delayed.
             Some((base, at)) if time > base => {
@@ -132,6 +133,7 @@ impl TimeEstimate {
             let earliest = clocks.known.first().map_or(Duration::ZERO, |clock| clock.time);
             return clocks.nearest(earliest).max(self.logged);
         };
+
         let running = base + (now - at);
         let slew = (now - at) / SLEW;
         match clocks.nearest(running) {

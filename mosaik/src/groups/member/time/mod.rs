@@ -50,6 +50,7 @@ impl TimeReport {
             let seconds = (clock.time.as_secs_f64() - agreed.as_secs_f64()).round() as i64;
             (clock.time.abs_diff(agreed) > MAX_STANDSTILL).then_some((clock.peer, seconds))
         };
+
         let ahead = (time > agreed + MAX_SLEWED).then(|| (time - agreed).as_secs());
         let report = Self { skewed: clocks.known.iter().filter_map(skew).collect(), ahead };
         (report != Self::default()).then_some(report)
@@ -57,7 +58,12 @@ impl TimeReport {
 
     /// Returns the largest of the differences, in seconds.
     pub(crate) fn largest(&self) -> u64 {
-        self.skewed.values().map(|it| it.unsigned_abs()).chain(self.ahead).max().unwrap_or(0)
+        self.skewed
+            .values()
+            .map(|seconds| seconds.unsigned_abs())
+            .chain(self.ahead)
+            .max()
+            .unwrap_or(0)
     }
 
     fn log(&self, core: &MemberState) {
@@ -102,12 +108,14 @@ impl GroupClock {
         let mut estimate = self.estimate.lock();
         let time = Duration::from_micros(time_us);
         let now = Instant::now();
+
         if let Some(term) = followed {
             if is_recent {
                 estimate.watch_jump(term, time, now);
             }
             estimate.follow(term, time, now);
         }
+
         estimate.on_applied(time, is_recent, now);
         self.ahead_us.store(ahead_us, Relaxed);
     }
@@ -123,6 +131,7 @@ impl GroupClock {
 
     pub(crate) fn now_us(&self, core: &MemberState) -> u64 {
         let (time, clocks) = self.read(core);
+
         if let Some(report) = clocks.and_then(|clocks| TimeReport::new(&clocks, time)) {
             let mut warned_at = self.warned_at.lock();
             if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
@@ -130,6 +139,7 @@ impl GroupClock {
                 report.log(core);
             }
         }
+
         micros(time)
     }
 
@@ -142,41 +152,52 @@ impl GroupClock {
     /// Returns the time and, on the leader, the members' clocks.
     pub(crate) fn read(&self, core: &MemberState) -> (Duration, Option<MemberClocks>) {
         let bonds = core.bonds().borrow().clone();
-        let bonds = || bonds.iter().map(|it| &it.bond).filter(|it| !it.is_observer());
-        let (leads, unknown) = core.node().map_or((false, 0), |node| {
-            let view = node.current_view();
-            let others = view.members.voters.iter().filter(|it| !it.is_of(&core.local()));
-            let unbonded = others.filter(|voter| !bonds().any(|it| voter.is_of(&it.peer())));
-            (view.role == Role::Leader, unbonded.count())
-        });
+        let writers = || bonds.iter().map(|bonded| &bonded.bond).filter(|bond| !bond.is_observer());
+
+        let (leads, unbonded) = match core.node() {
+            Some(node) => {
+                let view = node.current_view();
+                let others = view.members.voters.iter().filter(|voter| !voter.is_of(&core.local()));
+                let unbonded =
+                    others.filter(|voter| !writers().any(|bond| voter.is_of(&bond.peer()))).count();
+                (view.role == Role::Leader, unbonded)
+            }
+            None => (false, 0),
+        };
         // A member that has gone on alone may have had the one wrong clock.
-        let unknown =
-            unknown + usize::from(self.is_reformed.load(Relaxed) && bonds().next().is_none());
+        let is_alone = self.is_reformed.load(Relaxed) && writers().next().is_none();
+        let unknown = unbonded + usize::from(is_alone);
+
         let mut estimate = self.estimate.lock();
         // In this order, a pause between the two cannot set the time back.
         let now = Instant::now();
         let own = core.discovery().date().timestamp_micros();
         let own = Duration::from_micros(u64::try_from(own).unwrap_or(0));
+
         // An older member gives no readings, and counts as agreeing with this one.
-        let readings = bonds().map(|it| (it.peer(), it.clock())).chain([(core.local(), None)]);
+        let readings =
+            writers().map(|bond| (bond.peer(), bond.clock())).chain([(core.local(), None)]);
         let known = readings.map(|(peer, reading)| MemberClock {
             peer,
-            time: reading.map_or(own, |it| it.nearest(own, now))
+            time: reading.map_or(own, |reading| reading.nearest(own, now))
                 + Duration::from_micros(self.ahead_us()),
-            is_steady: reading.is_none_or(|it| it.is_steady(now)),
+            is_steady: reading.is_none_or(|reading| reading.is_steady(now)),
         });
         let clocks = MemberClocks::new(known.collect(), unknown);
+
         // Only a leader's readings are renewed, by its heartbeats.
         if !leads {
             return (estimate.read(&clocks, now), None);
         }
+
         let running = estimate.running(now);
         let time = estimate.advance(&clocks, now);
-        if let Some(jump) = running.map(|it| time.saturating_sub(it)).filter(|it| *it > MAX_SLEWED)
-        {
+        let jump = running.map_or(Duration::ZERO, |running| time.saturating_sub(running));
+        if jump > MAX_SLEWED {
             let config = core.config();
             tracing::warn!(group = %config.id.fmt_short(), seconds = jump.as_secs(), "{} follows a jump of most of its clocks, and all that was due by then expires", config.title.name);
         }
+
         (time, Some(clocks))
     }
 }
