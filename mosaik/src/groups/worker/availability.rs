@@ -45,7 +45,7 @@ pub(super) struct Availability<'a> {
 impl Availability<'_> {
     /// Publishes the state that the application sees, and emits events for its changes.
     pub(super) fn publish_status(&self) {
-        let now = self.active.map_or_else(LeaderStatus::default, |it| self.status(it));
+        let now = self.active.map_or_else(LeaderStatus::default, |active| self.status(active));
         self.cx.writer.set_leader_status(now);
     }
 
@@ -54,9 +54,13 @@ impl Availability<'_> {
         let is_twin = self.is_twin(active);
         let view = active.view();
         let flags = active.flags();
-        let leader = view.leader.and_then(|leader| self.cx.core.peer_of(&leader));
+
         // A leader without contact to a quorum does not report itself as leader.
-        let leader = leader.filter(|_| in_touch || view.role != Role::Leader);
+        let leader = match view.leader {
+            Some(leader) if in_touch || view.role != Role::Leader => self.cx.core.peer_of(&leader),
+            _ => None,
+        };
+
         let allowed = flags.takes_commands()
             && !self.tickets_expired
             && !is_twin
@@ -68,6 +72,7 @@ impl Availability<'_> {
         let is_serving = in_touch && leader.is_some() && allowed && !active.is_behind(self.peers);
         let online = is_serving && !flags.outdated;
         let is_upgraded = online && self.cx.core.formats().is_upgraded();
+
         let founded_ms = active.id().founded_ms();
         LeaderStatus { leader, term: view.term, founded_ms, online, is_serving, is_upgraded }
     }
@@ -86,13 +91,14 @@ impl Availability<'_> {
         let mut unready = match self.active {
             Some(active) if is_online && is_awaited => self
                 .waiting_reason(active, is_new)
-                .map(|it| Unready::Waiting(format!("{name} {it}"))),
+                .map(|reason| Unready::Waiting(format!("{name} {reason}"))),
             _ if is_online => None,
             _ if conflict.is_some_and(KeyConflict::lacks_majority) => {
                 Some(Unready::OutdatedKey(self.outdated_key_reason()))
             }
             _ => self.offline_reason(outage),
         };
+
         if let Some(Unready::Waiting(reason)) = &mut unready
             && let Some(peer) = conflict.and_then(|conflict| conflict.peer)
         {
@@ -101,6 +107,7 @@ impl Availability<'_> {
                 ". But {peer} runs it under another key, so this may last until you restart the outdated one of the two with the current --rotated-keys"
             );
         }
+
         health.set(unready);
 
         is_awaited && is_new && self.cx.core.unready().is_some()
@@ -111,7 +118,8 @@ impl Availability<'_> {
             return reason.to_owned();
         }
 
-        let (name, node) = (self.cx.name(), self.cx.core.local().fmt_short());
+        let name = self.cx.name();
+        let node = self.cx.core.local().fmt_short();
         format!(
             "{name} has missed a rotation of keys; restart this node with the current --rotated-keys. If it may hold the only copy, first run `mosaik backup` with `--local --node {node}` and the old key"
         )
@@ -120,12 +128,14 @@ impl Availability<'_> {
     /// Returns what a member that is online lacks before another node may stop.
     fn waiting_reason(&self, active: &ActiveIncarnation, is_new: bool) -> Option<&'static str> {
         let node = active.node();
+
         let mut statuses = self.peers.statuses().values();
         let is_unreached =
             |peer: &PeerId| *peer != self.cx.core.local() && !self.peers.refusals().contains(peer);
         if is_new && statuses.len() == 0 && self.peers.candidates().iter().any(is_unreached) {
             return Some("has not reached its other members yet");
         }
+
         let is_refusing = |peer: &PeerId| self.cx.bonds.was_refused_by(peer);
         if statuses.len() == 0
             && active.is_founder()
@@ -135,12 +145,16 @@ impl Availability<'_> {
                 "runs apart from its other members: rotated keys differ, or one side lacks the other's tickets",
             );
         }
-        if statuses.any(|it| it.leading && it.open && it.incarnation != Some(node.incarnation())) {
+
+        if statuses.any(|status| {
+            status.leading && status.open && status.incarnation != Some(node.incarnation())
+        }) {
             return Some("has two incarnations, which have not merged yet");
         }
         if self.awaits_handover {
             return Some("waits for the handover to this node's build");
         }
+
         let members = active.view().committed.clone();
         let votes = !members.joint && members.voters.contains(&node.me());
         if votes
@@ -149,7 +163,8 @@ impl Availability<'_> {
         {
             return Some("has fewer voters than this node's quorum; start more members first");
         }
-        let bonded = members.voters.iter().filter(|it| self.cx.is_bonded(it)).count();
+
+        let bonded = members.voters.iter().filter(|voter| self.cx.is_bonded(voter)).count();
         let wanted =
             wanted_voters(members.voters.len().max(bonded + 1), self.cx.config().max_voters());
         let is_needed = members.joint || bonded < wanted;
@@ -169,11 +184,14 @@ impl Availability<'_> {
         if self.cx.core.results().read(ResultsState::is_closed) {
             return Some(Unready::Waiting(format!("{name} {CLOSED}")));
         }
+
         let has_leader = self.peers.statuses().values().any(|status| status.leading);
         let is_twin = self.active.is_some_and(|active| self.is_twin(active));
         let refusals = self.peers.refusals();
         let candidates = self.peers.candidates();
-        if let Some(refusal) = refusals.describe(candidates).filter(|_| !has_leader || is_twin) {
+        if (!has_leader || is_twin)
+            && let Some(refusal) = refusals.describe(candidates)
+        {
             // A writer with an empty disk has nothing to migrate.
             let is_member = self.active.is_some() && !is_twin;
             if (is_member || self.cx.core.is_observer())
@@ -181,17 +199,20 @@ impl Availability<'_> {
             {
                 return None;
             }
+
             let refusal = format!("{name} {refusal}");
             // A member that has merely lost its quorum or its writers fits its group.
             let fits = is_member || !is_twin && self.was_member;
             return Some(if fits { Unready::Waiting(refusal) } else { Unready::Refused(refusal) });
         }
+
         let is_refused = candidates.iter().any(|peer| self.cx.bonds.was_refused_by(peer))
             && self.peers.statuses().is_empty()
             && !self.cx.core.is_observer();
         let refusal = format!(
             "{name} is refused by its other members: rotated keys differ, or one side lacks the other's tickets"
         );
+
         Some(Unready::Waiting(match outage {
             // A member that is leaving refuses bonds too.
             Some(outage) if is_refused => {
@@ -199,9 +220,9 @@ impl Availability<'_> {
             }
             Some(outage) => outage,
             None if is_refused => refusal,
-            None if self
-                .active
-                .is_some_and(|it| it.flags().open && self.missing_voters(&it.view()).is_some()) =>
+            None if self.active.is_some_and(|active| {
+                active.flags().open && self.missing_voters(&active.view()).is_some()
+            }) =>
             {
                 format!("{name} has fewer voters than this node's quorum; start more members")
             }
@@ -227,12 +248,14 @@ impl Availability<'_> {
         if self.tickets_expired {
             return None;
         }
+
         let lost_quorum = self.active.and_then(|active| self.lost_quorum(active));
-        if self.active.is_some_and(|it| !it.view().members.voters.is_empty()) {
+        if self.active.is_some_and(|active| !active.view().members.voters.is_empty()) {
             return lost_quorum.or_else(|| self.missing_voters(&self.active?.view()));
         }
+
         let view = OutsiderView {
-            awaits_leader: self.active.is_some_and(|it| it.view().term.is_zero()),
+            awaits_leader: self.active.is_some_and(|active| active.view().term.is_zero()),
             is_observer: self.cx.core.is_observer(),
             strict: spec::strict(self.cx.config()),
             founding_quorum: formation.founding_quorum(),
@@ -242,8 +265,10 @@ impl Availability<'_> {
 
     /// Returns an outage if a group on disk has resumed with a higher strict quorum than it has voters.
     fn missing_voters(&self, view: &RaftView) -> Option<Outage> {
-        let needed = spec::strict(self.cx.config())
-            .filter(|_| self.has_log_on_disk && !self.peers.has_other_quorum())?;
+        let needed = spec::strict(self.cx.config())?;
+        if !self.has_log_on_disk || self.peers.has_other_quorum() {
+            return None;
+        }
 
         // A group that was recovered by hand serves with the voters that it has, until its quorum is raised.
         let active = self.active?;
@@ -264,6 +289,7 @@ impl Availability<'_> {
         if flags.dissolved || flags.yielded_to.is_some() {
             return None;
         }
+
         let me = active.node().me();
         let configs = active.view().members.configs.clone();
         configs.iter().find_map(|voters| {
@@ -283,7 +309,8 @@ mod tests {
 
     #[test]
     fn strict_group_reports_missing_and_disagreeing_founders() {
-        let (mut peers, now) = (KnownPeers::default(), Instant::now());
+        let mut peers = KnownPeers::default();
+        let now = Instant::now();
         let view = OutsiderView { strict: Some(3), ..OutsiderView::default() };
         peers.on_status(peer(1), status(1, None));
         assert_eq!(outside_incarnation(&peers.summary(now), OutsiderView::default()), None);
@@ -299,8 +326,9 @@ mod tests {
 
     #[test]
     fn recent_lack_of_capacity_takes_precedence_over_a_lost_quorum() {
-        let (mut peers, now, view) =
-            (KnownPeers::default(), Instant::now(), OutsiderView::default());
+        let mut peers = KnownPeers::default();
+        let now = Instant::now();
+        let view = OutsiderView::default();
         peers.on_status(peer(1), status(1, Some(incarnation(1))));
         peers.on_no_capacity(peer(2), now);
         assert_eq!(

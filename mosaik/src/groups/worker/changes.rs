@@ -157,6 +157,7 @@ impl MembershipChanges {
     pub(super) fn start(&mut self, cx: &WorkerContext, node: RaftNode, action: Action) {
         self.changing = true;
         let reports = cx.reports.clone();
+
         cx.core.tasks().spawn("groups.change", async move {
             let before = node.view().borrow().members.clone();
             let outcome = execute(&node, &action, &before).await;
@@ -165,6 +166,7 @@ impl MembershipChanges {
                 let is_seen = |view: &RaftView| !view.changing || view.role != Role::Leader;
                 drop(node.view().wait_for(is_seen).await);
             }
+
             let result = MembershipChangeResult { action, before, outcome };
             // Fails only if the worker has ended.
             let _ = reports.send(WorkerTaskReport::Changed(Box::new(result))).await;
@@ -178,6 +180,7 @@ impl MembershipChanges {
     ) -> Option<(Action, ChangeError)> {
         let MembershipChangeResult { action, before, outcome } = result;
         self.changing = false;
+
         if outcome.is_ok() {
             self.reasons.extend(reasons(&action, &before));
         }
@@ -197,28 +200,33 @@ impl MembershipChanges {
         let now = if leads { &view.members } else { &view.committed };
         let is_stable = !leads || !view.changing && is_established;
         let is_whole = !now.joint && !now.voters.is_empty();
-        let is_reported = self.reported.as_ref().is_some_and(|it| it.at == now.at);
+        let is_reported = self.reported.as_ref().is_some_and(|reported| reported.at == now.at);
         if self.changing || !is_stable || !is_whole || is_reported {
             return Vec::new();
         }
+
         let reasons = std::mem::take(&mut self.reasons);
         // The first membership that a member sees, and changes during founding, are not reported.
-        let Some(before) = self.reported.replace(now.clone()).filter(|_| is_open) else {
-            return Vec::new();
+        let before = match self.reported.replace(now.clone()) {
+            Some(before) if is_open => before,
+            _ => return Vec::new(),
         };
+
         // A change that an earlier leader began has no known reason.
         let unfinished = leads.then_some(MembershipReason::Unfinished);
-        let report = |(member, change): (MemberId, MemberRoleChange)| {
-            let peer = member.peer()?;
-            let reason = reasons.get(&member).copied().or(unfinished)?;
+        let mut reports = Vec::new();
+        for (member, change) in difference(&before, now) {
+            let Some(peer) = member.peer() else { continue };
+            let Some(reason) = reasons.get(&member).copied().or(unfinished) else { continue };
+
             match change {
-                MemberRoleChange::LearnerAdded => self.joining.remove(&member),
-                MemberRoleChange::MemberRemoved => self.leaving.remove(&member),
-                MemberRoleChange::VoterAdded | MemberRoleChange::VoterRemoved => false,
-            };
-            Some(MemberChangeReport { change, member, peer, reason })
-        };
-        difference(&before, now).into_iter().filter_map(report).collect()
+                MemberRoleChange::LearnerAdded => _ = self.joining.remove(&member),
+                MemberRoleChange::MemberRemoved => _ = self.leaving.remove(&member),
+                MemberRoleChange::VoterAdded | MemberRoleChange::VoterRemoved => {}
+            }
+            reports.push(MemberChangeReport { change, member, peer, reason });
+        }
+        reports
     }
 
     pub(super) fn warn_of_slow_members(&mut self, cx: &WorkerContext, node: &RaftNode) {
@@ -256,6 +264,7 @@ fn difference(
         |members: &MembershipConfig| -> BTreeSet<MemberId> { &members.voters | &members.learners };
     let all_before = all(before);
     let all_now = all(now);
+
     let mut changes = Vec::new();
     let mut add = |members: BTreeSet<MemberId>, change| {
         changes.extend(members.into_iter().map(|member| (member, change)));
@@ -347,7 +356,8 @@ mod tests {
 
     #[test]
     fn voters_other_than_the_subjects_change_as_replacements() {
-        let (voters, subjects) = (set(&[1, 2, 4]), set(&[3]));
+        let voters = set(&[1, 2, 4]);
+        let subjects = set(&[3]);
         let reason = Reason::Silent;
         let action = Action::SetVoters { voters, retain: false, subjects, reason };
         let reasons = reasons(&action, &members(&[1, 2, 3], &[4]));
@@ -380,8 +390,10 @@ mod tests {
                 members,
                 ..RaftView::default()
             };
-            let (mut changes, before) = (changes(), membership(1, &[1], &[]));
+            let mut changes = changes();
+            let before = membership(1, &[1], &[]);
             assert_eq!(changes.take_reports(&view(before.clone()), true, true), []);
+
             let after = view(membership(2, &[1], &[2]));
             if is_initiator {
                 changes.changing = true;
@@ -390,10 +402,12 @@ mod tests {
                     Action::AddLearner { member: member(2), reason: Reason::JoinRequested };
                 changes.finish(MembershipChangeResult { action, before, outcome: Ok(()) });
             }
+
             let reports = changes.take_reports(&after, true, true);
             assert_eq!(changes.take_reports(&after, true, true), []);
             reports.iter().map(|report| report.reason).collect::<Vec<_>>()
         };
+
         assert_eq!(reported(Role::Leader, true), [MembershipReason::Joined]);
         assert_eq!(reported(Role::Leader, false), [MembershipReason::Unfinished]);
         assert_eq!(reported(Role::Follower, true), [MembershipReason::Joined]);

@@ -45,6 +45,7 @@ impl DeadPeerTracker {
             if self.start_times.len() >= MAX_DEAD && !self.start_times.contains_key(&peer) {
                 break;
             }
+
             self.start_times.insert(peer, start);
             is_new = true;
         }
@@ -59,7 +60,7 @@ impl DeadPeerTracker {
     /// peer's record.
     pub(super) fn still_dead(&self, start_of: impl Fn(&PeerId) -> Option<u64>) -> BTreeSet<PeerId> {
         let is_dead =
-            |(peer, died): &(&PeerId, &u64)| start_of(peer).is_some_and(|it| it <= **died);
+            |(peer, died): &(&PeerId, &u64)| start_of(peer).is_some_and(|start| start <= **died);
         self.start_times.iter().filter(is_dead).map(|(peer, _)| *peer).collect()
     }
 
@@ -69,6 +70,7 @@ impl DeadPeerTracker {
         if missing.is_empty() || missing == self.probed && !is_due {
             return false;
         }
+
         self.probed = missing.to_vec();
         self.next_probe = Some(now + PROBE_INTERVAL);
         true
@@ -109,7 +111,8 @@ mod tests {
 
     #[test]
     fn same_peers_are_probed_once_an_interval() {
-        let (mut dead, now) = (DeadPeerTracker::default(), Instant::now());
+        let mut dead = DeadPeerTracker::default();
+        let now = Instant::now();
         assert!(!dead.begin_probe(&[], now));
         assert!(dead.begin_probe(&[peer(1)], now) && !dead.begin_probe(&[peer(1)], now));
         assert!(dead.begin_probe(&[peer(2)], now));

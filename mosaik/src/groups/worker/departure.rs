@@ -163,6 +163,7 @@ impl MemberDeparture {
         if is_new {
             self.acknowledged.clear();
         }
+
         let is_due = is_new || self.announced.is_some_and(|(_, at)| now >= at + self.lease / 2);
         if is_due {
             self.announced = Some((led, now));
@@ -180,6 +181,7 @@ impl MemberDeparture {
         if view.is_in_touch {
             self.in_touch_at = now;
         }
+
         let majority = majority(view.voters);
         let votes = matches!(view.role, DepartingRole::Leader | DepartingRole::Voter);
         let is_stalled = now >= self.in_touch_at + self.lease * PATIENCE;
@@ -190,11 +192,13 @@ impl MemberDeparture {
         if self.is_removed {
             return false;
         }
+
         // Of voters that leave together, the last must know that it is the last.
         let is_unacknowledged = view.notifies_all && self.acknowledged.len() < view.staying_voters;
         if is_unacknowledged && now < self.started_at + self.lease / 2 {
             return true;
         }
+
         let has_quorum = view.bonded_voters + usize::from(votes) >= majority;
         // An elastic group without its quorum reforms for the handover.
         if view.has_only_copy && view.spares > 0 && (has_quorum || view.strict.is_none()) {
@@ -203,12 +207,14 @@ impl MemberDeparture {
         if !has_quorum || is_stalled {
             return false;
         }
+
         // A strict group removes none of its last n voters, unless a spare replaces it.
         let is_kept = view.strict.is_some_and(|n| view.voters <= n) && view.spares == 0;
         let goes_on = match is_kept {
             true => view.staying_voters >= majority,
             false => view.staying_voters + view.spares > 0,
         };
+
         match view.role {
             DepartingRole::Leader => goes_on,
             DepartingRole::Voter if is_kept => {
@@ -241,7 +247,8 @@ mod tests {
 
     #[test]
     fn voter_waits_for_its_removal_unless_a_strict_group_keeps_it() {
-        let (now, elastic) = (Instant::now(), follower_of_three());
+        let now = Instant::now();
+        let elastic = follower_of_three();
         let strict = DepartureView { strict: Some(3), ..elastic };
         let mut departure = MemberDeparture::new(true, now, LEASE, now);
         assert!(departure.is_needed(&strict, now));
@@ -266,7 +273,8 @@ mod tests {
 
     #[test]
     fn acknowledgement_suffices_except_for_one_of_two_voters_on_disk() {
-        let (now, three) = (Instant::now(), follower_of_three());
+        let now = Instant::now();
+        let three = follower_of_three();
         let two = DepartureView { voters: 2, ..three };
         let mut departure = MemberDeparture::new(true, now, LEASE, now);
         assert!(!departure.is_known(&three, true));

@@ -64,7 +64,10 @@ impl Worker {
         self.formation.set_veto(veto);
 
         self.formation.set_rival_types(upgrades::rival_types(&self.cx, &self.peers));
-        if let Some(active) = self.raft.active().filter(|_| !matches!(input, Input::Raft(_))) {
+
+        if !matches!(input, Input::Raft(_))
+            && let Some(active) = self.raft.active()
+        {
             self.step(Input::Raft(active.formation_view())).await;
         }
         self.step(input).await;
@@ -115,7 +118,10 @@ impl Worker {
                     if self.departure.as_ref().is_some_and(MemberDeparture::is_for_good) =>
                 {
                     // The member stops next, and must not join again.
-                    return self.departure.iter_mut().for_each(MemberDeparture::on_removed);
+                    if let Some(departure) = &mut self.departure {
+                        departure.on_removed();
+                    }
+                    return;
                 }
                 Effect::Discard { reason, retain, .. } => {
                     Some(self.leave_incarnation(reason, retain).await)
@@ -139,6 +145,7 @@ impl Worker {
                     None
                 }
             };
+
             if let Some(input) = input {
                 effects.extend(self.formation.on(input, Instant::now()));
             }
@@ -156,6 +163,7 @@ impl Worker {
             true => (LogStart::Founded, upgrades::found_log(&self.cx, &self.peers)),
             false => (LogStart::Joined, upgrades::join_log(&self.cx, &self.peers, incarnation)),
         };
+
         match format {
             Ok(true) => self.start(incarnation, timing, start).await,
             Ok(false) => {
@@ -174,9 +182,11 @@ impl Worker {
         else {
             return Some(self.discard(DiscardReason::Failed).await);
         };
+
         self.upgrades.on_reformed(&self.cx);
         self.notes.on_reformed(&self.cx, incarnation);
-        if let Some(after) = self.cx.core.results().read(|it| it.confirmation.exact_until()) {
+
+        if let Some(after) = self.cx.core.results().read(|state| state.confirmation.exact_until()) {
             report_recomputed(
                 &self.cx.core,
                 after,
@@ -184,6 +194,7 @@ impl Worker {
                 "it has reformed from a member that was not confirmed",
             );
         }
+
         self.sessions.continue_in(incarnation);
         self.start(incarnation, timing, LogStart::Reformed(Some(Box::new(initial)))).await
     }
@@ -200,6 +211,7 @@ impl Worker {
         if let Some(reason) = self.handover.take_deferred_left() {
             self.cx.core.emit(GroupEvent::Left { reason });
         }
+
         let started = async {
             let me = self.formation.me();
             let is_retained = self.handover.is_retaining();
@@ -220,6 +232,7 @@ impl Worker {
                 return Some(self.discard(DiscardReason::NoLeader).await);
             }
         };
+
         if is_reformed {
             // Fails only if the node has stopped, which its view reports.
             let _ = node.elect().await;
@@ -276,11 +289,13 @@ impl Worker {
         log_start: LogStart,
     ) -> Result<RaftNode, StorageError> {
         self.sessions.begin(&self.cx, incarnation);
+
         let me = self.formation.me();
         let commands = self.peers.commands_of(incarnation);
         let timing = timing.raised_to(spec::timing(self.cx.config()));
         let start = NodeStart { me, incarnation, timing, stored, log_start, commands };
         let node = self.raft.start(&self.cx, start).await?;
+
         self.changes.set_fresh(spec::fresh(&timing));
         self.ticks.soon();
         self.reset_members();
@@ -313,36 +328,49 @@ impl Worker {
     async fn leave_incarnation(&mut self, reason: DiscardReason, retain: LogRetention) -> Input {
         tracing::debug!(group = %self.cx.group(), ?reason, "leaving an incarnation");
         let has_entered = self.raft.active().is_some_and(ActiveIncarnation::has_entered);
-        let node = self.cx.core.node().filter(|_| retain != LogRetention::Nothing);
+        let node = if retain == LogRetention::Nothing { None } else { self.cx.core.node() };
+
         if let Some(active) = self.raft.active() {
             self.upgrades.on_left(active);
             self.notes.on_left(active);
         }
         self.stop_node().await;
+
         if let Some(node) = node {
             let log = node.retain(retain == LogRetention::All);
             let new_replica = self.cx.replica_factory.clone();
             let base = self.cx.base_format();
             self.handover.retain(log, Arc::new(move || new_replica().with_base(base.clone())));
         }
+
         let is_retained = self.handover.is_retaining();
         if !is_retained {
             self.cx.core.formats().set_log(None);
         }
         let is_removed = reason != DiscardReason::RolledBack && !is_retained;
         self.persistence.close_log(&self.cx, is_removed, is_retained).await;
+
         if let Some(reason) = self.handover.on_left(reason, has_entered, self.cx.config().replays())
         {
             self.cx.core.emit(GroupEvent::Left { reason });
         }
+
+        self.renew_member_id()
+    }
+
+    /// Gives this node a new member id, and renews its bonds with that. Returns the input for the formation.
+    fn renew_member_id(&mut self) -> Input {
         let session = u64::from_le_bytes(self.cx.random.bytes());
         let observer = self.cx.core.is_observer();
+
         // The formation's status has the old member id until it gets `Input::Renewed`.
         let member = MemberId::new(&self.cx.core.local(), session);
         let mut status = self.formation.status();
         status.member = member;
         status.stage = Stage::Idle;
-        (status.incarnation, status.leading) = (None, false);
+        status.incarnation = None;
+        status.leading = false;
+
         self.cx.bonds.renew(session, observer, encode_status(&self.cx.core, status));
         Input::Renewed(member)
     }
@@ -360,17 +388,21 @@ impl Worker {
 
     /// Lists the nodes that could found the group, and for how long disconnected ones still count.
     fn describe_founders(&self) -> String {
-        let own = (!self.cx.core.is_observer()).then(|| self.cx.core.local());
         let mut connected = Vec::new();
         let mut remembered = Vec::new();
-        connected.extend(own.map(|own| format!("{} (this node)", own.fmt_short())));
+        if !self.cx.core.is_observer() {
+            connected.push(format!("{} (this node)", self.cx.core.local().fmt_short()));
+        }
         for (peer, is_connected) in self.formation.other_founders() {
             let name = peer.fmt_short();
-            match self.cx.discovery.remembered_for(peer).filter(|_| !is_connected) {
-                Some(left) => remembered.push(format!("{name} for {} s", left.as_secs() + 1)),
-                None => connected.push(name.to_string()),
+            match self.cx.discovery.remembered_for(peer) {
+                Some(left) if !is_connected => {
+                    remembered.push(format!("{name} for {} s", left.as_secs() + 1))
+                }
+                _ => connected.push(name.to_string()),
             }
         }
+
         let mut founders = connected.join(", ");
         if !remembered.is_empty() {
             founders.push_str("; not connected, and still counted: ");
@@ -383,6 +415,7 @@ impl Worker {
     pub(super) fn founder_limit_advice(&self) -> String {
         let absent = self.formation.other_founders().filter(|(_, is_bonded)| !is_bonded).count();
         let seen = self.formation.other_founders().count() + 1;
+
         if absent == 0 {
             return format!("set `expected_founders` to at least {seen} on each, or stop some");
         }

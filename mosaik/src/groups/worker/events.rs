@@ -62,7 +62,7 @@ impl Worker {
             BondEvent::NewerKey(key) => self.peers.on_newer_key(key),
             BondEvent::WriterWithBothKeys => self.peers.on_writer_with_both_keys(),
             BondEvent::Mismatch { peer, mismatch, status } => {
-                self.on_mismatch(peer, *mismatch, status.and_then(|it| decode(&it))).await;
+                self.on_mismatch(peer, *mismatch, status.and_then(|bytes| decode(&bytes))).await;
             }
         }
     }
@@ -89,9 +89,11 @@ impl Worker {
         if self.evictions.refuse_bond(bond.member()) {
             return bond.close(CloseReason::GroupRefused);
         }
+
         self.cx.publish_bonds();
         self.ticks.soon();
         self.cx.core.emit(GroupEvent::Bonded(peer));
+
         if let Some(active) = self.raft.active() {
             let _ = active.node().reachable(bond.member()).await;
             if self.changes.is_leading() && !self.evictions.is_empty() {
@@ -99,6 +101,7 @@ impl Worker {
                 let _ = bond.send(encode(&self.evictions.notice(active.id())));
             }
         }
+
         self.dead_peers.send_to(&bond);
         self.notes.send_to(&bond);
 
@@ -128,11 +131,13 @@ impl Worker {
             self.cx.bonds.get(&peer)?.close(CloseReason::Cancelled);
             return None;
         }
-        let has_other_quorum = quorum.is_some_and(|it| it != self.cx.config().quorum);
+
+        let has_other_quorum = quorum.is_some_and(|theirs| theirs != self.cx.config().quorum);
         if has_other_quorum {
             // Their promises bind them by other rules, so they found nothing together.
             formation.founding_quorum = FoundingQuorum::Promised;
         }
+
         self.peers.on_quorum(peer, has_other_quorum);
         self.peers.on_claim(peer, formats);
         self.peers.on_results(peer, results);
@@ -146,6 +151,7 @@ impl Worker {
         if self.evictions.take_refused_bond(&bond.member()) {
             return;
         }
+
         self.cx.core.emit(GroupEvent::Unbonded(peer));
         // The peer may be bonded as another member already.
         if self.cx.bonds.get(&peer).is_none() {
@@ -169,6 +175,7 @@ impl Worker {
             let Mismatch { field, ours, theirs, .. } = mismatch;
             self.cx.core.emit(GroupEvent::ConfigMismatch { peer, field, ours, theirs });
         }
+
         self.publish_status();
         self.drive(Input::Tick).await;
     }
@@ -241,6 +248,7 @@ impl Worker {
                 PeerDelta::Removed(peer) => self.peers.remove_candidate(&peer),
             }
         }
+
         let core = &self.cx.core;
         let may_tail =
             core.config().is_reader() && core.is_observer() && !core.reader().requires_raft();
@@ -250,10 +258,12 @@ impl Worker {
             }
             candidates => self.cx.bonds.set_peers(candidates),
         }
+
         if self.cx.core.bonds().borrow().iter().any(|bonded| bonded.entry.is_none()) {
             // The missing record of a bonded peer may have arrived.
             self.cx.publish_bonds();
         }
+
         self.drive(Input::Candidates(self.peers.candidates().clone())).await;
         self.probe_missing_peers();
         // A dead peer may have restarted.
@@ -264,7 +274,9 @@ impl Worker {
         match report {
             WorkerTaskReport::Changed(result) => self.on_change_result(*result).await,
             WorkerTaskReport::Digest(member, hashed) => {
-                if let Some(active) = self.raft.active().filter(|it| it.node().me() == member) {
+                if let Some(active) =
+                    self.raft.active().filter(|active| active.node().me() == member)
+                {
                     self.results.checkpoints.on_own_digest(&self.cx, active.id(), *hashed);
                 }
             }
@@ -276,7 +288,9 @@ impl Worker {
                 }
             }
             WorkerTaskReport::DepartureAcknowledged(member) => {
-                self.departure.iter_mut().for_each(|it| it.on_acknowledged(member));
+                if let Some(departure) = &mut self.departure {
+                    departure.on_acknowledged(member);
+                }
             }
             WorkerTaskReport::HandedOver(result) => self.on_handover_result(*result).await,
             WorkerTaskReport::Died(dead) => self.on_dead_peers(dead).await,
@@ -304,9 +318,11 @@ impl Worker {
         if !self.persistence.is_on_disk() || member != self.formation.me() {
             return;
         }
+
         // First, so that it casts no vote while the refusal is synced.
         self.stop_node().await;
         self.persistence.refuse(&self.cx, member).await;
+
         self.formation.await_readmission();
         let renewed = self.discard(DiscardReason::RolledBack).await;
         self.cx.core.emit(GroupEvent::Left { reason: LeaveReason::RolledBack });
@@ -331,6 +347,7 @@ impl Worker {
         {
             return;
         }
+
         let candidates = self.peers.candidates().iter().copied();
         let missing: Vec<_> = candidates.filter(|peer| self.cx.bonds.get(peer).is_none()).collect();
         if self.dead_peers.begin_probe(&missing, Instant::now()) {
@@ -342,7 +359,9 @@ impl Worker {
     /// Handles dead peers that this member or another has detected.
     async fn on_dead_peers(&mut self, dead: DeadPeerStartTimes) {
         if self.dead_peers.add(dead) {
-            self.cx.bonds.bonds().iter().for_each(|bond| self.dead_peers.send_to(bond));
+            for bond in &self.cx.bonds.bonds() {
+                self.dead_peers.send_to(bond);
+            }
             self.update_dead_peers().await;
         }
     }
@@ -357,6 +376,7 @@ impl Worker {
         let catalog = self.cx.discovery.catalog();
         let mut dead =
             self.dead_peers.still_dead(|peer| Some(catalog.get(peer)?.update_version().start()));
+
         // An operator who asks for a restore has stopped the old members.
         if replaces_members {
             let is_silent =
@@ -364,6 +384,7 @@ impl Worker {
             dead.extend(self.peers.candidates().iter().filter(is_silent));
             self.ticks.within(PROBE_INTERVAL);
         }
+
         self.drive(Input::Dead(dead)).await;
     }
 }
@@ -373,8 +394,11 @@ pub(super) struct OwnRecordWatch(Option<(watch::Receiver<Catalog>, SignedPeerEnt
 
 impl OwnRecordWatch {
     pub(super) fn new(core: &MemberState) -> Self {
-        let watched = || (core.discovery().catalog_watch(), core.discovery().me());
-        Self((!core.config().auth().is_empty()).then(watched))
+        if core.config().auth().is_empty() {
+            return Self(None);
+        }
+
+        Self(Some((core.discovery().catalog_watch(), core.discovery().me())))
     }
 
     /// Waits for a new version. Returns `None` if the group requires no tickets. Cancel safe.
@@ -407,10 +431,12 @@ mod tests {
         for group in &groups {
             within(20, group.when().online()).await;
         }
+
         let leader = groups.iter().position(Group::is_leader).unwrap();
         let other = (leader + 1) % 3;
         let core = groups[other].shared().core().clone();
-        let (node, peer) = (core.node().unwrap(), nodes[other].local().id());
+        let node = core.node().unwrap();
+        let peer = nodes[other].local().id();
         let bond = core.bond_with(&node.view().borrow().leader.unwrap()).unwrap();
         for session in 1..=3 {
             let member = MemberId::new(&peer, session);
@@ -418,13 +444,14 @@ mod tests {
             bond.send(encode(&WorkerNotice::Formation(join))).unwrap();
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
+
         // While the peer is bonded, its other member ids are known to be dead.
         nodes.crash(other);
         let at_leader = groups[leader].shared().core().node().unwrap();
         for _ in 0..200 {
             tokio::time::sleep(Duration::from_millis(100)).await;
             let members = at_leader.view().borrow().members.clone();
-            let named = members.learners.iter().filter(|it| it.session() <= 3);
+            let named = members.learners.iter().filter(|learner| learner.session() <= 3);
             assert_eq!(named.count(), 0, "{members:?}");
         }
     }

@@ -142,6 +142,7 @@ impl Evictions {
             } else {
                 Err(Error::Timeout)
             };
+
             // Here and below, the caller may have stopped waiting.
             let _ = caller.done.send(outcome);
         }
@@ -153,6 +154,7 @@ impl Evictions {
             // Only the eviction of this member itself has succeeded.
             let _ = done.send(if member == me { Ok(()) } else { Err(Error::Timeout) });
         }
+
         self.requested.clear();
         self.blocked.clear();
     }
@@ -165,12 +167,14 @@ impl Evictions {
             .filter_map(|(member, why)| Some(EvictionEffect::Report(member.peer()?, *why)))
             .collect();
         self.reported = found.keys().copied().collect();
+
         // A voter that is silent, leaving or restarted has no bond to close, or may reconnect.
         let closed =
             found.iter().filter(|(_, why)| matches!(why, Reason::Evicted | Reason::TicketExpired));
         let blocked: BTreeSet<_> = closed.map(|(member, _)| *member).collect();
         let has_changed = blocked != self.blocked;
         effects.extend(self.set_blocked(blocked));
+
         if has_changed || !std::mem::replace(&mut self.is_announced, true) {
             effects.push(EvictionEffect::Announce);
         }
@@ -189,9 +193,13 @@ impl Evictions {
         if view.leader != Some(from) || from == me {
             return Vec::new();
         }
-        self.requested = evict.into_iter().filter(|it| view.members.contains(it)).collect();
+
+        self.requested = evict.into_iter().filter(|member| view.members.contains(member)).collect();
+
         // A member blocks neither the leader nor itself; if it is blocked, its peers enforce that.
-        let is_other = |it: &MemberId| view.members.voters.contains(it) && *it != from && *it != me;
+        let is_other = |member: &MemberId| {
+            view.members.voters.contains(member) && *member != from && *member != me
+        };
         self.set_blocked(blocked.into_iter().filter(is_other).collect())
     }
 
@@ -272,12 +280,16 @@ mod tests {
 
     #[test]
     fn follower_adopts_only_its_leaders_notice_and_blocks_only_other_voters() {
-        let (mut evictions, view) = (Evictions::default(), led_by_one(&[1, 2, 3]));
-        let (evict, all) = (|| vec![member(3), member(4)], || [1, 2, 3, 4].map(member).to_vec());
+        let mut evictions = Evictions::default();
+        let view = led_by_one(&[1, 2, 3]);
+        let evict = || vec![member(3), member(4)];
+        let all = || [1, 2, 3, 4].map(member).to_vec();
         assert_eq!(evictions.on_notice(member(3), evict(), all(), member(2), &view), []);
         assert!(evictions.is_empty());
         evictions.on_notice(member(1), evict(), all(), member(2), &view);
-        let (incarnation, evict, blocked) = (incarnation(1), vec![member(3)], vec![member(3)]);
+        let incarnation = incarnation(1);
+        let evict = vec![member(3)];
+        let blocked = vec![member(3)];
         assert_eq!(
             evictions.notice(incarnation),
             WorkerNotice::Unwanted { incarnation, evict, blocked }
@@ -286,14 +298,16 @@ mod tests {
 
     #[test]
     fn eviction_resolves_on_committed_removal_or_at_its_deadline() {
-        let (mut evictions, now) = (Evictions::default(), Instant::now());
+        let mut evictions = Evictions::default();
+        let now = Instant::now();
         let until = now + Duration::from_secs(1);
         let [mut removed, mut needed, mut late] = [2, 3, 4].map(|number| {
             let (done, outcome) = oneshot::channel();
             evictions.request(peer(number), member(number), until, done);
             outcome
         });
-        let (view, is_needed) = (led_by_one(&[1, 3, 4]), |it: &MemberId| *it == member(3));
+        let view = led_by_one(&[1, 3, 4]);
+        let is_needed = |voter: &MemberId| *voter == member(3);
         evictions.resolve(&RaftView { changing: true, ..view.clone() }, is_needed, now);
         assert!(removed.try_recv().is_err());
         evictions.resolve(&view, is_needed, until);

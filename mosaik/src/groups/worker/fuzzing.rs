@@ -33,6 +33,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let join = Message::Join { incarnation, member };
     let mark = CheckpointId { index: Index(7), term: Term(7), time_us: 7 };
     let digest = ReplicaDigest { state: Digest::zero(), responses: Some(Digest::zero()) };
+
     let notices = Decoder::new("groups/word", |bytes| decode::<WorkerNotice>(bytes).is_some())
         .sample(encode(&WorkerNotice::Formation(join)))
         .sample(encode(&WorkerNotice::Digest { incarnation, mark, digest }))
@@ -49,6 +50,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .sample(encode(&WorkerNotice::Died {
             lives: [(iroh::SecretKey::from_bytes(&[7; 32]).public(), 7)].into(),
         }));
+
     let run = Bytes::from_static(&[7; 40]);
     let requests = Decoder::new("groups/request", |bytes| {
         decode::<(IncarnationId, MemberRequest)>(bytes).is_some()
@@ -58,6 +60,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encode(&(incarnation, MemberRequest::Forward(run))))
     .sample(encode(&(incarnation, MemberRequest::Upkeep(UpkeepRequest::SetFrozen(true)))))
     .sample(encode(&(incarnation, MemberRequest::OpenSession(SessionId(7)))));
+
     let status = FormationStatus {
         member,
         observer: false,
@@ -84,11 +87,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
                 formats: None,
                 results: Some(ResultsClaim::default()),
             }));
+
     let source = Some(StateSource { member, compares_with: None });
     let entries = Decoder::new("groups/results", |bytes| {
         ResultsEntry::of(&LogPayload::results(bytes)).is_some()
     })
     .sample(encode(&ResultsEntry::Agreed(mark, digest)))
     .sample(encode(&ResultsEntry::Lead { number: 7, build: Build::default(), source }));
+
     vec![notices, requests, statuses, entries]
 }

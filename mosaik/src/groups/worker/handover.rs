@@ -117,11 +117,13 @@ impl HandoverState {
         let first = match outcome {
             HandoverOutcome::Accepted if keeps_session => Some(HandoverEffect::ContinueSession(to)),
             HandoverOutcome::Unreadable if is_on_disk => return vec![HandoverEffect::Suspend],
-            HandoverOutcome::Unreadable => {
-                self.retained.as_ref().map(|it| HandoverEffect::ReportLoss(it.log.committed.0))
-            }
+            HandoverOutcome::Unreadable => self
+                .retained
+                .as_ref()
+                .map(|retained| HandoverEffect::ReportLoss(retained.log.committed.0)),
             _ => None,
         };
+
         first.into_iter().chain([HandoverEffect::Finish(to, outcome)]).collect()
     }
 
@@ -160,6 +162,7 @@ impl HandoverAttempt {
             let is_missing = batch.calls().any(|call| call.sequence >= theirs.next(call.session));
             (batch, is_missing)
         });
+
         let dropped = (discarded > 0 || loses_without_replay).then_some(discarded);
         Some(Self { batches: batches.collect(), was_missing: false, dropped })
     }
@@ -193,10 +196,12 @@ pub(super) fn spawn_handover(
     };
     // A release without formats bonds only with members that have its types.
     let format = (format.unwrap_or_else(|| cx.config().formats.own.clone()), generation);
+
     let (retained, leader) = match handover.begin(cx.bonds.get(&leader)) {
         Ok(begun) => begun,
         Err(outcome) => return Some(Input::HandedOver(to, outcome)),
     };
+
     let config = cx.config();
     let core = cx.core.clone();
     let reports = cx.reports.clone();
@@ -211,6 +216,7 @@ pub(super) fn spawn_handover(
         uncommitted: 0,
         shares_commands: true,
     };
+
     cx.core.tasks().spawn("groups.handover", async move {
         let outcome = retained
             .hand_over(&core, &leader, format, &mut terms)
@@ -231,13 +237,16 @@ pub(super) async fn initial_snapshot(
 ) -> Option<InitialSnapshot> {
     let retained = handover.retained.as_ref()?;
     let state = retained.state(&cx.core).await?;
+
     let parent = retained.log.incarnation;
     let now_us = cx.core.now_us();
     let index = state.applied().index();
     let end = Cursor(retained.log.term, index);
-    let encode =
-        move || state.encode_reformed(parent, now_us).map(|it| InitialSnapshot::new(me, it, end));
+    let encode = move || {
+        state.encode_reformed(parent, now_us).map(|bytes| InitialSnapshot::new(me, bytes, end))
+    };
     let encoded = cx.core.tasks().blocking("groups.reform", encode).await?;
+
     let group = cx.group();
     let name = cx.name();
     match &encoded {
@@ -250,22 +259,31 @@ pub(super) async fn initial_snapshot(
             tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode")
         }
     }
+
     encoded.ok()
 }
 
 impl RetainedState {
     /// Returns the state at the end of the log, or `None` if the machine refuses its own snapshot.
     async fn state(&self, core: &MemberState) -> Option<Arc<FrozenReplica>> {
-        let apply = async || {
-            let log = self.log.clone();
-            let replica = (self.replica_factory)();
-            let state =
-                core.tasks().blocking("groups.retained", move || log.apply_to(replica)).await?;
-            let group = core.config().group_id().fmt_short();
-            let log = |error| tracing::error!(%group, %error, "the member cannot read its own log");
-            state.map(Arc::new).map_err(log).ok()
-        };
-        self.state.get_or_init(apply).await.clone()
+        self.state.get_or_init(|| self.apply_log(core)).await.clone()
+    }
+
+    /// Applies the log to a new replica. A failure is logged.
+    async fn apply_log(&self, core: &MemberState) -> Option<Arc<FrozenReplica>> {
+        let log = self.log.clone();
+        let replica = (self.replica_factory)();
+        let applied =
+            core.tasks().blocking("groups.retained", move || log.apply_to(replica)).await?;
+
+        match applied {
+            Ok(state) => Some(Arc::new(state)),
+            Err(error) => {
+                let group = core.config().group_id().fmt_short();
+                tracing::error!(%group, %error, "the member cannot read its own log");
+                None
+            }
+        }
     }
 
     /// Returns `None` if a request fails, or the handover is to be planned again.
@@ -278,11 +296,13 @@ impl RetainedState {
     ) -> Option<HandoverOutcome> {
         let to = terms.to;
         let Some(state) = self.state(core).await else { return Some(HandoverOutcome::Unreadable) };
+
         let request = |request: MemberRequest| async move {
             let request = encode(&(to, request));
             let limit = core.limit().saturating_add(transmission_limit(request.len()));
             leader.request(request, limit).await.ok()
         };
+
         let history = match leader.level().has(Feature::RecalledSessions) {
             true => {
                 MemberRequest::HistoryFor(state.history().summary(state.applied().index()).into())
@@ -298,13 +318,15 @@ impl RetainedState {
         let translation = core.config().formats.translation(&format, state.format());
         terms.shares_commands =
             translation.is_ok() && DeclaredFormats::shares_commands(&format, state.format());
+
         let kept = theirs.index.0;
         let terms = *terms;
+
         let plan = move || {
-            let state = translation
-                .ok()
-                .flatten()
-                .map_or(state.clone(), |it| Arc::new(state.translated(&it)));
+            let state = match translation {
+                Ok(Some(translation)) => Arc::new(state.translated(&translation)),
+                Ok(None) | Err(_) => state,
+            };
             let plan = Handover::plan(state.retained(), &theirs, terms);
             HandoverAttempt::new(plan, &theirs, terms.has_lost && !terms.replays)
         };
@@ -381,12 +403,19 @@ pub(super) async fn contest_summary(
     active: Option<&ActiveIncarnation>,
     peers: &KnownPeers,
 ) -> Option<HistorySummary> {
-    let node = active.filter(|_| cx.config().replays())?.node();
-    let mut statuses = peers.statuses().values();
-    let has_rival = statuses.any(|it| it.leading && it.incarnation != Some(node.incarnation()));
-    if !has_rival || !active?.leads() {
+    let active = active?;
+    if !cx.config().replays() {
         return None;
     }
+
+    let node = active.node();
+    let mut statuses = peers.statuses().values();
+    let has_rival =
+        statuses.any(|status| status.leading && status.incarnation != Some(node.incarnation()));
+    if !has_rival || !active.leads() {
+        return None;
+    }
+
     Box::pin(node.inspect(|applier: &ReplicaApplier| applier.replica().summary())).await
 }
 
@@ -417,13 +446,12 @@ mod tests {
     };
 
     fn retaining() -> HandoverState {
-        let (incarnation, committed) = (incarnation(1), Index(7));
         let log = RetainedLog {
-            incarnation,
+            incarnation: incarnation(1),
             term: Term(1),
             snapshot: None,
             entries: Vec::new(),
-            committed,
+            committed: Index(7),
         };
         let mut handover = HandoverState::default();
         handover.retain(log, Arc::new(|| unreachable!()));
@@ -432,8 +460,8 @@ mod tests {
 
     #[test]
     fn left_is_deferred_only_for_a_merge_without_replay() {
-        let (mut handover, yielded) =
-            (retaining(), DiscardReason::Yielded { winner: incarnation(2) });
+        let mut handover = retaining();
+        let yielded = DiscardReason::Yielded { winner: incarnation(2) };
         assert_eq!(handover.on_left(yielded, true, false), None);
         assert_eq!(handover.take_deferred_left(), Some(LeaveReason::Yielded));
         assert_eq!(handover.take_deferred_left(), None);
@@ -446,7 +474,8 @@ mod tests {
 
     #[test]
     fn unreadable_log_suspends_a_member_on_disk_and_is_lost_in_memory() {
-        let (to, outcome) = (incarnation(2), HandoverOutcome::Unreadable);
+        let to = incarnation(2);
+        let outcome = HandoverOutcome::Unreadable;
         let result = || HandoverResult { to, outcome, keeps_session: true };
         assert_eq!(retaining().on_result(result(), true), [Suspend]);
         assert_eq!(retaining().on_result(result(), false), [ReportLoss(7), Finish(to, outcome)]);
@@ -454,8 +483,9 @@ mod tests {
 
     #[test]
     fn session_continues_only_after_an_accepted_handover() {
-        let (to, accepted, failed) =
-            (incarnation(2), HandoverOutcome::Accepted, HandoverOutcome::Failed);
+        let to = incarnation(2);
+        let accepted = HandoverOutcome::Accepted;
+        let failed = HandoverOutcome::Failed;
         let effects = |outcome, keeps_session| {
             retaining().on_result(HandoverResult { to, outcome, keeps_session }, true)
         };
@@ -477,7 +507,8 @@ mod tests {
     #[test]
     fn attempt_is_retried_if_another_member_has_sent_a_missing_batch_before_the_last() {
         let after_first = |missing: &[bool], is_logged| {
-            let batches = missing.iter().map(|it| (ReplayBatch::default(), *it)).collect();
+            let batches =
+                missing.iter().map(|is_missing| (ReplayBatch::default(), *is_missing)).collect();
             let mut attempt = HandoverAttempt { batches, was_missing: false, dropped: None };
             assert!(matches!(attempt.step(true), HandoverStep::Send(_)));
             attempt.step(is_logged)

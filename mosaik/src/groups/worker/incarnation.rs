@@ -171,6 +171,7 @@ impl ActiveIncarnation {
         if !self.is_current() {
             return None;
         }
+
         let node = self.node.clone();
         let now = Instant::now();
         let led = peers.commands_of_leader(self.id()).unwrap_or(0);
@@ -178,6 +179,7 @@ impl ActiveIncarnation {
         if !self.lag.is_lagging(node.applied().cursor.index().0, led, patience, now) {
             return self.lag.due().map(|due| due - now);
         }
+
         let (caught_up, is_current) = watch::channel(false);
         self.is_current = is_current;
         node.tasks().clone().spawn("groups.catch-up", async move {
@@ -189,8 +191,10 @@ impl ActiveIncarnation {
     /// Keeps a member that has resumed from its disk offline until it has caught up.
     pub(super) fn on_resumed(&mut self, cx: &WorkerContext) {
         let (caught_up, is_current) = watch::channel(false);
-        (self.is_current, self.has_entered) = (is_current, true);
+        self.is_current = is_current;
+        self.has_entered = true;
         cx.core.emit(GroupEvent::Entered);
+
         let node = self.node.clone();
         let elections = elect_early(node.clone(), cx.core.clone(), cx.random.clone());
         node.tasks().clone().spawn("groups.resume", async move {
@@ -218,8 +222,10 @@ impl ActiveIncarnation {
         let view = self.view();
         let flags = self.flags();
         let node = &self.node;
+
         // Only a leader with a quorum can add members, or win against a rival.
         let leading = self.is_established_leader(&view) && in_touch;
+
         FormationView {
             member: node.me(),
             incarnation: node.incarnation(),
@@ -274,11 +280,13 @@ async fn elect_early(node: RaftNode, core: Arc<MemberState>, random: Random) -> 
         for pause in Backoff::new(EARLY_ELECTION, limit).take_while(|pause| *pause < limit) {
             let term = node.current_view().term;
             sleep(random.jittered(pause, 0.5)).await;
+
             let view = node.current_view().clone();
             if view.role == Role::Follower && view.leader.is_none() && view.term == term {
                 node.request_pre_votes().await.ok()?;
             }
         }
+
         bonds.changed().await.ok()?;
     }
 }

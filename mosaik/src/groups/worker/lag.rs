@@ -48,12 +48,14 @@ pub(super) async fn catch_up(node: &RaftNode) -> Option<()> {
             .wait_for(|view| view.leader.is_some() && view.is_healthy || view.role == Role::Leader)
             .await
             .ok()?;
+
         let before = node.applied().cursor.index().0;
         let started = Instant::now();
         let Some(index) = node.read_index().await else {
             sleep(RETRY_PAUSE).await;
             continue;
         };
+
         let missed = node.wait_applied(index).await.ok()?.index().0.saturating_sub(before);
         let is_gaining = missed < std::mem::replace(&mut last_missed, missed);
         if missed <= MAX_LAG || !is_gaining && started.elapsed() <= node.timing().election_max {
@@ -68,8 +70,9 @@ mod tests {
 
     #[test]
     fn lag_counts_only_if_it_outlasts_the_patience() {
-        let (mut watch, start, lease) =
-            (LagWatch::default(), Instant::now(), Duration::from_secs(1));
+        let mut watch = LagWatch::default();
+        let start = Instant::now();
+        let lease = Duration::from_secs(1);
         // A busy group: always 5,000 behind, but never behind what the leader had a lease ago.
         for second in 0..5 {
             let applied = 100_000 * u64::from(second);

@@ -25,7 +25,7 @@ use crate::{
         consensus::{
             autopilot::{Action, AutopilotView, Member, VotingPreference},
             formation::Input,
-            raft::{MembershipConfig, RaftNode, Role},
+            raft::{MemberProgress, MembershipConfig, RaftNode, Role},
         },
         health::{
             event::{GroupEvent, MembershipReason},
@@ -57,22 +57,28 @@ impl Worker {
     pub(super) async fn manage_members(&mut self) {
         // A join request ends when its member has joined, or is no longer bonded under that id.
         let members = self.raft.active().map(ActiveIncarnation::members).unwrap_or_default();
-        self.changes.retain_joining(|it| !members.contains(it) && self.cx.is_bonded(it));
+        self.changes
+            .retain_joining(|member| !members.contains(member) && self.cx.is_bonded(member));
         self.report_changes();
+
         let (Some(view), Some(active)) = (self.autopilot_view(), self.raft.active()) else {
             return self.changes.stop_leading();
         };
         let node = active.node().clone();
-        let is_member = |it: &MemberId| view.voters.contains(it) || view.learners.contains(it);
+
+        let is_member =
+            |member: &MemberId| view.voters.contains(member) || view.learners.contains(member);
         if self.changes.begin_leading(is_member) {
             self.evictions.begin_leading(is_member);
         }
         self.changes.warn_of_slow_members(&self.cx, &node);
+
         let Some(actions) = self.changes.plan(&view, Instant::now()) else { return };
         if view.open && !view.changing && !view.joint {
             let effects = self.evictions.block(self.changes.autopilot().deferred_removals());
             self.execute_eviction_effects(effects);
         }
+
         match actions.into_iter().next() {
             Some(Action::Transfer { to, .. }) if needs_handover(&self.cx, &self.peers, &to) => {
                 self.results.hand_over(to)
@@ -91,6 +97,7 @@ impl Worker {
             tracing::debug!(group = %self.cx.group(), ?action, %error, "a membership change has failed");
             return;
         }
+
         self.report_changes();
         self.resolve_evictions();
         self.manage_members().await;
@@ -107,6 +114,7 @@ impl Worker {
                 active.flags().open,
             )
         };
+
         for MemberChangeReport { change, member, peer, reason } in reports {
             self.cx.core.counts().member_changed(reason);
             self.cx.core.emit(match change {
@@ -143,53 +151,39 @@ impl Worker {
         if !active.is_established_leader(&raft) {
             return None;
         }
+
         let MembershipConfig { voters, learners, joint, .. } = raft.members.clone();
         let progress: BTreeMap<_, _> =
-            node.progress().into_iter().map(|it| (it.member, it)).collect();
-        // A sole voter does not check its own tickets.
-        let alone = voters.len() == 1 && voters.contains(&node.me());
+            node.progress().into_iter().map(|other| (other.member, other)).collect();
         // Without a learner no vote can move.
         let catalog = (!learners.is_empty()).then(|| self.cx.discovery.catalog());
         let domain = |id: &MemberId| {
             let name = catalog.as_ref()?.get(&self.cx.core.peer_of(id)?)?.label(FAILURE_DOMAIN)?;
             (!name.is_empty()).then(|| UniqueId::hash(name.as_bytes()))
         };
-        let member = |id: &MemberId| {
-            let progress = progress.get(id);
-            // A learner that has just stopped still looks healthy, and may have been an observer.
-            let unknown = match voters.contains(id) {
-                true => VotingPreference::Normal,
-                false => VotingPreference::Observer,
-            };
-            let member = Member {
-                matched: progress.and_then(|it| it.matched),
-                acknowledged: progress.and_then(|it| it.acknowledged),
-                preference: self.preference_of(id).unwrap_or(unknown),
-                expired: !(alone && *id == node.me()) && self.is_expired(id),
-                is_unconfirmed: needs_handover(&self.cx, &self.peers, id),
-                leaving: self.changes.is_leaving(id),
-                evict: self.evictions.is_requested(id),
-                domain: domain(id),
-            };
-            (*id, member)
-        };
-        let joiner = |id: &MemberId| {
+
+        let joiners = self.changes.joining().iter().map(|id| {
             let preference = self.peers.preference(id).unwrap_or_default();
             (*id, Member { preference, ..Member::default() })
-        };
-        let joiners = self.changes.joining().iter().map(joiner);
+        });
+        let known = voters.iter().chain(&learners).map(|id| {
+            (*id, self.autopilot_member(id, node.me(), &voters, progress.get(id), domain(id)))
+        });
+        let members = joiners.chain(known).collect();
+
         let mut joining = self.changes.joining().clone();
         if awaits_restore(&self.cx.core) {
             // An observer would show the empty state, and serve it to clients.
             joining.retain(|id| self.peers.preference(id) != Some(VotingPreference::Observer));
         }
+
         let bonds = self.cx.bonds.bonds();
         let alive = bonds.iter().map(|bond| (bond.peer(), bond.member()));
         Some(AutopilotView {
             me: node.me(),
             open: flags.open,
             yielded: flags.yielded_to.is_some(),
-            members: joiners.chain(voters.iter().chain(&learners).map(member)).collect(),
+            members,
             voters,
             learners,
             joint,
@@ -198,6 +192,35 @@ impl Worker {
             joining,
             alive: alive.chain([(self.cx.core.local(), node.me())]).collect(),
         })
+    }
+
+    /// Describes a voter or a learner to the autopilot of the leader `me`.
+    fn autopilot_member(
+        &self,
+        id: &MemberId,
+        me: MemberId,
+        voters: &BTreeSet<MemberId>,
+        progress: Option<&MemberProgress>,
+        domain: Option<UniqueId>,
+    ) -> Member {
+        // A sole voter does not check its own tickets.
+        let is_sole_voter = *id == me && voters.len() == 1 && voters.contains(&me);
+        // A learner that has just stopped still looks healthy, and may have been an observer.
+        let unknown = match voters.contains(id) {
+            true => VotingPreference::Normal,
+            false => VotingPreference::Observer,
+        };
+
+        Member {
+            matched: progress.and_then(|progress| progress.matched),
+            acknowledged: progress.and_then(|progress| progress.acknowledged),
+            preference: self.preference_of(id).unwrap_or(unknown),
+            expired: !is_sole_voter && self.is_expired(id),
+            is_unconfirmed: needs_handover(&self.cx, &self.peers, id),
+            leaving: self.changes.is_leaving(id),
+            evict: self.evictions.is_requested(id),
+            domain,
+        }
     }
 
     fn preference_of(&self, member: &MemberId) -> Option<VotingPreference> {
@@ -213,7 +236,7 @@ impl Worker {
         peer: PeerId,
         done: oneshot::Sender<Result<(), Error>>,
     ) {
-        let member = node.current_view().members.iter().find(|it| it.is_of(&peer)).copied();
+        let member = node.current_view().members.iter().find(|id| id.is_of(&peer)).copied();
         let Some(member) = member else {
             let was_former = MembershipNotes::of(&self.cx.core).former.set_copy(peer, false);
             self.publish_notes().await;
@@ -222,17 +245,21 @@ impl Worker {
                 .send(was_former.then_some(()).ok_or(Error::Unsuitable(peer, "it is no member")));
             return;
         };
+
         let until = Instant::now() + self.cx.config().consensus().forward_timeout;
         self.evictions.request(peer, member, until, done);
         self.announce_evictions();
         self.publish_notes().await;
+
         self.manage_members().await;
         // The member may be blocked already.
         self.resolve_evictions();
     }
 
     pub(super) fn resolve_evictions(&mut self) {
-        if let Some(active) = self.raft.active().filter(|_| self.evictions.has_callers()) {
+        if self.evictions.has_callers()
+            && let Some(active) = self.raft.active()
+        {
             let view = active.view().clone();
             let autopilot = self.changes.autopilot();
             self.evictions.resolve(&view, |member| autopilot.is_needed(member), Instant::now());
@@ -314,8 +341,10 @@ impl Worker {
         if self.cx.config().auth().is_empty() {
             return;
         }
+
         self.fetch_missing_tickets();
         self.check_ticket_quorum();
+
         let spared = if !self.tickets.is_expired() {
             self.check_leader_ticket();
             // The leader removes members; they keep their bonds, since the removal may need them.
@@ -325,6 +354,7 @@ impl Worker {
         } else {
             return;
         };
+
         for bond in self.cx.bonds.bonds() {
             if !spared.contains(&bond.member()) && self.lacks_ticket(&bond.peer()) {
                 bond.close(CloseReason::GroupRefused);
@@ -335,9 +365,11 @@ impl Worker {
     fn fetch_missing_tickets(&mut self) {
         let cx = &self.cx;
         let members = self.raft.active().map(ActiveIncarnation::members).unwrap_or_default();
-        let mut peers: BTreeSet<_> = members.iter().filter_map(|it| cx.core.peer_of(it)).collect();
+        let mut peers: BTreeSet<_> =
+            members.iter().filter_map(|member| cx.core.peer_of(member)).collect();
         peers.extend(cx.bonds.bonds().iter().map(|bond| bond.peer()));
         peers.remove(&cx.core.local());
+
         let verdict =
             |peer| (peer, spec::verdict_with_leeway(cx.config().auth(), &cx.discovery, &peer));
         for peer in self.tickets.track_missing(peers.into_iter().map(verdict), Instant::now()) {
@@ -346,9 +378,12 @@ impl Worker {
     }
 
     fn check_ticket_quorum(&mut self) {
-        let configs = self.raft.active().map(|it| it.view().members.configs.clone());
-        let is_lost =
-            configs.iter().flatten().any(|voters| lacks_quorum(voters, |it| self.is_expired(it)));
+        let configs = self.raft.active().map(|active| active.view().members.configs.clone());
+        let is_lost = configs
+            .iter()
+            .flatten()
+            .any(|voters| lacks_quorum(voters, |voter| self.is_expired(voter)));
+
         match self.tickets.check_quorum(is_lost, Instant::now()) {
             Some(TicketQuorumChange::Lost) => {
                 tracing::error!(group = %self.cx.group(), "no quorum of a group's voters has valid tickets");
@@ -366,9 +401,11 @@ impl Worker {
         let Some(active) = self.raft.active() else { return };
         let leader = {
             let view = active.view();
-            view.leader.filter(|_| view.role != Role::Leader)
+            if view.role == Role::Leader { None } else { view.leader }
         };
-        let without_ticket = leader.and_then(|it| it.peer()).filter(|it| self.lacks_ticket(it));
+
+        let without_ticket =
+            leader.and_then(|member| member.peer()).filter(|peer| self.lacks_ticket(peer));
         if let Some(leader) = self.tickets.check_leader(without_ticket, Instant::now())
             && let Some(bond) = self.cx.bonds.get(&leader)
         {

@@ -38,77 +38,85 @@ impl StoredRotation {
     }
 }
 
-struct FailedRead {
-    at: Instant,
-    reason: String,
+/// This member's knowledge of the record.
+enum RecordState {
+    /// It holds this number of writers with a later key; zero if there is no record.
+    Known(usize),
+    /// The read at this time has failed.
+    Unreadable { at: Instant, reason: String },
+}
+
+impl RecordState {
+    fn later_writers(&self) -> usize {
+        match self {
+            Self::Known(later_writers) => *later_writers,
+            // The file exists only after a missed rotation, and no number of writers disproves that.
+            Self::Unreadable { .. } => usize::MAX,
+        }
+    }
 }
 
 pub(super) struct MissedRotation {
     store: Option<DiskStore>,
-    /// The number of writers with a later key, as it is stored.
-    later_writers: usize,
+    record: RecordState,
     retry_at: Option<Instant>,
-    failed_read: Option<FailedRead>,
 }
 
 impl MissedRotation {
     pub(super) fn new(store: Option<DiskStore>) -> Self {
-        Self { store, later_writers: 0, retry_at: None, failed_read: None }
+        Self { store, record: RecordState::Known(0), retry_at: None }
     }
 
     /// Returns the reason to show in the node's readiness while the record cannot be read.
     pub(super) fn unreadable_reason(&self) -> Option<&str> {
-        self.failed_read.as_ref().map(|read| read.reason.as_str())
+        match &self.record {
+            RecordState::Known(_) => None,
+            RecordState::Unreadable { reason, .. } => Some(reason.as_str()),
+        }
     }
 
     pub(super) fn needs_reload(&self) -> bool {
-        self.failed_read.as_ref().is_some_and(|read| read.at.elapsed() >= RELOAD_PAUSE)
+        matches!(&self.record, RecordState::Unreadable { at, .. } if at.elapsed() >= RELOAD_PAUSE)
     }
 
     /// Returns the number of writers with a later key, which is zero if the node's keys have changed since.
     pub(super) fn load(&mut self, cx: &WorkerContext) -> usize {
         let Some(store) = &self.store else { return 0 };
-        let has_warned = self.failed_read.take().is_some();
-        self.later_writers = 0;
 
-        let stored = match read(cx, store) {
-            Ok(None) => return 0,
-            Ok(Some(stored)) => stored,
+        match read(cx, store) {
+            Ok(None) => {
+                self.record = RecordState::Known(0);
+                0
+            }
+            Ok(Some(stored)) => {
+                self.record = RecordState::Known(stored.later_writers);
+                let has_same_keys = stored == StoredRotation::new(cx, stored.later_writers);
+                if has_same_keys { stored.later_writers } else { 0 }
+            }
             Err(cause) => {
                 let name = cx.name();
                 let reason =
                     format!("{name} cannot tell whether it has missed a rotation of keys: {cause}");
+                let has_warned = self.unreadable_reason().is_some();
                 if !has_warned {
                     tracing::warn!(group = %cx.group(), "{reason}");
                 }
-                self.failed_read = Some(FailedRead { at: Instant::now(), reason });
 
-                // The file exists only after a missed rotation, and no number of writers disproves that.
-                self.later_writers = usize::MAX;
-                return self.later_writers;
+                self.record = RecordState::Unreadable { at: Instant::now(), reason };
+                self.record.later_writers()
             }
-        };
-
-        self.later_writers = stored.later_writers;
-        if stored == StoredRotation::new(cx, stored.later_writers) {
-            stored.later_writers
-        } else {
-            0
         }
     }
 
     /// Stores the number if it has changed. Zero deletes the record.
     pub(super) async fn store(&mut self, cx: &WorkerContext, later_writers: usize) {
         let Some(store) = &self.store else { return };
-        if later_writers == self.later_writers || self.retry_at > Some(Instant::now()) {
+        if later_writers == self.record.later_writers() || self.retry_at > Some(Instant::now()) {
             return;
         }
 
         match Box::pin(write(cx, store, later_writers)).await {
-            Ok(()) => {
-                self.later_writers = later_writers;
-                self.failed_read = None;
-            }
+            Ok(()) => self.record = RecordState::Known(later_writers),
             Err(error) => {
                 self.retry_at = Some(Instant::now() + RETRY_PAUSE);
                 tracing::warn!(group = %cx.group(), %error, "{} cannot record whether it has missed a rotation of keys; check this node's --rotated-keys before you restart it", cx.name());

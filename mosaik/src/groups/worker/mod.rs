@@ -217,10 +217,12 @@ impl Worker {
         let mut applied = self.cx.core.applied_watch().subscribe();
         let mut results = self.cx.core.results().subscribe();
         let mut own_record = OwnRecordWatch::new(&self.cx.core);
+
         loop {
             if let Some(exit) = self.exit.take() {
                 return exit;
             }
+
             let is_resting = (self.changes.is_leading() || self.persistence.log().is_some())
                 && self.ticks.is_resting();
             let next_wakeup = self.next_wakeup();
@@ -245,8 +247,10 @@ impl Worker {
                                 Box::pin(self.tick()).await;
                             }
                         }
+
             Box::pin(self.keep_results()).await;
             self.publish_notes().await;
+
             if let Some(departure) = &self.departure {
                 // A renewed bond is reported as down, then up: in between, its peer seems gone.
                 if inputs.events.is_empty() || departure.is_overdue(Instant::now()) {
@@ -254,25 +258,37 @@ impl Worker {
                 }
                 continue;
             }
-            if self.upgrades.take_change(&self.cx) {
-                let status = encode_status(&self.cx.core, self.formation.status());
-                self.cx.bonds.publish_status(status);
-            }
-            let outage = self.report_outage();
-            if self.availability().publish_health(outage) {
-                self.ticks.within(TICK);
-            }
+
+            self.publish_changes();
             if is_event {
-                // The event may have made periodic work necessary.
-                let is_at_risk = |it: &ActiveIncarnation| it.leads() && !it.view().is_healthy;
-                let within = match self.raft.active() {
-                    _ if self.is_about_to_open() => self.opening_interval(),
-                    Some(active) if is_at_risk(active) => self.lease_check_interval(),
-                    _ => TICK,
-                };
-                self.ticks.within(within);
+                self.schedule_tick_after_event();
             }
         }
+    }
+
+    /// Publishes a changed claim of formats to the peers, and the member's health to the node.
+    fn publish_changes(&mut self) {
+        if self.upgrades.take_change(&self.cx) {
+            let status = encode_status(&self.cx.core, self.formation.status());
+            self.cx.bonds.publish_status(status);
+        }
+
+        let outage = self.report_outage();
+        if self.availability().publish_health(outage) {
+            self.ticks.within(TICK);
+        }
+    }
+
+    /// The event may have made periodic work necessary.
+    fn schedule_tick_after_event(&mut self) {
+        let within = match self.raft.active() {
+            _ if self.is_about_to_open() => self.opening_interval(),
+            Some(active) if active.leads() && !active.view().is_healthy => {
+                self.lease_check_interval()
+            }
+            _ => TICK,
+        };
+        self.ticks.within(within);
     }
 
     async fn keep_results(&mut self) {
@@ -284,9 +300,11 @@ impl Worker {
             changes: &self.changes,
             store: self.persistence.store(),
         };
+
         if let Some(pause) = self.results.step(inputs).await {
             self.ticks.within(pause);
         }
+
         if self.results.take_change(&self.cx) {
             self.cx.bonds.publish_status(encode_status(&self.cx.core, self.formation.status()));
             self.publish_status();
@@ -294,15 +312,11 @@ impl Worker {
     }
 
     fn next_wakeup(&self) -> Option<Instant> {
-        [
-            self.ticks.next(),
-            self.formation.next_wakeup(),
-            self.outages.due(),
-            self.upgrades.due().filter(|_| self.departure.is_none()),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let upgrade = if self.departure.is_none() { self.upgrades.due() } else { None };
+        [self.ticks.next(), self.formation.next_wakeup(), self.outages.due(), upgrade]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     async fn tick(&mut self) {
@@ -310,16 +324,19 @@ impl Worker {
         if self.ticks.take_due(now) {
             self.poll_raft().await;
             self.manage_members().await;
+
             if let Some(active) = self.raft.active()
                 && let Some(due) = self.results.checkpoints.tick(&self.cx, active).await
             {
                 self.ticks.within(due - now);
             }
+
             self.check_own_clock();
             self.check_tickets();
             self.check_own_tickets().await;
             self.readmit_without_leader();
             self.persistence.exchange_marks(&self.cx);
+
             self.probe_missing_peers();
             if self.formation.has_too_many_founders() {
                 self.update_dead_peers().await;
@@ -327,16 +344,19 @@ impl Worker {
             if self.startup.is_waiting() || self.missed_rotation.unreadable_reason().is_some() {
                 self.drive(Input::Tick).await;
             }
+
             if let Some(active) = self.raft.active() {
                 for end in self.sessions.expire(active, self.cx.config().replays(), Instant::now())
                 {
                     self.cx.propose(active.node(), &end).await;
                 }
             }
+
             if let Some(interval) = self.tick_interval() {
                 self.ticks.regular(now, interval);
             }
         }
+
         if self.formation.next_wakeup().is_some_and(|wakeup| wakeup <= now) {
             self.drive(Input::Tick).await;
         }
@@ -405,21 +425,12 @@ impl Worker {
         if let Some(pause) = active.check_lag(&self.cx, &self.peers) {
             self.ticks.within(pause);
         }
+
         self.publish_status();
         if let Some(failure) = failure {
-            if let Some(reason) = self.cx.core.formats().refusal() {
-                self.exit = Some(WorkerExit::Refused(reason));
-                return;
-            }
-            if let Some(log) = self.persistence.log() {
-                let error = log.snapshot_error().unwrap_or(StorageError::Machine(failure));
-                self.exit = Some(WorkerExit::Failed(error));
-                return;
-            }
-            tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member");
-            let renewed = self.discard(DiscardReason::Failed).await;
-            return self.drive(renewed).await;
+            return self.on_raft_failure(failure).await;
         }
+
         let Some(active) = self.raft.active() else { return };
         let is_online = self.cx.is_online();
         match Box::pin(self.upgrades.step(&self.cx, active, &self.peers)).await {
@@ -431,13 +442,32 @@ impl Worker {
                 self.ticks.within(OPENING);
             }
         }
+
         if is_online && !self.persistence.on_online(&self.cx, active.node()).await {
             self.ticks.within(REST);
         }
+
         let view = active.formation_view();
         self.report_changes();
         self.resolve_evictions();
         self.drive(Input::Raft(view)).await;
+    }
+
+    /// Ends the worker, or replaces the failed Raft node of a member in memory.
+    async fn on_raft_failure(&mut self, failure: String) {
+        if let Some(reason) = self.cx.core.formats().refusal() {
+            self.exit = Some(WorkerExit::Refused(reason));
+            return;
+        }
+        if let Some(log) = self.persistence.log() {
+            let error = log.snapshot_error().unwrap_or(StorageError::Machine(failure));
+            self.exit = Some(WorkerExit::Failed(error));
+            return;
+        }
+
+        tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member");
+        let renewed = self.discard(DiscardReason::Failed).await;
+        self.drive(renewed).await;
     }
 
     fn availability(&self) -> Availability<'_> {
@@ -461,7 +491,8 @@ impl Worker {
     fn report_outage(&mut self) -> Option<String> {
         if self.cx.is_online() {
             // Observers leave the warning to the others.
-            if let Some(state) = self.cx.core.redundancy().filter(|_| !self.cx.core.is_observer())
+            if !self.cx.core.is_observer()
+                && let Some(state) = self.cx.core.redundancy()
                 && let Some(pause) = self.outages.check_redundancy(self.cx.config(), &state)
             {
                 self.ticks.within(pause);
@@ -469,25 +500,29 @@ impl Worker {
             self.outages.clear();
             return None;
         }
-        if let Some(damage) = self.persistence.damage().filter(|_| self.raft.active().is_none()) {
+
+        if self.raft.active().is_none()
+            && let Some(damage) = self.persistence.damage()
+        {
             self.outages.clear();
             return Some(format!(
                 "{} waits for a leader among its other members: {damage}",
                 self.cx.name()
             ));
         }
+
         let founds = self.raft.active().is_none() && !self.cx.core.is_observer();
-        // The handshakes of a node with many groups wait for their turn.
-        let is_queued = |outage: &Outage| {
-            matches!(outage, Outage::TooFewFounders { needed, .. } if self.peers.candidates().len() + 1 >= *needed)
-                && self.cx.bonds.group_count() >= PACED_GROUPS
-                && self.cx.core.health().age() < QUEUED_FOR
-        };
-        let outage = self.availability().outage(&self.formation).filter(|it| !is_queued(it));
+        let outage = self
+            .availability()
+            .outage(&self.formation)
+            .filter(|outage| !self.awaits_handshakes(outage));
+
         let cx = &self.cx;
         let is_strict = spec::strict(cx.config()).is_some() || results::awaits_other_state(cx);
-        let warning =
-            self.outages.report(cx.config(), outage, founds, is_strict, |it| cx.core.emit(it));
+        let warning = self
+            .outages
+            .report(cx.config(), outage, founds, is_strict, |event| cx.core.emit(event));
+
         if self.formation.has_too_many_founders() {
             let advice = self.founder_limit_advice();
             return Some(format!("{}: too many nodes would found it; {advice}", self.cx.name()));
@@ -495,5 +530,15 @@ impl Worker {
 
         let has_leader = self.peers.statuses().values().any(|status| status.leading);
         if has_leader { warning } else { self.startup.reason(&self.cx).or(warning) }
+    }
+
+    /// Returns true if the missing founders are known, and may only be queued: the handshakes of a node
+    /// with many groups wait for their turn.
+    fn awaits_handshakes(&self, outage: &Outage) -> bool {
+        let Outage::TooFewFounders { needed, .. } = outage else { return false };
+
+        self.peers.candidates().len() + 1 >= *needed
+            && self.cx.bonds.group_count() >= PACED_GROUPS
+            && self.cx.core.health().age() < QUEUED_FOR
     }
 }

@@ -75,11 +75,11 @@ impl LocalRaft {
     }
 
     pub(super) fn is_in(&self, incarnation: IncarnationId) -> bool {
-        self.active().is_some_and(|it| it.id() == incarnation)
+        self.active().is_some_and(|active| active.id() == incarnation)
     }
 
     pub(super) fn has_member(&self, member: &MemberId) -> bool {
-        self.active().is_some_and(|it| it.view().members.contains(member))
+        self.active().is_some_and(|active| active.view().members.contains(member))
     }
 
     /// Waits until the state of the Raft node changes; never returns without a node. Cancel safe.
@@ -98,6 +98,7 @@ impl LocalRaft {
     ) -> Result<RaftNode, StorageError> {
         let NodeStart { me, incarnation, timing, stored, mut log_start, commands } = start;
         cx.core.clock().begin(matches!(log_start, LogStart::Reformed(_)));
+
         let (flags_sender, flags) = watch::channel(IncarnationFlags::default());
         self.replica_flags = Some(flags.clone());
         let (checkpoint_sender, checkpoints) = mpsc::channel(2);
@@ -105,6 +106,7 @@ impl LocalRaft {
         let sessions = self.sessions.subscribe();
         let channels =
             ReplicaApplierChannels { flags: flags_sender, sessions: self.sessions.clone() };
+
         let replica = (cx.replica_factory)().with_base(cx.base_format());
         let initial_state = LocalInitialState::new(replica.own_start());
         let tracker = ResultsTracker::new(cx.core.clone(), me, stored.as_ref(), checkpoint_sender);
@@ -121,6 +123,7 @@ impl LocalRaft {
             let _gate = cx.core.service::<QueryGate>().lock().write_owned().await;
             applier.reveal();
         }
+
         let config = cx.config();
         let started = RaftNode::start(NodeParts {
             me,
@@ -137,10 +140,12 @@ impl LocalRaft {
             tasks: cx.core.tasks().child(),
         });
         let node = started.await.map_err(|error| StorageError::Machine(error.0))?;
+
         cx.core.results().update(|state| state.has_started = true);
         cx.writer.set_node(Some(Arc::new(node.clone())));
         cx.bonds.serve(node.clone());
         spawn_hashing(cx, me, checkpoints);
+
         let is_founder = matches!(log_start, LogStart::Founded);
         self.active = Some(ActiveIncarnation::new(
             node.clone(),
@@ -160,15 +165,20 @@ impl LocalRaft {
         cx.writer.set_node(None);
         cx.core.results().update(|state| state.has_started = false);
         self.active = None;
+
         if let Some(node) = &node {
             node.silence();
             node.tasks().cancel();
         }
+
         // Openraft cannot stop while it waits for a write.
-        log.iter().for_each(|log| log.close());
+        if let Some(log) = log {
+            log.close();
+        }
         if let Some(node) = node {
             node.shutdown().await;
         }
+
         // The next replica writes to the state that handles read: a restore or rebuild of this one must
         // have ended.
         if let Some(flags) = &mut self.replica_flags {

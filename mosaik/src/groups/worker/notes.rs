@@ -62,6 +62,7 @@ impl NotesKeeper {
         if !cx.core.is_observer() {
             cx.broadcast(&WorkerNotice::Membership(self.published.clone()));
         }
+
         if let Some(store) = store
             && let Err(error) =
                 Box::pin(store.store_membership(cx.config().group_id(), encode(&self.published)))

@@ -34,11 +34,14 @@ impl LocalInitialState {
     /// Logs the initial state and then `Open`, after which the group accepts commands. The
     /// formation repeats the proposal until it is applied.
     pub(super) async fn open(&self, cx: &WorkerContext, node: RaftNode, is_start_logged: bool) {
-        let Some(start) = self.own.clone().filter(|_| !is_start_logged) else {
-            return cx.propose(&node, &Control::Open).await;
+        let start = match &self.own {
+            Some(start) if !is_start_logged => start.clone(),
+            _ => return cx.propose(&node, &Control::Open).await,
         };
+
         // One attempt at a time: interleaved parts would not assemble into a state.
         let Ok(permit) = self.attempt.clone().try_acquire_owned() else { return };
+
         let opening =
             GroupOpener { core: cx.core.clone(), version: cx.base_format().version(), node };
         cx.core.tasks().spawn("groups.opening", async move {
@@ -73,12 +76,14 @@ impl GroupOpener {
             }
         };
         start.version = self.version;
+
         let mut last = None;
         for part in start.items(self.core.now_us()) {
             let mut proposal = self.node.propose(part).await.ok()?;
             proposal.appended().await.ok()?;
             last = Some(proposal);
         }
+
         let Some(last) = last else {
             tracing::warn!(%group, "the initial state is larger than 2 TiB: a \
                 member with a different initial state keeps it");

@@ -30,7 +30,7 @@ use crate::{
         },
         member::{
             caller::LeaderStatus,
-            state::{Operation, OperationRequest},
+            state::{MemberState, Operation, OperationRequest},
         },
         replica::format::HoldReason,
         types::{error::Error, ids::MemberId, majority::majority},
@@ -44,7 +44,8 @@ const WRONG_CLOCK_DELAY: Duration = Duration::from_secs(2);
 impl Worker {
     pub(super) async fn operate(&mut self, (operation, done): OperationRequest) {
         let local = self.cx.core.local();
-        let leading = self.raft.active().filter(|it| it.leads());
+        let leading = self.raft.active().filter(|active| active.leads());
+
         // Here and below, the caller may have stopped waiting.
         match (operation, leading.map(|active| active.node().clone())) {
             (Operation::Leave, _) if self.is_needed_on_disk() => {
@@ -78,15 +79,18 @@ impl Worker {
 
     fn upgrade(&mut self, done: oneshot::Sender<Result<(), Error>>) {
         let core = self.cx.core.clone();
-        if let Some(hold) = core.formats().holds().iter().find(|it| !it.reason.yields_to_operator())
+        if let Some(hold) =
+            core.formats().holds().iter().find(|hold| !hold.reason.yields_to_operator())
         {
             let reason = match hold.reason {
                 HoldReason::Unreachable => "it votes, and is not connected",
                 HoldReason::MigrationFails => "its migration fails; its log says why",
                 _ => "it runs other types",
             };
-            return drop(done.send(Err(Error::Unsuitable(hold.peer, reason))));
+            let _ = done.send(Err(Error::Unsuitable(hold.peer, reason)));
+            return;
         }
+
         self.upgrades.request(&self.cx);
         self.cx.core.tasks().spawn("groups.upgrade", async move {
             let mut seen = core.leader_status().subscribe();
@@ -105,22 +109,17 @@ impl Worker {
             let _ = done.send(Err(Error::Unsuitable(self.cx.core.local(), reason)));
             return;
         }
+
         let name = self.cx.name();
         tracing::warn!(group = %self.cx.group(), "{name} is recovered by hand: acknowledged commands that only the missing \
             members hold can be lost, and so can new ones if those members still run");
         self.drive(Input::Recover).await;
+
         let core = self.cx.core.clone();
         self.cx.core.tasks().spawn("groups.recover", async move {
             let mut seen = core.leader_status().subscribe();
-            // A follower counts as online for another lease after it has lost its leader.
-            let is_stranded = || {
-                core.node().is_none_or(|node| {
-                    let view = node.current_view();
-                    view.role != Role::Leader && !view.is_healthy
-                })
-            };
-            let online =
-                timeout(RECOVERY, seen.wait_for(|seen| seen.online && !is_stranded())).await;
+            let is_online = |seen: &LeaderStatus| seen.online && !is_stranded(&core);
+            let online = timeout(RECOVERY, seen.wait_for(is_online)).await;
             let _ = done.send(online.map(drop).map_err(|_| Error::Timeout));
         });
     }
@@ -128,9 +127,10 @@ impl Worker {
     /// Returns true if this reader is sure that the group does not need its log. One that has resumed
     /// a writer's log may still vote.
     fn may_withdraw(&self) -> bool {
-        let votes = |it: &ActiveIncarnation| {
-            it.members().configs.iter().any(|voters| voters.contains(&it.node().me()))
+        let votes = |active: &ActiveIncarnation| {
+            active.members().configs.iter().any(|voters| voters.contains(&active.node().me()))
         };
+
         let has_stored_log = self.persistence.log().is_some() || self.handover.is_retaining();
         !self.cx.core.reader().requires_raft()
             && !self.raft.active().is_some_and(votes)
@@ -145,9 +145,11 @@ impl Worker {
         {
             return true;
         }
+
         let (Some(node), Some(_)) = (self.cx.core.node(), self.persistence.log()) else {
             return false;
         };
+
         let voters = node.current_view().members.voters.clone();
         let bonded = voters.iter().filter(|voter| self.cx.is_bonded(voter)).count();
         voters.contains(&node.me()) && bonded + 1 < voters.len() && bonded < majority(voters.len())
@@ -158,6 +160,7 @@ impl Worker {
         self.formation.enlist();
         let session = self.formation.me().session();
         self.cx.bonds.renew(session, false, encode_status(&self.cx.core, self.formation.status()));
+
         for peer in self.peers.candidates() {
             // Other observers have refused a bond so far.
             self.cx.bonds.nudge(peer);
@@ -168,15 +171,20 @@ impl Worker {
     /// Steps down if this leader's clock is so wrong that discovery hides it from its clients.
     pub(super) fn check_own_clock(&mut self) {
         let core = &self.cx.core;
-        let leading = self.raft.active().filter(|it| it.leads());
-        let mut skewed = leading.and_then(|_| core.clock().report(core)).unwrap_or_default().skewed;
-        skewed.retain(|_, seconds| {
-            seconds.unsigned_abs() > core.discovery().max_time_drift().as_secs()
-        });
-        let Some(active) = leading.filter(|_| skewed.contains_key(&core.local())) else {
+        let Some(active) = self.raft.active().filter(|active| active.leads()) else {
             self.wrong_clock_since = None;
             return;
         };
+
+        let mut skewed = core.clock().report(core).unwrap_or_default().skewed;
+        skewed.retain(|_, seconds| {
+            seconds.unsigned_abs() > core.discovery().max_time_drift().as_secs()
+        });
+        if !skewed.contains_key(&core.local()) {
+            self.wrong_clock_since = None;
+            return;
+        }
+
         if self.wrong_clock_since.get_or_insert_with(Instant::now).elapsed() >= WRONG_CLOCK_DELAY {
             self.wrong_clock_since = None;
             let is_right = |voter: &MemberId| !skewed.keys().any(|peer| voter.is_of(peer));
@@ -188,6 +196,7 @@ impl Worker {
                 oneshot::channel().0,
             );
         }
+
         self.ticks.within(WRONG_CLOCK_DELAY);
     }
 
@@ -201,23 +210,12 @@ impl Worker {
         unsuitable: Error,
         done: oneshot::Sender<Result<(), Error>>,
     ) {
-        let (members, me) = (node.view().borrow().members.clone(), node.me());
+        let members = node.view().borrow().members.clone();
+        let me = node.me();
         let voters = members.voters.into_iter().filter(|voter| *voter != me && is_eligible(voter));
-        let is_willing = |voter: &MemberId| {
-            self.peers.preference(voter).unwrap_or_default() == VotingPreference::Normal
-        };
-        let voters: BTreeMap<_, _> = voters
-            .map(|voter| {
-                (
-                    voter,
-                    SuccessorRank {
-                        is_bonded: self.cx.is_bonded(&voter),
-                        is_confirmed: !needs_handover(&self.cx, &self.peers, &voter),
-                        is_willing: is_willing(&voter),
-                    },
-                )
-            })
-            .collect();
+        let voters: BTreeMap<_, _> =
+            voters.map(|voter| (voter, self.successor_rank(&voter))).collect();
+
         let worker = self.cx.reports.clone();
         let limit = self.cx.core.limit();
         let mut seen = self.cx.core.leader_status().subscribe();
@@ -231,7 +229,7 @@ impl Worker {
                     // Fails only if the worker has ended.
                     let _ = worker.send(WorkerTaskReport::HandOver(to)).await;
                     let has_taken_over =
-                        |seen: &LeaderStatus| seen.leader.is_some_and(|it| to.is_of(&it));
+                        |seen: &LeaderStatus| seen.leader.is_some_and(|leader| to.is_of(&leader));
                     timeout(limit, seen.wait_for(has_taken_over))
                         .await
                         .map(drop)
@@ -240,14 +238,26 @@ impl Worker {
                 None if node.view().borrow().role != Role::Leader => Err(Error::NotLeader),
                 None => Err(unsuitable),
             };
+
             if result.is_ok() {
                 // `Group::leader` lags behind the Raft node, and callers read it next.
-                let is_named = |seen: &LeaderStatus| seen.leader.is_some_and(|it| it != local);
+                let is_named =
+                    |seen: &LeaderStatus| seen.leader.is_some_and(|leader| leader != local);
                 let _ = timeout(node.timing().election_max, seen.wait_for(is_named)).await;
             }
+
             // The caller may have stopped waiting.
             let _ = done.send(result);
         });
+    }
+
+    fn successor_rank(&self, voter: &MemberId) -> SuccessorRank {
+        SuccessorRank {
+            is_bonded: self.cx.is_bonded(voter),
+            is_confirmed: !needs_handover(&self.cx, &self.peers, voter),
+            is_willing: self.peers.preference(voter).unwrap_or_default()
+                == VotingPreference::Normal,
+        }
     }
 
     /// Begins to leave the group, or to stop as a member that stays in it.
@@ -265,6 +275,7 @@ impl Worker {
         let node = self.cx.core.node();
         let now = Instant::now();
         let Some(departure) = &mut self.departure else { return };
+
         let is_needed = departure.is_needed(&view, now);
         let retry = || self.cx.core.shutdown().has_started() && self.cx.discovery.search().retry();
         if !is_needed && !departure.is_overdue(now) && departure.is_searching(&view, now, retry) {
@@ -273,6 +284,7 @@ impl Worker {
         if !is_needed || departure.is_overdue(now) {
             return self.end_departure(&view, is_needed).await;
         }
+
         if let Some(node) = &node {
             node.silence();
             let term = node.current_view().term;
@@ -283,9 +295,11 @@ impl Worker {
                 self.manage_members().await;
             }
         }
+
         if view.has_only_copy && view.bonded_voters == 0 && self.formation.is_recoverable() {
             self.drive(Input::Recover).await;
         }
+
         self.ticks.within(OPENING);
     }
 
@@ -300,6 +314,7 @@ impl Worker {
             }
             _ => DepartingRole::Bystander,
         };
+
         let mut view = DepartureView {
             role,
             strict: spec::strict(self.cx.config()),
@@ -312,16 +327,22 @@ impl Worker {
                 && (self.handover.is_retaining() || self.cx.core.applied().index().0 > 0),
             ..DepartureView::default()
         };
+
         for status in self.peers.statuses().values() {
             let votes = raft.members.voters.contains(&status.member);
             if status.observer && !votes || !self.cx.is_bonded(&status.member) {
                 continue;
             }
+
             view.bonded_voters += usize::from(votes);
             if self.changes.is_leaving(&status.member) {
                 continue;
             }
-            *if votes { &mut view.staying_voters } else { &mut view.spares } += 1;
+            if votes {
+                view.staying_voters += 1;
+            } else {
+                view.spares += 1;
+            }
 
             let is_silent = |own: &MemberDeparture| own.is_silent(&status.member, Instant::now());
             if view.notifies_all
@@ -333,9 +354,10 @@ impl Worker {
 
             // A leader's learner may still be catching up.
             let is_fellow = status.stage == Stage::Member
-                && status.incarnation.is_some_and(|it| self.raft.is_in(it));
+                && status.incarnation.is_some_and(|incarnation| self.raft.is_in(incarnation));
             view.has_only_copy &= !(votes || is_fellow && role != DepartingRole::Leader);
         }
+
         view
     }
 
@@ -344,8 +366,11 @@ impl Worker {
     fn announce_departure(&self, node: &RaftNode, view: &DepartureView) {
         let request = encode(&(node.incarnation(), MemberRequest::Leave));
         let statuses = self.peers.statuses().values();
-        let writers = statuses.filter(|it| view.notifies_all && !it.observer).map(|it| it.member);
-        let receivers = writers.filter(|it| Some(*it) != view.leader).chain(view.leader);
+        let writers = statuses
+            .filter(|status| view.notifies_all && !status.observer)
+            .map(|status| status.member);
+        let receivers = writers.filter(|writer| Some(*writer) != view.leader).chain(view.leader);
+
         for bond in receivers.filter_map(|member| self.cx.bonds.member(&member)) {
             let request = request.clone();
             let reports = self.cx.reports.clone();
@@ -364,23 +389,37 @@ impl Worker {
     /// Stops the member. `is_cut_short` is true if the group still needs it.
     async fn end_departure(&mut self, view: &DepartureView, is_cut_short: bool) {
         let Some(departure) = self.departure.take() else { return };
-        let lost_copy = describe_copy(&self.cx).filter(|_| departure.loses_state(view));
+        let lost_copy = if departure.loses_state(view) { describe_copy(&self.cx) } else { None };
         warn_of_departure(&self.cx, view, lost_copy, is_cut_short);
+
         let is_known = departure.is_known(view, self.persistence.log().is_some());
         // A reader that withdraws would later resume a log that is older than its state.
         let is_removed = departure.is_for_good() && (is_known || !self.cx.core.is_leaving());
+
         // A write that fails ends this worker, perhaps before it has queued the removal.
-        self.persistence.log().iter().filter(|_| !is_removed).for_each(|log| log.flush());
+        if !is_removed && let Some(log) = self.persistence.log() {
+            log.flush();
+        }
         if let Some(node) = self.cx.core.node() {
-            if let Some(store) = self.persistence.store().filter(|_| !is_removed) {
+            if !is_removed && let Some(store) = self.persistence.store() {
                 Box::pin(snapshot_at_stop(&self.cx, &node, store)).await;
             }
             node.shutdown().await;
         }
         self.persistence.close_log(&self.cx, is_removed, self.handover.is_retaining()).await;
+
         self.exit = Some(WorkerExit::Left);
         departure.finish(is_known);
     }
+}
+
+/// Returns true if the member has no Raft node, or has lost its leader. A follower counts as online for
+/// another lease after that.
+fn is_stranded(core: &MemberState) -> bool {
+    core.node().is_none_or(|node| {
+        let view = node.current_view();
+        view.role != Role::Leader && !view.is_healthy
+    })
 }
 
 /// Warns of a departure that loses the last copy of the state, or that ends before its time.
@@ -416,10 +455,11 @@ fn warn_of_departure(
 /// Describes the size of this member's state; `None` for a collection without entries.
 fn describe_copy(cx: &WorkerContext) -> Option<String> {
     // The entries of a collection that waits for its migration are hidden.
-    let Some(collection) = cx.core.collection().filter(|_| !cx.core.formats().claim().migrates)
-    else {
-        return Some(format!("its state after {} commands", cx.core.applied().index().0));
+    let collection = match cx.core.collection() {
+        Some(collection) if !cx.core.formats().claim().migrates => collection,
+        _ => return Some(format!("its state after {} commands", cx.core.applied().index().0)),
     };
+
     let fields = collection.fields(cx.config().id, &mut Declarations::new(SchemaChoice::None));
     let entries: u64 = fields.iter().map(|field| field.len).sum();
     (entries > 0).then(|| format!("its {entries} entries"))
@@ -446,6 +486,7 @@ async fn successor(
             lately && voters.contains_key(&other.member)
         });
         let best = fit.max_by_key(|other| (voters.get(&other.member), other.matched));
+
         let led_since = node.view().borrow().led_since?;
         if best.is_some() || voters.is_empty() || led_since.elapsed() > timing.election_max {
             return best.map(|other| other.member);
@@ -460,6 +501,7 @@ async fn transfer(node: &RaftNode, to: MemberId, must_be: bool) -> Result<(), Er
         ChangeError::Stopped => Error::GroupTerminated,
         ChangeError::Busy | ChangeError::Impossible(_) | ChangeError::Discarded => Error::Timeout,
     })?;
+
     let other = must_be && node.view().borrow().leader != Some(to);
     if other { Err(Error::Timeout) } else { Ok(()) }
 }

@@ -60,13 +60,18 @@ impl KnownPeers {
     }
 
     pub(super) fn on_claim(&mut self, peer: PeerId, claim: Option<FormatClaim>) {
-        self.claims.remove(&peer);
-        self.claims.extend(claim.map(|claim| (peer, claim)));
+        match claim {
+            Some(claim) => self.claims.insert(peer, claim),
+            None => self.claims.remove(&peer),
+        };
     }
 
     pub(super) fn on_quorum(&mut self, peer: PeerId, differs: bool) {
-        self.other_quorums.remove(&peer);
-        self.other_quorums.extend(differs.then_some(peer));
+        if differs {
+            self.other_quorums.insert(peer);
+        } else {
+            self.other_quorums.remove(&peer);
+        }
     }
 
     /// Returns true during the rollout of another quorum.
@@ -107,8 +112,10 @@ impl KnownPeers {
     }
 
     pub(super) fn on_results(&mut self, peer: PeerId, claim: Option<ResultsClaim>) {
-        self.results.remove(&peer);
-        self.results.extend(claim.map(|claim| (peer, claim)));
+        match claim {
+            Some(claim) => self.results.insert(peer, claim),
+            None => self.results.remove(&peer),
+        };
     }
 
     /// Returns the claims of the bonded members that have started in an incarnation.
@@ -172,7 +179,7 @@ impl KnownPeers {
         is_founder: bool,
         is_new: bool,
     ) -> bool {
-        let is_alone = is_founder && self.statuses.values().all(|it| it.observer);
+        let is_alone = is_founder && self.statuses.values().all(|other| other.observer);
         self.refusals.insert(peer, mismatch, status, is_alone || is_new)
     }
 
@@ -187,8 +194,9 @@ impl KnownPeers {
 
     /// Returns the highest command count that a member of the incarnation has reported.
     pub(super) fn commands_of(&self, incarnation: IncarnationId) -> u64 {
-        let of_it = self.statuses.values().filter(|status| status.incarnation == Some(incarnation));
-        of_it.map(|status| status.index).max().unwrap_or(0)
+        let members =
+            self.statuses.values().filter(|status| status.incarnation == Some(incarnation));
+        members.map(|status| status.index).max().unwrap_or(0)
     }
 
     /// Returns the command count that the incarnation's leader has reported, if any.
@@ -200,7 +208,10 @@ impl KnownPeers {
 
     /// Returns `None` for a member without a bond.
     pub(super) fn preference(&self, member: &MemberId) -> Option<VotingPreference> {
-        self.statuses.values().find(|status| status.member == *member).map(|it| preference(it))
+        self.statuses
+            .values()
+            .find(|status| status.member == *member)
+            .map(|status| preference(status))
     }
 }
 
@@ -224,7 +235,8 @@ mod tests {
 
     #[test]
     fn command_counts_come_from_one_incarnation() {
-        let (mut peers, ours) = (KnownPeers::default(), incarnation(1));
+        let mut peers = KnownPeers::default();
+        let ours = incarnation(1);
         peers.on_status(peer(1), FormationStatus { index: 9, ..status(1, Some(ours)) });
         peers.on_status(peer(2), FormationStatus { index: 50, ..status(2, Some(incarnation(2))) });
         assert_eq!((peers.commands_of(ours), peers.commands_of_leader(ours)), (9, None));
@@ -235,11 +247,13 @@ mod tests {
 
     #[test]
     fn lone_founder_is_a_twin_while_an_older_incarnation_refuses_it() {
-        let is_twin = |it: &KnownPeers| it.refusals().is_twin(it.candidates(), incarnation(2));
+        let is_twin =
+            |peers: &KnownPeers| peers.refusals().is_twin(peers.candidates(), incarnation(2));
         let (ours, theirs) = ("1".to_owned(), "2".to_owned());
         let mismatch = Mismatch { field: Mismatch::VERSION, ours, theirs, detail: None };
         for is_founder in [false, true] {
-            let (mut peers, older) = (KnownPeers::default(), Some(status(1, Some(incarnation(1)))));
+            let mut peers = KnownPeers::default();
+            let older = Some(status(1, Some(incarnation(1))));
             peers.add_candidate(peer(1));
             assert!(peers.on_mismatch(peer(1), mismatch.clone(), older.clone(), is_founder, false));
             assert!(!peers.on_mismatch(peer(1), mismatch.clone(), older, is_founder, false));

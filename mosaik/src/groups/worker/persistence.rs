@@ -94,10 +94,11 @@ impl Persistence {
         error: StorageError,
     ) -> Result<(), StorageError> {
         let voters =
-            self.store.as_ref().and_then(|it| it.read(cx.config().group_id(), stored_voters));
+            self.store.as_ref().and_then(|store| store.read(cx.config().group_id(), stored_voters));
         if !matches!(error, StorageError::Damaged { .. }) || voters <= Some(1) {
             return Err(error);
         }
+
         self.damage = Some(error);
         Ok(())
     }
@@ -117,23 +118,25 @@ impl Persistence {
 
     /// Resumes the stored member in a new formation, if there is one.
     pub(super) async fn restore(&self, core: &MemberState, formation: &mut Formation) {
-        let (Some(store), config, new_id) = (&self.store, core.config(), formation.me()) else {
-            return;
-        };
+        let Some(store) = &self.store else { return };
+        let config = core.config();
+        let new_id = formation.me();
         store.reinstate(*config.group_id()).await;
+
         // A member with an empty log has promised nothing.
-        let stored = store.read(config.group_id(), |it| {
-            it.last_index().map(|_| (it.id, it.incarnation, it.timing))
+        let stored = store.read(config.group_id(), |member| {
+            member.last_index().map(|_| (member.id, member.incarnation, member.timing))
         });
         let Some((member, incarnation, timing)) = stored.flatten() else { return };
+
         // It was checked when the group was joined, unless the log has been set aside.
-        let base = stored_format(config, store).ok().flatten();
-        if let Some((binding, base)) =
-            base.and_then(|it| Some((config.formats.bind(&it).ok()?, it)))
+        if let Ok(Some(base)) = stored_format(config, store)
+            && let Ok(binding) = config.formats.bind(&base)
         {
             core.formats().begin_log(base, binding, 0);
             core.formats().set_awaited_voters(store.awaited_voters(member));
         }
+
         formation.resume(member, incarnation, decode_timing(timing, spec::timing(config)));
         if store.is_refused(member).await {
             rollback::log_refusal(core);
@@ -153,6 +156,7 @@ impl Persistence {
         let Some(stored) = self.execute(cx, [DiskEffect::Open(None)]).await? else {
             return Ok(None);
         };
+
         if let Some(base) = base {
             let earlier = store.format_of(stored.member.id, stored.member.machine);
             if earlier.is_some_and(|earlier| base.only_adds_sets_to(&earlier)) {
@@ -162,6 +166,7 @@ impl Persistence {
             // Older releases have not stored it.
             self.store_format(cx, stored.member.id, base, stored.member.machine).await?;
         }
+
         let timing = decode_timing(stored.member.timing, spec::timing(cx.config()));
         Ok(Some((stored, timing)))
     }
@@ -176,17 +181,21 @@ impl Persistence {
         start: &mut LogStart,
         is_retained: bool,
     ) -> Result<Option<StoredLog>, StorageError> {
-        let (Some(store), config) = (&self.store, cx.config()) else { return Ok(None) };
+        let Some(store) = &self.store else { return Ok(None) };
+
         let base = cx.base_format();
         let mut member = StoredMember::new(me, incarnation, base.machine);
-        member.timing = encode_timing(timing, spec::timing(config));
+        member.timing = encode_timing(timing, spec::timing(cx.config()));
+
         if let Some(initial) = start.take_snapshot() {
             initial.store(store, &mut member).await?;
             self.store_format(cx, me, base.clone(), base.machine).await?;
         }
+
         let log = self.execute(cx, plan_creation(member, start, is_retained)).await?;
         // The first write creates the folder. An empty log needs no format yet.
-        self.store_format(cx, me, base.clone(), base.machine).await.map(|()| log)
+        self.store_format(cx, me, base.clone(), base.machine).await?;
+        Ok(log)
     }
 
     /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.
@@ -198,7 +207,13 @@ impl Persistence {
         is_retained: bool,
     ) {
         self.observed = StartHistory::default();
-        let is_stored = self.log.take().inspect(|log| log.close()).is_some() || is_retained;
+
+        let mut is_stored = is_retained;
+        if let Some(log) = self.log.take() {
+            log.close();
+            is_stored = true;
+        }
+
         // Only opening a log can fail.
         let _ = self.execute(cx, plan_closing(is_stored, is_removed)).await;
     }
@@ -212,12 +227,14 @@ impl Persistence {
         let Some(store) = &self.store else { return Ok(None) };
         let group = *cx.config().group_id();
         let mut opened = None;
+
         for effect in effects {
             match effect {
                 DiskEffect::Reserve => store.reserve(group).await,
                 DiskEffect::DropReserve => store.drop_reserve(group).await,
                 DiskEffect::Open(new) => {
-                    let stored = opened.insert(store.start(group, new.map(|it| *it)).await?);
+                    let stored =
+                        opened.insert(store.start(group, new.map(|member| *member)).await?);
                     self.log = Some(stored.disk.clone());
                 }
                 DiskEffect::Sync => _ = store.write(group, Vec::new()).await,
@@ -237,16 +254,21 @@ impl Persistence {
     /// Records that the member has the group's state, and its format once no stored entry is of an
     /// earlier one. Returns false until then.
     pub(super) async fn on_online(&mut self, cx: &WorkerContext, node: &RaftNode) -> bool {
-        if let Some(store) = self.store.as_ref().filter(|_| self.damage.take().is_some()) {
+        if let Some(store) = &self.store
+            && self.damage.take().is_some()
+        {
             tracing::info!(group = %cx.group(), "{} has rejoined, with the state of its other members", cx.name());
             cx.writer.set_storage_error(None);
             store.forget_loss(cx.config().group_id()).await;
         }
+
         let Some(log) = self.log.clone() else { return true };
-        let (Some(formats), Some(named)) = (cx.core.formats().log(), log.read(|it| it.machine))
+        let (Some(formats), Some(named)) =
+            (cx.core.formats().log(), log.read(|member| member.machine))
         else {
             return true;
         };
+
         let agreed = formats.binding.agreed.clone();
         if self.store_format(cx, node.me(), agreed.clone(), named).await.is_err() {
             return false;
@@ -254,9 +276,10 @@ impl Persistence {
         if named == agreed.machine {
             return true;
         }
+
         let of_snapshot = node.snapshot_head().and_then(|snapshot| logged_format(&snapshot));
         let is_covered =
-            formats.generation == 0 || of_snapshot.is_some_and(|it| it.id() == agreed.id());
+            formats.generation == 0 || of_snapshot.is_some_and(|format| format.id() == agreed.id());
         is_covered && log.write(StoredChange::Machine(agreed.machine)).await.is_ok()
     }
 
@@ -269,7 +292,9 @@ impl Persistence {
     ) -> Result<(), StorageError> {
         let awaited = cx.core.formats().claim().awaited_voters;
         let stored = Some((member, format.machine, awaited));
-        if let Some(store) = self.store.as_ref().filter(|_| self.stored_format != stored) {
+        if let Some(store) = &self.store
+            && self.stored_format != stored
+        {
             store.store_format(member, format, named, awaited).await?;
             self.stored_format = stored;
         }
@@ -290,7 +315,9 @@ impl Persistence {
         let Some(log) = &self.log else { return };
         log.flush();
         if self.record_mark(self.mark()) {
-            cx.bonds.bonds().iter().for_each(|bond| self.send_mark(bond));
+            for bond in &cx.bonds.bonds() {
+                self.send_mark(bond);
+            }
         }
     }
 
@@ -358,9 +385,13 @@ pub(crate) fn stored_format(
     config: &GroupConfig,
     store: &DiskStore,
 ) -> Result<Option<Arc<Format>>, StorageError> {
-    let stored = store.read(&config.id, |it| it.last_index().map(|_| (it.id, it.machine)));
+    let stored =
+        store.read(&config.id, |member| member.last_index().map(|_| (member.id, member.machine)));
     let Some((member, machine)) = stored.flatten() else { return Ok(None) };
-    if let Some(latest) = store.latest_format(member).filter(|it| it.machine != machine) {
+
+    if let Some(latest) = store.latest_format(member)
+        && latest.machine != machine
+    {
         config.check_format(latest.machine, Some(latest), || None)?;
     }
 
@@ -373,10 +404,16 @@ pub(crate) fn stored_format(
     }
 
     let checked = config.check_format(machine, format, || store.types_of(&config.id, machine));
+    let refusal = match checked {
+        Ok(format) => return Ok(Some(format)),
+        Err(refusal) => refusal,
+    };
+
     // A member names the format of its snapshot only once it is online.
-    let switched = || logged_format(&store.snapshot_of(&config.id)?);
-    let held = |refusal| switched().filter(|it| config.formats.bind(it).is_ok()).ok_or(refusal);
-    checked.or_else(held).map(Some)
+    match store.snapshot_of(&config.id).and_then(|snapshot| logged_format(&snapshot)) {
+        Some(switched) if config.formats.bind(&switched).is_ok() => Ok(Some(switched)),
+        _ => Err(refusal),
+    }
 }
 
 fn stored_signs(store: &DiskStore, group: &GroupId, member: MemberId) -> StoredSigns {

@@ -34,8 +34,9 @@ struct PeerRefusal {
 impl PeerRefusal {
     /// Returns true if the peer has a copy of the state, or may have one.
     fn holds_state(&self) -> bool {
-        let holds =
-            |it: &FormationStatus| it.stage != Stage::Idle || it.quorum != QuorumStatus::Intact;
+        let holds = |status: &FormationStatus| {
+            status.stage != Stage::Idle || status.quorum != QuorumStatus::Intact
+        };
         self.status.as_ref().is_none_or(holds)
     }
 }
@@ -50,14 +51,15 @@ impl PeerRefusals {
         status: Option<FormationStatus>,
         is_new: bool,
     ) -> bool {
-        let is_early = is_new || self.0.values().any(|it| it.is_early);
-        let before = self.0.remove(&peer).filter(|it| it.mismatch.is_same(&mismatch));
+        let is_early = is_new || self.0.values().any(|refusal| refusal.is_early);
+        let before = self.0.remove(&peer).filter(|refusal| refusal.mismatch.is_same(&mismatch));
         if self.0.len() >= MAX_REFUSALS {
             self.0.pop_first();
         }
+
         let is_first = before.is_none();
         // A repeated handshake may have been cut off before the types were compared.
-        let mismatch = before.map_or(mismatch, |it| it.mismatch);
+        let mismatch = before.map_or(mismatch, |refusal| refusal.mismatch);
         self.0.insert(peer, PeerRefusal { mismatch, status, is_early });
         is_first
     }
@@ -76,13 +78,15 @@ impl PeerRefusals {
         &'a self,
         candidates: &'a BTreeSet<PeerId>,
     ) -> impl Iterator<Item = (&'a PeerId, &'a PeerRefusal)> {
-        let writes = |it: &PeerRefusal| it.status.as_ref().is_none_or(|status| !status.observer);
-        self.0.iter().filter(move |(peer, it)| candidates.contains(*peer) && writes(it))
+        let writes =
+            |refusal: &PeerRefusal| refusal.status.as_ref().is_none_or(|status| !status.observer);
+        self.0.iter().filter(move |(peer, refusal)| candidates.contains(*peer) && writes(refusal))
     }
 
     /// Returns a refusal to show, if there is one, preferring that of a peer with the state.
     pub(super) fn describe(&self, candidates: &BTreeSet<PeerId>) -> Option<String> {
-        let (peer, refusal) = self.of_writers(candidates).max_by_key(|it| it.1.holds_state())?;
+        let (peer, refusal) =
+            self.of_writers(candidates).max_by_key(|(_, refusal)| refusal.holds_state())?;
         Some(format!("is refused by {}: {}", peer.fmt_short(), refusal.mismatch))
     }
 
@@ -92,40 +96,45 @@ impl PeerRefusals {
         for (_, refusal) in self.of_writers(candidates) {
             veto.founders =
                 if refusal.holds_state() { usize::MAX } else { veto.founders.saturating_add(1) };
+
             let (Some(status), Some(ours)) = (&refusal.status, ours) else { continue };
             veto.reforming |= status.stage == Stage::Member
                 && (status.quorum == QuorumStatus::Intact
                     || refusal.mismatch.field == Mismatch::VERSION)
                 && (status.incarnation == Some(ours) || status.lineage.contains(ours));
         }
+
         veto
     }
 
     /// Returns true if an older incarnation than this member's has refused it since it started.
     pub(super) fn is_twin(&self, candidates: &BTreeSet<PeerId>, ours: IncarnationId) -> bool {
-        self.of_writers(candidates).any(|(_, refusal)| {
-            let is_older =
-                |it: &FormationStatus| it.open && it.incarnation.is_some_and(|it| it < ours);
-            refusal.is_early && refusal.status.as_ref().is_some_and(is_older)
-        })
+        let is_older = |status: &FormationStatus| {
+            status.open && status.incarnation.is_some_and(|theirs| theirs < ours)
+        };
+
+        self.of_writers(candidates)
+            .any(|(_, refusal)| refusal.is_early && refusal.status.as_ref().is_some_and(is_older))
     }
 
     /// Returns true if there are refusals, and all are of versions whose stored state this program
     /// can migrate. Only a release without formats refuses those; a member in memory cannot get its state.
     pub(super) fn are_migrated(&self, candidates: &BTreeSet<PeerId>, config: &GroupConfig) -> bool {
-        let is_earlier = |Mismatch { field, theirs, .. }: &Mismatch| {
-            *field == Mismatch::VERSION
-                && config
-                    .formats
-                    .earlier
-                    .iter()
-                    .any(|it| it.format.version().to_string() == *theirs)
-        };
         let mut refusals = self.of_writers(candidates).peekable();
         config.storage == Storage::Disk
             && refusals.peek().is_some()
-            && refusals.all(|(_, it)| is_earlier(&it.mismatch))
+            && refusals.all(|(_, refusal)| is_of_earlier_version(&refusal.mismatch, config))
     }
+}
+
+/// Returns true if the peer differs in its version, and this program declares that as an earlier one.
+fn is_of_earlier_version(mismatch: &Mismatch, config: &GroupConfig) -> bool {
+    mismatch.field == Mismatch::VERSION
+        && config
+            .formats
+            .earlier
+            .iter()
+            .any(|earlier| earlier.format.version().to_string() == mismatch.theirs)
 }
 
 #[cfg(test)]
@@ -135,10 +144,11 @@ mod tests {
 
     #[test]
     fn only_refusals_of_writers_veto_and_one_with_state_vetoes_all() {
-        let (candidates, ours) = (BTreeSet::from([peer(1)]), Some(incarnation(1)));
+        let candidates = BTreeSet::from([peer(1)]);
+        let ours = Some(incarnation(1));
         let veto = |status| {
-            let (mut refusals, (mine, theirs)) =
-                (PeerRefusals::default(), ("1".into(), "2".into()));
+            let mut refusals = PeerRefusals::default();
+            let (mine, theirs) = ("1".into(), "2".into());
             let mismatch = Mismatch { field: Mismatch::VERSION, ours: mine, theirs, detail: None };
             refusals.insert(peer(1), mismatch, Some(status), false);
             let veto = refusals.veto(&candidates, ours);

@@ -34,7 +34,9 @@ impl DiskWitness for RollbackGuard {
         if self.core.is_observer() {
             return Testimony::default();
         }
-        let marks = self.store.read(self.core.config().group_id(), |it| it.history.marks_of(peer));
+
+        let marks =
+            self.store.read(self.core.config().group_id(), |stored| stored.history.marks_of(peer));
         let acknowledged = self.core.node().map(|node| node.acknowledged_by(peer));
         Testimony {
             marks: marks.unwrap_or_default(),
@@ -44,8 +46,9 @@ impl DiskWitness for RollbackGuard {
 
     fn accepts(&self, session: u64, testimony: &Testimony) -> bool {
         let group = self.core.config().group_id();
-        let refuted = self.store.read(group, |it| rolled_back(it, session, testimony));
+        let refuted = self.store.read(group, |stored| rolled_back(stored, session, testimony));
         let Some(member) = refuted.flatten() else { return true };
+
         // If the queue is full, the next handshake reports it.
         let _ = self.reports.try_send(WorkerTaskReport::RolledBack(member));
         false
@@ -66,7 +69,8 @@ mod tests {
 
     #[test]
     fn lost_acknowledgement_exposes_only_the_member_of_the_current_session() {
-        let (stored, session) = (stored_member(1), member(1).session());
+        let stored = stored_member(1);
+        let session = member(1).session();
         let about =
             |number| Testimony { marks: Vec::new(), acknowledged: vec![(member(number), 1, 5)] };
         assert_eq!(rolled_back(&stored, session, &about(1)), Some(member(1)));

@@ -73,6 +73,7 @@ impl ClientSessions {
                 tracing::warn!(group = %cx.group(), fed, "rejoined an incarnation that was left with unanswered calls; their outcome is unknown");
             }
         }
+
         queue.close_session();
         cx.core.set_session(SessionId(u64::from_le_bytes(cx.random.bytes())));
     }
@@ -92,10 +93,14 @@ impl ClientSessions {
         if (!is_another || continues) && has_calls {
             return SessionRenewal::Keep;
         }
-        self.left_waiting.extend(before.filter(|_| is_another && has_calls));
+
+        if is_another && has_calls {
+            self.left_waiting.extend(before);
+        }
         if self.left_waiting.len() > MAX_LEFT {
             self.left_waiting.pop_first();
         }
+
         match self.left_waiting.contains(&incarnation) {
             true => SessionRenewal::RenewAndLoseCalls,
             false => SessionRenewal::Renew,
@@ -128,12 +133,14 @@ impl ClientSessions {
             self.forget_orphans();
             return Vec::new();
         }
+
         let members = active.members().iter().filter_map(|member| member.peer()).collect();
         let mut open = active.session_owners();
         if replays {
             // A silent peer may go on in another half, whose responses are compared with these.
             open.retain(|peer| self.orphans.left.contains(peer));
         }
+
         self.orphans
             .due(&open, &members, now)
             .into_iter()
@@ -168,6 +175,7 @@ impl OrphanedSessions {
         for peer in &orphans {
             self.since.entry(*peer).or_insert(now);
         }
+
         let is_due = |(peer, since): (&PeerId, &Instant)| {
             (self.left.contains(peer) || *since + KEPT <= now).then_some(*peer)
         };
@@ -185,8 +193,10 @@ mod tests {
     #[test]
     fn orphaned_session_expires_late_unless_its_member_left_gracefully() {
         let [a, b, c] = [1, 2, 3].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
-        let (open, members) = (BTreeSet::from([a, b, c]), BTreeSet::from([a]));
-        let (mut orphans, now) = (OrphanedSessions::default(), Instant::now());
+        let open = BTreeSet::from([a, b, c]);
+        let members = BTreeSet::from([a]);
+        let mut orphans = OrphanedSessions::default();
+        let now = Instant::now();
         assert!(orphans.due(&open, &members, now).is_empty());
         orphans.leave(b);
         assert_eq!(orphans.due(&open, &members, now), [b]);

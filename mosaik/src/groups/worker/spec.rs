@@ -49,6 +49,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation.timing = timing(config);
     formation.bootstrap_delay = consensus.bootstrap_delay;
     formation.date_us = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
+
     // A lease is a few round trips.
     let lease = consensus.lease();
     formation.gather_for = formation.gather_for.max(lease * 2);
@@ -157,7 +158,7 @@ fn optional_validators(config: &GroupConfig) -> Vec<String> {
 }
 
 fn signatures(validators: &[&dyn TicketValidator]) -> Vec<String> {
-    validators.iter().map(|it| it.signature().to_string()).collect()
+    validators.iter().map(|validator| validator.signature().to_string()).collect()
 }
 
 /// Builds the ticket check for handshakes, which fetches missing tickets.
@@ -196,13 +197,15 @@ pub(super) fn verdict(
     if validators.is_empty() {
         return Some(Verdict::Valid(crate::discovery::credential::Expiration::Never));
     }
+
     let catalog = discovery.catalog();
     // A dry run does not wait for tickets, so no caller fetches them.
-    if validators.iter().any(|it| it.__is_dry_run())
+    if validators.iter().any(|validator| validator.__is_dry_run())
         && tickets::are_lacking(validators, catalog.get(peer)?)
     {
         discovery.want_tickets(*peer);
     }
+
     Some(tickets::check_peer(
         validators,
         catalog.get(peer)?,

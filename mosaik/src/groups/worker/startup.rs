@@ -50,7 +50,8 @@ impl StartupWait {
 
     /// Returns the reason to show in the node's readiness.
     pub(super) fn reason(&self, cx: &WorkerContext) -> Option<String> {
-        let (name, limit) = (cx.name(), SEARCH_LIMIT.as_secs());
+        let name = cx.name();
+        let limit = SEARCH_LIMIT.as_secs();
         let expected = self.expected.as_ref()?;
         Some(format!("{name} waits up to {limit} s for {expected}, since it may run elsewhere"))
     }
@@ -81,6 +82,7 @@ impl StartupWait {
             tracing::warn!(group = %cx.group(), "{} goes on without {missing}: if it runs elsewhere, \
                 {outcome}; check --bootstrap and the network", cx.name());
         }
+
         self.expected = expected.or_else(|| self.unbonded_candidate(cx, peers));
     }
 

@@ -84,29 +84,29 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
     // Signals the end of this worker last, even after a panic.
     let _gone = parts.succession.gone.clone().drop_guard();
     let ended = core.tasks().token().clone();
+
     let served = async {
         if let Some(earlier) = parts.succession.earlier.take() {
             earlier.cancelled().await;
             announce(&core);
         }
+
         let proposer = Proposer { core: core.clone() };
         core.tasks().spawn("groups.proposer", proposer.run(relay));
         serve(parts).await
     };
     let served = AssertUnwindSafe(Box::pin(served)).catch_unwind();
+
     let group = core.config().group_id().fmt_short();
     let name = &core.config().title.name;
     let cause = match ended.run_until_cancelled(served).await {
         None | Some(Ok(Ok(()))) => FailureCause::Stopped,
+        Some(Ok(Err(error @ FailureCause::Storage(_)))) => {
+            tracing::error!(%group, %error, "the stored member cannot be resumed, and {name} ends on this node");
+            error
+        }
         Some(Ok(Err(error))) => {
-            match error {
-                FailureCause::Storage(_) => {
-                    tracing::error!(%group, %error, "the stored member cannot be resumed, and {name} ends on this node")
-                }
-                _ => {
-                    tracing::error!(%group, %error, "this program cannot follow the group, and {name} ends on this node")
-                }
-            }
+            tracing::error!(%group, %error, "this program cannot follow the group, and {name} ends on this node");
             error
         }
         Some(Err(panic)) => {
@@ -114,6 +114,7 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
             FailureCause::Panicked
         }
     };
+
     // A removal cannot make the record too large. If the node has joined again meanwhile, the new
     // worker starts after this, and announces the group itself.
     let _ = core.discovery().remove_group(*core.config().group_id());
@@ -128,11 +129,13 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
     let mut sessions = ClientSessions::default();
     let stall_limit = spec::timing(core.config()).stall_limit();
     let mut suspension = Backoff::new(SUSPENSION, LONGEST_SUSPENSION);
+
     loop {
         let (mut worker, inputs) = Box::pin(new_worker(parts, sessions)).await;
         // Sampled until this worker ends.
         let meter = Arc::new(Meter { core: core.clone(), traffic: worker.cx.bonds.traffic() });
         parts.telemetry.add(meter.clone());
+
         let work = async {
             Box::pin(worker.resume()).await?;
             let damage = worker.persistence.damage().cloned();
@@ -141,9 +144,11 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
             {
                 tracing::warn!(%group, %error, "the member has lost its state, and is offline until the other voters have a leader");
             }
+
             Box::pin(worker.drive(Input::Tick)).await;
             Ok(worker.run(inputs, &mut parts.operations).await)
         };
+
         let failed =
             OptionFuture::from(parts.store.as_ref().map(|store| store.failed(stall_limit)));
         let exit = tokio::select! {
@@ -154,6 +159,7 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
             }
             exit = work => exit,
         };
+
         match exit {
             Ok(WorkerExit::Left) if parts.leave.is_cancelled() || core.is_leaving() => {
                 return Ok(());
@@ -176,9 +182,11 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
             }
             Err(error) => return Err(FailureCause::Storage(error)),
         }
+
         Box::pin(worker.suspend()).await;
         sessions = worker.sessions.take_for_restart();
         drop((worker, meter));
+
         let pause = suspension.pause();
         if core.is_leaving() || Box::pin(wait_for_disk(parts, pause)).await.is_none() {
             return Ok(());
@@ -208,6 +216,7 @@ async fn new_formation(parts: &WorkerParts, persistence: &Persistence) -> Format
     let me = MemberId::new(&core.local(), u64::from_le_bytes(random.bytes()));
     let mut config = spec::formation(core, clock);
     config.has_lost_log = persistence.damage().is_some();
+
     let mut formation = Formation::new(config, core.local(), me, random.bytes(), Instant::now());
     persistence.restore(core, &mut formation).await;
     formation
@@ -220,12 +229,14 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
     let status = encode_status(core, formation.status());
     let (reports, received_reports) = mpsc::channel(MAX_REPORTS);
     let raft = LocalRaft::default();
+
     let (bonds, events) = loop {
         let worker = reports.clone();
         let on_leave = move |member| {
             let worker = worker.clone();
             async move { worker.send(WorkerTaskReport::Leaving(member)).await.ok() }.boxed()
         };
+
         let handler = service::handler(core.clone(), raft.subscribe_sessions(), Box::new(on_leave));
         let mut spec =
             spec::bonds(core, discovery, formation.me().session(), status.clone(), handler);
@@ -233,12 +244,14 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
             let guard = RollbackGuard { core: core.clone(), store, reports: reports.clone() };
             spec.witness = Some(Box::new(guard));
         }
+
         match parts.bonds.join(spec) {
             Ok(joined) => break joined,
             // An earlier worker of this group has panicked, and its tasks have not ended yet.
             Err(_) => sleep(RETRY_PAUSE).await,
         }
     };
+
     let peers = discovery.group_peers(*core.config().group_id());
     let cx = WorkerContext {
         core: core.clone(),

@@ -103,6 +103,7 @@ impl TicketTracker {
         if is_expired {
             self.leader_without_ticket = None;
         }
+
         match (std::mem::replace(&mut self.is_expired, is_expired), is_expired) {
             (false, true) => Some(TicketQuorumChange::Lost),
             (true, false) => Some(TicketQuorumChange::Restored),
@@ -115,7 +116,7 @@ impl TicketTracker {
     pub(super) fn check_leader(&mut self, leader: Option<PeerId>, now: Instant) -> Option<PeerId> {
         match self.leader_without_ticket {
             Some((known, since)) if leader == Some(known) => {
-                leader.filter(|_| since + TRANSFER_GRACE <= now)
+                (since + TRANSFER_GRACE <= now).then_some(known)
             }
             _ => {
                 self.leader_without_ticket = leader.map(|leader| (leader, now));
@@ -141,7 +142,8 @@ mod tests {
 
     #[test]
     fn missing_ticket_counts_as_none_after_its_grace() {
-        let (mut tickets, now) = (TicketTracker::default(), Instant::now());
+        let mut tickets = TicketTracker::default();
+        let now = Instant::now();
         let verdicts = [(peer(1), Some(Verdict::Pending)), (peer(2), None)];
         assert_eq!(tickets.track_missing(verdicts, now), [peer(1)]);
         tickets.track_missing(verdicts, now + MISSING_GRACE / 2);
@@ -154,7 +156,8 @@ mod tests {
 
     #[test]
     fn lost_quorum_is_reported_once_after_its_grace() {
-        let (mut tickets, now) = (TicketTracker::default(), Instant::now());
+        let mut tickets = TicketTracker::default();
+        let now = Instant::now();
         let later = now + REMOVAL_GRACE;
         assert_eq!(tickets.check_quorum(true, now), None);
         assert_eq!(tickets.check_quorum(true, later), Some(TicketQuorumChange::Lost));
@@ -165,7 +168,8 @@ mod tests {
 
     #[test]
     fn each_leader_without_ticket_gets_its_own_grace() {
-        let (mut tickets, now) = (TicketTracker::default(), Instant::now());
+        let mut tickets = TicketTracker::default();
+        let now = Instant::now();
         let (first, second) = (Some(peer(1)), Some(peer(2)));
         assert_eq!(tickets.check_leader(first, now), None);
         assert_eq!(tickets.check_leader(first, now + TRANSFER_GRACE), first);
@@ -176,7 +180,7 @@ mod tests {
 
     #[test]
     fn quorum_needs_a_majority_with_tickets_unless_the_voter_is_alone() {
-        let lacks = |voters| lacks_quorum(&member_set(voters), |it| *it == member(1));
+        let lacks = |voters| lacks_quorum(&member_set(voters), |voter| *voter == member(1));
         assert_eq!([lacks(&[1]), lacks(&[1, 2]), lacks(&[1, 2, 3])], [false, true, false]);
     }
 }

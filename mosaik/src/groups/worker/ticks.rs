@@ -72,7 +72,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn earliest_requested_tick_wins() {
-        let (mut ticks, now) = (TickSchedule::new(TickGrid::new()), Instant::now());
+        let mut ticks = TickSchedule::new(TickGrid::new());
+        let now = Instant::now();
         assert!(ticks.take_due(now) && !ticks.take_due(now + REST));
         ticks.regular(now, REST);
         assert!(ticks.is_resting());

@@ -74,6 +74,7 @@ impl Upgrades {
             cx.core.formats().set_requested(false);
         }
         self.next_trial.take_if(|at| *at <= Instant::now());
+
         let formats = cx.core.formats();
         let required = formats.levels.required();
         for member in cx.core.bonds().borrow().iter() {
@@ -121,6 +122,7 @@ impl Upgrades {
         let now = Instant::now();
         let logged = std::mem::take(&mut self.logged);
         let Some(view) = switch_view(cx, active, peers) else { return UpgradeStep::Wait(None) };
+
         let (is_due, leaders) = match view.decide() {
             SwitchDecision::Stay => {
                 formats.set_holds(Vec::new());
@@ -131,14 +133,16 @@ impl Upgrades {
                 if active.leads() && self.logged != logged {
                     log_holds(cx, &holds);
                 }
-                let has_failed = holds.iter().any(|it| it.reason == HoldReason::MigrationFails);
+                let has_failed = holds.iter().any(|hold| hold.reason == HoldReason::MigrationFails);
                 formats.set_holds(holds);
+
                 // A member with the same defect would end at the switch, so each finds out for itself.
                 let must_try = has_failed && !self.has_passed_trial && self.next_trial.is_none();
                 if must_try && formats.claim().own != view.agreed {
                     self.poll_trial(cx, active);
                     return UpgradeStep::Wait(Some(now + OPENING));
                 }
+
                 // Timers and expiry are the leader's writes, and an outdated member cannot write.
                 let leaders = view.unchanged_voters();
                 if !flags.outdated || leaders.is_empty() {
@@ -151,6 +155,7 @@ impl Upgrades {
                 (true, ready)
             }
         };
+
         let is_able = flags.open && flags.yielded_to.is_none() && !active.view().changing;
         if !is_able || !active.is_established_leader(&active.view()) {
             return UpgradeStep::Wait(None);
@@ -158,6 +163,7 @@ impl Upgrades {
         if self.retry_at.is_some_and(|at| now < at) {
             return UpgradeStep::Wait(self.retry_at);
         }
+
         if !is_due {
             // A voter that is leaving passes the leadership back, and needs time to be removed.
             if self.hand_back_at.is_some_and(|at| now < at) {
@@ -168,22 +174,37 @@ impl Upgrades {
         if !is_due || !leaders.contains(&view.me) {
             return self.transfer_to(leaders, now);
         }
+
+        self.log_switch(cx, active, &view, flags.outdated, now).await;
+        UpgradeStep::Wait(self.retry_at)
+    }
+
+    /// Proposes the switch, after a trial if a failure would lose the state, and sets the time of the next step.
+    async fn log_switch(
+        &mut self,
+        cx: &WorkerContext,
+        active: &ActiveIncarnation,
+        view: &SwitchView,
+        is_outdated: bool,
+        now: Instant,
+    ) {
         self.retry_at = Some(now + RETRY);
-        let own = &formats.declared.own;
+        let own = &cx.core.formats().declared.own;
+
         // A failure at the switch ends all members, and a state in memory with them.
-        if (flags.outdated || own.has_hook)
+        if (is_outdated || own.has_hook)
             && cx.config().storage == Storage::Memory
             && !self.poll_trial(cx, active)
         {
             self.retry_at = Some(now + OPENING);
-            return UpgradeStep::Wait(self.retry_at);
+            return;
         }
+
         if view.writers.iter().any(|(_, claim)| claim.is_none()) {
             cx.propose(active.node(), &Control::Migrate { version: own.version() }).await;
         } else {
             drop(Box::pin(active.node().propose(LogPayload::switch(cx.core.now_us(), own))).await);
         }
-        UpgradeStep::Wait(self.retry_at)
     }
 
     /// Begins a transfer, unless the last one is still under way.
@@ -193,6 +214,7 @@ impl Upgrades {
         if matches!(last, Some(Err(TryRecvError::Empty))) {
             return UpgradeStep::Wait(self.retry_at);
         }
+
         let (done, transfer) = oneshot::channel();
         self.transfer = Some(transfer);
         UpgradeStep::Transfer(leaders, done)
@@ -200,24 +222,13 @@ impl Upgrades {
 
     /// Tries the migration or `on_upgrade` on a copy of the state. Returns true once it has worked.
     fn poll_trial(&mut self, cx: &WorkerContext, active: &ActiveIncarnation) -> bool {
-        let trial = self.trial.get_or_insert_with(|| {
-            let (core, node, (done, trial)) = (cx.core.clone(), active.node().clone(), oneshot::channel());
-            cx.core.tasks().spawn("groups.migration", async move {
-                let Some(result) = try_migration(&core, &node).await else { return };
-                if let Err(error) = &result {
-                    let group = core.config().id.fmt_short();
-                    let name = &core.config().title.name;
-                    tracing::error!(%group, %error, "{name} cannot be migrated, and stays at its previous \
-                        version; correct `migrate` or `on_upgrade`, or roll back");
-                }
-                let _ = done.send(result.is_ok());
-            });
-            trial
-        });
+        let trial = self.trial.get_or_insert_with(|| spawn_trial(cx, active.node().clone()));
+
         let result = trial.try_recv();
         if result != Err(TryRecvError::Empty) {
             self.trial = None;
         }
+
         if let Ok(has_passed) = result {
             self.has_passed_trial = has_passed;
             self.next_trial = (!has_passed).then(|| Instant::now() + RETRY_MIGRATION);
@@ -227,11 +238,31 @@ impl Upgrades {
     }
 }
 
+/// Tries the migration in a task, which logs a failure. The receiver gets whether it has worked.
+fn spawn_trial(cx: &WorkerContext, node: RaftNode) -> oneshot::Receiver<bool> {
+    let core = cx.core.clone();
+    let (done, trial) = oneshot::channel();
+
+    cx.core.tasks().spawn("groups.migration", async move {
+        let Some(result) = try_migration(&core, &node).await else { return };
+        if let Err(error) = &result {
+            let group = core.config().id.fmt_short();
+            let name = &core.config().title.name;
+            tracing::error!(%group, %error, "{name} cannot be migrated, and stays at its previous \
+                version; correct `migrate` or `on_upgrade`, or roll back");
+        }
+        let _ = done.send(result.is_ok());
+    });
+
+    trial
+}
+
 /// Returns `None` if the member's log has ended meanwhile.
 async fn try_migration(core: &MemberState, node: &RaftNode) -> Option<Result<(), String>> {
     let replica = core.replica_factory.get()?().with_base(core.formats().log()?.base);
     let switch = [(Term::zero(), LogPayload::switch(0, &core.config().formats.own))];
     let snapshot = node.encode_state().await?;
+
     let apply = move || {
         let snapshot = snapshot.map_err(|error| error.to_string())?;
         apply_log(replica, Some(&snapshot), &switch).map(drop).map_err(|error| error.to_string())
@@ -241,7 +272,7 @@ async fn try_migration(core: &MemberState, node: &RaftNode) -> Option<Result<(),
 
 fn log_holds(cx: &WorkerContext, holds: &[UpgradeHold]) {
     let text = Vec::from_iter(holds.iter().map(ToString::to_string)).join(", ");
-    let is_due = holds.iter().all(|it| it.reason.yields_to_operator());
+    let is_due = holds.iter().all(|hold| hold.reason.yields_to_operator());
     let advice = if is_due { "; run `mosaik groups upgrade`" } else { "" };
     tracing::info!(group = %cx.group(), "{} waits to switch to newer types: {text}{advice}", cx.name());
 }
@@ -255,31 +286,42 @@ fn switch_view(
     let formats = cx.core.formats();
     let me = cx.core.local();
     let claim = formats.claim();
+
     if claim.awaited_voters > 0
         && usize::from(claim.awaited_voters) <= active.view().members.voters.len()
     {
         formats.set_awaited_voters(0);
     }
+
     if !is_mixed(cx, peers) {
         formats.set_holds(Vec::new());
         return None;
     }
+
     let voters = active.view().members.configs.iter().flatten().copied().collect::<Vec<_>>();
     let others = peers.statuses().iter().filter(|(_, status)| !status.observer);
     let own = (!cx.core.is_observer()).then_some((me, Some(claim)));
     let members = peers
         .statuses()
         .iter()
-        .map(|(peer, it)| (*peer, it.member))
+        .map(|(peer, status)| (*peer, status.member))
         .chain([(me, active.node().me())]);
+
+    let restarted = members.filter(|(_, member)| !voters.contains(member)).map(|(peer, _)| peer);
+
+    let agreed = claim.log?.agreed;
+    if !active.flags().is_revealed {
+        return None;
+    }
+
+    let mut claims = peers.claims().map(|(_, claim)| claim).chain([claim]);
     Some(SwitchView {
-        restarted: members.filter(|(_, it)| !voters.contains(it)).map(|(peer, _)| peer).collect(),
+        restarted: restarted.collect(),
         me,
-        agreed: claim.log.filter(|_| active.flags().is_revealed)?.agreed,
+        agreed,
         voters: voters.iter().filter_map(|voter| cx.core.peer_of(voter)).collect(),
         writers: others.map(|(peer, _)| (*peer, peers.claim(peer))).chain(own).collect(),
-        is_requested: (peers.claims().map(|(_, it)| it).chain([claim]))
-            .any(|it| it.is_requested && Some(it.own) != claim.log.map(|log| log.agreed)),
+        is_requested: claims.any(|claim| claim.is_requested && claim.own != agreed),
     })
 }
 
@@ -297,14 +339,23 @@ pub(super) fn rival_types(
 ) -> BTreeMap<IncarnationId, Option<Ordering>> {
     let formats = cx.core.formats();
     let Some(ours) = formats.claim().log else { return BTreeMap::new() };
-    let compare = |(peer, claim): (&PeerId, FormatClaim)| {
-        let theirs = claim.log.filter(|it| it.agreed != ours.agreed)?;
-        let incarnation = peers.statuses().get(peer).filter(|it| it.leading)?.incarnation?;
-        let [one, other] = [theirs, ours].map(|it| formats.get(it.agreed));
-        let types = formats.declared.compare(&*one?, &*other?);
-        Some((incarnation, types.map(|it| it.then(theirs.generation.cmp(&ours.generation)))))
-    };
-    peers.claims().filter_map(compare).collect()
+
+    let mut rivals = BTreeMap::new();
+    for (peer, claim) in peers.claims() {
+        if let Some(theirs) = claim.log
+            && theirs.agreed != ours.agreed
+            && let Some(status) = peers.statuses().get(peer)
+            && status.leading
+            && let Some(incarnation) = status.incarnation
+            && let Some(their_format) = formats.get(theirs.agreed)
+            && let Some(our_format) = formats.get(ours.agreed)
+        {
+            let types = formats.declared.compare(&their_format, &our_format);
+            let generations = theirs.generation.cmp(&ours.generation);
+            rivals.insert(incarnation, types.map(|order| order.then(generations)));
+        }
+    }
+    rivals
 }
 
 /// Chooses the base format of a new incarnation: the oldest of the bonded writers that this program
@@ -312,22 +363,24 @@ pub(super) fn rival_types(
 pub(super) fn found_log(cx: &WorkerContext, peers: &KnownPeers) -> Result<bool, RestoreError> {
     let formats = cx.core.formats();
     let mut base = formats.declared.own.clone();
+
     let writers = peers
         .claims()
-        .filter(|(peer, _)| peers.statuses().get(*peer).is_some_and(|it| !it.observer));
+        .filter(|(peer, _)| peers.statuses().get(*peer).is_some_and(|status| !status.observer));
     for format in writers.filter_map(|(_, claim)| formats.get(claim.own)) {
         let is_older = format.version() < base.version() || formats.declared.holds(&base, &format);
         if is_older && formats.declared.bind(&format).is_ok() {
             base = format;
         }
     }
+
     formats.set_awaited_voters(0);
     formats.begin_log(base.clone(), bind(cx, &base)?, 0);
     Ok(true)
 }
 
 fn bind(cx: &WorkerContext, format: &Arc<Format>) -> Result<FormatBinding, RestoreError> {
-    cx.config().formats.bind(format).map_err(|it| RestoreError::Format(format.version(), it))
+    cx.config().formats.bind(format).map_err(|error| RestoreError::Format(format.version(), error))
 }
 
 /// Takes the formats of an incarnation from its leader's claim. Returns false if none is known.
@@ -337,23 +390,27 @@ pub(super) fn join_log(
     incarnation: IncarnationId,
 ) -> Result<bool, RestoreError> {
     let formats = cx.core.formats();
-    let members = peers.statuses().iter().filter(|(_, it)| it.incarnation == Some(incarnation));
+    let members =
+        peers.statuses().iter().filter(|(_, status)| status.incarnation == Some(incarnation));
     // Members without formats make no claim.
     let rank = |(peer, status): &(&PeerId, &FormationStatus)| {
-        (peers.claim(peer).is_some_and(|it| it.log.is_some()), status.leading, status.open)
+        (peers.claim(peer).is_some_and(|claim| claim.log.is_some()), status.leading, status.open)
     };
     let Some((leader, _)) = members.map(|(peer, status)| (peer, &**status)).max_by_key(rank) else {
         return Ok(false);
     };
-    let own = || Some((Arc::clone(&formats.declared.own), Arc::clone(&formats.declared.own), 0));
-    let claimed = |claim: FormatClaim| {
-        let log = claim.log?;
-        Some((formats.get(log.base)?, formats.get(log.agreed)?, log.generation))
+
+    let (base, agreed, generation) = match peers.claim(leader) {
+        Some(claim) => {
+            let Some(log) = claim.log else { return Ok(false) };
+            let Some(base) = formats.get(log.base) else { return Ok(false) };
+            let Some(agreed) = formats.get(log.agreed) else { return Ok(false) };
+            (base, agreed, log.generation)
+        }
+        // A member without formats bonds only with those that have its commands and responses.
+        None => (formats.declared.own.clone(), formats.declared.own.clone(), 0),
     };
-    // A member without formats bonds only with those that have its commands and responses.
-    let Some((base, agreed, generation)) = peers.claim(leader).map_or_else(own, claimed) else {
-        return Ok(false);
-    };
+
     formats.set_awaited_voters(peers.claim(leader).map_or(0, |claim| claim.awaited_voters));
     let binding = bind(cx, &agreed)?;
     formats.begin_log(base, binding, generation);
@@ -366,7 +423,8 @@ mod tests {
 
     #[test]
     fn a_refused_transfer_is_repeated_soon_and_a_running_one_is_not() {
-        let (mut upgrades, now) = (Upgrades::default(), Instant::now());
+        let mut upgrades = Upgrades::default();
+        let now = Instant::now();
         let UpgradeStep::Transfer(_, done) = upgrades.transfer_to(Vec::new(), now) else {
             panic!("the first transfer begins at once");
         };

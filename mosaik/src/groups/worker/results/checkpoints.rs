@@ -20,10 +20,7 @@ use crate::{
             UNSUITABLE_DIGEST, agreed_digest,
         },
         replica::state::Control,
-        types::{
-            ids::{IncarnationId, MemberId},
-            index::Term,
-        },
+        types::{ids::IncarnationId, index::Term},
         worker::{context::WorkerContext, incarnation::ActiveIncarnation, upgrades},
     },
     id::PeerId,
@@ -46,7 +43,7 @@ pub(crate) struct Checkpoints {
 
 fn view(cx: &WorkerContext, active: &ActiveIncarnation) -> CheckpointView {
     CheckpointView {
-        leads: active.leads() && cx.core.results().read(|it| it.confirmation.is_confirmed()),
+        leads: active.leads() && cx.core.results().read(|state| state.confirmation.is_confirmed()),
         refused: active.flags().refused,
         applied: cx.core.applied().index(),
         interval: cx.config().snapshot_every(),
@@ -64,7 +61,7 @@ impl Checkpoints {
 
     /// Returns the time that the last digest took.
     pub(super) fn hash_time(&self) -> Duration {
-        self.latest.as_ref().map_or(Duration::ZERO, |it| it.hash_time)
+        self.latest.as_ref().map_or(Duration::ZERO, |latest| latest.hash_time)
     }
 
     /// Logs a checkpoint if this member leads and one is due, and returns the time of the next. Another
@@ -74,9 +71,10 @@ impl Checkpoints {
         cx: &WorkerContext,
         active: &ActiveIncarnation,
     ) -> Option<Instant> {
-        if let Some(clone_time) = self.latest.as_ref().and_then(|it| it.clone_time.get()) {
+        if let Some(clone_time) = self.latest.as_ref().and_then(|latest| latest.clone_time.get()) {
             self.schedule.correct_cost(self.hash_time() + *clone_time);
         }
+
         let view = view(cx, active);
         let notify = |index| {
             notify_leader(&cx.core, &WorkerNotice::Refused { incarnation: active.id(), index })
@@ -84,6 +82,7 @@ impl Checkpoints {
         if self.schedule.poll(view, Instant::now(), notify) {
             self.log(cx, active).await;
         }
+
         self.schedule.due(view)
     }
 
@@ -97,23 +96,30 @@ impl Checkpoints {
         self.is_mixed = upgrades::is_mixed(cx, peers);
         self.schedule.is_eager = self.is_mixed && !cx.config().is_collection();
         self.finish_deferred_comparison(cx);
-        let (state, hashing) = cx.core.results().read(|it| (it.confirmation.clone(), it.hashing));
+
+        let (state, hashing) =
+            cx.core.results().read(|state| (state.confirmation.clone(), state.hashing));
         if !active.leads() || !state.is_confirmed() || state.is_suspended {
             return;
         }
+
         let term = active.view().term;
         if std::mem::replace(&mut self.led, term) != term {
             let last = active.node().last().index();
-            cx.core.results().update(|it| it.confirmation.on_repeated(state.matched(), last));
+            cx.core
+                .results()
+                .update(|shared| shared.confirmation.on_repeated(state.matched(), last));
             // The previous leader may have ended between a checkpoint and its digest.
-            if state.agreed() < self.latest.as_ref().map(|it| it.own.id.index) {
+            if state.agreed() < self.latest.as_ref().map(|latest| latest.own.id.index) {
                 self.schedule.request();
             }
         }
+
         if let Some(entry) = self.decide(inputs, term, state.has_unsuitable_digest) {
             self.is_undecided = false;
             inputs.propose(entry).await;
         }
+
         if hashing == 0 && std::mem::take(&mut self.is_urgent) {
             self.log(cx, active).await;
         }
@@ -126,37 +132,51 @@ impl Checkpoints {
         term: Term,
         is_unsuitable: bool,
     ) -> Option<ResultsEntry> {
-        let latest = self
-            .latest
-            .as_ref()
-            .filter(|it| self.is_undecided && it.own.id.term == term && !is_unsuitable)?;
+        let latest = self.latest.as_ref()?;
         let id = latest.own.id;
+        if !self.is_undecided || id.term != term || is_unsuitable {
+            return None;
+        }
+
+        // A voter without a digest counts only if one is still expected from it.
         let voters = active.members().voters;
-        let vote = |voter: &MemberId| {
-            let claim = peers.results_of(voter).filter(|it| !it.has_unsuitable_digest)?;
-            let digest = self.digests.get(id, &cx.core.peer_of(voter)?);
-            (digest.is_some() || claim.exact_until.is_none() && !active.node().is_silent(voter))
-                .then_some(digest)
-        };
-        let others: Vec<_> = voters.iter().filter_map(vote).collect();
-        Some(ResultsEntry::Agreed(id, agreed_digest(latest.digest?, &others, voters.len())?))
+        let mut others = Vec::new();
+        for voter in &voters {
+            if let Some(claim) = peers.results_of(voter)
+                && !claim.has_unsuitable_digest
+                && let Some(peer) = cx.core.peer_of(voter)
+            {
+                let digest = self.digests.get(id, &peer);
+                if digest.is_some()
+                    || claim.exact_until.is_none() && !active.node().is_silent(voter)
+                {
+                    others.push(digest);
+                }
+            }
+        }
+
+        let agreed = agreed_digest(latest.digest?, &others, voters.len())?;
+        Some(ResultsEntry::Agreed(id, agreed))
     }
 
     /// Reports a handover whose states have turned out to differ, or can no longer be compared.
     fn finish_deferred_comparison(&self, cx: &WorkerContext) {
         let results = cx.core.results();
-        let Some(DeferredComparison { with, after, last }) =
-            results.read(|it| it.confirmation.deferred.filter(|_| it.hashing == 0))
-        else {
+        let (deferred, hashing) =
+            results.read(|state| (state.confirmation.deferred, state.hashing));
+        let Some(DeferredComparison { with, after, last }) = deferred else { return };
+        if hashing > 0 {
             return;
-        };
-        let own = self.latest.as_ref().filter(|it| it.own.id.index == last);
+        }
+
+        let own = self.latest.as_ref().filter(|latest| latest.own.id.index == last);
         let is_equal = match own.map(|own| (own.digest, self.digests.get(own.own.id, &with))) {
             Some((_, None)) if cx.bonds.get(&with).is_some() => return,
             Some((own, theirs @ Some(_))) => own == theirs,
             _ => false,
         };
-        results.update(|it| it.confirmation.deferred = None);
+
+        results.update(|state| state.confirmation.deferred = None);
         if !is_equal {
             report_recomputed(
                 &cx.core,
@@ -176,17 +196,20 @@ impl Checkpoints {
     ) {
         let HashedCheckpoint { own, digest, .. } = hashed;
         let results = cx.core.results();
-        results.update(|it| it.hashing = it.hashing.saturating_sub(1));
+        results.update(|state| state.hashing = state.hashing.saturating_sub(1));
         let Some(digest) = digest else { return };
+
         if own.id.is_of_load() {
             return self.compare(cx, cx.core.local(), own.id, digest);
         }
+
         self.schedule.on_reached(own.id.index, Instant::now());
         self.schedule.record_cost(hashed.hash_time);
         self.latest = Some(hashed);
         self.is_undecided = own.was_confirmed;
-        results.update(|it| it.confirmation.on_own_digest(own, digest));
-        if own.was_confirmed && !results.read(|it| it.confirmation.has_unsuitable_digest) {
+
+        results.update(|state| state.confirmation.on_own_digest(own, digest));
+        if own.was_confirmed && !results.read(|state| state.confirmation.has_unsuitable_digest) {
             // A peer that misses it compares at the next checkpoint.
             cx.broadcast(&WorkerNotice::Digest { incarnation, mark: own.id, digest });
             self.compare(cx, cx.core.local(), own.id, digest);
@@ -201,42 +224,49 @@ impl Checkpoints {
         id: CheckpointId,
         digest: ReplicaDigest,
     ) {
-        let index = id.index;
-        let results = cx.core.results();
         for (peer, differs) in self.digests.add(cx.core.local(), from, id, digest) {
             if !differs {
-                results.update(|it| it.findings.differing.remove(&peer));
+                cx.core.results().update(|state| state.findings.differing.remove(&peer));
             } else if id.is_of_load() {
                 report_unsuitable_digest(&cx.core);
             } else {
-                tracing::error!(group = %cx.group(), peer = %peer.fmt_short(), %index, "a member's state differs from that of this one");
-                let text = format!(
-                    "{} differs between the members {} and {} after command {index}; `apply` \
-                     must be deterministic, and change its effect only with `ctx.version()`",
-                    cx.name(),
-                    cx.core.local().fmt_short(),
-                    peer.fmt_short()
-                );
-                let is_suspended = results.update(|it| {
-                    it.findings.first.get_or_insert(text);
-                    it.findings
-                        .differing
-                        .extend(it.confirmation.is_suspended.then_some((peer, index)));
-                    it.confirmation.is_suspended
-                });
-                // The vote stays open if a member has skipped this checkpoint.
-                if self.is_undecided && !is_suspended {
-                    self.schedule.request();
-                }
-                cx.core.emit(GroupEvent::Diverged { peer, index });
-                if id.term == self.led
-                    && let Some((after, last)) =
-                        results.update(|it| it.confirmation.repeated.take())
-                {
-                    let cause = "its members differ after a change of leader or a panic";
-                    report_recomputed(&cx.core, after, last, cause);
-                }
+                self.on_difference(cx, peer, id);
             }
+        }
+    }
+
+    /// Reports a peer whose state differs from this member's at a checkpoint.
+    fn on_difference(&mut self, cx: &WorkerContext, peer: PeerId, id: CheckpointId) {
+        let index = id.index;
+        let results = cx.core.results();
+        tracing::error!(group = %cx.group(), peer = %peer.fmt_short(), %index, "a member's state differs from that of this one");
+
+        let text = format!(
+            "{} differs between the members {} and {} after command {index}; `apply` \
+             must be deterministic, and change its effect only with `ctx.version()`",
+            cx.name(),
+            cx.core.local().fmt_short(),
+            peer.fmt_short()
+        );
+        let is_suspended = results.update(|state| {
+            state.findings.first.get_or_insert(text);
+            if state.confirmation.is_suspended {
+                state.findings.differing.insert(peer, index);
+            }
+            state.confirmation.is_suspended
+        });
+
+        // The vote stays open if a member has skipped this checkpoint.
+        if self.is_undecided && !is_suspended {
+            self.schedule.request();
+        }
+
+        cx.core.emit(GroupEvent::Diverged { peer, index });
+        if id.term == self.led
+            && let Some((after, last)) = results.update(|state| state.confirmation.repeated.take())
+        {
+            let cause = "its members differ after a change of leader or a panic";
+            report_recomputed(&cx.core, after, last, cause);
         }
     }
 }
@@ -244,5 +274,5 @@ impl Checkpoints {
 pub(super) fn report_unsuitable_digest(core: &MemberState) {
     let config = core.config();
     tracing::error!(group = %config.id.fmt_short(), "{} {UNSUITABLE_DIGEST}", config.title.name);
-    core.results().update(|it| it.confirmation.has_unsuitable_digest = true);
+    core.results().update(|state| state.confirmation.has_unsuitable_digest = true);
 }

@@ -10,9 +10,15 @@ use tokio::{sync::mpsc, time::Instant};
 use super::checkpoints::report_unsuitable_digest;
 use crate::{
     groups::{
-        commands::{reports::report_excess, tracker::QueuedCheckpoint},
+        commands::{
+            reports::report_excess,
+            tracker::{FrozenCheckpoint, QueuedCheckpoint},
+        },
         health::size::StateSize,
-        member::results::{OwnCheckpoint, ReplicaDigest},
+        member::{
+            results::{OwnCheckpoint, ReplicaDigest},
+            state::MemberState,
+        },
         replica::state::{FrozenReplica, Replica, without_hashed_keys},
         types::ids::MemberId,
         worker::{WorkerTaskReport, context::WorkerContext},
@@ -40,12 +46,46 @@ fn has_unsuitable_digest(state: FrozenReplica, mut scratch: Replica) -> bool {
     let Ok(bytes) = state.encode().map(|snapshot| without_hashed_keys(&snapshot)) else {
         return false;
     };
+
     let mut digest = || {
         scratch.restore(&bytes, &mut Vec::new()).ok()?;
         scratch.freeze().digest().ok()
     };
     let first = digest();
     first != digest()
+}
+
+/// Hashes a checkpoint, and records the size of its state. `scratch` is needed for one that has a stored
+/// digest. It runs the user's code, and may block.
+fn hash_checkpoint(
+    member: &MemberState,
+    frozen: FrozenCheckpoint,
+    scratch: Option<Box<Replica>>,
+) -> HashedCheckpoint {
+    let FrozenCheckpoint { own, replica, stored, clone_time } = frozen;
+
+    let started = Instant::now();
+    let digest = digest_of(&replica);
+    if member.collection().is_none()
+        && let Ok(state) = replica.machine().encode()
+    {
+        member.service::<StateSize>().set_bytes(member.config(), state.len() as u64);
+    }
+    let hash_time = started.elapsed();
+
+    match (&digest, stored.zip(scratch)) {
+        (Err(EncodeError::Unreadable(excess)), _) => report_excess(member, own.id.index, excess),
+        // A difference may close the group, and then no load would show its cause.
+        (Ok(digest), Some((stored, scratch))) => {
+            let differs = digest.state != stored.state;
+            if differs && has_unsuitable_digest(replica, *scratch) {
+                report_unsuitable_digest(member);
+            }
+        }
+        _ => {}
+    }
+
+    HashedCheckpoint { own, digest: digest.ok(), hash_time, clone_time }
 }
 
 /// The task ends with the Raft node.
@@ -58,39 +98,16 @@ pub(in crate::groups::worker) fn spawn_hashing(
     let reports = cx.reports.clone();
     let new_replica = cx.replica_factory.clone();
     let base = cx.base_format();
+
     cx.core.tasks().spawn("groups.checkpoints", async move {
         while let Some(frozen) =
-            checkpoints.recv().await.and_then(|it| it.lock().take().map(Box::new))
+            checkpoints.recv().await.and_then(|queued| queued.lock().take().map(Box::new))
         {
-            let own = frozen.own;
-            let clone_time = frozen.clone_time.clone();
-            let stored =
-                frozen.stored.map(|it| (it.state, Box::new(new_replica().with_base(base.clone()))));
+            let scratch =
+                frozen.stored.is_some().then(|| Box::new(new_replica().with_base(base.clone())));
             let member = core.clone();
-            let hash = move || {
-                let started = Instant::now();
-                let digest = digest_of(&frozen.replica);
-                if member.collection().is_none()
-                    && let Ok(state) = frozen.replica.machine().encode()
-                {
-                    member.service::<StateSize>().set_bytes(member.config(), state.len() as u64);
-                }
-                let hash_time = started.elapsed();
-                match (&digest, stored) {
-                    (Err(EncodeError::Unreadable(excess)), _) => {
-                        report_excess(&member, own.id.index, excess)
-                    }
-                    // A difference may close the group, and then no load would show its cause.
-                    (Ok(digest), Some((stored, scratch))) => {
-                        let differs = digest.state != stored;
-                        if differs && has_unsuitable_digest(frozen.replica, *scratch) {
-                            report_unsuitable_digest(&member);
-                        }
-                    }
-                    _ => {}
-                }
-                Box::new(HashedCheckpoint { own, digest: digest.ok(), hash_time, clone_time })
-            };
+            let hash = move || Box::new(hash_checkpoint(&member, *frozen, scratch));
+
             let Some(hashed) = core.tasks().blocking("groups.digest", hash).await else { return };
             if reports.send(WorkerTaskReport::Digest(me, hashed)).await.is_err() {
                 return;

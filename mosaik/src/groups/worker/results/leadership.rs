@@ -86,16 +86,19 @@ impl Leadership {
         if !active.is_established_leader(&active.view()) {
             return (!is_confirmed).then_some(OPENING);
         }
+
         let is_outstanding =
             |(number, until)| number == next_number(view) && Instant::now() < until;
         if self.transfer.strong_count() > 0 || self.proposed.is_some_and(is_outstanding) {
             return Some(OPENING);
         }
+
         let was_closed = std::mem::take(&mut self.claim).is_closed;
         if let Some(handover) = self.handover {
             self.continue_handover(inputs, view, checkpoints, handover).await;
             return Some(OPENING);
         }
+
         if !is_confirmed {
             self.find_state(inputs, view).await;
             if self.claim.is_closed && !was_closed {
@@ -103,22 +106,44 @@ impl Leadership {
             }
             return Some(if self.claim.is_closed { TICK } else { OPENING });
         }
+
         if !cx.config().is_collection()
-            && view.own.leading.is_none_or(|it| it.build.version != inputs.agreed_version())
+            && view
+                .own
+                .leading
+                .is_none_or(|leading| leading.build.version != inputs.agreed_version())
         {
             self.propose(inputs, view, view.own.build, None).await;
             return Some(OPENING);
         }
+
+        self.consider_challenger(inputs, view, checkpoints).await
+    }
+
+    /// At a confirmed leader: lets the build that has a majority of the voters take over, or declines it.
+    /// Returns the time until the next step, if one is needed.
+    async fn consider_challenger(
+        &mut self,
+        inputs: ResultsInputs<'_>,
+        view: &SuccessionView,
+        checkpoints: &Checkpoints,
+    ) -> Option<Duration> {
         let challenger = view.challenger();
-        self.tolerated.take_if(|it| Some(*it) != challenger);
-        self.trial.take_if(|_| challenger.is_none());
-        let challenger = challenger?;
-        let is_willing = view.others.iter().any(|it| it.claim.build == challenger && it.is_willing);
+        self.tolerated.take_if(|build| Some(*build) != challenger);
+        let Some(challenger) = challenger else {
+            self.trial = None;
+            return None;
+        };
+
+        let is_willing =
+            view.others.iter().any(|voter| voter.claim.build == challenger && voter.is_willing);
         if self.tolerated.is_some() || !is_willing {
             self.claim.declines = Some(challenger);
             return None;
         }
-        if let Some(to) = view.successor(challenger).filter(|_| inputs.has_stable_members())
+
+        if let Some(to) = view.successor(challenger)
+            && inputs.has_stable_members()
             && !self.awaits_trial(inputs, checkpoints, to).await
         {
             self.hand_over(to);
@@ -136,10 +161,11 @@ impl Leadership {
     ) -> bool {
         let now = Instant::now();
         let hash_time = checkpoints.hash_time();
-        let successor = peers.results_of(&to).filter(|it| !it.differs && !it.is_exact);
-        let Some(successor) = successor.filter(|_| hash_time > cx.core.limit()) else {
+        let Some(successor) = peers.results_of(&to) else { return false };
+        if successor.differs || successor.is_exact || hash_time <= cx.core.limit() {
             return false;
-        };
+        }
+
         let Some((index, until)) = self.trial else {
             self.trial = Some((cx.core.applied().index(), now + HANDOVER + hash_time * 2));
             checkpoints.log(cx, active).await;
@@ -158,13 +184,16 @@ impl Leadership {
         let ResultsInputs { cx, active, .. } = inputs;
         let node = active.node();
         node.hold_commands(true);
-        let successor = view.others.iter().find(|it| it.member == to && it.may_respond);
-        let Some(successor) =
-            successor.filter(|_| is_logged || view.own.exact_until.is_none()).map(|it| it.claim)
-        else {
-            self.handover = None;
-            return;
-        };
+
+        let successor =
+            match view.others.iter().find(|voter| voter.member == to && voter.may_respond) {
+                Some(voter) if is_logged || view.own.exact_until.is_none() => voter.claim,
+                _ => {
+                    self.handover = None;
+                    return;
+                }
+            };
+
         let limit = (HANDOVER + checkpoints.hash_time() * HASHES) * (1 << self.failures.min(6));
         if started_at.elapsed() > limit {
             tracing::warn!(group = %cx.group(), successor = %to, "{} could not hand over within {limit:.0?}, and goes on \
@@ -174,10 +203,12 @@ impl Leadership {
             self.handover = None;
             return;
         }
+
         let index = node.applied().cursor.index();
         if index < node.last().index() {
             return;
         }
+
         let is_confirmed = successor.exact_until.is_none() && successor.leading == view.own.leading;
         if is_logged || is_confirmed {
             self.claim.successor = Some(to);
@@ -187,6 +218,7 @@ impl Leadership {
             }
             return;
         }
+
         let source = if successor.is_exact && successor.exact_until == Some(index) {
             None
         } else if skips_comparison() {
@@ -202,6 +234,7 @@ impl Leadership {
             self.claim.successor = Some(to);
             return;
         };
+
         self.claim.successor = source.is_none().then_some(to);
         self.handover = Some(BuildHandover { to, started_at, is_logged: true });
         self.propose(inputs, view, successor.build, source).await;
@@ -212,8 +245,9 @@ impl Leadership {
         let ResultsInputs { cx, active, store, .. } = inputs;
         let node = active.node();
         let (range, hashing) =
-            cx.core.results().read(|it| (it.confirmation.unconfirmed(), it.hashing));
+            cx.core.results().read(|state| (state.confirmation.unconfirmed(), state.hashing));
         let index = node.applied().cursor.index();
+
         match (view.decide(), range) {
             (Succession::Transfer(to), _) => {
                 self.transfer_to(inputs, to);
@@ -231,6 +265,7 @@ impl Leadership {
                         return;
                     }
                 }
+
                 if std::mem::replace(&mut self.reported, index) != index {
                     report_recomputed(
                         &cx.core,
@@ -242,6 +277,7 @@ impl Leadership {
             }
             _ => {}
         }
+
         let source = range.map(|_| StateSource { member: node.me(), compares_with: None });
         self.propose(inputs, view, view.own.build, source).await;
     }
@@ -263,10 +299,11 @@ impl Leadership {
     fn transfer_to(&mut self, inputs: ResultsInputs<'_>, to: MemberId) -> bool {
         let node = inputs.active.node().clone();
         if !inputs.has_stable_members()
-            || !node.progress().iter().any(|it| it.member == to && it.behind == 0)
+            || !node.progress().iter().any(|progress| progress.member == to && progress.behind == 0)
         {
             return false;
         }
+
         let running = Arc::new(());
         self.transfer = Arc::downgrade(&running);
         inputs.cx.core.tasks().spawn("groups.transfer", async move {
@@ -280,7 +317,7 @@ impl Leadership {
 }
 
 fn next_number(view: &SuccessionView) -> u64 {
-    view.own.leading.map_or(1, |it| it.number.saturating_add(1))
+    view.own.leading.map_or(1, |leading| leading.number.saturating_add(1))
 }
 
 fn skips_comparison() -> bool {

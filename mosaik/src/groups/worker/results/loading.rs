@@ -69,39 +69,38 @@ impl StateLoader {
         if self.running.strong_count() > 0 {
             return Some(TICK);
         }
+
         let node = active.node();
         let now = Instant::now();
         let results = cx.core.results();
-        let state = results.read(|it| it.confirmation.clone());
+        let state = results.read(|shared| shared.confirmation.clone());
         let leader = results
-            .read(|it| it.peers.leader)
-            .filter(|it| it.exact_until.is_none() && it.leading == state.leading());
-        let is_successor = leader.is_some_and(|it| it.leader.successor == Some(node.me()));
+            .read(|shared| shared.peers.leader)
+            .filter(|claim| claim.exact_until.is_none() && claim.leading == state.leading());
+
+        let is_successor = leader.is_some_and(|claim| claim.leader.successor == Some(node.me()));
         let is_due = is_successor
             || leader.is_some()
                 && state.runs_leading_build()
                 && cx.core.leader_status().borrow().is_serving;
-        let Some(range) = state.unconfirmed().filter(|_| is_due) else {
-            *self = Self::default();
-            return None;
+        let range = match state.unconfirmed() {
+            Some(range) if is_due => range,
+            _ => {
+                *self = Self::default();
+                return None;
+            }
         };
+
         let term = active.view().term;
-        if range.differs_at.is_none() && !range.responses_differ && !state.has_unsuitable_digest {
-            self.comparison.take_if(|(requested_in, _)| *requested_in != term);
-            let end = now + COMPARISON + checkpoints.hash_time();
-            let (_, until) = self.comparison.get_or_insert_with(|| {
-                notify_leader(&cx.core, &WorkerNotice::Compare { incarnation: active.id() });
-                (term, end)
-            });
-            if results.read(|it| it.hashing > 0) {
-                *until = end;
-            }
-            if now < *until {
-                return Some(TICK);
-            }
+        let may_match =
+            range.differs_at.is_none() && !range.responses_differ && !state.has_unsuitable_digest;
+        if may_match && self.awaits_comparison(inputs, checkpoints, term, now) {
+            return Some(TICK);
         }
-        if let Some(at) =
-            results.read(|it| it.findings.next_load()).filter(|at| now < *at && !is_successor)
+
+        if let Some(at) = results.read(|shared| shared.findings.next_load())
+            && now < at
+            && !is_successor
         {
             if store.is_some() && !std::mem::replace(&mut self.is_stored, true) {
                 let node = node.clone();
@@ -109,18 +108,47 @@ impl StateLoader {
             }
             return Some(at - now);
         }
+
         let checks_digest = !range.is_of_other_build && !is_successor && !checkpoints.is_mixed;
         let load = StateLoad {
             core: cx.core.clone(),
             node: node.clone(),
             term,
             // Writes wait for a successor, and nothing was answered from the state of another build.
-            store: store.filter(|_| !(is_successor && range.is_of_other_build)).cloned(),
+            store: if is_successor && range.is_of_other_build { None } else { store.cloned() },
             nonce: checks_digest.then(|| u64::from_le_bytes(cx.random.bytes())),
         };
+        self.spawn_load(node, load);
+        Some(TICK)
+    }
+
+    /// Requests a checkpoint, once in each term. Returns true until the wait for it has ended.
+    fn awaits_comparison(
+        &mut self,
+        ResultsInputs { cx, active, .. }: ResultsInputs<'_>,
+        checkpoints: &Checkpoints,
+        term: Term,
+        now: Instant,
+    ) -> bool {
+        self.comparison.take_if(|(requested_in, _)| *requested_in != term);
+
+        let end = now + COMPARISON + checkpoints.hash_time();
+        let (_, until) = self.comparison.get_or_insert_with(|| {
+            notify_leader(&cx.core, &WorkerNotice::Compare { incarnation: active.id() });
+            (term, end)
+        });
+        if cx.core.results().read(|state| state.hashing > 0) {
+            *until = end;
+        }
+
+        now < *until
+    }
+
+    fn spawn_load(&mut self, node: &RaftNode, load: StateLoad) {
         let running = Arc::new(());
         self.running = Arc::downgrade(&running);
         let limit = self.timeouts.pause();
+
         node.tasks().spawn("groups.load", async move {
             if let Err(error) = load.run(limit).await {
                 let config = load.core.config();
@@ -129,7 +157,6 @@ impl StateLoader {
             }
             drop(running);
         });
-        Some(TICK)
     }
 }
 
@@ -146,17 +173,20 @@ impl StateLoad {
     /// Ends without an error if the leader changes.
     async fn run(&self, limit: Duration) -> Result<(), String> {
         let Self { core, node, term, store, nonce } = self;
+
         let mut kept = String::new();
         // A state that cannot be encoded must still be cured.
         if let Some(store) = store
             && let Ok((_, parts)) = encode_backup(core, Consistency::Weak).await
         {
-            let path = store.keep_backup(node.me(), parts).await.map_err(|it| it.to_string())?;
+            let path =
+                store.keep_backup(node.me(), parts).await.map_err(|error| error.to_string())?;
             kept = format!("; its own is kept in {}", path.display());
         }
-        let before = core.results().update(|it| {
-            it.load_nonce = *nonce;
-            it.confirmation.replacements()
+
+        let before = core.results().update(|state| {
+            state.load_nonce = *nonce;
+            state.confirmation.replacements()
         });
         let request = async {
             let hold = CommitHold::new(node);
@@ -169,17 +199,19 @@ impl StateLoad {
                 sleep(REPEAT).await;
             }
         };
+
         let mut states = core.results().subscribe();
         let mut view = node.view();
         let loaded = tokio::select! {
             biased;
-            Ok(state) = states.wait_for(|it| it.confirmation.replacements() != before) => Ok(Some(state.confirmation.matched())),
+            Ok(state) = states.wait_for(|state| state.confirmation.replacements() != before) => Ok(Some(state.confirmation.matched())),
             _ = view.wait_for(|view| view.term != *term) => Ok(None),
             _ = timeout(limit, request) => Err(format!("no snapshot has arrived within {limit:?}")),
         };
-        core.results().update(|it| it.load_nonce = None);
+        core.results().update(|state| state.load_nonce = None);
+
         if let Some(index) = loaded? {
-            core.results().update(|it| it.findings.on_loaded(Instant::now()));
+            core.results().update(|state| state.findings.on_loaded(Instant::now()));
             tracing::info!(group = %core.config().id.fmt_short(), %index, "{} has loaded the leader's state{kept}", core.config().title.name);
             core.emit(GroupEvent::Cured { index });
         }
@@ -213,8 +245,10 @@ impl StateSenders {
         if !active.leads() || self.running.contains_key(&to) {
             return;
         }
+
         let running = Arc::new(());
         self.running.insert(to, Arc::downgrade(&running));
+
         let core = cx.core.clone();
         let node = active.node().clone();
         let permit = self.permits.clone().acquire_owned();
@@ -232,27 +266,35 @@ async fn send_state(
     to: MemberId,
     nonce: Option<u64>,
 ) -> Option<()> {
-    let commit_blank =
-        || async { node.propose(ResultsEntry::Blank.payload()).await.ok()?.committed().await.ok() };
-    commit_blank().await?;
+    commit_blank(node).await?;
+
     let freeze =
         move |applier: &ReplicaApplier| nonce.map(|nonce| (nonce, applier.replica().freeze()));
-    let (snapshot, frozen) =
-        FreshSnapshot::freeze(node, freeze).await.filter(|_| core.results().is_exact())?;
-    let sent = match core
-        .tasks()
-        .blocking("groups.load", || snapshot.encode(SnapshotPurpose::Transfer))
-        .await?
-    {
+    let (snapshot, frozen) = FreshSnapshot::freeze(node, freeze).await?;
+    if !core.results().is_exact() {
+        return None;
+    }
+
+    let encode_snapshot = || snapshot.encode(SnapshotPurpose::Transfer);
+    let sent = match core.tasks().blocking("groups.load", encode_snapshot).await? {
         Ok(snapshot) => snapshot.send(to).await.map_err(|error| error.to_string()),
         Err(error) => Err(error.0),
     };
-    commit_blank().await;
-    sent.inspect_err(|error| tracing::debug!(%to, %error, "a member has not loaded the state"))
-        .ok()?;
+    commit_blank(node).await;
+    if let Err(error) = sent {
+        tracing::debug!(%to, %error, "a member has not loaded the state");
+        return None;
+    }
+
     let (nonce, frozen) = frozen?;
     let mark = CheckpointId::of_load(frozen.applied().index(), nonce);
     let digest = core.tasks().blocking("groups.digest", move || digest_of(&frozen)).await?.ok()?;
     let notice = WorkerNotice::Digest { incarnation: node.incarnation(), mark, digest };
     core.bond_with(&to)?.send(encode(&notice)).ok()
+}
+
+/// Moves the commit index. Returns `None` if the entry is not committed.
+async fn commit_blank(node: &RaftNode) -> Option<()> {
+    let proposal = node.propose(ResultsEntry::Blank.payload()).await.ok()?;
+    proposal.committed().await.ok().map(drop)
 }

@@ -78,21 +78,32 @@ impl ResultsInputs<'_> {
     fn share_claims(&self) {
         let Self { cx, active, peers, .. } = self;
         let leader = active.view().leader.and_then(|leader| peers.results_of(&leader));
+        let claims = peers.results(active.id());
         let leading =
-            peers.results(active.id()).filter_map(|(_, it)| it.leading).max_by_key(|it| it.number);
+            claims.filter_map(|(_, claim)| claim.leading).max_by_key(|leading| leading.number);
         let is_suspended = self.is_suspended();
         let is_upgraded = cx.core.formats().is_upgraded();
         let leads = active.leads();
-        cx.core.results().update(|it| {
-            it.peers = PeerResults { leading, leader };
-            it.confirmation.is_suspended = is_suspended;
-            leading.into_iter().for_each(|leading| it.confirmation.on_claim(leading));
-            it.was_led |= leader
-                .map_or(leads && it.confirmation.is_confirmed(), |it| it.exact_until.is_none());
-            it.findings
+
+        cx.core.results().update(|state| {
+            state.peers = PeerResults { leading, leader };
+            state.confirmation.is_suspended = is_suspended;
+            if let Some(leading) = leading {
+                state.confirmation.on_claim(leading);
+            }
+
+            state.was_led |= match leader {
+                Some(claim) => claim.exact_until.is_none(),
+                None => leads && state.confirmation.is_confirmed(),
+            };
+
+            state
+                .findings
                 .differing
                 .retain(|peer, _| is_suspended && peers.statuses().contains_key(peer));
-            it.findings.excess.take_if(|_| is_upgraded);
+            if is_upgraded {
+                state.findings.excess = None;
+            }
         });
     }
 
@@ -103,28 +114,27 @@ impl ResultsInputs<'_> {
         let lease = node.timing().election_max;
         let own = cx.core.results().read(ResultsState::claim);
         let view = active.view();
-        let voter = |member: &MemberId| {
-            let responsive = progress
-                .iter()
-                .find(|it| it.member == *member && it.acknowledged.is_some_and(|age| age <= lease));
-            Some(VoterResults {
+
+        let voters = &view.members.voters;
+        let mut others = Vec::new();
+        for member in voters {
+            let Some(claim) = peers.results_of(member) else { continue };
+            let responsive = progress.iter().find(|other| {
+                other.member == *member && other.acknowledged.is_some_and(|age| age <= lease)
+            });
+            others.push(VoterResults {
                 member: *member,
-                claim: peers.results_of(member)?,
+                claim,
                 may_respond: responsive.is_some()
                     || view.led_since.is_some_and(|at| at.elapsed() < lease),
-                is_eligible: responsive.is_some_and(|it| it.behind <= MAX_BEHIND)
+                is_eligible: responsive.is_some_and(|other| other.behind <= MAX_BEHIND)
                     && !changes.is_leaving(member),
                 is_willing: peers.preference(member) == Some(VotingPreference::Normal)
                     || cx.config().preference != LeadershipPreference::Normal,
-            })
-        };
-        let voters = &view.members.voters;
-        SuccessionView {
-            own,
-            votes: voters.contains(&node.me()),
-            others: voters.iter().filter_map(voter).collect(),
-            voters: voters.len(),
+            });
         }
+
+        SuccessionView { own, votes: voters.contains(&node.me()), others, voters: voters.len() }
     }
 }
 
@@ -151,65 +161,83 @@ impl ResultsKeeper {
     pub(super) async fn step(&mut self, inputs: ResultsInputs<'_>) -> Option<Duration> {
         let ResultsInputs { cx, active, .. } = inputs;
         let results = cx.core.results();
+
         inputs.share_claims();
         self.log_difference(cx);
         self.checkpoints.step(inputs).await;
+
         let view = inputs.succession();
         let is_confirmed = view.own.exact_until.is_none();
         let term = active.view().term;
         let leads = active.leads() && !inputs.is_suspended();
-        self.leadership.take_if(|it| !leads || it.term != term);
+        self.leadership.take_if(|leadership| !leads || leadership.term != term);
+
         let pause = if leads {
             let was_successor = std::mem::take(&mut self.is_successor);
-            let tolerated = view.challenger().filter(|_| was_successor);
+            let tolerated = if was_successor { view.challenger() } else { None };
             let leadership =
                 self.leadership.get_or_insert_with(|| Leadership::new(term, tolerated));
+
             self.awaits_handover = !is_confirmed;
             if is_confirmed {
                 self.led_until = cx.core.applied().index();
             }
             leadership.step(inputs, &view, &self.checkpoints).await
         } else {
-            let leader = results.read(|it| it.peers.leader);
-            self.is_successor = leader
-                .map_or(self.is_successor, |it| it.leader.successor == Some(active.node().me()));
-            let own = Some(view.own.build);
-            self.awaits_handover = leader.is_some_and(|it| {
-                it.exact_until.is_some() || view.challenger() == own && it.leader.declines != own
-            });
-            // Its calls would wait for its load, and the leader may be the only confirmed member.
-            self.awaits_handover |= results.read(|it| {
-                let state = &it.confirmation;
-                state.runs_leading_build()
-                    && state.unconfirmed().is_some_and(|it| it.is_of_other_build)
-            });
-            self.awaits_handover &= !inputs.is_suspended();
+            self.follow(inputs, &view);
             self.loader.step(inputs, &self.checkpoints)
         };
+
         let leadership = self.leadership.as_ref();
-        results.update(|it| it.leader = leadership.map(|it| it.claim).unwrap_or_default());
-        active
-            .node()
-            .hold_commands(!is_confirmed || leadership.is_some_and(Leadership::holds_commands));
+        results.update(|state| {
+            state.leader = leadership.map(|leadership| leadership.claim).unwrap_or_default()
+        });
+        let holds_commands = !is_confirmed || leadership.is_some_and(Leadership::holds_commands);
+        active.node().hold_commands(holds_commands);
+
         pause
+    }
+
+    /// At a member that does not lead: records what its leader's claim means for it.
+    fn follow(&mut self, inputs: ResultsInputs<'_>, view: &SuccessionView) {
+        let results = inputs.cx.core.results();
+        let leader = results.read(|state| state.peers.leader);
+        if let Some(claim) = leader {
+            self.is_successor = claim.leader.successor == Some(inputs.active.node().me());
+        }
+
+        let own = Some(view.own.build);
+        let awaits_leader = leader.is_some_and(|claim| {
+            claim.exact_until.is_some() || view.challenger() == own && claim.leader.declines != own
+        });
+        // Its calls would wait for its load, and the leader may be the only confirmed member.
+        let awaits_load = results.read(|state| {
+            let confirmation = &state.confirmation;
+            confirmation.runs_leading_build()
+                && confirmation.unconfirmed().is_some_and(|range| range.is_of_other_build)
+        });
+        let is_suspended = inputs.is_suspended();
+        self.awaits_handover = (awaits_leader || awaits_load) && !is_suspended;
     }
 
     fn log_difference(&mut self, cx: &WorkerContext) {
         let results = cx.core.results();
-        let state = results.read(|it| it.confirmation.clone());
-        let is_new = std::mem::replace(&mut self.differs_at, state.differs_at()) != self.differs_at;
-        let Some((range, index)) = state.unconfirmed().zip(self.differs_at).filter(|_| is_new)
-        else {
+        let state = results.read(|shared| shared.confirmation.clone());
+        let before = std::mem::replace(&mut self.differs_at, state.differs_at());
+        if before == self.differs_at {
             return;
-        };
+        }
+        let (Some(range), Some(index)) = (state.unconfirmed(), self.differs_at) else { return };
+
         let group = cx.group();
         let name = cx.name();
         if range.is_of_other_build {
             return tracing::info!(%group, %index, "{name} has other results with this build than were acknowledged, \
                 and does not answer from them");
         }
+
         tracing::error!(%group, %index, "{name} differs from the agreed state on this node; {NOT_DETERMINISTIC}");
-        results.update(|it| it.findings.on_difference(Instant::now()));
+        results.update(|shared| shared.findings.on_difference(Instant::now()));
         if range.after < self.led_until {
             report_recomputed(
                 &cx.core,
@@ -222,11 +250,12 @@ impl ResultsKeeper {
 
     /// Returns true if the member's status is to be published again.
     pub(super) fn take_change(&mut self, cx: &WorkerContext) -> bool {
-        let current = cx.core.results().read(|it| (it.claim(), it.is_closed()));
+        let current = cx.core.results().read(|state| (state.claim(), state.is_closed()));
         let has_changed = self.published.replace(current) != Some(current);
         if has_changed {
             // The leader must still have the responses when an unconfirmed member requests them.
-            let window = current.0.exact_until.map_or(usize::MAX, |_| MAX_RESPONSES);
+            let (claim, _) = current;
+            let window = if claim.exact_until.is_some() { MAX_RESPONSES } else { usize::MAX };
             cx.core.queue().update(|calls, _| calls.set_window(window));
         }
         has_changed
@@ -238,21 +267,27 @@ impl ResultsKeeper {
 
     /// At the leader: begins a handover to a voter that [needs one](needs_handover).
     pub(super) fn hand_over(&mut self, to: MemberId) {
-        self.leadership.iter_mut().for_each(|it| it.hand_over(to));
+        if let Some(leadership) = &mut self.leadership {
+            leadership.hand_over(to);
+        }
     }
 
     /// At the leader: opens a closed group. The caller may have stopped waiting.
     pub(super) fn accept(&mut self, cx: &WorkerContext, done: oneshot::Sender<Result<(), Error>>) {
-        let Some(leadership) = self.leadership.as_mut().filter(|it| it.claim.is_closed) else {
-            return drop(
-                done.send(Err(Error::Unsuitable(cx.core.local(), "its group is not closed"))),
-            );
+        let Some(leadership) =
+            self.leadership.as_mut().filter(|leadership| leadership.claim.is_closed)
+        else {
+            let _ = done.send(Err(Error::Unsuitable(cx.core.local(), "its group is not closed")));
+            return;
         };
+
         leadership.is_accepted = true;
+
         let mut states = cx.core.results().subscribe();
         let limit = cx.core.limit();
         cx.core.tasks().spawn("groups.accept", async move {
-            let opened = timeout(limit, states.wait_for(|it| it.confirmation.is_confirmed())).await;
+            let opened =
+                timeout(limit, states.wait_for(|state| state.confirmation.is_confirmed())).await;
             let _ = done.send(opened.map(drop).or(Err(Error::Timeout)));
         });
     }
@@ -261,16 +296,17 @@ impl ResultsKeeper {
 /// Returns true if leadership can go to this member only after its state has been compared.
 pub(super) fn needs_handover(cx: &WorkerContext, peers: &KnownPeers, member: &MemberId) -> bool {
     peers.results_of(member).is_some_and(|claim| {
-        cx.core.results().read(|it| {
-            !it.confirmation.is_suspended
-                && (claim.exact_until.is_some() || !claim.build.runs(it.confirmation.leading()))
+        cx.core.results().read(|state| {
+            !state.confirmation.is_suspended
+                && (claim.exact_until.is_some() || !claim.build.runs(state.confirmation.leading()))
         })
     })
 }
 
 /// Returns true if this member reforms only by hand: the acknowledged state is on other disks.
 pub(super) fn awaits_other_state(cx: &WorkerContext) -> bool {
-    spec::is_on_disk(cx.config()) && cx.core.results().read(|it| it.confirmation.differs_by_build())
+    spec::is_on_disk(cx.config())
+        && cx.core.results().read(|state| state.confirmation.differs_by_build())
 }
 
 /// Reports that the commands after `after`, up to `last`, may not have their acknowledged results.
@@ -278,9 +314,10 @@ pub(super) fn report_recomputed(core: &MemberState, after: Index, last: Index, c
     if after >= last {
         return;
     }
+
     let first = after.next();
     tracing::error!(group = %core.config().id.fmt_short(), "{} has computed commands {first} to {last} anew, because {cause}; \
         their results may differ from the acknowledged ones", core.config().title.name);
-    core.results().update(|it| it.findings.recomputed = Some((first.0, last.0)));
+    core.results().update(|state| state.findings.recomputed = Some((first.0, last.0)));
     core.emit(GroupEvent::Recomputed { first, last });
 }

@@ -84,6 +84,7 @@ impl CheckpointSchedule {
             self.refused = view.refused;
             self.request();
         }
+
         let is_due = view.leads
             && self.is_pending(view)
             && self.last.is_none_or(|(at, _)| at + EVERY <= now)
@@ -128,7 +129,8 @@ mod tests {
 
     #[test]
     fn leader_logs_after_first_command_interval_or_refusal_at_a_limited_rate() {
-        let (mut checkpoints, now) = (CheckpointSchedule::default(), Instant::now());
+        let mut checkpoints = CheckpointSchedule::default();
+        let now = Instant::now();
         checkpoints.costs = [EVERY; 2];
         let mut poll = |applied, refused, periods| {
             checkpoints.poll(
@@ -144,7 +146,8 @@ mod tests {
 
     #[test]
     fn follower_notifies_its_leader_of_a_refusal_until_that_succeeds() {
-        let (mut checkpoints, now) = (CheckpointSchedule::default(), Instant::now());
+        let mut checkpoints = CheckpointSchedule::default();
+        let now = Instant::now();
         let follower = view(false, 9, 7);
         assert!(!checkpoints.poll(follower, now, |_| false) && checkpoints.is_pending(follower));
         assert!(!checkpoints.poll(follower, now, |index| index == Index(7)));

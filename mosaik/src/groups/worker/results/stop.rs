@@ -22,6 +22,7 @@ pub(in crate::groups::worker) async fn snapshot_at_stop(
     if cx.config().is_collection() {
         return;
     }
+
     // The departure may have used up its own time.
     let shutdown = cx.core.shutdown();
     let deadline = shutdown.leave_by() + (shutdown.end() - shutdown.leave_by()) / 2;
@@ -30,6 +31,7 @@ pub(in crate::groups::worker) async fn snapshot_at_stop(
         Ok(Err(cause)) => cause,
         Err(_) => "time has run out; raise --shutdown-timeout".into(),
     };
+
     tracing::warn!(group = %cx.group(), "{} stops without a snapshot, so the next build applies its \
         last commands again: {cause}", cx.name());
 }
@@ -39,32 +41,37 @@ async fn store_state(cx: &WorkerContext, node: &RaftNode, store: &DiskStore) -> 
     if view.is_stalled {
         return Err("`apply` has not returned".into());
     }
+
     node.hold_commands(true);
-    if let Some(end) = node.log_end().filter(|_| view.role == Role::Leader) {
+    if view.role == Role::Leader
+        && let Some(end) = node.log_end()
+    {
         // Followers may answer the commands that are in flight.
         let _ = timeout(node.timing().heartbeat, node.wait_applied(end)).await;
     }
+
     let results = cx.core.results();
-    results.update(|it| it.is_stopping = true);
+    results.update(|state| state.is_stopping = true);
     let frozen = FreshSnapshot::freeze(node, |_: &ReplicaApplier| ()).await;
     node.shutdown().await;
+
     // The previous program can still compute the acknowledged state from the files as they are.
-    let is_of_other_build =
-        results.read(|it| it.confirmation.unconfirmed().is_some_and(|it| it.is_of_other_build));
+    let is_of_other_build = results.read(|state| {
+        state.confirmation.unconfirmed().is_some_and(|range| range.is_of_other_build)
+    });
     match frozen {
         Some((snapshot, ())) if snapshot.has_new_commands() && !is_of_other_build => {
             let encode = || snapshot.encode(SnapshotPurpose::Compaction).map_err(|error| error.0);
-            let snapshot = cx
-                .core
-                .tasks()
-                .blocking("groups.stop", encode)
-                .await
-                .ok_or("the state has panicked")??;
+            let Some(encoded) = cx.core.tasks().blocking("groups.stop", encode).await else {
+                return Err("the state has panicked".into());
+            };
+            let snapshot = encoded?;
             snapshot.store().await.map_err(|error| error.to_string())?;
         }
         // What it has answered before a crash is still only in its log.
-        None if !results.read(|it| it.confirmation.has_stopped_in_order) => return Ok(()),
+        None if !results.read(|state| state.confirmation.has_stopped_in_order) => return Ok(()),
         _ => {}
     }
+
     store.mark_stopped(node.me()).await.map_err(|error| error.to_string())
 }
