@@ -38,8 +38,8 @@ pub(super) struct Availability<'a> {
     pub(super) tickets_expired: bool,
     /// True if this node is or has been in an incarnation.
     pub(super) was_member: bool,
-    /// True while the leader is not confirmed, or is about to hand over to this member's build.
-    pub(super) awaits_handover: bool,
+    /// True while the leader is not confirmed, or is about to change to this member's build.
+    pub(super) awaits_build_change: bool,
 }
 
 impl Availability<'_> {
@@ -151,7 +151,7 @@ impl Availability<'_> {
         }) {
             return Some("has two incarnations, which have not merged yet");
         }
-        if self.awaits_handover {
+        if self.awaits_build_change {
             return Some("waits for the handover to this node's build");
         }
 

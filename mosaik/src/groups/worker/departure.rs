@@ -200,7 +200,7 @@ impl MemberDeparture {
         }
 
         let has_quorum = view.bonded_voters + usize::from(votes) >= majority;
-        // An elastic group without its quorum reforms for the handover.
+        // An elastic group without its quorum reforms, so that a spare can take the copy over.
         if view.has_only_copy && view.spares > 0 && (has_quorum || view.strict.is_none()) {
             return true;
         }

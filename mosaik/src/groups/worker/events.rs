@@ -280,7 +280,7 @@ impl Worker {
                     self.results.checkpoints.on_own_digest(&self.cx, active.id(), *hashed);
                 }
             }
-            WorkerTaskReport::HandOver(successor) => self.results.hand_over(successor),
+            WorkerTaskReport::BuildChange(successor) => self.results.begin_build_change(successor),
             WorkerTaskReport::Leaving(member) => {
                 if self.raft.has_member(&member) {
                     self.changes.request_leave(member);

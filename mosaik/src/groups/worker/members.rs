@@ -14,7 +14,7 @@ use super::{
     evictions::EvictionEffect,
     incarnation::ActiveIncarnation,
     peers,
-    results::needs_handover,
+    results::needs_comparison,
     spec,
     tickets::{TicketQuorumChange, lacks_quorum},
 };
@@ -80,8 +80,8 @@ impl Worker {
         }
 
         match actions.into_iter().next() {
-            Some(Action::Transfer { to, .. }) if needs_handover(&self.cx, &self.peers, &to) => {
-                self.results.hand_over(to)
+            Some(Action::Transfer { to, .. }) if needs_comparison(&self.cx, &self.peers, &to) => {
+                self.results.begin_build_change(to)
             }
             // Openraft would refuse these, and log an error at each tick.
             Some(Action::RemoveLearners { .. } | Action::FinishJoint { .. })
@@ -216,7 +216,7 @@ impl Worker {
             acknowledged: progress.and_then(|progress| progress.acknowledged),
             preference: self.preference_of(id).unwrap_or(unknown),
             expired: !is_sole_voter && self.is_expired(id),
-            is_unconfirmed: needs_handover(&self.cx, &self.peers, id),
+            is_unconfirmed: needs_comparison(&self.cx, &self.peers, id),
             leaving: self.changes.is_leaving(id),
             evict: self.evictions.is_requested(id),
             domain,

@@ -154,7 +154,7 @@ enum WorkerTaskReport {
     /// The digest of this member's replica.
     Digest(MemberId, Box<HashedCheckpoint>),
     /// Leadership is to go to this voter, which is not confirmed.
-    HandOver(MemberId),
+    BuildChange(MemberId),
     /// A member has announced that it leaves.
     Leaving(MemberId),
     /// A member has acknowledged that this one leaves.
@@ -479,7 +479,7 @@ impl Worker {
             has_log_on_disk: self.persistence.log().is_some(),
             tickets_expired: self.tickets.is_expired(),
             was_member: self.sessions.has_begun(),
-            awaits_handover: self.results.awaits_handover(),
+            awaits_build_change: self.results.awaits_build_change(),
         }
     }
 

@@ -13,7 +13,7 @@ use super::{
     context::WorkerContext,
     departure::{DepartingRole, DepartureView, MemberDeparture},
     incarnation::ActiveIncarnation,
-    results::{needs_handover, snapshot_at_stop},
+    results::{needs_comparison, snapshot_at_stop},
     spec,
     ticks::OPENING,
 };
@@ -227,7 +227,7 @@ impl Worker {
                 }
                 Some(to) => {
                     // Fails only if the worker has ended.
-                    let _ = worker.send(WorkerTaskReport::HandOver(to)).await;
+                    let _ = worker.send(WorkerTaskReport::BuildChange(to)).await;
                     let has_taken_over =
                         |seen: &LeaderStatus| seen.leader.is_some_and(|leader| to.is_of(&leader));
                     timeout(limit, seen.wait_for(has_taken_over))
@@ -254,7 +254,7 @@ impl Worker {
     fn successor_rank(&self, voter: &MemberId) -> SuccessorRank {
         SuccessorRank {
             is_bonded: self.cx.is_bonded(voter),
-            is_confirmed: !needs_handover(&self.cx, &self.peers, voter),
+            is_confirmed: !needs_comparison(&self.cx, &self.peers, voter),
             is_willing: self.peers.preference(voter).unwrap_or_default()
                 == VotingPreference::Normal,
         }

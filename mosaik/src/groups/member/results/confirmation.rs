@@ -40,7 +40,7 @@ pub(crate) struct OwnCheckpoint {
     replacements: u64,
 }
 
-/// A handover whose comparison is outstanding.
+/// A build change whose comparison is outstanding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeferredComparison {
     pub(crate) with: PeerId,

@@ -132,7 +132,7 @@ pub(crate) struct ResultsClaim {
 pub(crate) struct LeaderClaim {
     /// The member that is to compare its state, and to load the leader's. Commands are held.
     pub(crate) successor: Option<MemberId>,
-    /// A build that has a majority of the voters, and gets no handover.
+    /// A build that has a majority of the voters, and to which the leader does not change.
     pub(crate) declines: Option<Build>,
     pub(crate) is_closed: bool,
 }

@@ -119,7 +119,7 @@ fn other_build_is_confirmed_by_equal_state_and_responses_and_then_its_lead() {
 }
 
 #[test]
-fn command_that_slips_through_a_handover_leaves_the_successor_unconfirmed() {
+fn command_that_slips_through_a_build_change_leaves_the_successor_unconfirmed() {
     let mut state = resumed(NEW, 9);
     state.on_commands(Index(10));
     assert!(!state.on_lead(2, NEW, None, member(0)));

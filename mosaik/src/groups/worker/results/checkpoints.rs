@@ -159,7 +159,7 @@ impl Checkpoints {
         Some(ResultsEntry::Agreed(id, agreed))
     }
 
-    /// Reports a handover whose states have turned out to differ, or can no longer be compared.
+    /// Reports a build change whose states have turned out to differ, or can no longer be compared.
     fn finish_deferred_comparison(&self, cx: &WorkerContext) {
         let results = cx.core.results();
         let (deferred, hashing) =

@@ -1,4 +1,4 @@
-//! Keeps leadership with a confirmed member, and hands it over to another build.
+//! Keeps leadership with a confirmed member, and passes it to another build in a build change.
 
 use std::{
     sync::{Arc, Weak},
@@ -21,14 +21,14 @@ use crate::groups::{
 
 /// The time after its start for which a member waits for absent voters, before it computes commands anew.
 const ABSENT_VOTERS: Duration = Duration::from_secs(10);
-/// The longest pause of writes for a handover, apart from `HASHES` times that of a hash. After a
-/// handover that exceeds it, writes go on for four times as long, and the next has twice the time.
-const HANDOVER: Duration = Duration::from_secs(10);
+/// The longest pause of writes for a build change, apart from `HASHES` times that of a hash. After a
+/// build change that exceeds it, writes go on for four times as long, and the next has twice the time.
+const BUILD_CHANGE_PAUSE: Duration = Duration::from_secs(10);
 const HASHES: u32 = 20;
 
-/// A handover that is under way. Commands are held.
+/// A build change that is under way. Commands are held.
 #[derive(Clone, Copy, Debug)]
-struct BuildHandover {
+struct BuildChange {
     to: MemberId,
     started_at: Instant,
     /// True once the successor's build is proposed.
@@ -44,10 +44,10 @@ pub(super) struct Leadership {
     tolerated: Option<Build>,
     /// True once an operator has accepted the results of a closed group.
     pub(super) is_accepted: bool,
-    handover: Option<BuildHandover>,
-    /// The index of the checkpoint before the handover of a large state, and the end of the wait for it.
+    build_change: Option<BuildChange>,
+    /// The index of the checkpoint before the build change of a large state, and the end of the wait for it.
     trial: Option<(Index, Instant)>,
-    /// The number of handovers that have run out of time, and the earliest time of the next.
+    /// The number of build changes that have run out of time, and the earliest time of the next.
     failures: u32,
     retry_at: Option<Instant>,
     /// The number of the last change of build that was proposed, and the time to repeat it.
@@ -64,13 +64,13 @@ impl Leadership {
     }
 
     pub(super) fn holds_commands(&self) -> bool {
-        self.handover.is_some()
+        self.build_change.is_some()
     }
 
-    pub(super) fn hand_over(&mut self, to: MemberId) {
+    pub(super) fn begin_build_change(&mut self, to: MemberId) {
         let now = Instant::now();
         if self.retry_at.is_none_or(|at| at <= now) {
-            self.handover.get_or_insert(BuildHandover { to, started_at: now, is_logged: false });
+            self.build_change.get_or_insert(BuildChange { to, started_at: now, is_logged: false });
         }
     }
 
@@ -94,8 +94,8 @@ impl Leadership {
         }
 
         let was_closed = std::mem::take(&mut self.claim).is_closed;
-        if let Some(handover) = self.handover {
-            self.continue_handover(inputs, view, checkpoints, handover).await;
+        if let Some(build_change) = self.build_change {
+            self.continue_build_change(inputs, view, checkpoints, build_change).await;
             return Some(OPENING);
         }
 
@@ -146,12 +146,12 @@ impl Leadership {
             && inputs.has_stable_members()
             && !self.awaits_trial(inputs, checkpoints, to).await
         {
-            self.hand_over(to);
+            self.begin_build_change(to);
         }
-        Some(if self.handover.is_some() { Duration::ZERO } else { TICK })
+        Some(if self.build_change.is_some() { Duration::ZERO } else { TICK })
     }
 
-    /// Compares a state whose hash is too slow for a handover, while writes go on. Its last regular
+    /// Compares a state whose hash is too slow for a build change, while writes go on. Its last regular
     /// checkpoint may be hours old. Returns true until the result is known.
     async fn awaits_trial(
         &mut self,
@@ -167,19 +167,20 @@ impl Leadership {
         }
 
         let Some((index, until)) = self.trial else {
-            self.trial = Some((cx.core.applied().index(), now + HANDOVER + hash_time * 2));
+            self.trial =
+                Some((cx.core.applied().index(), now + BUILD_CHANGE_PAUSE + hash_time * 2));
             checkpoints.log(cx, active).await;
             return true;
         };
         successor.exact_until < Some(index) && now < until
     }
 
-    async fn continue_handover(
+    async fn continue_build_change(
         &mut self,
         inputs: ResultsInputs<'_>,
         view: &SuccessionView,
         checkpoints: &Checkpoints,
-        BuildHandover { to, started_at, is_logged }: BuildHandover,
+        BuildChange { to, started_at, is_logged }: BuildChange,
     ) {
         let ResultsInputs { cx, active, .. } = inputs;
         let node = active.node();
@@ -189,18 +190,19 @@ impl Leadership {
             match view.others.iter().find(|voter| voter.member == to && voter.may_respond) {
                 Some(voter) if is_logged || view.own.exact_until.is_none() => voter.claim,
                 _ => {
-                    self.handover = None;
+                    self.build_change = None;
                     return;
                 }
             };
 
-        let limit = (HANDOVER + checkpoints.hash_time() * HASHES) * (1 << self.failures.min(6));
+        let limit =
+            (BUILD_CHANGE_PAUSE + checkpoints.hash_time() * HASHES) * (1 << self.failures.min(6));
         if started_at.elapsed() > limit {
             tracing::warn!(group = %cx.group(), successor = %to, "{} could not hand over within {limit:.0?}, and goes on \
                 with this build for now; see the log of the successor", cx.name());
             self.failures += 1;
             self.retry_at = Some(Instant::now() + limit * 4);
-            self.handover = None;
+            self.build_change = None;
             return;
         }
 
@@ -236,7 +238,7 @@ impl Leadership {
         };
 
         self.claim.successor = source.is_none().then_some(to);
-        self.handover = Some(BuildHandover { to, started_at, is_logged: true });
+        self.build_change = Some(BuildChange { to, started_at, is_logged: true });
         self.propose(inputs, view, successor.build, source).await;
     }
 

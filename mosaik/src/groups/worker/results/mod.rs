@@ -41,7 +41,7 @@ pub(super) use self::{
     stop::snapshot_at_stop,
 };
 
-/// The most log entries that a voter may lack when a handover to it begins.
+/// The most log entries that a voter may lack when a build change to it begins.
 const MAX_BEHIND: u64 = 256;
 
 /// A read-only view of the worker's other parts.
@@ -147,7 +147,7 @@ pub(super) struct ResultsKeeper {
     leadership: Option<Leadership>,
     /// True if the last leader has named this member as its successor.
     is_successor: bool,
-    awaits_handover: bool,
+    awaits_build_change: bool,
     /// The difference that was logged last.
     differs_at: Option<Index>,
     /// The last command that this member may have acknowledged as the leader.
@@ -178,7 +178,7 @@ impl ResultsKeeper {
             let leadership =
                 self.leadership.get_or_insert_with(|| Leadership::new(term, tolerated));
 
-            self.awaits_handover = !is_confirmed;
+            self.awaits_build_change = !is_confirmed;
             if is_confirmed {
                 self.led_until = cx.core.applied().index();
             }
@@ -217,7 +217,7 @@ impl ResultsKeeper {
                 && confirmation.unconfirmed().is_some_and(|range| range.is_of_other_build)
         });
         let is_suspended = inputs.is_suspended();
-        self.awaits_handover = (awaits_leader || awaits_load) && !is_suspended;
+        self.awaits_build_change = (awaits_leader || awaits_load) && !is_suspended;
     }
 
     fn log_difference(&mut self, cx: &WorkerContext) {
@@ -261,14 +261,14 @@ impl ResultsKeeper {
         has_changed
     }
 
-    pub(super) fn awaits_handover(&self) -> bool {
-        self.awaits_handover
+    pub(super) fn awaits_build_change(&self) -> bool {
+        self.awaits_build_change
     }
 
-    /// At the leader: begins a handover to a voter that [needs one](needs_handover).
-    pub(super) fn hand_over(&mut self, to: MemberId) {
+    /// At the leader: begins a build change to a voter that [needs a comparison](needs_comparison).
+    pub(super) fn begin_build_change(&mut self, to: MemberId) {
         if let Some(leadership) = &mut self.leadership {
-            leadership.hand_over(to);
+            leadership.begin_build_change(to);
         }
     }
 
@@ -294,7 +294,7 @@ impl ResultsKeeper {
 }
 
 /// Returns true if leadership can go to this member only after its state has been compared.
-pub(super) fn needs_handover(cx: &WorkerContext, peers: &KnownPeers, member: &MemberId) -> bool {
+pub(super) fn needs_comparison(cx: &WorkerContext, peers: &KnownPeers, member: &MemberId) -> bool {
     peers.results_of(member).is_some_and(|claim| {
         cx.core.results().read(|state| {
             !state.confirmation.is_suspended
