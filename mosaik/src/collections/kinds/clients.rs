@@ -48,6 +48,7 @@ async fn read_encoded<K: CollectionKind>(
         out.put_u8(op);
         rest(out)
     });
+
     let options = ReadOptions { weak: port.weak.as_ref(), may_be_slow: !K::LOOKUPS.contains(&op) };
     port.store().read_remote(command, options).await
 }
@@ -139,7 +140,10 @@ impl<T: Key> CollectionClient<Set<T>> {
     /// Returns all values, if they take at most 64 MiB.
     pub async fn elements(&self) -> Result<std::vec::Vec<T>, Error<()>> {
         read_all(&self.writer().port, table::op::ALL, |input| {
-            part(input).filter(|_| input.bytes().is_ok())
+            let element = part(input)?;
+            // A set is stored as a map with empty values.
+            input.bytes().ok()?;
+            Some(element)
         })
         .await
     }
@@ -175,11 +179,11 @@ impl<T: Value> CollectionClient<Vec<T>> {
 
     /// Returns the element at an index.
     pub async fn get(&self, index: u64) -> Result<Option<T>, Error<()>> {
-        let put_index = |out: &mut BytesMut| {
+        read(&self.writer().port, vec::op::GET, |out| {
             put_number(out, index);
             Ok(())
-        };
-        read(&self.writer().port, vec::op::GET, put_index).await
+        })
+        .await
     }
 
     /// Returns all elements, if they take at most 64 MiB.

@@ -14,7 +14,7 @@ const KINDS: [&KindEncoding; 9] =
 pub(crate) fn encoding_of(kind: &str) -> Option<&'static KindEncoding> {
     // The name of a bounded queue ends in `/CAPACITY`.
     let name = kind.split('/').next()?;
-    KINDS.into_iter().find(|it| it.name == name)
+    KINDS.into_iter().find(|encoding| encoding.name == name)
 }
 
 /// Returns the roles of the layouts of the kind with this name, such as `key`.

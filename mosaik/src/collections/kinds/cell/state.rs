@@ -219,6 +219,7 @@ impl<T: Value> CellState<T> {
     ) -> Result<(), Malformed> {
         let CommandContext { mut input, response, events, .. } = step;
         let returns_previous = op & op::RETURN_PREVIOUS != 0;
+
         let new = match op & !op::RETURN_PREVIOUS {
             op::WRITE => {
                 let encoded = input.bytes()?;
@@ -234,6 +235,7 @@ impl<T: Value> CellState<T> {
                 let new = input.option()?;
                 input.finish()?;
                 let new = new.map(Element::take).transpose()?;
+
                 let is_equal = self.encoded() == current;
                 if is_equal {
                     self.put(new, events);
@@ -253,6 +255,7 @@ impl<T: Value> CellState<T> {
             }
             _ => return Err(Malformed),
         };
+
         if returns_previous {
             self.encode(response);
         }

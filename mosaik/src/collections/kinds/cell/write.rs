@@ -133,6 +133,7 @@ impl<T: Value> Cell<T, true> {
             // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = self.port.read(CellState::keep).unzip();
             let after = change(before);
+
             let command =
                 self.port.encode(|out| put_exchange(out, kept.as_deref(), after.as_ref()));
             let command = check_sent(&after).and(command);

@@ -86,6 +86,7 @@ impl<K: Key> ClaimId<K> {
     ) -> impl Future<Output = Result<(LockStatus, Instant), Error<()>>> + use<K> {
         let sent_at = Instant::now();
         let response = submit(self.port.store().core(), self.command(op));
+
         async move {
             let mut response = response.await;
             // A repetition would queue behind it, and so never get a response from a group that is only slow.
@@ -94,6 +95,7 @@ impl<K: Key> ClaimId<K> {
             {
                 response = call.wait().await;
             }
+
             match response {
                 Ok(reply) => Ok((reply.decode().or(Err(Error::Refused(())))?, sent_at)),
                 Err(StoreCallError::Pending(_)) => Err(Error::Timeout(())),
@@ -133,9 +135,12 @@ impl<K: Key> Claim<K> {
     fn new(port: &Port<LockKind<K>>, key: &K) -> Result<Self, Error<()>> {
         let store = port.store();
         let mut encoded = BytesMut::new();
-        let encode =
-            || check_sent(key).and_then(|()| schema::encode_canonical_into(key, &mut encoded));
-        store.within_zone(encode).map_err(|error| Error::Encoding((), error))?;
+        store
+            .within_zone(|| {
+                check_sent(key).and_then(|()| schema::encode_canonical_into(key, &mut encoded))
+            })
+            .map_err(|error| Error::Encoding((), error))?;
+
         let number = u64::from_le_bytes(store.core().random().bytes());
         let id = ClaimId { port: port.clone(), key: encoded.freeze(), number };
         Ok(Self {
@@ -160,6 +165,7 @@ impl<K: Key> Claim<K> {
         let (extend, valid_until) = watch::channel(sent_at + lease.mul_f64(VALID_FOR));
         core.tasks()
             .spawn("collections.lease", renew(self.id.clone(), token, sent_at, lease, extend));
+
         self.work = Some(core.shutdown().guard());
         LockGuard { claim: self, token, valid_until }
     }
@@ -170,6 +176,7 @@ impl<K: Key> Drop for Claim<K> {
         if self.is_absent {
             return;
         }
+
         let store = self.id.port.store();
         let work = (self.work.take(), self.last_work.clone());
         let released = submit_until_applied(store.clone(), self.id.command(op::RELEASE));
@@ -204,6 +211,7 @@ async fn renew<K: Key>(
             valid_until.send_replace(sent_at + lease.mul_f64(VALID_FOR));
         }
     };
+
     tokio::select! {
         biased;
         () = valid_until.closed() => {}
@@ -227,6 +235,7 @@ impl HighestToken {
             let config = core.config();
             tracing::error!(group = %config.id.fmt_short(), token, highest = *highest, "{} gives out lower fencing tokens than before; run `mosaik groups raise-tokens` with the highest", config.title.name);
         }
+
         if has_gone_back || token > *highest {
             *highest = token;
         }
@@ -264,6 +273,7 @@ fn poller<K: Key>(port: &Port<LockKind<K>>) -> Poller<TurnRequest, bool> {
     if let Some(client) = store.client() {
         return Poller::remote(client.clone(), &function_name(port.name()));
     }
+
     let core = Arc::downgrade(store.member());
     let current = store.published().current::<LockKind<K>>(port.field());
     let serve = move |request| await_turn(core.clone(), current.clone(), request);
@@ -277,6 +287,7 @@ pub(super) async fn attempt<K: Key>(
     let mut claim = Claim::new(port, key)?;
     let outcome = claim.id.send(op::TRY_LOCK).await;
     claim.is_absent = matches!(outcome, Ok((LockStatus::Absent, _)) | Err(Error::Offline(())));
+
     match outcome? {
         (LockStatus::Held(token), at) if claim.is_fresh(at) => Ok(Some(claim.hold(token, at))),
         (LockStatus::Held(_), _) => Err(Error::Timeout(()).into()),
@@ -295,6 +306,7 @@ pub(super) async fn wait<K: Key>(
             _ = port.store().core().shutdown().leaving() => Err(Error::NetworkDown),
             status = wait_in_queue(&claim) => status,
         };
+
         match status? {
             (LockStatus::Held(token), sent_at) => return Ok(claim.hold(token, sent_at)),
             (LockStatus::Full, _) => {
@@ -309,8 +321,10 @@ pub(super) async fn wait<K: Key>(
 
 /// Adds a claim, and returns its status once it no longer waits.
 async fn wait_in_queue<K: Key>(claim: &Claim<K>) -> Result<(LockStatus, Instant), Error<()>> {
-    let (id, (mut done, turn)) = (&claim.id, oneshot::channel());
+    let id = &claim.id;
+    let (mut done, turn) = oneshot::channel();
     let queued = enqueue(id.clone());
+
     // In a task, so that a caller who stops polling does not hold up the later waiters of this node.
     id.port.store().core().tasks().spawn("collections.lock", async move {
         tokio::select! {
@@ -319,11 +333,13 @@ async fn wait_in_queue<K: Key>(claim: &Claim<K>) -> Result<(LockStatus, Instant)
             outcome = queued => drop(done.send(outcome)),
         }
     });
-    let mut outcome =
-        match turn.await.map_err(|_| Error::ended(id.port.store().core()))?.transpose() {
-            Some(outcome) => id.retry(op::LOCK, std::future::ready(outcome)).await,
-            None => id.retry(op::RENEW, id.send(op::RENEW)).await,
-        };
+
+    let response = turn.await.map_err(|_| Error::ended(id.port.store().core()))?;
+    let mut outcome = match response.transpose() {
+        Some(outcome) => id.retry(op::LOCK, std::future::ready(outcome)).await,
+        None => id.retry(op::RENEW, id.send(op::RENEW)).await,
+    };
+
     loop {
         match outcome? {
             (LockStatus::Held(_), sent_at) if !claim.is_fresh(sent_at) => {}
@@ -341,20 +357,24 @@ fn enqueue<K: Key>(
 ) -> impl Future<Output = Result<Option<(LockStatus, Instant)>, Error<()>>> {
     let waiters = id.port.shared::<LocalClaims>();
     let ended = CancellationToken::new();
+
     // Under the lock, so that the waiters of this node are in the order of the log.
     let (sent, before) = {
         let mut last = waiters.last.lock();
         (id.send(op::LOCK), last.insert(id.key.clone(), (id.number, ended.clone())))
     };
+
     let key = id.key.clone();
     let number = id.number;
     let place = LocalWaiter { waiters, key, number, _ended: ended.drop_guard() };
+
     async move {
         let _place = place;
-        let response = sent.await?;
-        if response.0 != LockStatus::Waiting {
-            return Ok(Some(response));
+        let (status, sent_at) = sent.await?;
+        if status != LockStatus::Waiting {
+            return Ok(Some((status, sent_at)));
         }
+
         if let Some((_, ended)) = before {
             ended.cancelled().await;
         }
@@ -365,9 +385,15 @@ fn enqueue<K: Key>(
 /// Waits until a claim holds the lock, or is gone.
 async fn watch_lock<K: Key>(id: &ClaimId<K>) -> Result<(), Error<()>> {
     let turns = poller(&id.port);
-    let turn = || turns.poll((id.key.clone(), id.number));
-    while !turn().await.ok_or_else(|| Error::ended(&turns.core))?.map_err(error_of)? {}
-    Ok(())
+    loop {
+        let Some(response) = turns.poll((id.key.clone(), id.number)).await else {
+            return Err(Error::ended(&turns.core));
+        };
+        let has_turn = response.map_err(error_of)?;
+        if has_turn {
+            return Ok(());
+        }
+    }
 }
 
 fn error_of(error: ReadError) -> Error<()> {

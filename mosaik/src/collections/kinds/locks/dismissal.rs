@@ -75,17 +75,19 @@ impl<K: Key> Schedule for WaiterDismissal<K> {
         let state = (self.current)();
         let next_us = LockKind::expiries(&state)?.next_deadline()?;
         let now_us = self.core.now_us();
+
         let mut waiters = BTreeMap::<Owner, Vec<BlockedClaim>>::new();
         for (owner, claim) in state.blocked_claims(now_us, micros(OVERDUE)) {
             waiters.entry(owner).or_default().push(claim);
         }
-        let check = |(owner, claims)| self.dismiss_if_silent(owner, claims);
-        stream::iter(waiters).for_each_concurrent(MAX_PROBES, check).await;
-        Some(
-            Duration::from_micros(next_us.saturating_sub(now_us))
-                .saturating_sub(OVERDUE)
-                .max(INTERVAL),
-        )
+        stream::iter(waiters)
+            .for_each_concurrent(MAX_PROBES, |(owner, claims)| {
+                self.dismiss_if_silent(owner, claims)
+            })
+            .await;
+
+        let until_next = Duration::from_micros(next_us.saturating_sub(now_us));
+        Some(until_next.saturating_sub(OVERDUE).max(INTERVAL))
     }
 
     async fn changed(&mut self) {
@@ -97,12 +99,14 @@ impl<K: Key> Schedule for WaiterDismissal<K> {
 
 impl<K: Key> WaiterDismissal<K> {
     async fn dismiss_if_silent(&self, owner: Owner, claims: Vec<BlockedClaim>) {
-        let overdue_us = claims.iter().map(|it| it.overdue_us).min().unwrap_or_default();
+        let overdue_us = claims.iter().map(|claim| claim.overdue_us).min().unwrap_or_default();
         if timeout(Duration::from_micros(overdue_us / 3), self.responds(owner)).await == Ok(true) {
             return;
         }
+
         let config = self.core.config();
         tracing::info!(group = %config.id.fmt_short(), peer = %owner.peer.fmt_short(), "{} removes the waiters of a silent node", config.title.name);
+
         let releases = Vec::from_iter(claims.iter().map(|claim| self.release(claim)));
         // After a failure, the next check finds the same claims.
         if let Ok(Err(error)) =
@@ -129,6 +133,7 @@ impl<K: Key> WaiterDismissal<K> {
             command
         });
         put_number(&mut release, claim.number);
+
         encode_conditional(
             self.fields,
             self.field,

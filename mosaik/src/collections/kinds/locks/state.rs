@@ -57,14 +57,12 @@ fn take_holding(input: &mut CommandReader<'_>) -> Result<(u64, u64, Vector<LockC
     let token = input.number()?;
     let deadline_us = input.number()?;
     let count = input.number()?;
-    let claim = |_| {
-        Ok(LockClaim {
-            owner: take_owner(input)?,
-            number: input.number()?,
-            lease_us: input.number()?,
-        })
-    };
-    Ok((token, deadline_us, (0..count).map(claim).collect::<Result<_, _>>()?))
+    let claims = (0..count).map(|_| take_claim(input)).collect::<Result<_, _>>()?;
+    Ok((token, deadline_us, claims))
+}
+
+fn take_claim(input: &mut CommandReader<'_>) -> Result<LockClaim, Malformed> {
+    Ok(LockClaim { owner: take_owner(input)?, number: input.number()?, lease_us: input.number()? })
 }
 
 pub(in crate::collections) fn skip_holding(input: &mut CommandReader<'_>) -> Result<(), Malformed> {
@@ -148,12 +146,15 @@ pub(super) async fn await_turn<K: Key>(
     (key, number): TurnRequest,
 ) -> Option<bool> {
     let core = core.upgrade()?;
-    let position = || current().locks.get(&key)?.claims.iter().position(|it| it.number == number);
+    let position =
+        || current().locks.get(&key)?.claims.iter().position(|claim| claim.number == number);
     if position().is_none() {
         wait_until_current(&core).await?;
     }
+
     let has_turn = || position().is_none_or(|position| position == 0);
-    wait_for_news(&core, has_turn).await.map(|()| has_turn())
+    wait_for_news(&core, has_turn).await?;
+    Some(has_turn())
 }
 
 impl<K: Key> LockState<K> {
@@ -183,6 +184,7 @@ impl<K: Key> LockState<K> {
             let claims = claims.take(1);
             state.insert(encode_migrated(&*key), LockEntry { key, token, deadline_us, claims });
         }
+
         assert!(state.locks.len() == self.locks.len(), "two keys of locks have become one");
         state
     }
@@ -192,19 +194,23 @@ impl<K: Key> LockState<K> {
     pub(super) fn blocked_claims(&self, now_us: u64, limit_us: u64) -> Vec<(Owner, BlockedClaim)> {
         let ending =
             self.expiries.due_from(0, &ExpiryTrigger::Until(now_us.saturating_add(limit_us)));
+
         let mut blocked = Vec::new();
         for (key, lock) in ending.filter_map(|key| self.locks.get_key_value(key)) {
             let holder = lock.claims[0];
             let overdue_us = limit_us.min(holder.lease_us / 2);
-            if lock.deadline_us <= now_us.saturating_add(overdue_us) {
-                let claim = |number| BlockedClaim {
+            if lock.deadline_us > now_us.saturating_add(overdue_us) {
+                continue;
+            }
+
+            for waiter in lock.claims.iter().filter(|claim| claim.owner != holder.owner) {
+                let claim = BlockedClaim {
                     key: key.clone(),
-                    number,
+                    number: waiter.number,
                     holder_token: lock.token,
                     overdue_us,
                 };
-                let waiters = lock.claims.iter().filter(|it| it.owner != holder.owner);
-                blocked.extend(waiters.map(|it| (it.owner, claim(it.number))));
+                blocked.push((waiter.owner, claim));
             }
         }
         blocked
@@ -229,13 +235,16 @@ impl<K: Key> LockState<K> {
         events: &mut dyn FnMut(LockEvent<K>),
     ) {
         let Some(holder) = lock.claims.front() else { return events((key, lock.key, None)) };
+
         // The time keeps tokens growing after a restore, a recovery or a new founding.
         self.last_token = self.last_token.saturating_add(1).max(now_us);
         #[cfg(any(test, feature = "faults"))]
         if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ReusesTokens) {
             self.last_token = now_us / 1_000_000;
         }
-        (lock.token, lock.deadline_us) = (self.last_token, now_us.saturating_add(holder.lease_us));
+
+        lock.token = self.last_token;
+        lock.deadline_us = now_us.saturating_add(holder.lease_us);
         events((key.clone(), lock.key.clone(), Some(lock.token)));
         self.insert(key, lock);
     }
@@ -265,6 +274,7 @@ impl<K: Key> LockState<K> {
             _ => None,
         };
         input.finish()?;
+
         let is_own = |claim: &LockClaim| claim.number == number && claim.owner.peer == at.caller;
         let Some(lock) = self.locks.get_mut(key) else {
             let Some((claim, decoded)) = new else { return Ok(LockStatus::Absent) };
@@ -273,6 +283,7 @@ impl<K: Key> LockState<K> {
             self.grant((Bytes::copy_from_slice(key), lock), at.time_us, events);
             return Ok(LockStatus::Held(self.last_token));
         };
+
         Ok(match (lock.claims.iter().position(is_own), new) {
             (Some(0), _) if op == op::RELEASE => {
                 self.pass_on(key, at.time_us, events);
@@ -302,10 +313,12 @@ impl<K: Key> LockState<K> {
     }
 
     fn take_lock(&mut self, input: &mut CommandReader<'_>) -> Result<(), Malformed> {
-        let (key, (token, deadline_us, claims)) = (input.bytes()?, take_holding(input)?);
+        let key = input.bytes()?;
+        let (token, deadline_us, claims) = take_holding(input)?;
         if claims.is_empty() || self.locks.contains_key(key) {
             return Err(Malformed);
         }
+
         let lock = LockEntry { key: Arc::new(decode_key(key)?), token, deadline_us, claims };
         self.insert(Bytes::copy_from_slice(key), lock);
         Ok(())
@@ -369,14 +382,22 @@ impl<K: Key> CollectionKind for LockKind<K> {
     ) -> Result<(), Malformed> {
         let op = input.byte()?;
         let key = input.bytes()?;
+
         let encoded = match op {
             op::LOCK | op::TRY_LOCK | op::RENEW | op::RELEASE => {
                 cell(&state.step_claim(op, key, CommandContext { input, at, response, events })?)
             }
-            op::REVOKE => input.finish().map(|()| cell(&state.pass_on(key, at.time_us, events)))?,
-            op::TOKEN => input.finish().map(|()| cell(&state.locks.get(key).map(|it| it.token)))?,
+            op::REVOKE => {
+                input.finish()?;
+                cell(&state.pass_on(key, at.time_us, events))
+            }
+            op::TOKEN => {
+                input.finish()?;
+                cell(&state.locks.get(key).map(|lock| lock.token))
+            }
             _ => return Err(Malformed),
         };
+
         response.extend_from_slice(&encoded);
         Ok(())
     }
@@ -397,14 +418,16 @@ impl<K: Key> CollectionKind for LockKind<K> {
     fn encode(state: &Self::State, out: &mut dyn StateWriter) {
         let out = out.buffer();
         put_number(out, state.last_token);
+
         for (key, LockEntry { token, deadline_us, claims, .. }) in &state.locks {
             put_bytes(out, key);
-            [*token, *deadline_us, claims.len() as u64]
-                .into_iter()
-                .for_each(|it| put_number(out, it));
+            put_number(out, *token);
+            put_number(out, *deadline_us);
+            put_number(out, claims.len() as u64);
             for LockClaim { owner, number, lease_us } in claims {
                 put_owner(out, owner);
-                [*number, *lease_us].into_iter().for_each(|it| put_number(out, it));
+                put_number(out, *number);
+                put_number(out, *lease_us);
             }
         }
     }
@@ -414,6 +437,7 @@ impl<K: Key> CollectionKind for LockKind<K> {
         let mut input = CommandReader(bytes);
         let mut state =
             LockState { last_token: input.number().map_err(refused)?, ..LockState::default() };
+
         while !input.is_empty() {
             state.take_lock(&mut input).map_err(refused)?;
         }

@@ -72,6 +72,7 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
             // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = map.port.read(|state| state.keep(&key)).unzip();
             let after = change(before);
+
             let command =
                 map.port.encode(|out| put_exchange(out, &key, kept.as_deref(), after.as_ref()));
             let command = check_sent(&after).and(command);

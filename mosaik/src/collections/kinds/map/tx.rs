@@ -47,12 +47,13 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
     pub fn entries(&self) -> Vec<(K, V)> {
         let all = self.0.query_encoded(op::ALL, |_| Ok(()));
         let mut input = CommandReader(&all);
-        let next = || -> Option<(K, V)> {
+
+        std::iter::from_fn(|| {
             let key = input.bytes().ok()?;
             let value = input.bytes().ok()?;
             Some((self.0.decode(key)?, self.0.decode(value)?))
-        };
-        std::iter::from_fn(next).collect()
+        })
+        .collect()
     }
 
     /// Sets the value of a key.

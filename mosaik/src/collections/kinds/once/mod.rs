@@ -104,6 +104,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
         let port = self.port.clone();
         // Subscribe before reading, so that no version is missed.
         let mut versions = port.store().published().watch();
+
         self.port.store().core().wait(async move {
             loop {
                 if let Some(value) = port.read(OnceState::get) {

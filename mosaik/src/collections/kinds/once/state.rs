@@ -87,11 +87,13 @@ impl<T: Value> CollectionKind for OnceKind<T> {
                 step.input.finish()?;
                 // Always decode: a command's validity must not depend on which write came first.
                 let element = Element::take(encoded)?;
+
                 if op & op::RETURN_PREVIOUS != 0 {
                     cell.encode(step.response);
                 } else {
                     put_flag(step.response, cell.is_none());
                 }
+
                 if cell.is_none() {
                     cell.put(Some(element), step.events);
                 }

@@ -119,6 +119,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     ) {
         let entry = Arc::new(entry);
         self.bytes += entry.encoded().len();
+
         let before = self.by_key.insert(entry.clone());
         if let Some(before) = &before {
             self.bytes -= before.encoded().len();
@@ -127,6 +128,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
             }
         }
         self.by_priority.insert((entry.priority.clone(), entry.seq), entry.clone());
+
         events(QueueEvent::Inserted {
             entry: SharedQueueEntry(entry),
             before: before.map(SharedQueueEntry),
@@ -182,10 +184,12 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         let refused = || -> DecodeError { serde::de::Error::custom("no entries of a queue") };
         let mut entries = Self::default();
         let mut input = CommandReader(bytes);
+
         while !input.is_empty() {
             let entry = QueueEntry::take(&mut input).map_err(|_| refused())?;
             entries.put(entry, &mut |_| {});
         }
+
         if entries.len() as u64 > capacity { Err(refused()) } else { Ok(entries) }
     }
 }

@@ -72,6 +72,7 @@ where
         let key = input.bytes()?;
         let value = input.bytes()?;
         let encoded = before.get(..before.len() - input.0.len()).unwrap_or_default();
+
         Ok(Self {
             priority: element::decode_key(priority)?,
             key: element::decode_key(key)?,
@@ -88,7 +89,7 @@ impl<P: OrderedKey, K: Key, V: Value> QueueEntry<P, K, V> {
     pub(super) fn migrated((priority, key, value): (P, K, V)) -> Self {
         let parts = [encode_migrated(&priority), encode_migrated(&key), encode_migrated(&value)];
         let hash = slot::hash(&parts[1]);
-        let encoded = encoded(parts.each_ref().map(|it| &it[..]));
+        let encoded = encoded(parts.each_ref().map(|part| &part[..]));
         Self { priority, key, value, seq: 0, hash, encoded }
     }
 

@@ -40,9 +40,11 @@ impl<P: OrderedKey, K: Key, V: Value> QueueCursor<P, K, V> {
         if self.left == 0 {
             return None;
         }
+
         if self.fetched.is_empty() {
             if self.is_descending { self.fetch_descending() } else { self.fetch_ascending() }
         }
+
         let entry = self.fetched.pop_front();
         self.left = if entry.is_some() { self.left - 1 } else { 0 };
         entry.map(|entry| entry.triple())
@@ -69,11 +71,13 @@ impl<P: OrderedKey, K: Key, V: Value> QueueCursor<P, K, V> {
                     (priority.clone(), Bound::Included((priority.clone(), 0)))
                 }
             };
+
             let same = (start, Bound::Included((priority.clone(), u64::MAX)));
             let found = self.order.range(same).take(CHUNK);
             let before = self.fetched.len();
             self.fetched.extend(found.map(|(_, entry)| entry.clone()));
             let count = self.fetched.len() - before;
+
             match self.fetched.back() {
                 // The `Ord` of the priorities is inconsistent.
                 _ if is_new && count == 0 => return,

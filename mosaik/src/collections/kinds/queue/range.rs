@@ -24,6 +24,7 @@ pub(super) fn positions<P: Ord + Clone>(
     range: &impl RangeBounds<P>,
 ) -> Option<QueuePositionRange<P>> {
     use Bound::{Excluded, Included, Unbounded};
+
     let start = range.start_bound();
     let end = range.end_bound();
     let is_empty = match (start, end) {
@@ -31,6 +32,7 @@ pub(super) fn positions<P: Ord + Clone>(
         (Included(start), Included(end)) => start > end,
         (Included(start) | Excluded(start), Included(end) | Excluded(end)) => start >= end,
     };
+
     // No entry has the sequence number `u64::MAX`.
     let start = match start {
         Included(priority) => Included((priority.clone(), 0)),
@@ -42,6 +44,7 @@ pub(super) fn positions<P: Ord + Clone>(
         Excluded(priority) => Excluded((priority.clone(), 0)),
         Unbounded => Unbounded,
     };
+
     (!is_empty).then_some((start, end))
 }
 

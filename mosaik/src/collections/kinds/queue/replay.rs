@@ -23,6 +23,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
             [op::POP_MAX] => self.max(),
             _ => None,
         };
+
         if let Some(entry) = popped {
             put_bytes(note, entry.key_bytes());
             put_bytes(note, entry.value_bytes());
@@ -38,9 +39,11 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         if note.is_empty() {
             return self.step(step, capacity);
         }
+
         let mut note = CommandReader(note);
         let key = note.bytes()?;
         let value = note.bytes()?;
+
         // With another value, the key is an entry that the caller has not seen.
         let found = self.find(key).filter(|entry| entry.value_bytes() == value);
         put_response(step.response, found, |entry, response| entry.put_triple(response));
@@ -60,6 +63,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
                 self.put(entry, step.events);
             }
         }
+
         self.evict(capacity, step.events);
         Ok(())
     }

@@ -286,6 +286,7 @@ impl<P: OrderedKey, K: Key, V: Value> QueueState<P, K, V> {
     pub fn iter_desc(&self) -> impl Iterator<Item = (&P, &K, &V)> + '_ {
         let mut entries = self.0.iter().rev().peekable();
         let mut equals = std::vec::Vec::new();
+
         std::iter::from_fn(move || {
             if equals.is_empty() {
                 equals.extend(entries.next());
@@ -295,6 +296,7 @@ impl<P: OrderedKey, K: Key, V: Value> QueueState<P, K, V> {
                     equals.push(next);
                 }
             }
+
             equals.pop().map(|entry| (&entry.priority, &entry.key, &entry.value))
         })
     }

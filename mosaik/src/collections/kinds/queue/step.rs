@@ -47,7 +47,8 @@ pub(in crate::collections) mod op {
 /// Reads a byte string that must end the input.
 fn last<'a>(input: &mut CommandReader<'a>) -> Result<&'a [u8], Malformed> {
     let bytes = input.bytes()?;
-    input.finish().map(|()| bytes)
+    input.finish()?;
+    Ok(bytes)
 }
 
 impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
@@ -59,6 +60,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     ) -> Result<(), Malformed> {
         let CommandContext { mut input, response, events, .. } = step;
         let op = input.byte()?;
+
         match op {
             op::INSERT => {
                 let entry = QueueEntry::accept(&mut input)?;
@@ -71,6 +73,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
                 while !input.is_empty() {
                     entries.push(QueueEntry::accept(&mut input)?);
                 }
+
                 entries.into_iter().for_each(|entry| self.put(entry, events));
                 self.evict(capacity, events);
             }
@@ -89,10 +92,12 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
                 self.remove(key, events);
             }
             op::REMOVE_KEYS => {
+                // Check the whole command first, so that a malformed one removes nothing.
                 let mut check = input;
                 while !check.is_empty() {
                     check.bytes()?;
                 }
+
                 while !input.is_empty() {
                     self.remove(input.bytes()?, events);
                 }
@@ -106,6 +111,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
                 input.finish()?;
                 let first = if op == op::POP_MIN { self.min() } else { self.max() };
                 let first = first.cloned();
+
                 put_response(response, first.as_ref(), |entry, response| {
                     entry.put_triple(response)
                 });
@@ -145,9 +151,11 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
             op::RANGE => {
                 let range = take_range::<P>(&mut input)?;
                 input.finish()?;
-                let found = positions(&range).map(|positions| self.within(positions));
-                let found = found.into_iter().flatten();
-                found.for_each(|entry| response.extend_from_slice(entry.encoded()));
+                if let Some(positions) = positions(&range) {
+                    for entry in self.within(positions) {
+                        response.extend_from_slice(entry.encoded());
+                    }
+                }
             }
             op::LEN | op::ALL | op::MIN | op::MAX => {
                 input.finish()?;
@@ -176,6 +184,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         let key = input.bytes()?;
         let bytes = last(&mut input)?;
         let priority = accept_priority(bytes)?;
+
         if let Some(entry) = self.find(key) {
             let entry = entry.with_priority(priority, bytes);
             self.put(entry, events);
@@ -192,6 +201,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         let key = input.bytes()?;
         let bytes = last(&mut input)?;
         let value = element::take_value(bytes)?;
+
         if let Some(entry) = self.find(key) {
             let entry = entry.with_value(value, bytes);
             self.insert_positioned(entry, events);
@@ -211,10 +221,14 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         let expected = input.bytes()?;
         let new = input.option()?;
         input.finish()?;
-        let new =
-            new.map(|bytes| element::take_value(bytes).map(|value| (value, bytes))).transpose()?;
+        let new = match new {
+            Some(bytes) => Some((element::take_value(bytes)?, bytes)),
+            None => None,
+        };
+
         let found = self.find(key).filter(|entry| entry.value_bytes() == expected);
         response.extend_from_slice(&[u8::from(found.is_some())]);
+
         match (found, new) {
             (Some(entry), Some((value, bytes))) => {
                 let entry = entry.with_value(value, bytes);
@@ -233,6 +247,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     ) -> Result<(), Malformed> {
         let range = take_range::<P>(&mut input)?;
         input.finish()?;
+
         if let (Bound::Unbounded, Bound::Unbounded) = range {
             self.clear(events);
         } else if let Some(positions) = positions(&range) {

@@ -117,7 +117,7 @@ struct Model {
 
 impl Model {
     fn find(&self, key: &str) -> Option<usize> {
-        self.entries.iter().position(|(_, _, it, _)| it == key)
+        self.entries.iter().position(|(_, _, stored, _)| stored == key)
     }
 
     fn get(&self, key: &str) -> Option<(i32, u16)> {

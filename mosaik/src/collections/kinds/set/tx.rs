@@ -41,12 +41,13 @@ impl<T: Key> SetTx<'_, T> {
     pub fn elements(&self) -> Vec<T> {
         let all = self.0.query_encoded(op::ALL, |_| Ok(()));
         let mut input = CommandReader(&all);
-        let next = || -> Option<T> {
+
+        std::iter::from_fn(|| {
             let value = input.bytes().ok()?;
             let _ = input.bytes().ok()?;
             self.0.decode(value)
-        };
-        std::iter::from_fn(next).collect()
+        })
+        .collect()
     }
 
     /// Adds an element.

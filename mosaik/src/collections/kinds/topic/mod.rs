@@ -85,6 +85,7 @@ impl<T: Value, const IS_WRITER: bool> Topic<T, IS_WRITER> {
         if let Some(client) = store.client() {
             return OutboxHandle::of_client(client.clone(), name, state::address(field));
         }
+
         let current = store.published().current::<TopicKind<T>>(field);
         let source = state::source(store.member(), name, field, current);
         OutboxHandle::of_member(source, store.core().clone(), store.clone())

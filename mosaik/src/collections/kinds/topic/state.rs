@@ -163,16 +163,19 @@ impl<T: Value> CollectionKind for TopicKind<T> {
                 let operation = schema::decode(input.0).or(Err(Malformed))?;
                 let before = state.outbox.clone();
                 let outcome = state.outbox.apply(operation, at.time_us);
+
                 let until = state.outbox.trimmed();
                 if state.outbox.len() < before.len() {
                     let trimmed = before.iter().take(before.len() - state.outbox.len());
                     state.bytes -= trimmed.map(|(at, item)| item.stored_len(at)).sum::<usize>();
                     events(TopicChange::Trimmed { until });
                 }
+
                 schema::encode_into(&outcome, response)
             }
             _ => return Err(Malformed),
         };
+
         // Plain data cannot fail to be encoded.
         encoded.or(Ok(()))
     }
@@ -200,13 +203,12 @@ impl<T: Value> CollectionKind for TopicKind<T> {
         let refused = |Malformed| DecodeError::custom("no topic");
         let mut input = CommandReader(bytes);
         let head: Outbox<u8> = schema::decode(input.bytes().map_err(refused)?)?;
+
         let mut state = TopicState { outbox: head.without_items(), bytes: 0 };
         while !input.is_empty() {
             let time_us = input.number().map_err(refused)?;
-            state.push(
-                time_us,
-                TopicItem(input.bytes().and_then(Element::decode).map_err(refused)?),
-            );
+            let element = input.bytes().and_then(Element::decode).map_err(refused)?;
+            state.push(time_us, TopicItem(element));
         }
         Ok(state)
     }

@@ -15,6 +15,15 @@ use crate::collections::{
     },
 };
 
+/// Adds the hash of an inserted element to those that the search has collected, if it has any.
+fn record_insertion<T: Value>(event: &VecEvent<T>, search: &mut ElementSearch) {
+    if let VecEvent::Inserted(_, element) = event
+        && let Some(present) = &mut search.present
+    {
+        present.insert(hash(element.encoded()));
+    }
+}
+
 impl<T: Value> VecState<T> {
     /// Returns the index that a command removes, if it is a removal.
     fn target(&self, mut command: CommandReader<'_>) -> Option<u64> {
@@ -40,18 +49,16 @@ impl<T: Value> VecState<T> {
     ) -> Result<(), Malformed> {
         let Some(target) = self.target(step.input) else {
             let CommandContext { input, at, response, events } = step;
-            let events = &mut |event| {
-                if let (VecEvent::<T>::Inserted(_, element), Some(present)) =
-                    (&event, &mut search.present)
-                {
-                    present.insert(hash(element.encoded()));
-                }
+            let events = &mut |event: VecEvent<T>| {
+                record_insertion(&event, search);
                 events(event);
             };
             return self.step(CommandContext { input, at, response, events });
         };
+
         let found = self.locate(CommandReader(note).bytes()?, target, search);
         let removed = found.and_then(|index| self.remove(index, step.events));
+
         if step.input.byte()? & op::RETURN_PREVIOUS != 0 {
             put_element(step.response, removed.as_ref());
         }
@@ -61,23 +68,29 @@ impl<T: Value> VecState<T> {
     /// Returns the index of an element with this encoding; `expected` if it is there. The search spreads from
     /// where the last one suggests, so its cost is that of the other half's changes, not of the length.
     fn locate(&self, encoded: &[u8], expected: u64, search: &mut ElementSearch) -> Option<u64> {
-        let is_at =
-            |index: &usize| self.elements.get(*index).is_some_and(|it| it.encoded() == encoded);
+        let is_at = |index: &usize| {
+            self.elements.get(*index).is_some_and(|element| element.encoded() == encoded)
+        };
         let expected = usize::try_from(expected).unwrap_or(usize::MAX).min(self.len());
         if is_at(&expected) {
             return Some(expected as u64);
         }
+
         if search.present.as_ref().is_some_and(|present| !present.contains(&hash(encoded))) {
             return None;
         }
+
         let start = expected.saturating_add_signed(search.shift).min(self.len());
         let around = |distance| [start.checked_sub(distance), Some(start + distance)];
         let distances = 0..=start.max(self.len() - start);
         let Some(index) = distances.flat_map(around).flatten().find(is_at) else {
-            let all = || self.elements.iter().map(|it| hash(it.encoded())).collect();
-            search.present.get_or_insert_with(all).remove(&hash(encoded));
+            let present = search.present.get_or_insert_with(|| {
+                self.elements.iter().map(|element| hash(element.encoded())).collect()
+            });
+            present.remove(&hash(encoded));
             return None;
         };
+
         search.shift = index.wrapping_sub(expected).cast_signed();
         Some(index as u64)
     }

@@ -115,8 +115,12 @@ impl<T: Value> CollectionKind for VecKind<T> {
 
     fn row_change(event: &Self::Event) -> RowChange {
         match event {
-            VecEvent::Inserted(at, it) => RowChange::new("inserted", &[&cell(at), it.encoded()]),
-            VecEvent::Removed(at, it) => RowChange::new("removed", &[&cell(at), it.encoded()]),
+            VecEvent::Inserted(at, element) => {
+                RowChange::new("inserted", &[&cell(at), element.encoded()])
+            }
+            VecEvent::Removed(at, element) => {
+                RowChange::new("removed", &[&cell(at), element.encoded()])
+            }
             VecEvent::Swapped(one, other) => {
                 RowChange::new(format!("swapped with {other}"), &[&cell(one)])
             }
@@ -179,10 +183,12 @@ impl<T: Value> CollectionKind for VecKind<T> {
         let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no elements") };
         let mut state = VecState::default();
         let mut input = CommandReader(bytes);
+
         while !input.is_empty() {
             let element = input.bytes().and_then(Element::decode).map_err(refused)?;
             state.elements.push_back(element);
         }
+
         state.bytes = bytes.len();
         Ok(state)
     }

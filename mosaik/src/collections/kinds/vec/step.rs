@@ -47,44 +47,57 @@ impl<T: Value> VecState<T> {
         let CommandContext { mut input, response, events, .. } = step;
         let op = input.byte()?;
         let returns_previous = op & op::RETURN_PREVIOUS != 0;
-        let removed = match op & !op::RETURN_PREVIOUS {
-            op::PUSH_BACK => return take(input).map(|element| self.push_back(element, events)),
-            op::PUSH_FRONT => return take(input).map(|element| self.put(0, element, events)),
-            op::EXTEND => return self.extend(input, events),
+
+        match op & !op::RETURN_PREVIOUS {
+            op::PUSH_BACK => self.push_back(take(input)?, events),
+            op::PUSH_FRONT => self.put(0, take(input)?, events),
+            op::EXTEND => self.extend(input, events)?,
             op::INSERT => {
                 let index = input.number()?;
                 let element = take(input)?;
                 put_flag(response, self.insert(index, element, events));
-                return Ok(());
             }
             op::SWAP => {
                 let one = input.number()?;
                 let other = input.number()?;
                 input.finish()?;
                 self.swap(one, other, events);
-                return Ok(());
             }
-            op::TRUNCATE => return number(input).map(|len| self.truncate(len, events)),
-            op::CLEAR => return input.finish().map(|()| self.clear(events)),
-            op::REMOVE => {
-                let index = number(input)?;
-                self.remove(index, events)
-            }
-            op::POP_BACK => {
+            op::TRUNCATE => self.truncate(number(input)?, events),
+            op::CLEAR => {
                 input.finish()?;
-                let last = (self.len() as u64).checked_sub(1);
-                last.and_then(|last| self.remove(last, events))
+                self.clear(events);
             }
-            op::POP_FRONT => {
-                input.finish()?;
-                self.remove(0, events)
+            op @ (op::REMOVE | op::POP_BACK | op::POP_FRONT) => {
+                let removed = self.apply_removal(op, input, events)?;
+                if returns_previous {
+                    put_element(response, removed.as_ref());
+                }
             }
-            op => return self.query(op, input, response),
-        };
-        if returns_previous {
-            put_element(response, removed.as_ref());
+            op => self.query(op, input, response)?,
         }
         Ok(())
+    }
+
+    /// Applies a `REMOVE`, `POP_BACK` or `POP_FRONT`. Returns the removed element, if any.
+    fn apply_removal(
+        &mut self,
+        op: u8,
+        input: CommandReader<'_>,
+        events: VecEventSink<'_, T>,
+    ) -> Result<Option<Arc<Element<T>>>, Malformed> {
+        let index = match op {
+            op::REMOVE => Some(number(input)?),
+            op::POP_BACK => {
+                input.finish()?;
+                (self.len() as u64).checked_sub(1)
+            }
+            _ => {
+                input.finish()?;
+                Some(0)
+            }
+        };
+        Ok(index.and_then(|index| self.remove(index, events)))
     }
 
     /// Applies a read-only command.
@@ -103,9 +116,12 @@ impl<T: Value> VecState<T> {
             op @ (op::CONTAINS | op::INDEX_OF) => {
                 let encoded = input.bytes()?;
                 input.finish()?;
+
                 let index = self.elements.iter().position(|element| element.encoded() == encoded);
                 put_flag(response, index.is_some());
-                if let Some(index) = index.filter(|_| op == op::INDEX_OF) {
+                if op == op::INDEX_OF
+                    && let Some(index) = index
+                {
                     put_number(response, index as u64);
                 }
             }
@@ -146,6 +162,7 @@ impl<T: Value> VecState<T> {
         while !input.is_empty() {
             elements.push(Element::take(input.bytes()?)?);
         }
+
         elements.into_iter().for_each(|element| self.push_back(element, events));
         Ok(())
     }
@@ -157,8 +174,13 @@ impl<T: Value> VecState<T> {
         element: Arc<Element<T>>,
         events: VecEventSink<'_, T>,
     ) -> bool {
-        let index = usize::try_from(index).ok().filter(|index| *index <= self.len());
-        index.map(|index| self.put(index, element, events)).is_some()
+        match usize::try_from(index) {
+            Ok(index) if index <= self.len() => {
+                self.put(index, element, events);
+                true
+            }
+            _ => false,
+        }
     }
 
     pub(super) fn remove(

@@ -81,6 +81,7 @@ impl<T> JobEntry<T> {
         put_number(out, u64::from(self.priority.cast_unsigned()));
         put_number(out, u64::from(self.max_attempts));
         put_number(out, u64::from(self.attempts));
+
         let flag = if self.first_id == id { 0 } else { RENUMBERED };
         match &self.phase {
             JobPhase::Waiting => out.put_u8(flag),
@@ -93,10 +94,13 @@ impl<T> JobEntry<T> {
                 put_number(out, *number);
                 put_owner(out, owner);
                 put_flag(out, until.is_some());
-                until.iter().for_each(|until| put_number(out, *until));
+                if let Some(until) = until {
+                    put_number(out, *until);
+                }
             }
             JobPhase::Dead => out.put_u8(flag | 3),
         }
+
         if flag == RENUMBERED {
             put_number(out, self.first_id);
         }
@@ -130,6 +134,7 @@ fn take_head(
     let priority = take_small(input)?.cast_signed();
     let max_attempts = take_small(input)?;
     let attempts = take_small(input)?;
+
     let tag = input.byte()?;
     let phase = take_phase(tag, input)?;
     let first_id = if tag & RENUMBERED == 0 { id } else { input.number()? };
@@ -160,7 +165,7 @@ impl<T> Clone for JobEntry<T> {
 
 impl<T> PartialEq for JobEntry<T> {
     fn eq(&self, other: &Self) -> bool {
-        let numbers = |it: &Self| (it.priority, it.max_attempts, it.attempts, it.phase);
+        let numbers = |job: &Self| (job.priority, job.max_attempts, job.attempts, job.phase);
         numbers(self) == numbers(other) && self.value == other.value
     }
 }

@@ -75,8 +75,10 @@ impl<T: Value> JobInbox<T> {
             backoff.since = None;
             return None;
         }
+
         let now = Instant::now();
-        Some(*backoff.since.get_or_insert(now) + backoff.pause).filter(|until| *until > now)
+        let until = *backoff.since.get_or_insert(now) + backoff.pause;
+        (until > now).then_some(until)
     }
 
     /// Updates the waiters for a lease duration, and removes their record once it is empty.
@@ -104,8 +106,9 @@ impl<T: Value> JobInbox<T> {
     pub(super) fn put(&self, lease: u64, taken: Result<Option<Job<T>>, Error<()>>) {
         self.change(lease, |waiters| {
             waiters.requested -= 1;
-            let is_wanted = taken.is_ok() || waiters.waiting > 0;
-            waiters.arrived.extend(taken.transpose().filter(|_| is_wanted));
+            if taken.is_ok() || waiters.waiting > 0 {
+                waiters.arrived.extend(taken.transpose());
+            }
         });
         self.arrival.notify_waiters();
     }
@@ -113,9 +116,10 @@ impl<T: Value> JobInbox<T> {
     /// Removes and returns a buffered job that no caller has claimed.
     pub(super) fn take_unclaimed(&self, lease: u64, id: u64) -> Option<Job<T>> {
         self.change(lease, |waiters| {
-            let is_it =
-                |arrived: &Result<Job<T>, _>| arrived.as_ref().is_ok_and(|job| job.id() == id);
-            let position = waiters.arrived.iter().position(is_it)?;
+            let position = waiters
+                .arrived
+                .iter()
+                .position(|arrived| arrived.as_ref().is_ok_and(|job| job.id() == id))?;
             waiters.arrived.remove(position)?.ok()
         })
     }
@@ -131,9 +135,13 @@ impl<T: Value> JobWaiter<T> {
     pub(super) fn should_request(&self, jobs: usize) -> bool {
         let mut by_lease = self.inbox.by_lease.lock();
         let requested: usize = by_lease.values().map(|waiters| waiters.requested).sum();
-        let waiters = by_lease.get_mut(&self.lease);
-        let waiters = waiters.filter(|it| it.requested < it.waiting && requested < jobs);
-        waiters.map(|waiters| waiters.requested += 1).is_some()
+        let Some(waiters) = by_lease.get_mut(&self.lease) else { return false };
+
+        let is_needed = waiters.requested < waiters.waiting && requested < jobs;
+        if is_needed {
+            waiters.requested += 1;
+        }
+        is_needed
     }
 }
 

@@ -101,6 +101,7 @@ impl<T: Value> Job<T> {
             Some((_, call)) => call.wait().await,
             None => submit(self.port.store().core(), self.command(op, more)).await,
         };
+
         match response {
             Ok(reply) => reply.decode().map_err(|_| Error::Refused(())),
             Err(StoreCallError::Pending(call)) => {
@@ -184,7 +185,9 @@ fn command<T: Value>(
         out.extend_from_slice(&[op]);
         put_number(out, id);
         put_number(out, assignment);
-        more.iter().for_each(|span| put_number(out, micros(*span)));
+        if let Some(span) = more {
+            put_number(out, micros(span));
+        }
         Ok(())
     })
 }
@@ -197,6 +200,7 @@ pub(super) fn put_back_on_leaving<T: Value>(port: &Port<WorkKind<T>>) {
     if !port.store().is_first_take(field) {
         return;
     }
+
     let store = Arc::downgrade(port.store());
     let leaving = core.shutdown().leaving();
     core.tasks().spawn("collections.put-back", async move {
@@ -204,10 +208,12 @@ pub(super) fn put_back_on_leaving<T: Value>(port: &Port<WorkKind<T>>) {
         let Some(store) = store.upgrade() else { return };
         let port = Port::<WorkKind<T>>::new(store.clone(), field);
         let put_back = |job| port.write((), command(&port, op::PUT_BACK, job, None));
+
         if port.shared::<JobInbox<T>>().requests() > 0 {
             // This changes nothing, and is applied after the requests that are under way.
             let _ = put_back((u64::MAX, u64::MAX)).await;
         }
+
         let held = port.read(|state| state.held_by(store.core().local()));
         // After an error the group frees the job, once this node is gone.
         join_all(held.into_iter().map(put_back)).await;
@@ -227,6 +233,7 @@ impl<T: Value> Drop for Job<T> {
         if !self.is_held {
             return;
         }
+
         let store = self.port.store();
         let work = self.work.clone();
         let is_interrupted = store.core().shutdown().has_started() && !thread::panicking();
@@ -234,6 +241,7 @@ impl<T: Value> Drop for Job<T> {
             true => self.command(op::GIVE_BACK, Some(Duration::ZERO)),
             false => self.command(op::PUT_BACK, None),
         };
+
         // Retry until it is applied: while this node is alive, no other worker gets the job before
         // that.
         let given_back = submit_until_applied(store.clone(), command);

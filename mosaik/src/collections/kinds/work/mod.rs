@@ -95,10 +95,8 @@ impl<T: Value, const IS_WRITER: bool> WorkQueue<T, IS_WRITER> {
     /// The jobs that were given up, with their ids, the oldest first.
     #[must_use]
     pub fn dead_letters(&self) -> std::vec::Vec<(u64, T)> {
-        let dead = |state: &WorkState<T>| {
-            state.dead_letters().map(|(id, value)| (id, value.clone())).collect()
-        };
-        self.port.read(dead)
+        self.port
+            .read(|state| state.dead_letters().map(|(id, value)| (id, value.clone())).collect())
     }
 
     /// Returns the current state as a plain value, with its version.

@@ -83,13 +83,17 @@ impl<T: Value> WorkState<T> {
         let CommandContext { input, at, response, events } = step;
         let mut rest = input;
         let mut note = CommandReader(note);
+
         match rest.byte()? {
             op::TAKE => {
-                let first = (note.number()?, note.number()?);
-                let found = self.locate(first, search, |phase| phase == JobPhase::Waiting);
+                let first_id = note.number()?;
+                let identity = note.number()?;
+                let found =
+                    self.locate((first_id, identity), search, |phase| phase == JobPhase::Waiting);
+
                 // The worker's handle keeps the first id, and finds its job by the assignment.
                 self.assign(
-                    found.map(|id| (id, first.0)),
+                    found.map(|id| (id, first_id)),
                     CommandContext { input: rest, at, response, events },
                 )
             }
@@ -106,6 +110,7 @@ impl<T: Value> WorkState<T> {
             op @ (op::REMOVE | op::PUSH_AGAIN) => {
                 let fits = |phase| op == op::REMOVE || phase == JobPhase::Dead;
                 let found = self.locate((note.number()?, note.number()?), search, fits);
+
                 let mut command = BytesMut::from(&[op][..]);
                 put_number(&mut command, found.unwrap_or(NO_JOB));
                 self.step(CommandContext { input: CommandReader(&command), at, response, events })
@@ -114,10 +119,13 @@ impl<T: Value> WorkState<T> {
                 let first_id = note.number()?;
                 let start = self.next;
                 self.step(CommandContext { input, at, response, events })?;
+
                 for id in start..self.next {
                     let Some(job) = self.jobs.get_mut(&id) else { continue };
                     job.first_id = first_id.wrapping_add(id - start);
-                    search.jobs.iter_mut().for_each(|index| add_identities(index, id, job));
+                    if let Some(index) = &mut search.jobs {
+                        add_identities(index, id, job);
+                    }
                     if search.entry.has_distinct_jobs {
                         self.rename_twin(id, search);
                     }
@@ -153,19 +161,14 @@ impl<T: Value> WorkState<T> {
         search: &mut ElementSearch,
         fits: impl Fn(JobPhase) -> bool,
     ) -> Option<u64> {
-        if self
-            .jobs
-            .get(&id)
-            .is_some_and(|job| fits(job.phase) && any_identity(job, |it| it == sum))
+        if let Some(job) = self.jobs.get(&id)
+            && fits(job.phase)
+            && any_identity(job, |identity| identity == sum)
         {
             return Some(id);
         }
-        let all = || {
-            let mut index = BTreeSet::new();
-            self.jobs.iter().for_each(|(id, job)| add_identities(&mut index, *id, job));
-            index
-        };
-        let index = search.jobs.get_or_insert_with(all);
+
+        let index = search.jobs.get_or_insert_with(|| self.identity_index());
         let mut from = 0;
         while let Some(&(_, id)) = index.range((sum, from)..=(sum, NO_JOB)).next() {
             match self.jobs.get(&id) {
@@ -178,14 +181,23 @@ impl<T: Value> WorkState<T> {
         None
     }
 
+    /// Returns the identities and the id of each job.
+    fn identity_index(&self) -> BTreeSet<(u64, u64)> {
+        let mut index = BTreeSet::new();
+        for (id, job) in &self.jobs {
+            add_identities(&mut index, *id, job);
+        }
+        index
+    }
+
     /// Adds the jobs of another state, under new ids.
     pub(super) fn adopt(
         &mut self,
         mut step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
-        for job in
-            step.input.take_all(|input| input.number().and_then(|id| JobEntry::take(id, input)))?
-        {
+        let jobs =
+            step.input.take_all(|input| input.number().and_then(|id| JobEntry::take(id, input)))?;
+        for job in jobs {
             (step.events)(WorkEvent::Pushed(self.next, job.value.clone()));
             self.set(self.next, Some(job));
             self.next += 1;

@@ -133,13 +133,14 @@ impl<T: Value> CollectionKind for WorkKind<T> {
     }
 
     fn size(state: &WorkState<T>) -> usize {
+        let mut size = number_len(state.next);
         let mut head = BytesMut::new();
-        let of = |(id, entry): (&u64, &JobEntry<T>)| {
+        for (id, entry) in &state.jobs {
             head.clear();
             entry.put_head(*id, &mut head);
-            head.len() + entry.value.framed_len()
-        };
-        number_len(state.next) + state.jobs.iter().map(of).sum::<usize>()
+            size += head.len() + entry.value.framed_len();
+        }
+        size
     }
 
     fn stored_size(state: &WorkState<T>) -> usize {
@@ -250,12 +251,17 @@ impl<T> WorkState<T> {
 
     /// Returns the id and the assignment number of each job that node `by` holds.
     pub(super) fn held_by(&self, by: PeerId) -> Vec<(u64, u64)> {
-        let held = |id| match self.jobs.get(&id)?.phase {
-            JobPhase::Taken(assignment) => Some((id, assignment.number)),
-            _ => None,
-        };
-        let keys = self.expiries.owned_by(by);
-        keys.filter_map(|key| held(u64::from_be_bytes(key.try_into().ok()?))).collect()
+        self.ids_owned_by(by)
+            .filter_map(|id| match self.jobs.get(&id)?.phase {
+                JobPhase::Taken(assignment) => Some((id, assignment.number)),
+                _ => None,
+            })
+            .collect()
+    }
+
+    /// Returns the ids that the expiry index lists for node `by`.
+    fn ids_owned_by(&self, by: PeerId) -> impl Iterator<Item = u64> {
+        self.expiries.owned_by(by).filter_map(|key| Some(u64::from_be_bytes(key.try_into().ok()?)))
     }
 
     /// The next job to be taken.
@@ -273,6 +279,7 @@ impl<T> WorkState<T> {
     pub(super) fn set(&mut self, id: u64, entry: Option<JobEntry<T>>) {
         let key = id.to_be_bytes();
         let position = |entry: &JobEntry<T>| (Reverse(entry.priority), id);
+
         if let Some(entry) = &entry {
             self.bytes += entry.value.framed_len();
             match &entry.phase {
@@ -282,11 +289,13 @@ impl<T> WorkState<T> {
                 JobPhase::Delayed(_) => {}
             }
         }
+
         let now = entry.as_ref().map(|entry| entry.phase);
         let before = match entry {
             Some(entry) => self.jobs.insert(id, entry),
             None => self.jobs.remove(&id),
         };
+
         if let Some(before) = before {
             self.bytes -= before.value.framed_len();
             match &before.phase {
@@ -298,6 +307,7 @@ impl<T> WorkState<T> {
             }
             before.phase.expiries().for_each(|expiry| self.expiries.remove(expiry, &key));
         }
+
         now.iter().flat_map(JobPhase::expiries).for_each(|expiry| self.expiries.add(expiry, &key));
     }
 
@@ -310,6 +320,7 @@ impl<T> WorkState<T> {
         events: &mut dyn FnMut(WorkEvent<T>),
     ) {
         let Some(entry) = self.jobs.get(&id) else { return };
+
         let was_taken = matches!(entry.phase, JobPhase::Taken(_));
         let phase = match later {
             _ if was_taken && entry.attempts >= entry.max_attempts => JobPhase::Dead,
@@ -318,6 +329,7 @@ impl<T> WorkState<T> {
         };
         let entry = entry.at(phase);
         self.set(id, Some(entry));
+
         if was_taken {
             events(match phase {
                 JobPhase::Dead => WorkEvent::GivenUp(id),
@@ -334,17 +346,26 @@ impl<T> WorkState<T> {
         by: PeerId,
         number: u64,
     ) -> Option<(u64, &JobEntry<T>, JobAssignment)> {
-        let held = |id| {
-            let entry = self.jobs.get(&id)?;
-            let JobPhase::Taken(assignment) = entry.phase else { return None };
-            ((assignment.owner.peer, assignment.number) == (by, number))
-                .then_some((id, entry, assignment))
-        };
-        held(id).or_else(|| {
-            self.expiries
-                .owned_by(by)
-                .find_map(|key| held(u64::from_be_bytes(key.try_into().ok()?)))
-        })
+        self.job_if_assigned(id, by, number)
+            .or_else(|| self.ids_owned_by(by).find_map(|id| self.job_if_assigned(id, by, number)))
+    }
+
+    /// Returns the job with this id, if node `by` holds it under this assignment number.
+    fn job_if_assigned(
+        &self,
+        id: u64,
+        by: PeerId,
+        number: u64,
+    ) -> Option<(u64, &JobEntry<T>, JobAssignment)> {
+        let entry = self.jobs.get(&id)?;
+        match entry.phase {
+            JobPhase::Taken(assignment)
+                if assignment.owner.peer == by && assignment.number == number =>
+            {
+                Some((id, entry, assignment))
+            }
+            _ => None,
+        }
     }
 
     /// Like [`WorkState::by_assignment`], for a job whose id is unknown.
@@ -357,6 +378,7 @@ impl<T: Value> WorkState<T> {
     fn read(mut input: CommandReader<'_>) -> Result<Self, Malformed> {
         let next = input.number()?;
         let mut state = Self { next, ..Self::default() };
+
         while !input.is_empty() {
             let id = input.number()?;
             let is_new = state.jobs.get_max().is_none_or(|(last, _)| *last < id);

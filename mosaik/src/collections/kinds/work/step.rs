@@ -57,6 +57,7 @@ impl<T: Value> WorkState<T> {
     ) -> u64 {
         let id = self.next;
         self.next += 1;
+
         let phase = delay.map_or(JobPhase::Waiting, JobPhase::Delayed);
         let JobOptions { priority, max_attempts, .. } = *options;
         events(WorkEvent::Pushed(id, value.clone()));
@@ -96,6 +97,7 @@ impl<T: Value> WorkState<T> {
         if op == op::PUSH && values.len() != 1 {
             return Err(Malformed);
         }
+
         for value in values {
             let id = self.push(value, (&options, at.later(delay)), events);
             if op == op::PUSH {
@@ -116,19 +118,21 @@ impl<T: Value> WorkState<T> {
         let number = input.number()?;
         let lease = input.number()?;
         input.finish()?;
+
         let next =
             job.and_then(|(id, reported_id)| Some((id, reported_id, self.jobs.get(&id)?.clone())));
         put_flag(response, next.is_some());
-        if let Some((id, reported_id, entry)) = next {
-            let owner = Owner { peer: at.caller, life };
-            let assignment = JobAssignment { number, owner, until: at.later(lease) };
-            let attempts = entry.attempts.saturating_add(1);
-            put_number(response, reported_id);
-            put_number(response, u64::from(attempts));
-            response.extend_from_slice(entry.value.encoded());
-            self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Taken(assignment)) }));
-            events(WorkEvent::Taken(id, at.caller));
-        }
+        let Some((id, reported_id, entry)) = next else { return Ok(()) };
+
+        let attempts = entry.attempts.saturating_add(1);
+        put_number(response, reported_id);
+        put_number(response, u64::from(attempts));
+        response.extend_from_slice(entry.value.encoded());
+
+        let owner = Owner { peer: at.caller, life };
+        let assignment = JobAssignment { number, owner, until: at.later(lease) };
+        self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Taken(assignment)) }));
+        events(WorkEvent::Taken(id, at.caller));
         Ok(())
     }
 
@@ -144,6 +148,7 @@ impl<T: Value> WorkState<T> {
         let has_span = op == op::GIVE_BACK || op == op::PROLONG;
         let later = if has_span { at.later(input.number()?) } else { None };
         input.finish()?;
+
         let Some((id, entry, assignment)) = self.by_assignment(id, at.caller, number) else {
             response.put_u8(match op {
                 op::DONE if !self.jobs.contains_key(&id) => status::UNKNOWN,
@@ -151,6 +156,7 @@ impl<T: Value> WorkState<T> {
             });
             return Ok(());
         };
+
         response.put_u8(status::DONE);
         match op {
             op::DONE => {
@@ -163,10 +169,10 @@ impl<T: Value> WorkState<T> {
                 self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Waiting) }));
                 events(WorkEvent::GivenBack(id));
             }
-            _ => self.set(
-                id,
-                Some(entry.at(JobPhase::Taken(JobAssignment { until: later, ..assignment }))),
-            ),
+            _ => {
+                let prolonged = JobAssignment { until: later, ..assignment };
+                self.set(id, Some(entry.at(JobPhase::Taken(prolonged))));
+            }
         }
         Ok(())
     }
@@ -182,6 +188,7 @@ impl<T: Value> WorkState<T> {
             op::PUSH_AGAIN => {
                 let id = input.number()?;
                 input.finish()?;
+
                 let dead =
                     self.jobs.get(&id).filter(|entry| entry.phase == JobPhase::Dead).cloned();
                 put_flag(response, dead.is_some());
@@ -193,6 +200,7 @@ impl<T: Value> WorkState<T> {
             op::REMOVE => {
                 let id = input.number()?;
                 input.finish()?;
+
                 let exists = self.jobs.contains_key(&id);
                 put_flag(response, exists);
                 if exists {

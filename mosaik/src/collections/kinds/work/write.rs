@@ -104,15 +104,18 @@ impl<T: Value> WorkQueue<T, true> {
         let ended = store.core().tasks().token();
         let mut versions = store.published().watch();
         let waiter = inbox.wait(micros(lease));
+
         loop {
             // Register before checking, so that no notification is missed.
             let mut arrival = pin!(inbox.arrival.notified());
             arrival.as_mut().enable();
             versions.borrow_and_update();
+
             if store.core().shutdown().has_started() {
                 ended.cancelled().await;
                 return Err(Error::NetworkDown);
             }
+
             match waiter.next() {
                 Some(Ok(job)) => return Ok(job.seen()),
                 Some(Err(Error::Offline(()))) => {
@@ -127,6 +130,7 @@ impl<T: Value> WorkQueue<T, true> {
                 Some(Err(error)) => return Err(error),
                 None => {}
             }
+
             let jobs = self.port.read(WorkState::counts).waiting;
             let paused_until = inbox.paused_until(jobs);
             if jobs > 0
@@ -136,6 +140,7 @@ impl<T: Value> WorkQueue<T, true> {
             {
                 self.request_job(lease, &inbox, work);
             }
+
             select! {
                 () = arrival => {}
                 Some(()) = OptionFuture::from(paused_until.map(sleep_until)) => {}
@@ -153,6 +158,7 @@ impl<T: Value> WorkQueue<T, true> {
         let assignment = store.next_assignment();
         let requested_at = Instant::now();
         put_back_on_leaving(&self.port);
+
         let command = self.port.encode(|out| {
             out.extend_from_slice(&[op::TAKE]);
             put_number(out, store.life());
@@ -161,6 +167,7 @@ impl<T: Value> WorkQueue<T, true> {
             Ok(())
         });
         let response = submit(store.core(), command);
+
         let request = JobRequest {
             number: assignment,
             by: store.core().local(),
@@ -172,29 +179,38 @@ impl<T: Value> WorkQueue<T, true> {
         let inbox = Arc::downgrade(inbox);
         store.core().tasks().clone().spawn("collections.take", async move {
             let response = response.await;
+
             // A job can be given back only while the queue is open. This task does not keep it open
             // through an outage: once it closes, the group considers this node gone.
             let weak_store = Arc::downgrade(&store);
             let kept = response.is_ok().then_some(store);
             let taken = request.taken(response).await;
             let Some(store) = kept.or_else(|| weak_store.upgrade()) else { return };
+
             let random = store.core().random().clone();
             let job = |taken: (u64, u32, T)| {
                 Job::new(Port::new(store, field), request.number, taken, work)
             };
             let taken = taken.map(|taken| taken.map(job));
-            let id = taken.as_ref().ok().and_then(|job| Some(job.as_ref()?.id()));
+            let id = match &taken {
+                Ok(Some(job)) => Some(job.id()),
+                _ => None,
+            };
+
             let lease_us = micros(lease);
             let pause = match taken {
                 Ok(None) => pause_after(requested_at.elapsed(), &random),
                 _ => Duration::ZERO,
             };
-            let put = |inbox: Arc<JobInbox<T>>| {
-                inbox.set_pause(pause);
-                inbox.put(lease_us, taken);
-            };
-            // If the handles are gone, the job is dropped, which puts it back.
-            let Some(()) = inbox.upgrade().map(put) else { return };
+            match inbox.upgrade() {
+                Some(inbox) => {
+                    inbox.set_pause(pause);
+                    inbox.put(lease_us, taken);
+                }
+                // If the handles are gone, the job is dropped, which puts it back.
+                None => return,
+            }
+
             if let Some(id) = id {
                 sleep(if lease.is_zero() { KEPT } else { KEPT.min(lease / 2) }).await;
                 drop(inbox.upgrade().and_then(|inbox| inbox.take_unclaimed(lease_us, id)));
@@ -267,6 +283,7 @@ impl JobRequest {
                     let online = self.when.online();
                     let caught_up = try_join(reached.or_ended(), online.or_ended()).await;
                     caught_up.map_err(|_| Error::NetworkDown)?;
+
                     let root = self.published.load();
                     let found =
                         root.state::<WorkKind<T>>(self.field).find_assignment(self.by, self.number);
