@@ -117,7 +117,7 @@ impl<T> fmt::Debug for Error<T> {
 impl<T> Error<T> {
     /// Returns the error of a member that has ended.
     pub(crate) fn ended(core: &GroupCaller) -> Self {
-        core.failure().map_or(Self::NetworkDown, |it| Self::Failed(it.into()))
+        core.failure().map_or(Self::NetworkDown, |failure| Self::Failed(failure.into()))
     }
 
     /// Maps the returned value and keeps the variant.

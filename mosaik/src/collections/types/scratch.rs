@@ -13,6 +13,7 @@ pub(crate) fn with_encoded<K: Key, R>(key: &K, read: impl FnOnce(&[u8]) -> R) ->
     thread_local! {
         static SCRATCH: RefCell<BytesMut> = RefCell::default();
     }
+
     SCRATCH.with(|scratch| {
         // The buffer is already borrowed if a key's `Serialize` does a lookup itself.
         let Ok(mut scratch) = scratch.try_borrow_mut() else {
@@ -20,6 +21,7 @@ pub(crate) fn with_encoded<K: Key, R>(key: &K, read: impl FnOnce(&[u8]) -> R) ->
             sealed::locally(|| schema::encode_canonical_into(key, &mut encoded)).ok()?;
             return Some(read(&encoded));
         };
+
         scratch.clear();
         sealed::locally(|| schema::encode_canonical_into(key, &mut scratch)).ok()?;
         Some(read(&scratch))

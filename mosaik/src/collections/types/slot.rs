@@ -19,10 +19,11 @@ pub enum StoredEncoding {
 impl StoredEncoding {
     pub(crate) fn concat(first: &[u8], second: &[u8]) -> Self {
         let len = first.len() + second.len();
-        let mut bytes = [0; INLINE_BYTES];
         if len > INLINE_BYTES {
             return Self::Shared([first, second].concat().into());
         }
+
+        let mut bytes = [0; INLINE_BYTES];
         bytes[..first.len()].copy_from_slice(first);
         bytes[first.len()..len].copy_from_slice(second);
         Self::Inline(len as u8, bytes)

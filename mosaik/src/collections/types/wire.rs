@@ -27,11 +27,14 @@ pub(crate) fn put_value<T: Serialize + ?Sized>(
     let start = out.len();
     out.put_u8(0);
     schema::encode_canonical_into(value, out).inspect_err(|_| out.truncate(start))?;
+
     let len = out.len() - start - 1;
     if len < 0x80 {
         out[start] = len as u8;
         return Ok(());
     }
+
+    // Shift the value, since its length needs more than that byte.
     let end = start + number_len(len as u64);
     out.put_bytes(0, end - start - 1);
     out.copy_within(start + 1..start + 1 + len, end);
