@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     groups::{
-        MemberState,
+        GroupCaller, MemberState,
         compat::Feature,
         health::size::StateSize,
         member::{calls::PanicBreaker, content::GrowthCheck, upkeep::MemberUpkeep},
@@ -21,6 +21,7 @@ use crate::{
                 run::EncodedRun,
                 verdict::{CommandRefusal, CommandVerdict},
             },
+            format::FormatBinding,
             state::LogPayload,
         },
     },
@@ -66,55 +67,36 @@ fn check_run(
     if core.service::<MemberUpkeep>().awaits_restore() {
         return Err(GroupRequestError::Unavailable("the group waits for its restore"));
     }
-    let forbidden = &core.service::<MethodTickets>().forbidden(core, caller, run)?;
+
+    let forbidden = core.service::<MethodTickets>().forbidden(core, caller, run)?;
     let time_us = core.now_us();
     let config = core.config();
-    let mut refusal = None;
     let log = core.formats().log().filter(|log| Some(log.generation) == run.generation());
-    let first = &mut refusal;
-    let mut growth = growth_check(core, time_us, run);
+    let growth = growth_check(core, time_us, run);
     let panicking = panicking_methods(core, run);
     if !panicking.is_empty() && core.health().should_log_rejection("panics") {
         tracing::warn!(group = %config.id.fmt_short(), "{} refuses a node's calls of a method that keeps panicking", config.title.name);
     }
+
+    let mut checker = CommandChecker {
+        core,
+        has_refusal: !forbidden.is_empty(),
+        forbidden,
+        are_cursors_forbidden,
+        panicking,
+        growth,
+        first_rejection: None,
+    };
     let check = log.map(|log| {
-        move |command: &[u8]| {
-            if !forbidden.is_empty()
-                && schema::take(command).is_ok_and(|(variant, _)| forbidden.contains(&variant))
-                || are_cursors_forbidden && changes_cursor(core, &log.binding, command)
-            {
-                return match may_refuse(core) {
-                    true => CommandVerdict::Refused(CommandRefusal::NotAllowed),
-                    false => CommandVerdict::Rejected,
-                };
-            }
-            if let Err(error) = config.formats.check_command(&log.binding, command) {
-                first.get_or_insert(error);
-                return CommandVerdict::Rejected;
-            }
-            if command.first().is_some_and(|method| panicking.contains(method)) {
-                return CommandVerdict::Refused(CommandRefusal::KeepsPanicking);
-            }
-            let Some(fits) = &mut growth else { return CommandVerdict::Accepted };
-            let own =
-                log.binding.up.as_ref().and_then(|up| up.commands([command], Fidelity::Lossy).ok());
-            match fits(own.as_ref().map_or(command, |own| &own[0])) {
-                true => CommandVerdict::Accepted,
-                false => CommandVerdict::Refused(CommandRefusal::Full),
-            }
-        }
-    });
-    let mut has_refusal = !forbidden.is_empty();
-    let check = check.map(|mut check| {
-        let has_refusal = &mut has_refusal;
-        move |command: &[u8]| {
-            let verdict = check(command);
-            *has_refusal |= matches!(verdict, CommandVerdict::Refused(_));
-            verdict
-        }
+        let checker = &mut checker;
+        move |command: &[u8]| checker.check(&log.binding, command)
     });
     let payload = sealed::within(config.zone, || LogPayload::of_checked_run(time_us, run, check));
-    if let Some(error) = refusal.filter(|_| core.health().should_log_rejection("types")) {
+
+    let CommandChecker { has_refusal, first_rejection, .. } = checker;
+    if let Some(error) = first_rejection
+        && core.health().should_log_rejection("types")
+    {
         let group = config.id.fmt_short();
         let name = &config.title.name;
         tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read");
@@ -122,7 +104,59 @@ fn check_run(
     Ok(CheckedRun { payload, has_refusal })
 }
 
-fn may_refuse(core: &MemberState) -> bool {
+/// Decides on the commands of one run, in their order.
+struct CommandChecker<'a> {
+    core: &'a MemberState,
+    /// The variants that the caller lacks a ticket for.
+    forbidden: Vec<u32>,
+    are_cursors_forbidden: bool,
+    /// The first bytes of the caller's commands that keep panicking.
+    panicking: Vec<u8>,
+    growth: Option<GrowthCheck>,
+    has_refusal: bool,
+    /// The reason why the leader's types cannot read a command.
+    first_rejection: Option<String>,
+}
+
+impl CommandChecker<'_> {
+    fn check(&mut self, binding: &FormatBinding, command: &[u8]) -> CommandVerdict {
+        let verdict = self.verdict(binding, command);
+        self.has_refusal |= matches!(verdict, CommandVerdict::Refused(_));
+        verdict
+    }
+
+    fn verdict(&mut self, binding: &FormatBinding, command: &[u8]) -> CommandVerdict {
+        if self.is_forbidden(binding, command) {
+            return match may_refuse(self.core) {
+                true => CommandVerdict::Refused(CommandRefusal::NotAllowed),
+                false => CommandVerdict::Rejected,
+            };
+        }
+        if let Err(error) = self.core.config().formats.check_command(binding, command) {
+            self.first_rejection.get_or_insert(error);
+            return CommandVerdict::Rejected;
+        }
+        if command.first().is_some_and(|method| self.panicking.contains(method)) {
+            return CommandVerdict::Refused(CommandRefusal::KeepsPanicking);
+        }
+
+        let Some(fits) = &mut self.growth else { return CommandVerdict::Accepted };
+        let own = binding.up.as_ref().and_then(|up| up.commands([command], Fidelity::Lossy).ok());
+        match fits(own.as_ref().map_or(command, |own| &own[0])) {
+            true => CommandVerdict::Accepted,
+            false => CommandVerdict::Refused(CommandRefusal::Full),
+        }
+    }
+
+    fn is_forbidden(&self, binding: &FormatBinding, command: &[u8]) -> bool {
+        let is_method_forbidden = !self.forbidden.is_empty()
+            && schema::take(command).is_ok_and(|(variant, _)| self.forbidden.contains(&variant));
+        is_method_forbidden
+            || self.are_cursors_forbidden && changes_cursor(self.core, binding, command)
+    }
+}
+
+fn may_refuse(core: &GroupCaller) -> bool {
     core.formats().levels.check(Feature::Refusals).is_ok()
 }
 
@@ -131,6 +165,7 @@ fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<Gr
     let content = core.collection()?;
     let bytes = content.bytes();
     core.service::<StateSize>().set_bytes(core.config(), bytes);
+
     let is_near =
         bytes + run.bytes().len() as u64 * MAX_GROWTH > core.config().consensus().state_limit;
     (is_near && may_refuse(core)).then(|| content.growth_check(core, time_us))

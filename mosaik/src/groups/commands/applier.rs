@@ -7,30 +7,33 @@ use tokio::{
     time::Instant,
 };
 
-use super::{reports::report_excess, savepoints::SavepointSchedule, tracker::ResultsTracker};
+use super::{
+    features, key_limits,
+    reports::{self, report_excess},
+    savepoints::SavepointSchedule,
+    time_reset,
+    tracker::ResultsTracker,
+    upkeep,
+};
 use crate::{
     groups::{
-        compat::Feature,
         consensus::raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
-        health::{
-            event::GroupEvent,
-            size::{KeyMonitor, StateSize},
-        },
+        health::{event::GroupEvent, size::StateSize},
         member::{
             calls::{ClientOutcomes, PanicBreaker},
             query_gate::QueryGate,
             results::ResultsState,
             shown::ShownIncarnation,
             state::{AppliedWriter, MemberState},
-            upkeep::MemberUpkeep,
         },
         replica::{
             encoding::session_id::SessionId,
-            format::{FormatBinding, LogFormats, Translation},
+            format::{Format, FormatBinding, LogFormats, Translation},
             machine::MachinePanic,
             replay::Lineage,
             state::{
-                self, ApplyOutcome, ApplyOutcomeKind, LogPayload, Replica, RestoreError, Step,
+                self, ApplyOutcome, ApplyOutcomeKind, LogPayload, Replica, ReplicaFactory,
+                RestoreError, Step,
             },
         },
         types::{
@@ -115,6 +118,7 @@ impl ReplicaApplier {
         let session = core.session();
         replica.report_to(session);
         replica.trace_as(*core.tasks().ids());
+
         Self {
             replica,
             me,
@@ -141,11 +145,12 @@ impl ReplicaApplier {
         writer: AppliedWriter,
     ) -> Self {
         let core = writer.member();
-        let (flags, sessions) = Default::default();
-        let channels = ReplicaApplierChannels { flags, sessions };
         core.results().begin(Default::default());
+
         let me = MemberId::new(&core.local(), 0);
         let random = core.random().clone();
+        let channels =
+            ReplicaApplierChannels { flags: Default::default(), sessions: Default::default() };
         Self::new(replica, me, incarnation, writer, random, channels, None)
     }
 
@@ -175,36 +180,33 @@ impl ReplicaApplier {
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn publish_state(&mut self) {
         self.replica.publish();
-        let status = *self.core.leader_status().borrow();
-        let leads_in =
-            |term: &Term| status.term == *term && status.leader == Some(self.core.local());
-        let followed = Some(self.replica.applied().term()).filter(|term| !leads_in(term));
-        // A reset takes no index, but moves the deadlines of timers.
-        let is_reset = self.core.clock().ahead_us() != self.replica.log_time().ahead_us;
-        self.core.clock().on_applied(
-            self.replica.log_time(),
-            followed,
-            status.is_serving && self.is_revealed,
-        );
+        let is_reset = time_reset::publish_time(&self.core, &self.replica, self.is_revealed);
         self.core.counts().set_sessions(self.replica.session_count());
-        self.publish_features();
+        key_limits::publish_usage(&self.core, &self.replica);
+        features::require_used(&self.core, &self.replica);
+
         if self.is_revealed {
             self.publish_format();
-            let marks = self.replica.marks().unwrap_or_default();
-            self.core
-                .service::<MemberUpkeep>()
-                .marks
-                .send_if_modified(|it| std::mem::replace(it, marks) != marks);
-            self.writer.set_origin(self.replica.origin());
-            let applied = self.replica.applied();
-            self.writer.update_applied(|known| known.set(applied) || is_reset);
+            upkeep::publish_marks(&self.core, &self.replica);
+            self.publish_position(is_reset);
             self.deliver_outcomes();
-            if self.replica.take_report_signal() {
-                super::reports::emit(&self.core, self.replica.history());
-            }
+            reports::emit_new(&self.core, &mut self.replica);
         }
+
         // While the replica is hidden, calls get their responses when they are sent again.
         self.out.clear();
+        self.publish_flags();
+    }
+
+    fn publish_position(&self, is_reset: bool) {
+        self.writer.set_origin(self.replica.origin());
+
+        // A reset takes no index, but moves the deadlines of timers.
+        let applied = self.replica.applied();
+        self.writer.update_applied(|known| known.set(applied) || is_reset);
+    }
+
+    fn publish_flags(&self) {
         let flags = IncarnationFlags {
             open: self.replica.is_open(),
             dissolved: self.replica.is_dissolved(),
@@ -219,27 +221,13 @@ impl ReplicaApplier {
         self.channels.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
     }
 
-    /// Publishes the features that the state uses, and the size of its keys.
-    fn publish_features(&self) {
-        let levels = &self.core.formats().levels;
-        if let Some(keys) = self.replica.key_usage() {
-            levels.require(keys.limits().map_or(Feature::Services, |_| Feature::HashedKeys));
-            self.core.service::<KeyMonitor>().set_usage(self.core.config(), keys);
-        }
-        if self.replica.marks().is_some() {
-            levels.require(Feature::OperatorMarks);
-        }
-        if self.replica.log_time().ahead_us > 0 {
-            levels.require(Feature::TimeReset);
-        }
-    }
-
     /// Publishes a state in which the commands that follow `after` were applied again.
     fn on_rebuilt(&mut self, after: Index, skipped: Vec<MachinePanic>) {
         if let Some(tracker) = &self.tracker {
             tracker.on_rebuilt(after, self.replica.index());
         }
         self.publish_state();
+
         let group = self.core.config().group_id().fmt_short();
         for MachinePanic { index, message } in skipped {
             tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
@@ -262,32 +250,47 @@ impl ReplicaApplier {
         if self.binding.as_ref().is_some_and(|known| Arc::ptr_eq(known, binding)) {
             return;
         }
+
         let formats = self.core.formats();
         let agreed = &binding.agreed;
         let before = self.binding.replace(binding.clone());
+
         // Without a switch, the log does not name its format.
-        let base = formats.log().filter(|_| generation > 0).map_or(agreed.clone(), |log| log.base);
-        let is_same = before.as_ref().is_some_and(|it| it.agreed.id() == agreed.id());
+        let base = match formats.log() {
+            Some(log) if generation > 0 => log.base,
+            _ => agreed.clone(),
+        };
+
+        let is_same = before.as_ref().is_some_and(|before| before.agreed.id() == agreed.id());
         // A rebuild binds the same format again. The calls that it answers must not be sent again.
         if !is_same || formats.log().is_none_or(|log| log.generation != generation) {
             self.core.queue().update(|calls, _| calls.set_format(generation, binding.down.clone()));
         }
         formats.set_log(Some(LogFormats { base, binding: binding.clone(), generation }));
+
         // A switch takes no index, but may change the state, and so a timer's deadline.
         self.writer.update_applied(|_| true);
-        if is_same {
-            return;
+
+        if !is_same {
+            self.report_format(binding, before.is_some());
         }
+    }
+
+    /// Logs the agreed format. `is_switch` is false for the first one that this replica publishes.
+    fn report_format(&self, binding: &FormatBinding, is_switch: bool) {
+        let formats = self.core.formats();
+        let agreed = &binding.agreed;
         let config = self.core.config();
         let index = self.replica.index();
         let group = config.id.fmt_short();
         let name = &config.title.name;
         let own = &config.formats.own;
+
         if binding.is_partial {
             tracing::info!(%group, "{name} works in {agreed}, of which this reader's {own} shows a part");
         } else if !formats.is_upgraded() {
             tracing::info!(%group, "{name} works in {agreed} until it switches to this node's {own}");
-        } else if before.is_some() {
+        } else if is_switch {
             formats.set_awaited_voters(0);
             tracing::info!(%group, %index, "{name} has switched to {agreed}");
             self.core.emit(GroupEvent::Upgraded { version: agreed.version() });
@@ -304,7 +307,8 @@ impl ReplicaApplier {
 
     /// Returns the way from the format of the response at this index to the node's own, if there is one.
     fn translation_at(&self, index: Index) -> Option<Option<Translation>> {
-        let (declared, (binding, _)) = (&self.core.config().formats, self.replica.binding());
+        let declared = &self.core.config().formats;
+        let (binding, _) = self.replica.binding();
         match self.replica.format_at(index)? {
             format if Arc::ptr_eq(format, &binding.agreed) => Some(binding.up.clone()),
             format => declared.translation(&declared.own, format).ok(),
@@ -326,20 +330,34 @@ impl ReplicaApplier {
         if self.out.is_empty() {
             return;
         }
-        let session = self.session;
+
         self.core
             .service::<ClientOutcomes>()
             .deliver(&self.out, |index| self.replica.format_at(index));
-        let opened = |outcome: &ApplyOutcome| {
-            outcome.session == session && outcome.kind == ApplyOutcomeKind::Opened
-        };
-        if self.out.iter().any(opened) && self.core.queue().session() != Some(session) {
+
+        let session = self.session;
+        let is_opened = self
+            .out
+            .iter()
+            .any(|outcome| outcome.session == session && outcome.kind == ApplyOutcomeKind::Opened);
+        if is_opened && self.core.queue().session() != Some(session) {
             self.core.queue().open(session);
         }
+
         self.withhold_responses();
+        if let Some(fed) = self.resolve_calls() {
+            self.begin_session(fed);
+        }
+    }
+
+    /// Completes this node's calls with their outcomes. If the group has ended the session, returns the
+    /// number of fed commands that are lost.
+    fn resolve_calls(&mut self) -> Option<usize> {
+        let session = self.session;
         let last = self.replica.index();
         let mut out = std::mem::take(&mut self.out);
         let outcomes = out.drain(..).filter(|outcome| outcome.session == session);
+
         let lost = self.core.queue().update(|calls, notifications| {
             let mut lost = None;
             for mut outcome in outcomes {
@@ -353,10 +371,9 @@ impl ReplicaApplier {
             }
             lost
         });
+
         self.out = out;
-        if let Some(fed) = lost {
-            self.begin_session(fed);
-        }
+        lost
     }
 
     /// Leaves the responses to this node's calls to the leader while they may be wrong.
@@ -371,9 +388,11 @@ impl ReplicaApplier {
             }
             return;
         }
+
         use ApplyOutcomeKind::{Executed, Forgotten, Repeated};
-        let is_response = |it: &mut ApplyOutcome| {
-            it.session == self.session && matches!(it.kind, Executed(_) | Repeated(_) | Forgotten)
+        let is_response = |outcome: &mut ApplyOutcome| {
+            outcome.session == self.session
+                && matches!(outcome.kind, Executed(_) | Repeated(_) | Forgotten)
         };
         if self.out.extract_if(.., is_response).count() > 0
             && let Some(session) = self.replica.session(self.session)
@@ -385,9 +404,11 @@ impl ReplicaApplier {
 
     /// Returns the kept outcomes of a peer's session; `None` if they may be wrong.
     pub(crate) fn recall(&self, session: SessionId, owner: PeerId) -> Option<Vec<ApplyOutcome>> {
-        self.replica
-            .session(session)
-            .filter(|it| it.peer == owner && self.core.results().is_exact())?;
+        let is_owner = self.replica.session(session).is_some_and(|session| session.peer == owner);
+        if !is_owner || !self.core.results().is_exact() {
+            return None;
+        }
+
         let mut outcomes = Vec::new();
         self.replica.recall(session, &mut outcomes);
         Some(outcomes)
@@ -397,7 +418,9 @@ impl ReplicaApplier {
     pub(crate) fn complete(&self, outcomes: Vec<ApplyOutcome>) {
         self.core.queue().update(|calls, notifications| {
             let session = calls.session();
-            for mut outcome in outcomes.into_iter().filter(|it| Some(it.session) == session) {
+            for mut outcome in
+                outcomes.into_iter().filter(|outcome| Some(outcome.session) == session)
+            {
                 let index = outcome.index;
                 calls.translate_outcome(&mut outcome, || self.translation_at(index));
                 calls.resolve(outcome, self.replica.index(), notifications);
@@ -413,9 +436,11 @@ impl ReplicaApplier {
         } else {
             tracing::debug!(group = %group.fmt_short(), "the group has ended this node's client session");
         }
+
         self.session = SessionId(u64::from_le_bytes(self.random.bytes()));
         self.core.set_session(self.session);
         self.replica.report_to(self.session);
+
         // Wakes the proposer to request the session, for which unsent calls wait.
         self.core.queue().rewind();
     }
@@ -435,6 +460,7 @@ impl ReplicatedState for ReplicaApplier {
         if !self.replica.needs_savepoint(payload, self.savepoints.is_stale()) {
             return false;
         }
+
         let is_quick = self.replica.has_savepoint() && self.savepoints.is_quick();
         if is_quick {
             self.save();
@@ -446,6 +472,7 @@ impl ReplicatedState for ReplicaApplier {
         let started = Instant::now();
         let previous = self.replica.save();
         let time = started.elapsed();
+
         self.savepoints.on_saved(time);
         self.core
             .service::<StateSize>()
@@ -466,6 +493,7 @@ impl ReplicatedState for ReplicaApplier {
         if !self.replica.has_savepoint() {
             return Ok(false);
         }
+
         let on_panic = |session, command: &[u8]| {
             charge_panic(&self.core, session, command, self.savepoints.clone_time());
         };
@@ -473,6 +501,7 @@ impl ReplicatedState for ReplicaApplier {
         let bytes = self.core.service::<StateSize>().bytes();
         let rewound =
             self.replica.rewind(panicked.clone(), &mut self.out, bytes, on_panic, discard);
+
         let Some((after, skipped)) = rewound.map_err(|error| StateError(error.to_string()))? else {
             return Ok(false);
         };
@@ -486,10 +515,12 @@ impl ReplicatedState for ReplicaApplier {
             Some(tracker) => tracker.apply(&mut self.replica, term, payload, &mut self.out),
             None => self.replica.apply(term, payload, &mut self.out),
         };
+
         self.savepoints.on_applied(started.elapsed());
         if matches!(step, Step::Rebuild(_)) && payload.is_timer() {
             self.core.counts().count_timer_panic();
         }
+
         drop(self.replica.take_checkpoint());
         if payload.is_control() || payload.is_replay() {
             self.publish_sessions();
@@ -519,9 +550,11 @@ impl ReplicatedState for ReplicaApplier {
         let knew_start = self.replica.start_digest().is_some();
         let restored = self.replica.restore(bytes, &mut self.out);
         restored.map_err(|error| self.fail(&error, error.to_string()))?;
+
         if let Some(tracker) = &mut self.tracker {
             tracker.on_restored(&self.replica);
         }
+
         let (binding, generation) = self.replica.binding();
         // Digests of other types cannot be compared.
         if !knew_start
@@ -532,6 +565,7 @@ impl ReplicatedState for ReplicaApplier {
         {
             self.core.emit(GroupEvent::StartReplaced);
         }
+
         self.publish_sessions();
         self.publish_state();
         Ok(())
@@ -547,6 +581,7 @@ impl ReplicatedState for ReplicaApplier {
         let started = Instant::now();
         let rebuilt = self.replica.rebuild(panicked, snapshot, entries, &mut self.out);
         let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
+
         if let Some((_, last)) = entries.last() {
             let first = self.replica.index().next().0.saturating_sub(last.indices());
             let positions =
@@ -566,9 +601,11 @@ impl ReplicatedState for ReplicaApplier {
         let is_another = self.replica.begin().map_err(|error| {
             self.fail(&error, format!("a state in the log is refused: {error}"))
         })?;
+
         if let Some(excess) = self.replica.take_excess() {
             report_excess(&self.core, self.replica.index(), &excess);
         }
+
         if is_another {
             let group = self.core.config().group_id();
             tracing::info!(group = %group.fmt_short(), "the group's initial state replaces this member's own");
@@ -581,10 +618,12 @@ impl ReplicatedState for ReplicaApplier {
         if self.is_revealed || !members.contains(&self.me) {
             return;
         }
+
         self.out.clear();
         let queue = self.core.queue();
         let session = self.session;
-        let continues = self.replica.session(session).is_some_and(|it| it.next >= queue.lowest());
+        let continues =
+            self.replica.session(session).is_some_and(|session| session.next >= queue.lowest());
         if queue.session() == Some(session) && !continues {
             self.out.push(ApplyOutcome::new(
                 session,
@@ -593,6 +632,7 @@ impl ReplicatedState for ReplicaApplier {
                 ApplyOutcomeKind::UnknownSession,
             ));
         }
+
         self.reveal();
     }
 
@@ -631,20 +671,34 @@ impl SnapshotSource for ReplicaSnapshotEncoder {
     fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
         let core = self.core.clone();
         let format = self.replica.format().clone();
-        // A collection keeps the bytes that it has decoded.
-        let factory = core.replica_factory.get().filter(|_| !core.config().is_collection());
+
         let snapshot = self.encode().and_then(|snapshot| {
-            let Some(factory) = factory else { return Ok(snapshot) };
-            let trial = state::without_hashed_keys(&snapshot);
-            match factory().with_base(format).restore(&trial, &mut Vec::new()) {
-                Ok(()) => Ok(snapshot),
-                Err(RestoreError::Unreadable(error)) => Err(error),
-                Err(RestoreError::Machine(error)) => Err(error.to_string()),
-                Err(error) => Err(error.to_string()),
+            // A collection keeps the bytes that it has decoded.
+            if !core.config().is_collection()
+                && let Some(factory) = core.replica_factory.get()
+            {
+                check_restorable(factory, format, &snapshot)?;
             }
-            .map_err(|error| StateError(format!("the state cannot be read back: {error}")))
+            Ok(snapshot)
         });
+
         core.health().set_snapshot_error(snapshot.as_ref().err().map(ToString::to_string));
         snapshot
     }
+}
+
+/// Restores a snapshot into a new replica, which is then dropped.
+fn check_restorable(
+    factory: &ReplicaFactory,
+    format: Arc<Format>,
+    snapshot: &Rope,
+) -> Result<(), StateError> {
+    let trial = state::without_hashed_keys(snapshot);
+    let error = match factory().with_base(format).restore(&trial, &mut Vec::new()) {
+        Ok(()) => return Ok(()),
+        Err(RestoreError::Unreadable(error)) => error,
+        Err(RestoreError::Machine(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    Err(StateError(format!("the state cannot be read back: {error}")))
 }

@@ -1,11 +1,12 @@
 //! Checks a client's tickets for the commands on subscribers' cursors.
 
 use super::{
-    method_tickets::{PENDING, has_tickets},
+    method_tickets::{has_tickets, log_for_run},
     request_error::GroupRequestError,
 };
 use crate::{
     groups::{
+        GroupCaller,
         member::state::MemberState,
         replica::{
             encoding::run::EncodedRun, format::FormatBinding, outbox::command::OutboxCommand,
@@ -17,11 +18,11 @@ use crate::{
 
 /// Returns true if a client passes `require_cursor_ticket`.
 pub(crate) fn may_change_cursors(
-    core: &MemberState,
+    core: &GroupCaller,
     client: PeerId,
 ) -> Result<bool, GroupRequestError> {
     let validators = &core.config().client_tickets.cursors;
-    Ok(validators.is_empty() || has_tickets(core, client, validators)?)
+    Ok(validators.is_empty() || has_tickets(core.discovery(), client, validators)?)
 }
 
 /// Returns true if a run has a command on a cursor, and its client lacks the ticket for that.
@@ -35,9 +36,7 @@ pub(super) fn forbids_cursors(
     }
 
     let Some(run) = run.view() else { return Ok(false) };
-    // A run of a later generation would be logged unchecked, and applied if its switch came first.
-    let log = core.formats().log().filter(|log| log.generation.wrapping_sub(run.generation) < 128);
-    let log = log.ok_or(PENDING)?;
+    let log = log_for_run(core, run.generation)?;
 
     let is_needed = run.calls.flatten().any(|command| changes_cursor(core, &log.binding, command));
     Ok(is_needed && !may_change_cursors(core, client)?)

@@ -5,9 +5,10 @@ use futures::future::join_all;
 use super::requests::{MemberRequest, decode, encode};
 use crate::{
     groups::{
-        MemberState,
+        GroupCaller, MemberState,
         compat::{Feature, ReaderLevel},
         consensus::{bonds::BondHandle, raft::RaftNode},
+        replica::state::Replica,
     },
     id::PeerId,
 };
@@ -31,15 +32,22 @@ pub(super) async fn enable(
     if levels.required().has(feature) {
         return Ok(());
     }
+
     levels.check(feature)?;
-    if let Some(voter) = absent_voter(core, node).filter(|_| silent == SilentMembers::HoldBack) {
+    if silent == SilentMembers::HoldBack
+        && let Some(voter) = absent_voter(core, node)
+    {
         return Err(voter);
     }
 
     let bonds = Vec::from_iter(core.bonds().borrow().iter().map(|member| member.bond.clone()));
     let responses = join_all(bonds.iter().map(|bond| reader_level(core, node, bond))).await;
     for (bond, readers) in bonds.iter().zip(responses) {
-        if !readers.map_or(silent == SilentMembers::Ignore, |readers| readers.has(feature)) {
+        let allows = match readers {
+            Some(readers) => readers.has(feature),
+            None => silent == SilentMembers::Ignore,
+        };
+        if !allows {
             return Err(bond.peer());
         }
     }
@@ -47,13 +55,30 @@ pub(super) async fn enable(
     levels.try_require(feature)
 }
 
+/// Refuses peers without the features that an operator's entries have left in the state.
+pub(super) fn require_used(core: &GroupCaller, replica: &Replica) {
+    let levels = &core.formats().levels;
+    if replica.marks().is_some() {
+        levels.require(Feature::OperatorMarks);
+    }
+    if replica.log_time().ahead_us > 0 {
+        levels.require(Feature::TimeReset);
+    }
+}
+
 async fn reader_level(
-    core: &MemberState,
+    core: &GroupCaller,
     node: &RaftNode,
     bond: &BondHandle,
 ) -> Option<ReaderLevel> {
     let request = encode(&(node.incarnation(), MemberRequest::ReaderLevel));
-    decode(&bond.request(request, core.config().consensus().election_timeout).await.ok()?)
+    match bond.request(request, core.config().consensus().election_timeout).await {
+        Ok(response) => decode(&response),
+        Err(error) => {
+            tracing::debug!(peer = %bond.peer().fmt_short(), %error, "a member has not sent the level of its readers");
+            None
+        }
+    }
 }
 
 /// Returns a voter without a bond.

@@ -1,4 +1,4 @@
-//! At a leader: logs its limits for the keys of `once`.
+//! The limits for the keys of `once`: a leader logs its own, and each member publishes their usage.
 
 use std::time::Duration;
 
@@ -13,15 +13,24 @@ use crate::groups::{
     compat::Feature,
     consensus::raft::RaftNode,
     health::size::{KeyMonitor, WARNING_PERCENT},
-    replica::state::{Control, KeyLimits, LogPayload},
+    replica::state::{Control, KeyLimits, LogPayload, Replica},
 };
 
 /// The time between two attempts.
 const RETRY: Duration = Duration::from_secs(5);
 
 pub(super) fn limits_of(config: &ConsensusConfig) -> KeyLimits {
-    let keep_us = config.once_max_keep.and_then(|it| it.as_micros().try_into().ok());
+    let keep_us = config.once_max_keep.and_then(|keep| keep.as_micros().try_into().ok());
     KeyLimits { bytes: config.once_limit, keep_us: keep_us.unwrap_or(u64::MAX) }
+}
+
+/// Publishes the size of the state's keys, and refuses peers without the feature that they use.
+pub(super) fn publish_usage(core: &MemberState, replica: &Replica) {
+    let Some(keys) = replica.key_usage() else { return };
+
+    let feature = if keys.limits().is_some() { Feature::HashedKeys } else { Feature::Services };
+    core.formats().levels.require(feature);
+    core.service::<KeyMonitor>().set_usage(core.config(), keys);
 }
 
 /// Prepares the log for a run with keys.
@@ -30,6 +39,7 @@ pub(crate) async fn prepare_for_keys(
     node: &RaftNode,
 ) -> Result<(), GroupRequestError> {
     core.formats().use_services().map_err(GroupRequestError::NotYet)?;
+
     let config = core.config();
     let limits = limits_of(config.consensus());
     let usage = core.service::<KeyMonitor>().usage();
@@ -40,6 +50,7 @@ pub(crate) async fn prepare_for_keys(
     if !is_due {
         return Ok(());
     }
+
     let mut tried_at = core.service::<KeyMonitor>().tried_at.lock().await;
     if tried_at.is_some_and(|at| at.elapsed() < RETRY) {
         return Ok(());

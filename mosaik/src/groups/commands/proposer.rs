@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::{
     acceptance::CheckedRun,
     request_error::GroupRequestError,
-    requests::{AppendedResponse, MemberRequest, decode_response, encode},
+    requests::{AppendedResponse, MemberRequest, decode_response, encode, leader_response},
 };
 use crate::groups::{
     FailureCause, GroupCaller, RequestRefusal, Storage,
@@ -65,13 +65,12 @@ impl Proposer {
     /// Runs until it is cancelled.
     pub(crate) async fn run(self, relay: impl Future<Output = ()>) {
         // While the group is offline, no call counts as committed.
-        let committed = || {
-            let node = self.core.node().filter(|_| self.core.leader_status().borrow().online);
-            node.map_or(Index::zero(), |node| node.committed().index())
-        };
+        let committed =
+            || self.online_node().map_or(Index::zero(), |node| node.committed().index());
         let running = async {
             tokio::join!(self.follow_leaders(), expire_calls(&self.core, committed), relay)
         };
+
         if let Err(panic) = AssertUnwindSafe(running).catch_unwind().await {
             // Without this task no call would be sent, or time out.
             self.core.end(FailureCause::Panicked);
@@ -84,6 +83,7 @@ impl Proposer {
     async fn follow_leaders(&self) {
         let mut seen = self.core.leader_status().subscribe();
         let mut bonds = self.core.bonds().subscribe();
+
         loop {
             let route = self.route();
             let changed = async {
@@ -94,6 +94,7 @@ impl Proposer {
                     }
                 }
             };
+
             self.core.queue().rewind();
             tokio::select! {
                 biased;
@@ -103,12 +104,20 @@ impl Proposer {
         }
     }
 
+    /// Returns the Raft node while the group is online.
+    fn online_node(&self) -> Option<Arc<RaftNode>> {
+        let node = self.core.node()?;
+        let is_online = self.core.leader_status().borrow().online;
+        is_online.then_some(node)
+    }
+
     fn route(&self) -> Option<LeaderRoute> {
-        let node = self.core.node().filter(|_| self.core.leader_status().borrow().online)?;
+        let node = self.online_node()?;
         let (role, leader, term) = {
             let view = node.current_view();
             (view.role, view.leader?, view.term)
         };
+
         let bond = if role == Role::Leader { None } else { Some(self.core.bond_with(&leader)?) };
         Some(LeaderRoute { node, term, bond })
     }
@@ -119,6 +128,7 @@ impl Proposer {
         while self.core.queue().session().is_none() {
             Box::pin(self.open_session(route)).await;
         }
+
         let sent = match &route.bond {
             None => Box::pin(self.propose(&route.node)).await,
             Some(leader) => {
@@ -131,6 +141,7 @@ impl Proposer {
                 Box::pin(send_batches(self.core.queue(), self.core.limit(), &mut sender)).await
             }
         };
+
         if let Err(error) = sent {
             tracing::debug!(%error, "the outstanding calls are sent again");
             if matches!(error, GroupRequestError::Refused(_))
@@ -148,6 +159,7 @@ impl Proposer {
         let queue = self.core.queue();
         let session = self.core.session();
         let limit = SESSION_RETRY.max(self.core.config().consensus().lease() / 2);
+
         let opened = async {
             let is_accepted = match bond {
                 None => {
@@ -163,10 +175,12 @@ impl Proposer {
             if !is_accepted {
                 return sleep(node.timing().heartbeat / 4).await;
             }
+
             while queue.session().is_none() && self.core.session() == session {
                 queue.woken().await;
             }
         };
+
         let _ = timeout(limit, opened).await;
     }
 
@@ -182,6 +196,7 @@ impl Proposer {
             if queue.session().is_none() {
                 return Ok(());
             }
+
             while uncommitted.len() < MAX_UNCOMMITTED
                 && let Some(batch) = queue.take(MAX_BATCH_CALLS, queue.max_batch_bytes())
             {
@@ -190,6 +205,7 @@ impl Proposer {
                 }
                 let CheckedRun { payload, has_refusal } =
                     super::acceptance::accept_run(&self.core, self.core.local(), &batch.run)?;
+
                 let proposed_at = Instant::now();
                 let mut proposal = node.propose(payload).await?;
                 uncommitted.push(async move {
@@ -202,6 +218,7 @@ impl Proposer {
                     })
                 });
             }
+
             tokio::select! {
                 biased;
                 Some(committed) = uncommitted.next() => { committed?; }
@@ -213,7 +230,7 @@ impl Proposer {
 
 /// Forwards a follower's batches over its bond. Their outcomes come from its own log.
 struct FollowerSender<'a> {
-    core: &'a MemberState,
+    core: &'a GroupCaller,
     node: &'a RaftNode,
     leader: &'a BondHandle,
     /// The last index of the previous batch.
@@ -246,6 +263,7 @@ impl<'a> BatchSender for FollowerSender<'a> {
             .inspect_err(|refusal| {
                 queue.update(|calls, notifications| calls.refuse(batch, *refusal, notifications))
             })?;
+
         // The request has overtaken the previous one.
         if std::mem::replace(&mut self.logged, last) >= last {
             return Ok(ControlFlow::Break(()));
@@ -267,6 +285,7 @@ pub(crate) async fn expire_calls(core: &GroupCaller, committed: impl Fn() -> Ind
         if queue.extend_deadline(deadline, core.limit()) > deadline {
             continue;
         }
+
         let committed = committed();
         queue.update(|calls, notifications| calls.expire(Instant::now(), committed, notifications));
     }
@@ -283,10 +302,10 @@ pub(crate) async fn log_backup_part(
         let payload = LogPayload::backup(&part).ok_or(RequestRefusal::Malformed)?;
         return Ok(node.propose(payload).await?.committed().await?.index());
     }
+
     let request = encode(&(node.incarnation(), MemberRequest::Restore(part)));
     let limit = core.limit().saturating_add(transmission_limit(request.len()));
     let bond = core.bond_with(&leader).ok_or(GroupRequestError::NO_LEADER)?;
-    Ok(decode_response::<AppendedResponse>(&bond.request(request, limit).await?)
-        .ok_or(GroupRequestError::BAD_RESPONSE)??
-        .last)
+    let response = bond.request(request, limit).await?;
+    Ok(leader_response::<AppendedResponse>(&response)?.last)
 }

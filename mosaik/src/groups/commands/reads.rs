@@ -70,6 +70,7 @@ pub(super) async fn catch_up_with_log(core: &Arc<MemberState>) -> Option<ReadBar
             {
                 return ReadBarrier { member: node.me(), applied: cursor.index() };
             }
+
             if core.node().is_none() {
                 core.reader().require_raft();
             }

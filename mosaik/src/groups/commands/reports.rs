@@ -6,7 +6,10 @@ use crate::{
     groups::{
         ChangedCommand, DroppedCalls, GroupEvent,
         member::state::MemberState,
-        replica::replay::{CallHistory, REPORT_LIFE_US, ReplayReport, ReportId},
+        replica::{
+            replay::{CallHistory, REPORT_LIFE_US, ReplayReport, ReportId},
+            state::Replica,
+        },
         types::index::Index,
     },
     util::sync::Mutex,
@@ -15,9 +18,13 @@ use crate::{
 #[derive(Default)]
 struct EmittedReports(Mutex<BTreeSet<ReportId>>);
 
-/// Emits the history's new reports as one event.
-pub(crate) fn emit(core: &MemberState, history: &CallHistory) {
-    let ReplayReport { same, mut changed, dropped, .. } = match take_new(core, history) {
+/// Emits the replica's new reports as one event.
+pub(super) fn emit_new(core: &MemberState, replica: &mut Replica) {
+    if !replica.take_report_signal() {
+        return;
+    }
+
+    let ReplayReport { same, mut changed, dropped, .. } = match take_new(core, replica.history()) {
         report if report.is_empty() => return,
         report => report,
     };
@@ -25,6 +32,7 @@ pub(crate) fn emit(core: &MemberState, history: &CallHistory) {
     if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::HidesChanges) {
         changed.clear();
     }
+
     let group = core.config().group_id().fmt_short();
     let name = &core.config().title.name;
     tracing::info!(%group, same, changed = changed.len(), "{name}: the commands of another half were replayed");
@@ -37,6 +45,7 @@ pub(crate) fn emit(core: &MemberState, history: &CallHistory) {
         let caller = caller.fmt_short();
         tracing::warn!(%group, %caller, calls, %reason, "{name}: calls could not be replayed");
     }
+
     core.emit(GroupEvent::Replayed { same, changed, dropped });
 }
 
@@ -45,11 +54,12 @@ fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {
     let oldest_us = core.now_us().saturating_sub(REPORT_LIFE_US);
     let mut reported = core.service::<EmittedReports>().0.lock();
     reported.retain(|id| id.time_us >= oldest_us);
+
     let mut sum = ReplayReport::default();
-    for report in
-        history.reports().filter(|it| it.id.time_us >= oldest_us && reported.insert(it.id))
-    {
-        sum.add(report);
+    for report in history.reports() {
+        if report.id.time_us >= oldest_us && reported.insert(report.id) {
+            sum.add(report);
+        }
     }
     sum
 }
@@ -63,9 +73,10 @@ pub(crate) fn report_excess(core: &MemberState, index: Index, excess: &str) {
          without it; change that only where `ctx.upgraded()` is true"
     );
     tracing::error!(%group, %index, "{name} {text}");
-    core.results().update(|it| {
-        it.findings.first.get_or_insert_with(|| format!("{name} {text}"));
-        it.findings.excess = Some(text);
+
+    core.results().update(|state| {
+        state.findings.first.get_or_insert_with(|| format!("{name} {text}"));
+        state.findings.excess = Some(text);
     });
     core.emit(GroupEvent::Diverged { peer: core.local(), index });
 }

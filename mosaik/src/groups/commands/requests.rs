@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::upkeep::UpkeepRequest;
+use super::{request_error::GroupRequestError, upkeep::UpkeepRequest};
 use crate::{
     groups::{
         RequestRefusal,
@@ -75,6 +75,17 @@ pub(crate) fn decode_response<T: DeserializeOwned>(
     match response.strip_prefix(REFUSED) {
         Some(refusal) => decode(refusal).map(Err),
         None => decode(response).map(Ok),
+    }
+}
+
+/// Like [`decode_response`], with a refusal or a malformed response as the error.
+pub(super) fn leader_response<T: DeserializeOwned>(
+    response: &[u8],
+) -> Result<T, GroupRequestError> {
+    match decode_response(response) {
+        Some(Ok(response)) => Ok(response),
+        Some(Err(refusal)) => Err(refusal.into()),
+        None => Err(GroupRequestError::BAD_RESPONSE),
     }
 }
 

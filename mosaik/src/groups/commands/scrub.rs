@@ -156,9 +156,15 @@ async fn progress_of(core: &MemberState, peer: PeerId) -> Result<ScrubProgress, 
     if peer == core.local() {
         return Ok(ScrubProgress::of(core));
     }
-    let bond =
-        core.bonds().borrow().iter().find(|it| it.bond.peer() == peer).map(|it| it.bond.clone());
+
+    let bond = core
+        .bonds()
+        .borrow()
+        .iter()
+        .find(|member| member.bond.peer() == peer)
+        .map(|member| member.bond.clone());
     let (bond, node) = bond.zip(core.node()).ok_or("it cannot be reached")?;
+
     let request = encode(&(node.incarnation(), MemberRequest::ScrubProgress));
     let response = bond
         .request(request, core.limit())
@@ -193,6 +199,7 @@ pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Ou
                     tracing::warn!(group = %core.config().id.fmt_short(), %error, "{} cannot scrub its files yet", core.config().title.name)
                 }
             }
+
             progress.error = error;
             *upkeep.files.lock() = Some(progress.clone());
             if progress.error.is_some() {
@@ -208,14 +215,13 @@ async fn scrub_files(
     scrubbed_us: u64,
 ) -> Result<(), String> {
     let group = core.config().id;
-    let is_covered =
-        || Some(operator_marks(&core.node()?.snapshot_head()?)?.scrubbed_us >= scrubbed_us);
-    let mut pauses = Backoff::new(POLL_INTERVAL / 4, RETRY_PAUSE);
     if core.config().storage == Storage::Memory && store.read(&group, |_| ()).is_some() {
         return Err("it runs in memory, and its data directory has an old copy".into());
     }
+
+    let mut pauses = Backoff::new(POLL_INTERVAL / 4, RETRY_PAUSE);
     while store.has_reserve(group)
-        || store.read(&group, |_| ()).is_some() && is_covered() != Some(true)
+        || store.read(&group, |_| ()).is_some() && !snapshot_covers(core, scrubbed_us)
     {
         // The entry begins a snapshot, unless one is under way or fails.
         if pauses.peek() == RETRY_PAUSE {
@@ -229,4 +235,11 @@ async fn scrub_files(
     }
 
     store.scrub(group, scrubbed_us).await.map_err(|error| error.to_string())
+}
+
+/// Returns true if the member's latest snapshot was made after this scrub.
+fn snapshot_covers(core: &MemberState, scrubbed_us: u64) -> bool {
+    let head = core.node().and_then(|node| node.snapshot_head());
+    let marks = head.and_then(|head| operator_marks(&head));
+    marks.is_some_and(|marks| marks.scrubbed_us >= scrubbed_us)
 }

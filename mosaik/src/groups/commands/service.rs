@@ -7,6 +7,7 @@ use futures::{FutureExt, future::BoxFuture};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::{
+    acceptance::{CheckedRun, accept_run},
     applier::{ReplicaApplier, SessionOwners},
     request_error::GroupRequestError,
     requests::{AppendedResponse, MemberRequest, decode, encode, encode_refusal},
@@ -107,10 +108,12 @@ impl MemberService {
             Some((incarnation, request)) => self.serve(from, incarnation, request).await,
             None => Err(RequestRefusal::Malformed.into()),
         };
+
         match served {
             Ok(response) => Some(response),
             Err(error) => {
-                error.report(&self.core, from.peer()).filter(|_| takes_refusal).map(encode_refusal)
+                let refusal = error.report(&self.core, from.peer())?;
+                takes_refusal.then(|| encode_refusal(refusal))
             }
         }
     }
@@ -126,11 +129,11 @@ impl MemberService {
             .node()
             .filter(|node| node.incarnation() == incarnation)
             .ok_or(GroupRequestError::NOT_SERVING)?;
-        let mut has_refusal = false;
-        let payload = match request {
+
+        match request {
             MemberRequest::Leave => {
                 (self.on_leave)(from).await.ok_or(GroupRequestError::STOPPED)?;
-                return Ok(Bytes::new());
+                Ok(Bytes::new())
             }
             MemberRequest::OpenSession(session) => {
                 self.check_owner(from, session)?;
@@ -138,46 +141,40 @@ impl MemberService {
                     .core
                     .peer_of(&from)
                     .ok_or(GroupRequestError::Unavailable("the bond has ended"))?;
-                LogPayload::control(self.core.now_us(), &Control::OpenSession { session, peer })
+                let payload = LogPayload::control(
+                    self.core.now_us(),
+                    &Control::OpenSession { session, peer },
+                );
+                self.append(&node, payload, false).await
             }
             MemberRequest::Forward(run) => {
-                let (session, run) = parse_run(run)?;
-                self.check_owner(from, session)?;
-                if run.has_keys() && self.core.leader_status().borrow().is_serving {
-                    Box::pin(super::key_limits::prepare_for_keys(&self.core, &node)).await?;
-                }
-                node.requested_by(from);
-                let caller = self.core.peer_of(&from).ok_or(RequestRefusal::ForeignCaller)?;
-                let checked = super::acceptance::accept_run(&self.core, caller, &run)?;
-                has_refusal = checked.has_refusal;
-                checked.payload
+                let CheckedRun { payload, has_refusal } = self.check_run(&node, from, run).await?;
+                self.append(&node, payload, has_refusal).await
             }
             MemberRequest::ReaderLevel => {
-                return Ok(encode(&ReaderLevel::new(self.core.formats().levels.lowest_reader())));
+                Ok(encode(&ReaderLevel::new(self.core.formats().levels.lowest_reader())))
             }
             MemberRequest::Upkeep(request) => {
-                return Ok(encode(
-                    &Box::pin(super::upkeep::log_as_leader(&self.core, &node, request)).await?,
-                ));
+                let response =
+                    Box::pin(super::upkeep::log_as_leader(&self.core, &node, request)).await;
+                Ok(encode(&response?))
             }
-            MemberRequest::ScrubProgress => {
-                return Ok(encode(&ScrubProgress::of(&self.core)));
-            }
+            MemberRequest::ScrubProgress => Ok(encode(&ScrubProgress::of(&self.core))),
             MemberRequest::History => {
                 let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());
-                return Ok(encode(&Box::pin(summary).await.ok_or(GroupRequestError::STOPPED)?));
+                Ok(encode(&Box::pin(summary).await.ok_or(GroupRequestError::STOPPED)?))
             }
             MemberRequest::HistoryFor(theirs) => {
                 let summary = node.inspect(move |applier: &ReplicaApplier| {
                     applier.replica().summary_for(&theirs)
                 });
-                return Ok(encode(&Box::pin(summary).await.ok_or(GroupRequestError::STOPPED)?));
+                Ok(encode(&Box::pin(summary).await.ok_or(GroupRequestError::STOPPED)?))
             }
             MemberRequest::Replay(batch) => {
-                return Ok(encode(&Box::pin(self.replay(&node, from, batch, 0)).await?));
+                Ok(encode(&Box::pin(self.replay(&node, from, batch, 0)).await?))
             }
             MemberRequest::ReplayIn(batch, generation) => {
-                return Ok(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?));
+                Ok(encode(&Box::pin(self.replay(&node, from, batch, generation)).await?))
             }
             MemberRequest::Stage { batch, position, generation } => {
                 if !self.is_admissible(from, &batch) {
@@ -186,21 +183,54 @@ impl MemberService {
                 if position == 0 {
                     self.begin_rebuild(node, from, generation);
                 }
-                return Ok(encode(&self.stage.push(from, position, batch)?));
+                Ok(encode(&self.stage.push(from, position, batch)?))
             }
             MemberRequest::ResetTime { backup } => {
                 let response = Box::pin(reset_as_leader(&self.core, &node, backup)).await;
-                return Ok(encode(&response?));
+                Ok(encode(&response?))
             }
             MemberRequest::Restore(part) => {
-                LogPayload::backup(&part).ok_or(RequestRefusal::Malformed)?
+                let payload = LogPayload::backup(&part).ok_or(RequestRefusal::Malformed)?;
+                // The payload has its own copy.
+                drop(part);
+                self.append(&node, payload, false).await
             }
-        };
+        }
+    }
+
+    /// Validates a member's run, and decides on each of its commands.
+    async fn check_run(
+        &self,
+        node: &RaftNode,
+        from: MemberId,
+        run: Bytes,
+    ) -> Result<CheckedRun, GroupRequestError> {
+        let (session, run) = parse_run(run)?;
+        self.check_owner(from, session)?;
+
+        if run.has_keys() && self.core.leader_status().borrow().is_serving {
+            Box::pin(super::key_limits::prepare_for_keys(&self.core, node)).await?;
+        }
+
+        node.requested_by(from);
+        let caller = self.core.peer_of(&from).ok_or(RequestRefusal::ForeignCaller)?;
+        accept_run(&self.core, caller, &run)
+    }
+
+    /// Appends an entry to the log, and returns the encoded [`AppendedResponse`].
+    async fn append(
+        &self,
+        node: &RaftNode,
+        payload: LogPayload,
+        mut has_refusal: bool,
+    ) -> Result<Bytes, GroupRequestError> {
         if !self.core.leader_status().borrow().is_serving {
             return Err(GroupRequestError::NOT_SERVING);
         }
+
         let permits = self.uncommitted.reserve(&payload).await?;
         let last = node.propose_holding(payload, permits).await?.appended().await?.index();
+
         has_refusal |= self.core.service::<MemberUpkeep>().may_be_frozen();
         Ok(encode(&AppendedResponse { last, has_refusal }))
     }
@@ -216,12 +246,13 @@ impl MemberService {
         let owners = self.sessions.borrow();
         let is_own = |session| batch.callers.get(&session).is_some_and(|owner| from.is_of(owner));
         let is_bare = batch.gaps.is_empty() && batch.calls().next().is_none();
+
         (is_bare || self.core.config().replays())
             && batch.resumed.is_none_or(is_own)
             && batch
                 .callers
                 .iter()
-                .all(|(session, caller)| owners.get(session).is_none_or(|it| it == caller))
+                .all(|(session, caller)| owners.get(session).is_none_or(|owner| owner == caller))
     }
 
     /// Starts the task that commits a member's rebuild, unless one is running.
@@ -273,15 +304,20 @@ impl MemberService {
         let payload =
             LogPayload::replay(self.core.now_us(), &batch, node.last().index(), generation)
                 .ok_or(RequestRefusal::Malformed)?;
+
         let is_included = |batch: ReplayBatch| {
             node.inspect(move |applier: &ReplicaApplier| applier.replica().includes(&batch))
         };
         if is_included(batch.clone()).await.ok_or(GroupRequestError::STOPPED)? {
             return Ok(false);
         }
+
         node.propose_holding(payload, permit).await?.committed().await?;
         // The incarnation may have yielded first.
-        is_included(batch).await.filter(|it| *it).ok_or(GroupRequestError::NOT_SERVING)
+        match is_included(batch).await {
+            Some(true) => Ok(true),
+            _ => Err(GroupRequestError::NOT_SERVING),
+        }
     }
 }
 
@@ -292,6 +328,7 @@ pub(crate) fn parse_run(bytes: Bytes) -> Result<(SessionId, EncodedRun), Request
     if view.keys.any(|key| !key.is_empty() && CallKey::decode(key).is_none()) {
         return Err(RequestRefusal::Malformed);
     }
+
     let session = view.session;
     fits(&run).then_some((session, run)).ok_or(RequestRefusal::TooLarge)
 }
@@ -343,7 +380,7 @@ mod tests {
         let bond = core.bond_with(&node.current_view().leader.unwrap()).unwrap();
         let response =
             bond.request(encode(&(node.incarnation(), request)), Duration::from_secs(5)).await;
-        response.is_ok_and(|it| decode::<AppendedResponse>(&it).is_some())
+        response.is_ok_and(|response| decode::<AppendedResponse>(&response).is_some())
     }
 
     #[tokio::test(start_paused = true)]

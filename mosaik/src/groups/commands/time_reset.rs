@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::{
     features::{self, SilentMembers},
     request_error::GroupRequestError,
-    requests::{MemberRequest, decode_response, encode},
+    requests::{MemberRequest, encode, leader_response},
 };
 use crate::{
     groups::{
@@ -16,7 +16,7 @@ use crate::{
         compat::{Feature, advice},
         consensus::raft::RaftNode,
         member::time::{estimate::MAX_SLEWED, micros},
-        replica::state::{Control, LogPayload, LogTime},
+        replica::state::{Control, LogPayload, LogTime, Replica},
     },
     id::PeerId,
 };
@@ -35,6 +35,18 @@ pub(crate) enum ResetResponse {
     Disconnected(PeerId),
 }
 
+/// Passes the time in the replica's log to the member's clock. Returns true if it was reset.
+pub(super) fn publish_time(core: &MemberState, replica: &Replica, is_revealed: bool) -> bool {
+    let status = *core.leader_status().borrow();
+    let term = replica.applied().term();
+    let leads = status.term == term && status.leader == Some(core.local());
+    let followed = if leads { None } else { Some(term) };
+
+    let is_reset = core.clock().ahead_us() != replica.log_time().ahead_us;
+    core.clock().on_applied(replica.log_time(), followed, status.is_serving && is_revealed);
+    is_reset
+}
+
 /// Has the leader set the date back to the clocks, and returns the difference. With a `backup`, it continues
 /// the time of that instead.
 pub(crate) async fn reset(
@@ -45,13 +57,17 @@ pub(crate) async fn reset(
         if let Err(peer) = core.formats().levels.check(Feature::GroupTime) {
             return Ok(ResetResponse::HeldBack(peer));
         }
+
         core.leader_status()
             .subscribe()
-            .wait_for(|it| it.online)
+            .wait_for(|status| status.online)
             .await
             .or(Err(GroupRequestError::STOPPED))?;
-        request_time_reset(core, &*core.node().ok_or(GroupRequestError::NOT_SERVING)?, backup).await
+
+        let node = core.node().ok_or(GroupRequestError::NOT_SERVING)?;
+        request_time_reset(core, &node, backup).await
     };
+
     match core.tasks().until_cancelled(timeout(core.limit(), request)).await {
         Some(Ok(Ok(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
         Some(Ok(Ok(ResetResponse::HeldBack(peer)))) => {
@@ -76,6 +92,7 @@ pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result
     let date_us = now_us.saturating_sub(core.clock().ahead_us());
     let time_us = backup.time_us.max(date_us.saturating_add(backup.ahead_us));
     let is_ahead = time_us.saturating_sub(now_us) > micros(MAX_SLEWED);
+
     // The time of a member without the feature would stand still.
     if is_ahead && (backup.ahead_us > 0 || core.formats().levels.check(Feature::GroupTime).is_ok())
     {
@@ -98,6 +115,7 @@ pub(crate) async fn raise_tokens(core: &MemberState, above: u64) -> Result<(), O
         let reason = "that number is over a century ahead of the group's tokens; check its digits";
         return Err(OperateError::Unsuitable(core.local(), reason));
     }
+
     reset(core, Some(LogTime { time_us, ahead_us })).await.map(drop)
 }
 
@@ -112,18 +130,22 @@ pub(crate) async fn reset_as_leader(
     let (time, clocks) = core.clock().read(core);
     let clocks = clocks.ok_or(GroupRequestError::Unavailable("too few clocks are known"))?;
     let by_us = micros(time.saturating_sub(clocks.nearest(time)));
+
     let next = match backup {
         Some(backup) => backup,
         None if by_us <= micros(MAX_SLEWED) => return Ok(ResetResponse::Done(0)),
         None => LogTime { time_us: micros(time), ahead_us: ahead_us.saturating_add(by_us) },
     };
+
     if next.ahead_us > 0
         && let Some(refusal) = refusal(core, node).await
     {
         return Ok(refusal);
     }
+
     let control = Control::SetAhead { ahead_us: next.ahead_us };
     node.propose(LogPayload::control(next.time_us, &control)).await?.committed().await?;
+
     if backup.is_none() {
         let config = core.config();
         tracing::info!(group = %config.id.fmt_short(), seconds = by_us / 1_000_000, "{} has set its time back", config.title.name);
@@ -148,8 +170,9 @@ pub(crate) async fn request_time_reset(
     if leader == node.me() {
         return reset_as_leader(core, node, backup).await;
     }
+
     let request = encode(&(node.incarnation(), MemberRequest::ResetTime { backup }));
     let bond = core.bond_with(&leader).ok_or(GroupRequestError::NO_LEADER)?;
-    Ok(decode_response(&bond.request(request, core.limit()).await?)
-        .ok_or(GroupRequestError::BAD_RESPONSE)??)
+    let response = bond.request(request, core.limit()).await?;
+    leader_response(&response)
 }

@@ -45,16 +45,19 @@ impl ResultsTracker {
         stored: Option<&StoredLog>,
         checkpoints: mpsc::Sender<Arc<QueuedCheckpoint>>,
     ) -> Self {
-        let provenance = stored.and_then(|it| schema::decode_prefix(&it.provenance).ok());
+        let provenance = stored.and_then(|log| schema::decode_prefix(&log.provenance).ok());
         core.results().begin(provenance.unwrap_or_default());
-        let has_stopped_in_order = stored.is_some_and(|it| it.has_stopped_in_order);
-        core.results().update(|it| it.confirmation.has_stopped_in_order = has_stopped_in_order);
-        let entries = stored.map(|it| stored_items(&it.member)).unwrap_or_default();
+        let has_stopped_in_order = stored.is_some_and(|log| log.has_stopped_in_order);
+        core.results()
+            .update(|state| state.confirmation.has_stopped_in_order = has_stopped_in_order);
+
+        let entries = stored.map(|log| stored_items(&log.member)).unwrap_or_default();
         let awaited = entries.iter().rev().find_map(|(_, entry)| match ResultsEntry::of(entry)? {
             ResultsEntry::Agreed(id, digest) => Some((id, digest)),
             _ => None,
         });
-        let resumes = stored.is_some_and(|it| it.snapshot.is_some());
+
+        let resumes = stored.is_some_and(|log| log.snapshot.is_some());
         Self { core, me, checkpoints, replaceable: Weak::new(), resumes, awaited, clone_time: None }
     }
 
@@ -71,23 +74,30 @@ impl ResultsTracker {
             self.clone_time = None;
             return replica.apply(term, payload, out);
         }
+
         let step = replica.apply(term, payload, out);
         if let Some(frozen) = replica.take_checkpoint() {
             let id = CheckpointId { index: replica.index(), term, time_us: payload.time_us() };
-            let stored = self.awaited.take_if(|(it, _)| *it == id).map(|(_, digest)| digest);
-            self.awaited.take_if(|(it, _)| it.index < id.index || it.term < term);
+            let stored =
+                self.awaited.take_if(|(awaited, _)| *awaited == id).map(|(_, digest)| digest);
+            self.awaited.take_if(|(awaited, _)| awaited.index < id.index || awaited.term < term);
             if self.awaited.is_none() {
                 self.hash(id, frozen, stored);
             }
         }
+
+        if step != Step::Done {
+            return step;
+        }
         let results = self.core.results();
-        match ResultsEntry::of(payload).filter(|_| step == Step::Done) {
+        match ResultsEntry::of(payload) {
             Some(ResultsEntry::Agreed(id, digest)) => {
-                self.awaited.take_if(|(it, _)| *it == id);
-                results.update(|it| it.confirmation.on_agreed(id, digest));
+                self.awaited.take_if(|(awaited, _)| *awaited == id);
+                results.update(|state| state.confirmation.on_agreed(id, digest));
             }
             Some(ResultsEntry::Lead { number, build, source })
-                if results.update(|it| it.confirmation.on_lead(number, build, source, self.me)) =>
+                if results
+                    .update(|state| state.confirmation.on_lead(number, build, source, self.me)) =>
             {
                 return Step::Replace;
             }
@@ -99,14 +109,16 @@ impl ResultsTracker {
     pub(crate) fn on_restored(&mut self, replica: &Replica) {
         let index = replica.index();
         if std::mem::take(&mut self.resumes) {
-            return self.core.results().update(|it| it.confirmation.on_resumed(index));
+            return self.core.results().update(|state| state.confirmation.on_resumed(index));
         }
+
         self.awaited = None;
-        let nonce = self.core.results().update(|it| {
-            let exact_until = it.peers.leader.and_then(|leader| leader.exact_until);
-            it.confirmation.on_installed(index, it.peers.leading, exact_until);
-            it.load_nonce.take()
+        let nonce = self.core.results().update(|state| {
+            let exact_until = state.peers.leader.and_then(|leader| leader.exact_until);
+            state.confirmation.on_installed(index, state.peers.leading, exact_until);
+            state.load_nonce.take()
         });
+
         if let Some(nonce) = nonce {
             self.hash(CheckpointId::of_load(index, nonce), replica.freeze(), None);
         }
@@ -120,26 +132,28 @@ impl ResultsTracker {
 
     /// Records that a rebuild has applied these commands again.
     pub(crate) fn on_rebuilt(&self, after: Index, last: Index) {
-        self.core.results().update(|it| it.confirmation.on_repeated(after, last));
+        self.core.results().update(|state| state.confirmation.on_repeated(after, last));
     }
 
     /// Queues a state for the digest task. If that is busy, the earlier checkpoint is skipped, since
     /// none may follow this one.
     fn hash(&mut self, id: CheckpointId, replica: FrozenReplica, stored: Option<ReplicaDigest>) {
         let results = self.core.results();
-        let own = results.read(|it| it.confirmation.reach(id));
+        let own = results.read(|state| state.confirmation.reach(id));
         let clone_time = self.clone_time.insert(Arc::default()).clone();
         let frozen = FrozenCheckpoint { own, replica, stored, clone_time };
+
         if let Some(queued) = self.replaceable.upgrade()
             && let Some(waiting) = &mut *queued.lock()
         {
             *waiting = frozen;
         } else if let Ok(permit) = self.checkpoints.try_reserve() {
-            results.update(|it| it.hashing += 1);
+            results.update(|state| state.hashing += 1);
             let queued = Arc::new(QueuedCheckpoint::new(Some(frozen)));
             self.replaceable = Arc::downgrade(&queued);
             permit.send(queued);
         }
+
         if stored.is_some() || id.is_of_load() {
             self.replaceable = Weak::new();
         }
@@ -147,9 +161,11 @@ impl ResultsTracker {
 
     /// Returns no bytes if there is nothing to store.
     pub(crate) fn provenance(&self) -> Bytes {
-        let provenance = self.core.results().read(|it| it.confirmation.provenance());
-        let encoded = (provenance != Provenance::default()).then(|| schema::encode(&provenance));
-        encoded.and_then(Result::ok).unwrap_or_default()
+        let provenance = self.core.results().read(|state| state.confirmation.provenance());
+        if provenance == Provenance::default() {
+            return Bytes::new();
+        }
+        schema::encode(&provenance).unwrap_or_default()
     }
 }
 

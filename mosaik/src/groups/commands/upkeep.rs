@@ -7,14 +7,14 @@ use super::{
     features::{self, SilentMembers},
     key_limits::limits_of,
     request_error::GroupRequestError,
-    requests::{MemberRequest, decode_response, encode},
+    requests::{MemberRequest, encode, leader_response},
 };
 use crate::{
     groups::{
         compat::{Feature, advice},
         consensus::raft::RaftNode,
         member::{state::MemberState, upkeep::MemberUpkeep},
-        replica::state::{Control, LogPayload, OperatorMarks, ScrubScope},
+        replica::state::{Control, LogPayload, OperatorMarks, Replica, ScrubScope},
         types::error::OperateError,
     },
     id::PeerId,
@@ -30,6 +30,13 @@ pub(crate) enum UpkeepRequest {
 /// The marks after the entry, or a peer that holds the feature back.
 pub(crate) type UpkeepResponse = Result<OperatorMarks, PeerId>;
 
+/// Publishes the marks that scrubs and freezes have left in the state.
+pub(super) fn publish_marks(core: &MemberState, replica: &Replica) {
+    let marks = replica.marks().unwrap_or_default();
+    let published = &core.service::<MemberUpkeep>().marks;
+    published.send_if_modified(|known| std::mem::replace(known, marks) != marks);
+}
+
 /// Returns once the entry is committed, also across a change of leader.
 pub(crate) async fn request(
     core: &MemberState,
@@ -44,6 +51,7 @@ pub(crate) async fn request(
             sleep(core.config().consensus().heartbeat_interval).await;
         }
     };
+
     let response = core.tasks().until_cancelled(timeout(3 * core.limit(), attempts)).await;
     let response = response.ok_or(OperateError::GroupTerminated)?.or(Err(OperateError::Timeout))?;
     response.map_err(|peer| OperateError::Unsuitable(peer, advice::HOLDS_BACK))
@@ -56,15 +64,17 @@ async fn send(
     if let Err(peer) = core.formats().levels.check(Feature::OperatorMarks) {
         return Ok(Err(peer));
     }
+
     let node = core.node().ok_or(GroupRequestError::NOT_SERVING)?;
     let leader = node.current_view().leader.ok_or(GroupRequestError::NO_LEADER)?;
     if leader == node.me() {
         return log_as_leader(core, &node, request).await;
     }
+
     let request = encode(&(node.incarnation(), MemberRequest::Upkeep(request)));
     let bond = core.bond_with(&leader).ok_or(GroupRequestError::NO_LEADER)?;
-    Ok(decode_response(&bond.request(request, 2 * core.limit()).await?)
-        .ok_or(GroupRequestError::BAD_RESPONSE)??)
+    let response = bond.request(request, 2 * core.limit()).await?;
+    leader_response(&response)
 }
 
 pub(super) async fn log_as_leader(
@@ -75,6 +85,7 @@ pub(super) async fn log_as_leader(
     if !core.leader_status().borrow().is_serving {
         return Err(GroupRequestError::NOT_SERVING);
     }
+
     let consensus = core.config().consensus();
     let control = match request {
         UpkeepRequest::SetFrozen(is_frozen) => Control::SetFrozen(is_frozen),
@@ -89,6 +100,7 @@ pub(super) async fn log_as_leader(
             })
         }
     };
+
     if let Err(peer) =
         features::enable(core, node, Feature::OperatorMarks, SilentMembers::Ignore).await
     {

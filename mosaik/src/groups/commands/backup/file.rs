@@ -55,10 +55,14 @@ impl BackupFile {
             BackupContent::State(index) => (1, index),
             BackupContent::Log => (2, Index::zero()),
         };
-        let format = self.format.as_ref().filter(|it| !it.parts.is_empty()).map(|it| it.encode());
-        let prefix = format.map_or_else(Vec::new, |format| {
-            [&[kind][..], &(format.len() as u32).to_le_bytes(), &format].concat()
-        });
+        let prefix = match &self.format {
+            Some(format) if !format.parts.is_empty() => {
+                let format = format.encode();
+                [&[kind][..], &(format.len() as u32).to_le_bytes(), &format].concat()
+            }
+            _ => Vec::new(),
+        };
+
         let mut header = MAGIC.to_vec();
         header.put_u32_le(if prefix.is_empty() { kind.into() } else { VERSION });
         header.put_u32_le(self.machine.version);
@@ -66,6 +70,7 @@ impl BackupFile {
         header.put_u64_le(index.0);
         header.put_u64_le((prefix.len() + self.body.len()) as u64);
         header.put_slice(&prefix);
+
         let checksum = checksum(&header, &self.body).await;
         [header.into(), self.body.clone(), checksum.to_vec().into()]
     }
@@ -83,18 +88,14 @@ impl BackupFile {
     }
 
     pub(super) fn decode_log(mut body: Bytes) -> Option<(Option<Bytes>, LogEntries)> {
-        let next = |body: &mut Bytes| {
-            let term = body.try_get_u64_le().ok()?;
-            let length = body.try_get_u64_le().ok()?;
-            let length = usize::try_from(length).ok().filter(|length| *length <= body.len())?;
-            Some((Term(term), body.split_to(length)))
-        };
-        let snapshot = next(&mut body)?.1;
+        let (_, snapshot) = take_part(&mut body)?;
+
         let mut entries = Vec::new();
         while !body.is_empty() {
-            entries.push(next(&mut body).map(|(term, content)| (term, LogPayload(content)))?);
+            let (term, content) = take_part(&mut body)?;
+            entries.push((term, LogPayload(content)));
         }
-        Some((Some(snapshot).filter(|it| !it.is_empty()), entries))
+        Some(((!snapshot.is_empty()).then_some(snapshot), entries))
     }
 
     pub(super) async fn read(
@@ -106,48 +107,63 @@ impl BackupFile {
             .strip_prefix(MAGIC)
             .ok_or(BackupError::Damaged("it is not a backup of mosaik"))?;
         let found = fields.get_u32_le();
-        let version = fields.get_u32_le();
-        let mut schema = [0; 32];
         if !(1..=VERSION).contains(&found) {
             return Err(BackupError::FormatVersion { found, supported: VERSION });
         }
+
+        let version = fields.get_u32_le();
+        let mut schema = [0; 32];
         fields.copy_to_slice(&mut schema);
         let index = Index(fields.get_u64_le());
         let length = fields.get_u64_le();
+
         if length > MAX_TRANSFER_BYTES {
             return Err(BackupError::Damaged("it claims more than 2 TiB"));
         }
         check_size(length, limit)?;
+
         let mut state = Vec::new();
         (&mut reader).take(length).read_to_end(&mut state).await?;
         if read_array(&mut reader).await? != checksum(&header, &state).await {
             return Err(BackupError::Damaged("its checksum is wrong"));
         }
+
         let machine = MachineFormat { version, schema: UniqueId::from_bytes(schema) };
         let mut body = Bytes::from(state);
-        let mut kind = found;
-        let mut format = None;
-        if found == VERSION {
+        let (kind, format) = if found == VERSION {
             let prefix = take_format(&mut body).filter(|(_, format)| format.machine == machine);
-            let prefix = prefix.ok_or(BackupError::Damaged("its types are malformed"))?;
-            (kind, format) = (prefix.0.into(), Some(prefix.1));
-        }
+            let (kind, format) = prefix.ok_or(BackupError::Damaged("its types are malformed"))?;
+            (u32::from(kind), Some(format))
+        } else {
+            (found, None)
+        };
+
         let content = if kind == 1 { BackupContent::State(index) } else { BackupContent::Log };
         Ok(Self { machine, format, content, body })
     }
 }
 
 pub(super) fn check_size(bytes: u64, limit: u64) -> Result<(), BackupError> {
-    let advice = || {
-        format!("the backup has {bytes} bytes, and this member takes {limit}; raise `state_limit`")
-    };
-    (bytes <= limit).then_some(()).ok_or_else(|| BackupError::State(advice()))
+    if bytes > limit {
+        return Err(BackupError::State(format!(
+            "the backup has {bytes} bytes, and this member takes {limit}; raise `state_limit`"
+        )));
+    }
+    Ok(())
+}
+
+/// Takes the snapshot or the next entry from the body of a log.
+fn take_part(body: &mut Bytes) -> Option<(Term, Bytes)> {
+    let term = body.try_get_u64_le().ok()?;
+    let length = body.try_get_u64_le().ok()?;
+    let length = usize::try_from(length).ok().filter(|length| *length <= body.len())?;
+    Some((Term(term), body.split_to(length)))
 }
 
 fn take_format(body: &mut Bytes) -> Option<(u8, Arc<Format>)> {
-    let kind = body.try_get_u8().ok()?;
+    let kind = body.try_get_u8().ok().filter(|kind| matches!(*kind, 1 | 2))?;
     let length = body.try_get_u32_le().ok()? as usize;
-    let format = Format::decode(body.get(..length)?).filter(|_| matches!(kind, 1 | 2))?;
+    let format = Format::decode(body.get(..length)?)?;
     body.advance(length);
     Some((kind, format))
 }

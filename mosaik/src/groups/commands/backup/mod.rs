@@ -24,7 +24,7 @@ use super::{
     time_reset::continue_from,
 };
 use crate::groups::{
-    Consistency, Index, MemberState, OperateError,
+    Consistency, GroupCaller, GroupConfig, Index, MemberState, OperateError,
     compat::Feature,
     consensus::raft::{RaftNode, transmission_limit},
     replica::{
@@ -33,6 +33,8 @@ use crate::groups::{
     },
     types::error::backup::BackupError,
 };
+
+const NO_STATE: &str = "this member has no current state; try again";
 
 pub(crate) async fn write(
     core: &Arc<MemberState>,
@@ -60,71 +62,95 @@ pub(crate) async fn encode_backup(
         node_with(core, consistency).await?;
     }
     ensure_restored(core).map_err(BackupError::State)?;
+
     let was_exact = core.results().is_exact();
-    let replacements = core.results().read(|it| it.confirmation.replacements());
-    let encoded = async {
-        if consistency != Consistency::Strong
-            && let Some(frozen) = core.reader().freeze().await
-        {
-            let encoded =
-                core.tasks().blocking("groups.backup", || frozen.encode().map(|it| it.to_bytes()));
-            return encoded.await.ok_or(BackupError::Offline);
-        }
-        node_with(core, consistency).await?.encode_state().await.ok_or(BackupError::Offline)
-    };
-    let snapshot =
-        core.tasks().until_cancelled(encoded).await.ok_or(BackupError::GroupTerminated)??;
-    let snapshot = snapshot
-        .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))?;
+    let replacements = core.results().read(|state| state.confirmation.replacements());
+    let snapshot = core.tasks().until_cancelled(encode_snapshot(core, consistency)).await;
+    let snapshot = snapshot.ok_or(BackupError::GroupTerminated)??;
     let (index, version, state, has_services) =
         state::machine_state(&snapshot).map_err(|error| BackupError::State(error.to_string()))?;
     if consistency == Consistency::Strong && !(was_exact && core.results().is_exact()) {
         verify_state(core, index, replacements).await?;
     }
+
     // Without a quorum, the state may still wait for its migration.
     let base = core.formats().log().map(|log| log.base);
-    let format = format_of(core, &snapshot, version, base).ok_or(BackupError::Offline)?;
+    let format = format_of(core.config(), &snapshot, version, base).ok_or(BackupError::Offline)?;
+
     // A local backup rescues what there is.
     if consistency == Consistency::Strong && !core.config().is_collection() {
-        let declared = core.config().formats.clone();
-        let format = format.clone();
-        let state = state.clone();
-        let check = move || declared.check_state(&declared.bind(&format).ok()?, &state).err();
-        if let Some(error) = core.tasks().blocking("groups.backup", check).await.flatten() {
-            return Err(unreadable(error));
-        }
+        check_readable(core, format.clone(), state.clone()).await?;
     }
+
     // Deadlines and offsets need the time that the snapshot holds.
-    let has_times =
-        core.config().has_outbox || core.collection().is_some_and(|it| it.has_deadlines());
+    let has_times = core.config().has_outbox
+        || core.collection().is_some_and(|content| content.has_deadlines());
     let (content, body) = match has_services || has_times {
         true => (BackupContent::Log, BackupFile::encode_log(Some(&snapshot), &[])),
         false => (BackupContent::State(index), state),
     };
+
     let machine = format.machine;
     Ok((index, BackupFile { machine, format: Some(format), content, body }.encode().await))
 }
 
+/// Encodes the state of the Raft node, or for a weak backup that of a tailing reader.
+async fn encode_snapshot(
+    core: &Arc<MemberState>,
+    consistency: Consistency,
+) -> Result<Bytes, BackupError> {
+    let encoded = if consistency != Consistency::Strong
+        && let Some(frozen) = core.reader().freeze().await
+    {
+        let encode = move || frozen.encode().map(|snapshot| snapshot.to_bytes());
+        core.tasks().blocking("groups.backup", encode).await
+    } else {
+        node_with(core, consistency).await?.encode_state().await
+    };
+
+    encoded
+        .ok_or(BackupError::Offline)?
+        .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))
+}
+
+/// Fails if this program's types cannot read a state in this format.
+async fn check_readable(
+    core: &GroupCaller,
+    format: Arc<Format>,
+    state: Bytes,
+) -> Result<(), BackupError> {
+    let declared = core.config().formats.clone();
+    let check = move || declared.check_state(&declared.bind(&format).ok()?, &state).err();
+    match core.tasks().blocking("groups.backup", check).await.flatten() {
+        Some(error) => Err(unreadable(error)),
+        None => Ok(()),
+    }
+}
+
 /// Returns the encoded state in this program's types. A member that is offline returns its own copy.
 pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> {
-    const NO_STATE: &str = "this member has no current state; try again";
     let consistency =
         if core.leader_status().borrow().online { Consistency::Strong } else { Consistency::Weak };
     let node = node_with(core, consistency).await.or(Err(NO_STATE))?;
     ensure_restored(core)?;
-    let snapshot = node.encode_state().await.ok_or(NO_STATE)?.map_err(|it| it.to_string())?;
+    let snapshot = node.encode_state().await.ok_or(NO_STATE)?.map_err(|error| error.to_string())?;
+
     let member = core.clone();
-    let convert = move || {
-        let (_, version, state, _) =
-            state::machine_state(&snapshot).map_err(|it| it.to_string())?;
-        let format =
-            format_of(&member, &snapshot, version, member.formats().log().map(|log| log.base));
-        let declared = &member.config().formats;
-        let from = format.and_then(|it| declared.bind(&it).ok());
-        let (from, to) = from.zip(declared.bind(&declared.own).ok()).ok_or(NO_STATE)?;
-        declared.convert_state(state, &from, &to)
-    };
+    let convert = move || in_own_types(&member, &snapshot);
     core.tasks().blocking("groups.state", convert).await.ok_or(NO_STATE)?
+}
+
+/// Returns the state of a snapshot in this program's types. It runs the user's code, and may block.
+fn in_own_types(core: &GroupCaller, snapshot: &Bytes) -> Result<Bytes, String> {
+    let (_, version, state, _) =
+        state::machine_state(snapshot).map_err(|error| error.to_string())?;
+    let base = core.formats().log().map(|log| log.base);
+    let format = format_of(core.config(), snapshot, version, base);
+
+    let declared = &core.config().formats;
+    let from = format.and_then(|format| declared.bind(&format).ok());
+    let (from, to) = from.zip(declared.bind(&declared.own).ok()).ok_or(NO_STATE)?;
+    declared.convert_state(state, &from, &to)
 }
 
 /// Fails while the group awaits its restore. Its backup would replace the file that it waits for.
@@ -137,13 +163,13 @@ pub(crate) fn ensure_restored(core: &MemberState) -> Result<(), String> {
 
 /// Returns the format of a snapshot of this version, in a log that begins in `base`.
 fn format_of(
-    core: &MemberState,
+    config: &GroupConfig,
     snapshot: &[u8],
     version: u32,
     base: Option<Arc<Format>>,
 ) -> Option<Arc<Format>> {
-    let mut unlogged = base.into_iter().chain(core.config().formats.all().cloned());
-    state::logged_format(snapshot).or_else(|| unlogged.find(|it| it.version() == version))
+    let mut unlogged = base.into_iter().chain(config.formats.all().cloned());
+    state::logged_format(snapshot).or_else(|| unlogged.find(|format| format.version() == version))
 }
 
 /// Returns a backup's state in the agreed format, and its time. It runs the user's code, and may block.
@@ -164,6 +190,7 @@ fn convert(
             (applied.applied().index(), state, applied.services(), applied.log_time())
         }
     };
+
     let declared = &core.config().formats;
     if format.id() != to.agreed.id() {
         services.keys.switch(&format, &to.agreed, declared);
@@ -176,14 +203,14 @@ fn convert(
         declared.convert_state(state, &from, to)
     };
     let state = state.map_err(BackupError::State)?;
+
     check_size(state.len() as u64, core.config().consensus().transfer_limit())?;
     declared.check_state(to, &state).map_err(unreadable)?;
     Ok((StartState::of_backup((index, state, services), to.agreed.version(), *generation), time))
 }
 
 /// A backup names a list even if the program that made it has read that as a set, and shows no sign of it.
-fn format_of_file(core: &MemberState, file: &BackupFile) -> Option<Arc<Format>> {
-    let config = core.config();
+fn format_of_file(config: &GroupConfig, file: &BackupFile) -> Option<Arc<Format>> {
     let named = file.format.as_ref()?;
     match config.formats.find(file.machine) {
         Some(own) if own.only_adds_sets_to(named) => {
@@ -201,14 +228,18 @@ pub(crate) async fn restore(
     progress: impl Fn(usize, usize),
 ) -> Result<(), BackupError> {
     let file = BackupFile::read(reader, core.config().consensus().transfer_limit()).await?;
-    let format = core.config().check_format(file.machine, format_of_file(core, &file), || None)?;
+    let named = format_of_file(core.config(), &file);
+    let format = core.config().check_format(file.machine, named, || None)?;
+
     let node = core.tasks().until_cancelled(node_with(core, Consistency::Strong)).await;
     let node = node.ok_or(BackupError::GroupTerminated)??;
     let log = core.formats().log().ok_or(BackupError::Offline)?;
+
     let member = core.clone();
     let prepared =
         core.tasks().blocking("groups.restore", move || convert(&member, file, format, &log));
     let (backup, time) = prepared.await.ok_or(BackupError::GroupTerminated)??;
+
     let restored =
         core.tasks().until_cancelled(replicate(core, &node, &backup, time, progress)).await;
     restored.ok_or(BackupError::GroupTerminated)?
@@ -224,6 +255,7 @@ async fn replicate(
     if !core.origin().is_new() {
         return Err(BackupError::NotNew);
     }
+
     if backup.has_hashed_keys()
         && let Err(peer) =
             features::enable(core, node, Feature::HashedKeys, SilentMembers::HoldBack).await
@@ -233,46 +265,54 @@ async fn replicate(
         return Err(BackupError::State(format!("{advice}; upgrade or start {}", peer.fmt_short())));
     }
     if backup.has_services() {
-        core.formats().use_services().map_err(|it| BackupError::State(it.to_string()))?;
+        core.formats().use_services().map_err(|error| BackupError::State(error.to_string()))?;
     }
+
     continue_from(core, time).await.map_err(|error| match error {
         OperateError::Unsuitable(..) => {
             BackupError::State(format!("the backup's time was reset, and {error}"))
         }
         _ => BackupError::Offline,
     })?;
-    let applied = async {
-        let mut last = Index::zero();
-        let mut sent = 0;
-        for part in backup.parts() {
-            sent += part.len();
-            match log_backup_part(core, node, part).await {
-                Ok(index) => last = index,
-                Err(error) => {
-                    tracing::info!(group = %core.config().id.fmt_short(), %error, "a restore is interrupted");
-                    return None;
-                }
-            }
-            progress(sent.min(backup.size()), backup.size());
-        }
-        core.applied_watch()
-            .subscribe()
-            .wait_for(|applied| applied.end().index() >= last)
-            .await
-            .ok()
-            .map(drop)
-    };
+
+    let applied = log_parts(core, node, backup, &progress);
     let mut seen = core.leader_status().subscribe();
     let term = node.current_view().term;
     tokio::select! {
         _ = timeout(core.limit() + transmission_limit(backup.size()), applied) => {}
         _ = seen.wait_for(|seen| !seen.online || seen.term > term) => {}
     }
+
     match core.origin() {
         origin if origin.restored == Some(backup.digest()) => Ok(()),
         origin if origin.is_new() => Err(BackupError::Interrupted),
         _ => Err(BackupError::NotNew),
     }
+}
+
+/// Has the leader log a backup, and waits until it is applied here. Returns early if that fails.
+async fn log_parts(
+    core: &MemberState,
+    node: &RaftNode,
+    backup: &StartState,
+    progress: impl Fn(usize, usize),
+) {
+    let mut last = Index::zero();
+    let mut sent = 0;
+    for part in backup.parts() {
+        sent += part.len();
+        match log_backup_part(core, node, part).await {
+            Ok(index) => last = index,
+            Err(error) => {
+                tracing::info!(group = %core.config().id.fmt_short(), %error, "a restore is interrupted");
+                return;
+            }
+        }
+        progress(sent.min(backup.size()), backup.size());
+    }
+
+    let mut applied = core.applied_watch().subscribe();
+    let _ = applied.wait_for(|applied| applied.end().index() >= last).await;
 }
 
 /// Returns the Raft node once it has a state: if `Strong`, with all commands acknowledged so far.
@@ -285,10 +325,12 @@ async fn node_with(
             let barrier = catch_up_with_log(core).await?;
             return core.node().filter(|node| barrier.covers(core, node.applied().cursor.index()));
         }
+
         let applied = || core.node().filter(|node| node.applied().entry.is_some());
         core.leader_status().subscribe().wait_for(|_| applied().is_some()).await.ok()?;
         applied()
     };
+
     let found = timeout(core.config().consensus().query_timeout, found);
     found.await.ok().flatten().ok_or(BackupError::Offline)
 }

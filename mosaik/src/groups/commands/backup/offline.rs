@@ -64,19 +64,21 @@ pub struct StoredGroup {
 impl StorageCheck {
     /// Reads and verifies all files of a data directory, or of a folder with a log. It blocks.
     pub fn run(directory: &Path) -> Result<Self, StorageError> {
-        let path = Some(directory.join(FOLDER)).filter(|it| it.is_dir());
-        let path = path.unwrap_or_else(|| directory.to_owned());
+        let nested = directory.join(FOLDER);
+        let path = if nested.is_dir() { nested } else { directory.to_owned() };
         let folder = StoreFolder::new(Disk::Real, &path);
         let SalvagedStore { head, mut defects, members, lost_groups, set_aside } =
             SalvagedStore::read(&folder)?;
+
         let mut groups = Vec::new();
         for member in members {
-            let snapshot = member.snapshot(&folder).map(|bytes| bytes.map(|it| it.len()));
+            let snapshot = member.snapshot(&folder).map(|bytes| bytes.map(|bytes| bytes.len()));
             let problem = match &snapshot {
                 Err(_) => Some("its snapshot is lost"),
                 _ if member.has_gap => Some("later entries are lost"),
                 _ => member.is_refused.then_some("it was rolled back"),
             };
+
             groups.push(StoredGroup {
                 id: member.group,
                 name: member.name.clone(),
@@ -93,6 +95,7 @@ impl StorageCheck {
                 folder: folder.clone(),
             });
         }
+
         let defects = defects.into_iter().map(|defect| match defect {
             StorageError::Damaged { path, reason } => format!("{}: {reason}", path.display()),
             other => other.to_string(),
@@ -117,6 +120,7 @@ impl StoredGroup {
         let snapshot = snapshot.map_err(|_| BackupError::Damaged("the snapshot is lost"))?;
         let member = &self.member.member;
         member.last_index().ok_or(BackupError::Damaged("the beginning of its log is lost"))?;
+
         let body = BackupFile::encode_log(snapshot.as_deref(), &raft::stored_items(member));
         let format = crate::groups::storage::read_format(&self.folder, member.id, member.machine);
         Ok(BackupFile { machine: member.machine, format, content: BackupContent::Log, body }

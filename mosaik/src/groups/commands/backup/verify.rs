@@ -25,11 +25,13 @@ pub(crate) async fn verify_state(
     if !notify_leader(core, &WorkerNotice::Compare { incarnation }) {
         return Err(BackupError::Offline);
     }
-    let differs = |it: &ResultsState| {
-        it.confirmation.differs_at().is_some() || it.confirmation.replacements() != replacements
+
+    let differs = |state: &ResultsState| {
+        state.confirmation.differs_at().is_some()
+            || state.confirmation.replacements() != replacements
     };
     let mut states = core.results().subscribe();
-    let decided = states.wait_for(|it| differs(it) || it.confirmation.matched() >= index);
+    let decided = states.wait_for(|state| differs(state) || state.confirmation.matched() >= index);
     match timeout(VERIFY_TIMEOUT, decided).await {
         Ok(Ok(state)) if !differs(&state) => Ok(()),
         _ => Err(BackupError::State(
