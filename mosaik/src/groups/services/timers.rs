@@ -62,6 +62,7 @@ pub(crate) fn run_on_leader<S: Schedule>(
     let mut seen = core.leader_status().subscribe();
     let local = core.local();
     let leads = move |seen: &LeaderStatus| seen.online && seen.leader == Some(local);
+
     core.tasks().spawn(task, async move {
         while seen.wait_for(leads).await.is_ok() {
             let mut schedule = new_schedule();
@@ -76,6 +77,7 @@ pub(crate) fn run_on_leader<S: Schedule>(
                     }
                 }
             };
+
             tokio::select! {
                 () = async { drop(seen.wait_for(|seen| !leads(seen)).await) } => {}
                 _ = run => {}
@@ -101,6 +103,7 @@ pub(super) async fn log_timer(
         return Err(NOT_YET_PAUSE);
     }
     let (node, log) = core.node().zip(core.formats().log()).ok_or(RETRY_PAUSE)?;
+
     let mut agreed = bytes::BytesMut::new();
     match &log.binding.down {
         Some(down) => {
@@ -108,10 +111,13 @@ pub(super) async fn log_timer(
         }
         None => agreed.extend_from_slice(command),
     }
+
     let now_us = core.now_us().max(period.map_or(0, |period| period.start_us));
     let payload = LogPayload::timer(now_us, &agreed, log.generation, period);
     node.propose(payload).await.or(Err(RETRY_PAUSE))?.committed().await.or(Err(RETRY_PAUSE))?;
-    let is_applied = core.formats().log().is_some_and(|it| it.generation == log.generation);
+
+    let is_applied =
+        core.formats().log().is_some_and(|current| current.generation == log.generation);
     is_applied.then_some(now_us).ok_or(RETRY_PAUSE)
 }
 
@@ -183,6 +189,7 @@ impl<M: StateMachine> StateDeadline for TypedDeadline<M> {
             let mut copy = Arc::unwrap_or_clone(state);
             let due = at(&copy)?;
             let started = Instant::now();
+
             for runs in 1..=TRIAL_RUNS {
                 copy.apply(command.clone(), &ctx);
                 ctx.advance();
@@ -263,16 +270,19 @@ impl TimerSchedule {
         let timer = &self.timers[position];
         let now_us = self.core.now_us();
         let name = timer.name;
-        if let Some((until, _)) = self.paused.get(name).filter(|(until, _)| *until > Instant::now())
+        if let Some((until, _)) = self.paused.get(name)
+            && *until > Instant::now()
         {
             return Some(*until - Instant::now());
         }
+
         let started = Instant::now();
-        if let Some(pause) =
-            self.panics.get(name).map(|it| it.remaining(started)).filter(|it| !it.is_zero())
+        if let Some(pause) = self.panics.get(name).map(|throttle| throttle.remaining(started))
+            && !pause.is_zero()
         {
             return Some(pause);
         }
+
         let deadline = self.deadline(timer, now_us);
         self.core.service::<TimerDeadlines>().set(name, &deadline, now_us);
         let due_us = match deadline {
@@ -299,7 +309,8 @@ impl TimerSchedule {
         if self.core.counts().timer_panics() > panics {
             self.panics.entry(name).or_default().on_panic(started.elapsed(), Instant::now());
         }
-        let runs_left = self.runs_left.remove(name).and_then(|it| it.checked_sub(1));
+
+        let runs_left = self.runs_left.remove(name).and_then(|runs| runs.checked_sub(1));
         if period.is_some() {
             self.periods.insert(name, due_us);
         } else if let Ok(Some(next_us)) = self.deadline(timer, now_us)
@@ -307,18 +318,27 @@ impl TimerSchedule {
         {
             let runs_left = match runs_left {
                 Some(runs) => runs,
-                None => match self.slow_down(name, "leaves its deadline due") {
-                    TRIAL_AT => match self.trial(position).await {
-                        Some(runs) => runs,
-                        None => return Some(TRIAL_AT),
-                    },
-                    pause => return Some(pause),
+                None => match self.runs_until_moved(position).await {
+                    Ok(runs) => runs,
+                    Err(pause) => return Some(pause),
                 },
             };
             self.runs_left.insert(name, runs_left);
         }
+
         self.paused.remove(name);
         Some(Duration::ZERO)
+    }
+
+    /// Slows down a timer that has left its deadline due. Returns the runs after which that moves, if a
+    /// trial shows them, and otherwise the pause.
+    async fn runs_until_moved(&mut self, position: usize) -> Result<u32, Duration> {
+        let name = self.timers[position].name;
+        let pause = self.slow_down(name, "leaves its deadline due");
+        if pause != TRIAL_AT {
+            return Err(pause);
+        }
+        self.trial(position).await.ok_or(pause)
     }
 
     /// Runs a timer on a copy of the state until its deadline moves, and returns the number of runs. A
@@ -330,11 +350,13 @@ impl TimerSchedule {
         let core = &self.core;
         let applied = core.applied();
         let binding = core.formats().log()?.binding;
+
         let mut ctx = ApplyContext::new(core.config().id, *core.discovery().me().network_id());
         ctx.set_format(binding.agreed.version(), binding.up.is_none());
         ctx.begin(applied, applied.term(), TRIAL_RUNS, core.now_us());
         ctx.set_ahead(core.clock().ahead_us());
         ctx.set_timer();
+
         let count_runs = deadline.trial(ctx);
         core.tasks().blocking("groups.timer-trial", move || guarded(count_runs).ok()?).await?
     }
@@ -349,6 +371,7 @@ impl TimerSchedule {
             let name = &self.core.config().title.name;
             tracing::warn!(%group, timer, "{name} has a timer that {cause}, and now runs it once a second; make the method move its deadline");
         }
+
         *until = Instant::now() + pause;
         pause
     }
@@ -361,6 +384,7 @@ impl Schedule for TimerSchedule {
         if std::mem::replace(&mut self.restored, restored) != restored {
             self.periods.clear();
         }
+
         let mut next = None;
         for position in 0..self.timers.len() {
             let due =

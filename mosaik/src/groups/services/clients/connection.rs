@@ -182,7 +182,8 @@ impl ClientConnection {
         let deltas = core.discovery().group_members(config.id);
         let members = functions.handler_pool(name, deltas, config.validators.clone(), config.zone);
         let [greetings, calls] =
-            [GREETING, CALLS].map(|it| members.caller(function_id(&config.id, it)));
+            [GREETING, CALLS].map(|function| members.caller(function_id(&config.id, function)));
+
         Self {
             core,
             members,
@@ -220,6 +221,7 @@ impl ClientConnection {
         let proof_of = |context, key: AccessKey| {
             Some(KeyProof::new(context, &key.or(self.key?), &self.core.local(), &peer))
         };
+
         let keyring = &self.core.config().keyring;
         let (proof, newer_proof) = keyring.prove(|key| proof_of(CLIENT_PROOF, key));
         let known = self.format();
@@ -227,13 +229,15 @@ impl ClientConnection {
             proof,
             newer_proof: newer_proof.flatten(),
             level: Some(FeatureLevel::CURRENT),
-            format: known.as_ref().map(|it| it.agreed),
+            format: known.as_ref().map(|format| format.agreed),
         };
+
         let MemberGreeting::Admitted(proof, status) =
             exchange(&self.greetings, peer, &greeting, GREETING_TIMEOUT).await?
         else {
             return Err(ClientError::Refused);
         };
+
         let is_proved = |key| {
             proof
                 .zip(proof_of(MEMBER_PROOF, key))
@@ -242,15 +246,20 @@ impl ClientConnection {
         if self.key.is_some() && keyring.verify(peer, is_proved).is_none() {
             return Err(ClientError::Unproved);
         }
+
         let mut status = status.ok_or(ClientError::Offline)?;
         let config = self.core.config();
         if config.quorum != Quorum::Elastic && !status.is_strict {
             return Err(ClientError::NotStrict);
         }
-        let format = status.format.take().map_or(known, |bytes| {
-            Format::decode(&bytes).map(|agreed| Arc::new(ClientFormat::new(config, &agreed)))
-        });
-        let format = format.ok_or_else(malformed)?;
+
+        let format = match status.format.take() {
+            Some(bytes) => {
+                let agreed = Format::decode(&bytes).ok_or_else(malformed)?;
+                Arc::new(ClientFormat::new(config, &agreed))
+            }
+            None => known.ok_or_else(malformed)?,
+        };
         self.state.lock().format = Some(format.clone());
         self.health.on_accepted(format.misfit.as_deref());
         Ok(MemberContact { peer, status, format, greeted_at: Instant::now() })
@@ -267,6 +276,7 @@ impl ClientConnection {
         let mut greetings = FuturesUnordered::new();
         let mut error = None;
         let mut named = None;
+
         loop {
             let next = named.take().filter(|leader| !skipped.contains(leader));
             let patience = match next.or_else(|| self.members.choose(&skipped)) {
@@ -277,6 +287,7 @@ impl ClientConnection {
                 }
                 None => None,
             };
+
             // Once a member has responded, the silent ones may be dead, and the next search knows more.
             let last =
                 if error.is_some() { consensus.heartbeat_interval * 2 } else { GREETING_TIMEOUT };
@@ -284,9 +295,9 @@ impl ClientConnection {
                 Ok(Some(Ok(contact))) if fits(&contact) => return Ok(contact),
                 Ok(Some(Ok(contact))) => {
                     named = Some(contact.status.leader);
-                    error = error
-                        .filter(|it| *it == ClientError::Refused)
-                        .or(Some(ClientError::Offline));
+                    if error != Some(ClientError::Refused) {
+                        error = Some(ClientError::Offline);
+                    }
                 }
                 Ok(Some(Err(ClientError::Unreachable(_)))) if error.is_some() => {}
                 Ok(Some(Err(failure))) => error = Some(failure),
@@ -386,20 +397,24 @@ impl ClientConnection {
         let mut backoff =
             Backoff::new(RETRY_PAUSE, self.core.config().consensus().heartbeat_interval);
         let mut limits = Backoff::new(limit, Duration::MAX);
+
         // The members that cannot answer, and the reason of the last.
         let mut unable = Vec::new();
         let mut reason = None;
         // The members that have lacked the function once, as one that stops or starts does.
         let mut suspects = BTreeSet::new();
+
         loop {
-            let known = self.state.lock().source.clone().filter(|it| !unable.contains(&it.peer));
+            let known =
+                self.state.lock().source.clone().filter(|source| !unable.contains(&source.peer));
             let is_fresh = known.is_none();
             let source = match known {
                 Some(source) => Ok(source),
-                None => Box::pin(self.search(unable.clone(), |it| it.status.can_read))
+                None => Box::pin(self.search(unable.clone(), |member| member.status.can_read))
                     .await
                     .map(Arc::new),
             };
+
             let error = match source {
                 Ok(source) => {
                     self.state.lock().source = Some(source.clone());
@@ -408,9 +423,11 @@ impl ClientConnection {
                         result = attempt(source.clone(), limits.peek()) => result,
                         () = self.members.lost(source.peer) => Err(ClientError::NoMembers),
                     };
+
                     if started.elapsed() >= limits.peek() {
                         limits.pause();
                     }
+
                     match result {
                         Ok(answer) => {
                             self.health.on_success();
@@ -438,7 +455,7 @@ impl ClientConnection {
                             continue;
                         }
                         Err(error) => {
-                            self.state.lock().source.take_if(|it| Arc::ptr_eq(it, &source));
+                            self.state.lock().source.take_if(|known| Arc::ptr_eq(known, &source));
                             error
                         }
                     }
@@ -448,6 +465,7 @@ impl ClientConnection {
                 }
                 Err(error) => error,
             };
+
             self.health.on_failure(&error);
             unable.clear();
             suspects.clear();
@@ -457,17 +475,23 @@ impl ClientConnection {
 
     /// Greets the source again, since its rollout may have ended. A failure shows at the next read.
     pub(super) async fn refresh_source(&self, known: &MemberContact) {
-        let replace = |contact: MemberContact, since: Instant| {
-            let mut state = self.state.lock();
-            let source =
-                state.source.as_mut().filter(|it| it.peer == known.peer && it.greeted_at == since);
-            source.map(|source| *source = Arc::new(contact)).is_some()
-        };
         let now = Instant::now();
-        if replace(MemberContact { greeted_at: now, ..known.clone() }, known.greeted_at)
+        if self.replace_source(MemberContact { greeted_at: now, ..known.clone() }, known.greeted_at)
             && let Ok(contact) = self.greet(known.peer).await
         {
-            replace(contact, now);
+            self.replace_source(contact, now);
+        }
+    }
+
+    /// Replaces the source if it is the same member, as of the greeting at `since`. Returns true if it was.
+    fn replace_source(&self, contact: MemberContact, since: Instant) -> bool {
+        let mut state = self.state.lock();
+        match &mut state.source {
+            Some(source) if source.peer == contact.peer && source.greeted_at == since => {
+                *source = Arc::new(contact);
+                true
+            }
+            _ => false,
         }
     }
 }

@@ -17,12 +17,21 @@ use super::{
 };
 use crate::{
     groups::{
-        MemberState, StateMachine,
-        commands::reads::{ReadBarrier, catch_up},
+        Index, MemberState, StateMachine,
+        commands::{
+            reads::{ReadBarrier, catch_up},
+            request_error::GroupRequestError,
+        },
         member::typed::TypedMember,
+        replica::format::FormatBinding,
     },
-    schema::{self, evolution::Fidelity, sealed},
+    schema::{
+        self, DecodeError, EncodeError,
+        evolution::{ConvertError, Fidelity},
+        sealed,
+    },
     system::tasks::guarded,
+    util::fmt::shown,
 };
 
 /// The size of the results, and the time, beyond which a shared response is cut short. The client sends the other
@@ -30,29 +39,75 @@ use crate::{
 const RESULT_BYTES: usize = 1024 * 1024;
 const EVALUATION_TIME: Duration = Duration::from_millis(10);
 
-type Evaluate = dyn Fn(&Bytes) -> ReadResult + Send + Sync;
+/// The reason why a member responds to no read of a batch.
+#[derive(Debug, thiserror::Error)]
+enum BatchError {
+    #[error("the member has not caught up with its leader in time")]
+    Behind,
+    #[error("the member has no log")]
+    NoLog,
+    #[error("the queries could not begin in time")]
+    Busy,
+    #[error("the member has switched, become unconfirmed or replaced its state meanwhile")]
+    StateChanged,
+    #[error("the member has stopped")]
+    Stopped,
+}
+
+/// The reason why one read has no result.
+#[derive(Debug, thiserror::Error)]
+enum EvaluateError {
+    #[error("the query cannot be decoded: {0}")]
+    Decode(#[from] DecodeError),
+    #[error("the result cannot be encoded: {0}")]
+    Encode(#[from] EncodeError),
+    #[error("the read or its result cannot be converted: {0}")]
+    Convert(#[from] ConvertError),
+    #[error("the collection refuses the read")]
+    Refused,
+    #[error("the member serves no queries")]
+    NotServed,
+}
+
+type Evaluate = dyn Fn(&Bytes) -> Result<(Index, Bytes), EvaluateError> + Send + Sync;
+
+struct QueryEvaluator {
+    types: ReadTypes,
+    evaluate: Box<Evaluate>,
+}
 
 /// Runs the queries of clients whose types equal the member's.
 #[derive(Default)]
-pub(super) struct EncodedQueries(OnceLock<(ReadTypes, Box<Evaluate>)>);
+pub(super) struct EncodedQueries {
+    /// Unset for a collection.
+    evaluator: OnceLock<QueryEvaluator>,
+}
 
 impl EncodedQueries {
     pub(super) fn serve<M: StateMachine>(member: &Arc<TypedMember<M>>) {
         let weak = Arc::downgrade(member);
         let zone = member.core().config().zone;
-        let evaluate = move |encoded: &Bytes| {
-            let query = sealed::within(zone, || schema::decode(encoded)).ok()?;
-            let result = weak.upgrade()?.timed_query(kind_of(encoded), query);
-            Some((
-                result.state_position(),
-                sealed::within(zone, || schema::encode_sent(&*result)).ok()?,
-            ))
-        };
-        member
-            .core()
-            .service::<Self>()
-            .0
-            .get_or_init(|| (ReadTypes::of_queries::<M>(), Box::new(evaluate)));
+        let evaluate: Box<Evaluate> = Box::new(move |encoded: &Bytes| {
+            let query: M::Query = sealed::within(zone, || schema::decode(encoded))?;
+            let member = weak.upgrade().ok_or(EvaluateError::NotServed)?;
+            let result = member.timed_query(kind_of(encoded), query);
+            let reply = sealed::within(zone, || schema::encode_sent(&*result))?;
+            Ok((result.state_position(), reply))
+        });
+
+        let queries = member.core().service::<Self>();
+        queries
+            .evaluator
+            .get_or_init(|| QueryEvaluator { types: ReadTypes::of_queries::<M>(), evaluate });
+    }
+
+    fn types(&self) -> Option<ReadTypes> {
+        self.evaluator.get().map(|evaluator| evaluator.types)
+    }
+
+    fn evaluate(&self, query: &Bytes) -> Result<(Index, Bytes), EvaluateError> {
+        let evaluator = self.evaluator.get().ok_or(EvaluateError::NotServed)?;
+        (evaluator.evaluate)(query)
     }
 }
 
@@ -63,42 +118,66 @@ fn kind_of(query: &Bytes) -> u64 {
 
 /// Returns the types in which this member takes encoded reads. An unconfirmed member takes none.
 pub(super) fn read_types(core: &MemberState) -> Option<ReadTypes> {
-    let binding = core.formats().log().filter(|_| core.results().is_confirmed())?.binding;
+    let binding = core.formats().log()?.binding;
+    if !core.results().is_confirmed() || binding.is_partial {
+        return None;
+    }
+
     match core.collection() {
-        _ if binding.is_partial => None,
         Some(_) => Some(ReadTypes::Collection(binding.agreed.id())),
-        None => core.service::<EncodedQueries>().0.get().map(|(types, _)| *types),
+        None => core.service::<EncodedQueries>().types(),
     }
 }
 
-/// Returns `None` while the member's state is not current. `scans` limits the reads that may be slow.
+/// Fails while the member's state is not current. `scans` limits the reads that may be slow.
 pub(super) async fn evaluate(
     core: &Arc<MemberState>,
     scans: &Arc<Semaphore>,
+    batch: ReadBatch,
+) -> Result<ClientResponse, GroupRequestError> {
+    evaluate_batch(core, scans, batch).await.map_err(|error| {
+        tracing::debug!(group = %core.config().id.fmt_short(), %error, "a client's reads are not served");
+        GroupRequestError::NOT_CURRENT
+    })
+}
+
+async fn evaluate_batch(
+    core: &Arc<MemberState>,
+    scans: &Arc<Semaphore>,
     ReadBatch { types, floor, reads }: ReadBatch,
-) -> Option<ClientResponse> {
-    let barrier = match floor.and_then(|it| ReadBarrier::reached(core, it.incarnation, it.index)) {
+) -> Result<ClientResponse, BatchError> {
+    let reached =
+        floor.and_then(|floor| ReadBarrier::reached(core, floor.incarnation, floor.index));
+    let barrier = match reached {
         Some(barrier) => barrier,
-        // The other half of the time is for another member.
-        None => {
-            timeout(core.config().consensus().query_timeout / 2, catch_up(core)).await.ok()??
-        }
+        None => catch_up_in_time(core).await?,
     };
 
     let Some(content) = core.collection() else {
         return evaluate_queries(core, barrier, types, reads).await;
     };
-    let is_converted = core.formats().log()?.binding.up.is_some();
+    let is_converted = core.formats().log().ok_or(BatchError::NoLog)?.binding.up.is_some();
     if !is_converted && reads.iter().all(|read| content.is_lookup(read)) {
         return evaluate_now(core, barrier, types, &reads);
     }
 
-    let (member, permit) = (core.clone(), scans.clone().acquire_owned().await.ok()?);
+    let member = core.clone();
+    let permit = scans.clone().acquire_owned().await.or(Err(BatchError::Stopped))?;
     let scan = move || {
         let _permit = permit;
         evaluate_now(&member, barrier, types, &reads)
     };
-    core.tasks().blocking("groups.read", scan).await?
+    core.tasks().blocking("groups.read", scan).await.ok_or(BatchError::Stopped)?
+}
+
+async fn catch_up_in_time(core: &Arc<MemberState>) -> Result<ReadBarrier, BatchError> {
+    // The other half of the time is for another member.
+    let limit = core.config().consensus().query_timeout / 2;
+    match timeout(limit, catch_up(core)).await {
+        Ok(Some(barrier)) => Ok(barrier),
+        Ok(None) => Err(BatchError::Stopped),
+        Err(_) => Err(BatchError::Behind),
+    }
 }
 
 async fn evaluate_queries(
@@ -106,7 +185,7 @@ async fn evaluate_queries(
     barrier: ReadBarrier,
     types: ReadTypes,
     mut queries: Vec<Bytes>,
-) -> Option<ClientResponse> {
+) -> Result<ClientResponse, BatchError> {
     let thread = choose_thread(core, queries.iter().map(kind_of));
     if thread == QueryThread::Task {
         return evaluate_now(core, barrier, types, &queries);
@@ -119,10 +198,11 @@ async fn evaluate_queries(
     {
         queries.truncate(slow);
     }
+
     let member = core.clone();
     let limit = core.config().consensus().query_timeout;
-    run_blocking(core, thread, limit, move || evaluate_now(&member, barrier, types, &queries))
-        .await?
+    let run = move || evaluate_now(&member, barrier, types, &queries);
+    run_blocking(core, thread, limit, run).await.ok_or(BatchError::Busy)?
 }
 
 fn evaluate_now(
@@ -130,29 +210,18 @@ fn evaluate_now(
     barrier: ReadBarrier,
     types: ReadTypes,
     reads: &[Bytes],
-) -> Option<ClientResponse> {
+) -> Result<ClientResponse, BatchError> {
     if read_types(core) != Some(types) {
-        return Some(ClientResponse::Stale);
+        return Ok(ClientResponse::Stale);
     }
-    let (incarnation, binding) = (core.node()?.incarnation(), core.formats().log()?.binding);
-    let evaluate = |read: &Bytes| {
-        let Some(content) = core.collection() else {
-            let (_, evaluate) = core.service::<EncodedQueries>().0.get()?;
-            return evaluate(read);
-        };
-        let up = binding.up.as_ref().map(|up| up.commands([read], Fidelity::Lossless));
-        let own = up.map_or(Some(read.clone()), |own| own.ok()?.pop())?;
-        let (index, reply) = content.evaluate(core, &own)?;
-        let Some(down) = &binding.down else { return Some((index, reply)) };
-        Some((index, Bytes::copy_from_slice(down.reply(&[read], &reply).ok()?.as_bytes())))
-    };
-    let (started, mut bytes, mut results) = (Instant::now(), 0, Vec::new());
+    let incarnation = core.node().ok_or(BatchError::NoLog)?.incarnation();
+    let binding = core.formats().log().ok_or(BatchError::NoLog)?.binding;
+
+    let started = Instant::now();
+    let mut bytes = 0;
+    let mut results = Vec::new();
     for read in reads {
-        let result = guarded(|| evaluate(read)).unwrap_or_else(|panic| {
-            let group = core.config().id.fmt_short();
-            tracing::warn!(%group, panic, "a client's read has panicked");
-            None
-        });
+        let result = result_of(core, &binding, read);
         bytes += result.as_ref().map_or(0, |(_, reply)| reply.len());
         // The other reads would wait for the transfer of a large result.
         if bytes > RESULT_BYTES && reads.len() > 1 {
@@ -163,9 +232,53 @@ fn evaluate_now(
             break;
         }
     }
+
     // The member may have switched, become unconfirmed or replaced its state meanwhile.
     let oldest = results.iter().flatten().map(|(index, _)| *index).min();
     let is_valid =
-        read_types(core) == Some(types) && oldest.is_none_or(|it| barrier.covers(core, it));
-    is_valid.then_some(ClientResponse::Reads(incarnation, results))
+        read_types(core) == Some(types) && oldest.is_none_or(|index| barrier.covers(core, index));
+    if !is_valid {
+        return Err(BatchError::StateChanged);
+    }
+    Ok(ClientResponse::Reads(incarnation, results))
+}
+
+/// Returns the result of a read as it is sent, and logs the cause if there is none.
+fn result_of(core: &MemberState, binding: &FormatBinding, read: &Bytes) -> ReadResult {
+    match guarded(|| evaluate_read(core, binding, read)) {
+        Ok(Ok(result)) => Some(result),
+        Ok(Err(error)) => {
+            let group = core.config().id.fmt_short();
+            tracing::debug!(%group, error = %shown(error.to_string()), "a client's read has failed");
+            None
+        }
+        Err(panic) => {
+            let group = core.config().id.fmt_short();
+            tracing::warn!(%group, panic, "a client's read has panicked");
+            None
+        }
+    }
+}
+
+/// Returns the index of the state, and the result in the agreed format. It runs the user's code.
+fn evaluate_read(
+    core: &MemberState,
+    binding: &FormatBinding,
+    read: &Bytes,
+) -> Result<(Index, Bytes), EvaluateError> {
+    let Some(content) = core.collection() else {
+        return core.service::<EncodedQueries>().evaluate(read);
+    };
+
+    let own = match &binding.up {
+        Some(up) => up.commands([read], Fidelity::Lossless)?.pop().ok_or(EvaluateError::Refused)?,
+        None => read.clone(),
+    };
+    let (index, reply) = content.evaluate(core, &own).ok_or(EvaluateError::Refused)?;
+
+    let agreed = match &binding.down {
+        Some(down) => Bytes::copy_from_slice(down.reply(&[read], &reply)?.as_bytes()),
+        None => reply,
+    };
+    Ok((index, agreed))
 }

@@ -11,6 +11,8 @@ use crate::groups::{
     },
 };
 
+const SAME_VERSION: &str = "run the same version here";
+
 #[derive(Debug)]
 pub(super) struct ClientFormat {
     pub(super) agreed: FormatId,
@@ -24,21 +26,34 @@ pub(super) struct ClientFormat {
 
 impl ClientFormat {
     pub(super) fn new(config: &GroupConfig, agreed: &Arc<Format>) -> Self {
-        let declared = &config.formats;
-        let own = &config.formats.own;
-        let translations = translations(declared, agreed);
-        let refusal = translations.as_ref().err().map(|difference| match own.version() {
-            version if version > agreed.version() => (
-                CallOutcome::NotYet(format!("version {version}").into()),
-                format!("has not migrated from version {} to this client's version {version} yet; {difference}", agreed.version()),
-            ),
-            _ => {
-                let misfit = format!("works in {agreed}; {difference}");
-                (CallOutcome::Outdated(format!("it {misfit}").into()), misfit)
+        match translations(&config.formats, agreed) {
+            Ok(translations) => {
+                Self { agreed: agreed.id(), translations, refusal: None, misfit: None }
             }
-        });
-        let (refusal, misfit) = refusal.unzip();
-        Self { agreed: agreed.id(), translations: translations.ok().flatten(), refusal, misfit }
+            Err(difference) => Self::refusing(&config.formats.own, agreed, &difference),
+        }
+    }
+
+    /// Creates the format of a client whose types have no way to the agreed ones.
+    fn refusing(own: &Format, agreed: &Format, difference: &str) -> Self {
+        let version = own.version();
+        let (refusal, misfit) = if version > agreed.version() {
+            let misfit = format!(
+                "has not migrated from version {} to this client's version {version} yet; {difference}",
+                agreed.version()
+            );
+            (CallOutcome::NotYet(format!("version {version}").into()), misfit)
+        } else {
+            let misfit = format!("works in {agreed}; {difference}");
+            (CallOutcome::Outdated(format!("it {misfit}").into()), misfit)
+        };
+
+        Self {
+            agreed: agreed.id(),
+            translations: None,
+            refusal: Some(refusal),
+            misfit: Some(misfit),
+        }
     }
 
     pub(super) fn down(&self) -> Option<Translation> {
@@ -51,7 +66,7 @@ impl ClientFormat {
 
     /// Returns true if a call may be refused without being sent, which a switch would change.
     pub(super) fn may_refuse(&self) -> bool {
-        self.refusal.is_some() || self.down().is_some_and(|it| it.first_limit().is_some())
+        self.refusal.is_some() || self.down().is_some_and(|down| down.first_limit().is_some())
     }
 }
 
@@ -60,26 +75,37 @@ fn translations(
     declared: &DeclaredFormats,
     agreed: &Arc<Format>,
 ) -> Result<Option<(Translation, Translation)>, String> {
-    let advice = || "run the same version here".to_owned();
     let mut own = Format::clone(&declared.own);
     if !DeclaredFormats::shares_commands(&own, agreed) {
         if !(own.is_of_machine() && agreed.is_of_machine() && declared.bind(agreed).is_ok()) {
-            return Err(advice());
+            return Err(SAME_VERSION.to_owned());
         }
         // A migration that changes only the state does not concern a client.
         own.parts[0].layouts[2] = agreed.parts[0].layouts[2].clone();
     }
-    let describe = |refusal, ours, theirs| match refusal {
-        FormatRefusal::Unreadable(RoleIncompatibility(role, it))
-            if own.version() > agreed.version() =>
-        {
-            format!("in the {role}, {} is {} {ours} and {} {theirs}", it.path, it.reader, it.writer)
-        }
-        refusal => refusal.describe(ours, theirs).unwrap_or_else(advice),
-    };
+
+    let is_newer = own.version() > agreed.version();
     let up = declared.translation(&own, agreed);
-    let up = up.map_err(|it| describe(it, "here", "in the group"))?;
+    let up = up.map_err(|refusal| describe(refusal, is_newer, "here", "in the group"))?;
     let down = declared.translation(agreed, &own);
-    let down = down.map_err(|it| describe(it, "in the group", "here"))?;
+    let down = down.map_err(|refusal| describe(refusal, is_newer, "in the group", "here"))?;
     Ok(down.zip(up))
+}
+
+/// `is_newer` is true if the client's version is above the agreed one.
+fn describe(
+    refusal: FormatRefusal,
+    is_newer: bool,
+    ours: &'static str,
+    theirs: &'static str,
+) -> String {
+    match refusal {
+        FormatRefusal::Unreadable(RoleIncompatibility(role, cause)) if is_newer => {
+            format!(
+                "in the {role}, {} is {} {ours} and {} {theirs}",
+                cause.path, cause.reader, cause.writer
+            )
+        }
+        refusal => refusal.describe(ours, theirs).unwrap_or_else(|| SAME_VERSION.to_owned()),
+    }
 }

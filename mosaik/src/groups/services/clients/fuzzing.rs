@@ -38,6 +38,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let proof = Some(KeyProof::new(CLIENT_PROOF, &GroupKey::from_secret("key"), &peer, &peer));
     let incarnation = IncarnationId::new(7, [7; 16]);
     let id = format.id();
+
     let status = ServingStatus {
         leader: peer,
         term: Term(7),
@@ -48,6 +49,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         format: Some(format.encode()),
         read_types: Some(ReadTypes::Collection(id)),
     };
+
     let requests = [
         ClientRequest::Reads(ReadBatch {
             types: ReadTypes::Collection(id),
@@ -69,15 +71,18 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         },
         ClientRequest::Read { format: id, command: Bytes::from_static(&[0, 7]) },
     ];
+
     let applied = ApplyOutcomeKind::Executed(MachineResponse::Applied(Reply::new(&[7; 30])));
     let outcome = (ApplyOutcome::new(SessionId(7), 1, Index(7), applied), Some(id));
     let done =
         OutboxOperation::Done { name: "mailer".into(), holder: 7, offset: Default::default() };
+
     let from = EntryPosition { incarnation, index: 7 };
     let tail_requests = [
         TailRequest::Snapshot { hash: [7; 32], offset: 7 },
         TailRequest::Entries { from, is_current: true },
     ];
+
     let formats = [format.encode(), format.encode()];
     let payloads = vec![(Term(7), LogPayload(Bytes::from_static(&[7; 40])))];
     let page = LogPage { payloads, next: 8, is_last: true };
@@ -91,6 +96,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         }),
         TailResponse::Entries { page, leader: peer, term: Term(7) },
     ];
+
     vec![
         messages(
             "groups/tail-request",

@@ -42,7 +42,12 @@ type ReadWaiter = oneshot::Sender<Result<ReadResult, ClientError>>;
 type ReadResponse = oneshot::Receiver<Result<ReadResult, ClientError>>;
 /// Each read that waits for the batch holds a clone.
 type BatchShare = Arc<()>;
-type WaitingBatch = (ReadTarget, Vec<(Bytes, ReadWaiter)>, BatchShare);
+
+struct WaitingBatch {
+    target: ReadTarget,
+    reads: Vec<(Bytes, ReadWaiter)>,
+    share: BatchShare,
+}
 
 pub(super) struct ReadGatherer {
     /// A task exists for each batch.
@@ -91,7 +96,7 @@ pub(super) async fn read(
     may_be_slow: bool,
 ) -> Result<ReadResult, ClientError> {
     // A shared request would be missing from a trace that is sampled.
-    let is_traced = TraceContext::current().is_some_and(|it| it.is_sampled());
+    let is_traced = TraceContext::current().is_some_and(|trace| trace.is_sampled());
     let alone = || async {
         Ok(Box::pin(send(connection, target, vec![read.clone()])).await?.pop().flatten())
     };
@@ -126,18 +131,19 @@ fn enqueue(
     if read.len() > MAX_GATHERED_BYTES || waiting.is_empty() && under_way.is_empty() {
         return None;
     }
+
     let (waiter, response) = oneshot::channel();
-    let share = match waiting
-        .iter_mut()
-        .rfind(|(known, reads, _)| *known == target && reads.len() < MAX_READS)
-    {
-        Some((_, reads, share)) => {
-            reads.push((read.clone(), waiter));
-            share.clone()
+    let open =
+        waiting.iter_mut().rfind(|batch| batch.target == target && batch.reads.len() < MAX_READS);
+    let share = match open {
+        Some(batch) => {
+            batch.reads.push((read.clone(), waiter));
+            batch.share.clone()
         }
         None => {
             let share = BatchShare::default();
-            waiting.push_back((target, vec![(read.clone(), waiter)], share.clone()));
+            let reads = vec![(read.clone(), waiter)];
+            waiting.push_back(WaitingBatch { target, reads, share: share.clone() });
             drop(waiting);
             connection.core.tasks().spawn("groups.reads", send_oldest(connection.clone()));
             share
@@ -151,8 +157,9 @@ async fn send_oldest(connection: Arc<ClientConnection>) {
     let _ = timeout(PATIENCE, under_way.wait()).await;
     // The callers that a response has just woken may add their next reads.
     yield_now().await;
-    let Some((target, batch, _)) = waiting.lock().pop_front() else { return };
-    let (reads, mut waiters): (Vec<Bytes>, Vec<ReadWaiter>) = batch.into_iter().unzip();
+
+    let Some(WaitingBatch { target, reads, .. }) = waiting.lock().pop_front() else { return };
+    let (reads, mut waiters): (Vec<Bytes>, Vec<ReadWaiter>) = reads.into_iter().unzip();
     // Outlasts the waking of the callers. Otherwise the first would send its next read alone, and all others
     // would wait for that.
     let _waking = (waiters.len() > 1).then(|| under_way.token());
@@ -167,13 +174,20 @@ async fn send_oldest(connection: Arc<ClientConnection>) {
         () = abandoned => return,
         response = send(&connection, target, reads) => response,
     };
+
     match response {
         Ok(results) => {
-            waiters.into_iter().zip(results).for_each(|(it, result)| _ = it.send(Ok(result)))
+            for (waiter, result) in waiters.into_iter().zip(results) {
+                _ = waiter.send(Ok(result));
+            }
         }
         // One read may be the cause, so each is sent alone.
         Err(ClientError::Unanswerable(_) | ClientError::Request(_)) => {}
-        Err(error) => waiters.into_iter().for_each(|it| _ = it.send(Err(error.clone()))),
+        Err(error) => {
+            for waiter in waiters {
+                _ = waiter.send(Err(error.clone()));
+            }
+        }
     }
     yield_now().await;
 }
@@ -186,13 +200,15 @@ async fn send(
     let gatherer = &connection.reads;
     let _under_way = gatherer.under_way.token();
     let floor = *gatherer.floor.lock();
-    let request =
-        ClientRequest::Reads(ReadBatch { types, floor: floor.filter(|_| is_weak), reads });
+    let batch = ReadBatch { types, floor: if is_weak { floor } else { None }, reads };
+    let request = ClientRequest::Reads(batch);
+
     let ClientResponse::Reads(incarnation, results) =
         connection.request(member, &request, limit).await?
     else {
         return Err(ClientError::Offline);
     };
+
     if let Some(index) = results.iter().flatten().map(|(index, _)| *index).max() {
         gatherer.raise_floor(ReadFloor { incarnation, index }, |current| current == floor);
     }

@@ -77,7 +77,7 @@ impl ClientHealth {
     pub(crate) fn outage(&self) -> Option<String> {
         let state = self.state.lock();
         let holds_node = state.waiting.is_some()
-            && self.readiness.as_ref().is_some_and(|it| !it.readiness().was_ready());
+            && self.readiness.as_ref().is_some_and(|guard| !guard.readiness().was_ready());
         let lasts = !holds_node && state.outage.is_some_and(|(_, is_logged)| is_logged);
         let (failed_at, reason) = state.failure.as_ref()?;
         (lasts && failed_at.elapsed() < 2 * SILENCE).then(|| reason.clone())
@@ -90,9 +90,11 @@ impl ClientHealth {
 
     pub(super) fn on_accepted(&self, misfit: Option<&str>) {
         let config = self.core.config();
-        let misfit = misfit.map(|it| format!("{} {it}", config.title.name));
+        let misfit = misfit.map(|cause| format!("{} {cause}", config.title.name));
         self.update(|state| {
-            if let Some(misfit) = misfit.as_ref().filter(|_| misfit != state.misfit) {
+            if misfit != state.misfit
+                && let Some(misfit) = &misfit
+            {
                 tracing::warn!(group = %config.id.fmt_short(), "this client cannot call its group: {misfit}");
             }
             state.misfit = misfit;
@@ -104,6 +106,7 @@ impl ClientHealth {
         if self.state.lock().outage.is_none() {
             return;
         }
+
         self.update(|state| {
             state.refusal = None;
             state.refused_at = None;
@@ -118,11 +121,13 @@ impl ClientHealth {
         let config = self.core.config();
         let reason = format!("{} {error}", config.title.name);
         self.meter.failures.count(error.label());
+
         self.update(|state| {
             let (since, is_logged) = state.outage.get_or_insert((Instant::now(), false));
             if since.elapsed() >= SILENCE && !std::mem::replace(is_logged, true) {
                 tracing::warn!(group = %config.id.fmt_short(), "this client is offline: {reason}");
             }
+
             state.refused_at =
                 error.is_refusal().then(|| state.refused_at.unwrap_or_else(Instant::now));
             if state.refused_at.is_some_and(|at| at.elapsed() >= SILENCE) {
@@ -131,8 +136,11 @@ impl ClientHealth {
                 // Only a member that admits the client says so.
                 state.refusal = None;
             }
+
             state.failure = Some((Instant::now(), reason.clone()));
-            state.waiting = state.waiting.take().and(Some(reason));
+            if state.waiting.is_some() {
+                state.waiting = Some(reason);
+            }
         });
     }
 
@@ -140,6 +148,7 @@ impl ClientHealth {
         let mut state = self.state.lock();
         let was_refused = state.refusal.is_some() || state.misfit.is_some();
         change(&mut state);
+
         let ClientHealthState { waiting, refusal, misfit, outage, .. } = &*state;
         self.meter
             .is_online
@@ -148,10 +157,12 @@ impl ClientHealth {
             // An idle sender must find out when the refusal ends.
             self.core.queue().wake();
         }
+
         let Some(readiness) = &self.readiness else { return };
         // A member must be ready, or the rollout would never reach the migration.
         let is_member = || self.core.discovery().me().groups().contains(&self.core.config().id);
-        match refusal.clone().or(misfit.clone().filter(|_| !is_member())) {
+        let misfit = if misfit.is_some() && !is_member() { misfit.clone() } else { None };
+        match refusal.clone().or(misfit) {
             None => readiness.set_until_ready(waiting.clone()),
             reason => readiness.set(reason),
         }

@@ -32,12 +32,14 @@ pub(crate) async fn wait_for_news(core: &MemberState, has_news: impl Fn() -> boo
         }
         true
     };
+
     timeout(WAIT, is_online).await.unwrap_or(true).then_some(())
 }
 
 /// Waits a while until the member has all acknowledged commands. Returns `None` if it has not.
 pub(crate) async fn wait_until_current(core: &Arc<MemberState>) -> Option<()> {
-    timeout(WAIT, catch_up(core)).await.ok()?.map(drop)
+    let caught_up = timeout(WAIT, catch_up(core)).await;
+    matches!(caught_up, Ok(Some(_))).then_some(())
 }
 
 type Poll<Req, Res> = dyn Fn(Req) -> BoxFuture<'static, Result<Res, ReadError>> + Send + Sync;

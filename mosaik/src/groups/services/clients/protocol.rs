@@ -123,7 +123,7 @@ impl ReadTypes {
     pub(crate) fn of_queries<M: StateMachine>() -> Self {
         Self::Queries(
             [checked_schema_of::<M::Query>(), checked_schema_of::<M::QueryResult>()]
-                .map(|it| it.layout_id()),
+                .map(|schema| schema.layout_id()),
         )
     }
 }

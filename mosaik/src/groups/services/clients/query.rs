@@ -16,6 +16,7 @@ use super::{
     query_times::{QueryThread, QueryTimes, choose_thread, run_blocking},
 };
 use crate::groups::{
+    GroupConfig,
     commands::reads::catch_up,
     member::{committed::QueryResultAt, typed::TypedMember},
     replica::machine::StateMachine,
@@ -23,6 +24,23 @@ use crate::groups::{
 
 /// The delay before a strong query is retried after the member's state was reset.
 const AGAIN: Duration = Duration::from_millis(10);
+
+/// The step of a strong query that has not ended within `query_timeout`.
+#[derive(Debug, thiserror::Error)]
+enum QueryTimeout {
+    #[error("the member has not caught up with its leader")]
+    CatchUp,
+    #[error("the leader has not responded to this unconfirmed member")]
+    Relay,
+    #[error("the query could not begin")]
+    Start,
+}
+
+impl QueryTimeout {
+    fn log(&self, config: &GroupConfig) {
+        tracing::debug!(group = %config.id.fmt_short(), error = %self, "a strong query has timed out");
+    }
+}
 
 impl<M: StateMachine> TypedMember<M> {
     pub(crate) fn has_ended(&self) -> bool {
@@ -70,33 +88,43 @@ pub(crate) async fn strong<M: StateMachine>(
     let core = shared.core();
     let limit = core.config().consensus().query_timeout;
     let started = Instant::now();
-    let time_left = || limit.checked_sub(started.elapsed());
+    let time_left = |step: QueryTimeout| limit.checked_sub(started.elapsed()).ok_or(step);
 
     let attempts = async {
         loop {
-            let caught_up = timeout(time_left()?, catch_up(core)).await.ok()??;
+            let caught_up = timeout(time_left(QueryTimeout::CatchUp)?, catch_up(core)).await;
+            let Ok(Some(caught_up)) = caught_up else { return Err(QueryTimeout::CatchUp) };
+
             let is_confirmed = core.results().is_confirmed();
             if !is_confirmed {
                 let relayed = Box::pin(call_leader(core, MEMBER_QUERIES, query.clone(), limit));
-                match timeout(time_left()?, relayed).await.ok()? {
-                    Ok((result, index)) => return Some(QueryResultAt::new(result, index)),
-                    Err(RelayError::Unavailable) => continue,
-                    Err(RelayError::Unanswerable) => {}
+                match timeout(time_left(QueryTimeout::Relay)?, relayed).await {
+                    Ok(Ok((result, index))) => return Ok(QueryResultAt::new(result, index)),
+                    Ok(Err(RelayError::Unavailable)) => continue,
+                    Ok(Err(RelayError::Unanswerable)) => {}
+                    Err(_) => return Err(QueryTimeout::Relay),
                 }
             }
 
             // A query may panic on a state that lacks its caller's writes.
             if caught_up.covers(core, shared.published().index()) {
-                let result = shared.query_without_blocking(query.clone(), time_left()?).await?;
+                let result = shared
+                    .query_without_blocking(query.clone(), time_left(QueryTimeout::Start)?)
+                    .await
+                    .ok_or(QueryTimeout::Start)?;
                 if caught_up.covers(core, result.state_position())
                     && core.results().is_confirmed() == is_confirmed
                 {
-                    return Some(result);
+                    return Ok(result);
                 }
             }
+
             // The member's state was reset or became unconfirmed meanwhile.
             sleep(AGAIN).await;
         }
     };
-    core.tasks().until_cancelled(attempts).await.flatten()
+
+    let result: Result<QueryResultAt<M>, QueryTimeout> =
+        core.tasks().until_cancelled(attempts).await?;
+    result.inspect_err(|step| step.log(core.config())).ok()
 }

@@ -30,6 +30,7 @@ pub(crate) async fn read_collection(
     if command.len() > MAX_COMMAND_BYTES {
         return Err(refused(RequestRefusal::TooLarge));
     }
+
     let limit = connection.core.config().consensus().query_timeout;
     let attempt = |member: Arc<MemberContact>, limit| {
         try_read_collection(connection, member, &command, options, limit)
@@ -67,8 +68,11 @@ async fn read_gathered(
             .tasks()
             .spawn("groups.greeting", async move { owned.refresh_source(&known).await });
     }
+
     let (version, response) = result.unzip();
-    options.weak.inspect(|seen| *seen.lock() = version);
+    if let Some(seen) = options.weak {
+        *seen.lock() = version;
+    }
     Ok(response)
 }
 
@@ -83,6 +87,7 @@ pub(crate) async fn read_query<Req: Sent + Clone, Res: Sent>(
     let zone = connection.core.config().zone;
     let encoded = sealed::within(zone, || schema::encode_sent(query));
     let encoded = &encoded.map_err(ReadError::Encoding)?;
+
     let attempt = |member: Arc<MemberContact>, limit| async move {
         member.check_version()?;
         let options = ReadOptions { weak, may_be_slow: false };
@@ -111,12 +116,13 @@ async fn try_read_collection(
     if let Some(refusal) = &format.refusal {
         return Ok(Err(refusal.clone()));
     }
-    let agreed = format.down().map(|down| down.commands([command], Fidelity::Lossless));
-    let agreed = match agreed {
+
+    let agreed = match format.down().map(|down| down.commands([command], Fidelity::Lossless)) {
         Some(Ok(commands)) => commands.concat().into(),
         Some(Err(error)) => return Ok(Err(CallOutcome::NotYet(error.needs()))),
         None => command.clone(),
     };
+
     let types = ReadTypes::Collection(format.agreed);
     let response = match read_gathered(connection, &member, types, &agreed, options, limit).await? {
         Some(response) => Ok(ClientResponse::Read(Some(response))),
@@ -133,6 +139,7 @@ async fn try_read_collection(
         }
         Err(error) => return Err(error),
     };
+
     Ok(match format.up().map(|up| up.reply(&[command], &response)) {
         Some(Ok(own)) => Ok(Bytes::copy_from_slice(own.as_bytes())),
         Some(Err(error)) => Err(CallOutcome::Outdated(error.to_string().into())),

@@ -46,9 +46,11 @@ pub(crate) async fn call_leader<Req: Sent, Res: Sent>(
     let seen = core.leader_status().subscribe();
     let leader = seen.borrow().leader.filter(|leader| *leader != core.local());
     let Some(leader) = leader else { return Err(unavailable().await) };
+
     let id = function_id(&core.config().id, name);
     let caller = core.results().relay.caller(core.config(), core.discovery(), id);
     let call = Box::pin(caller.call(leader, request, limit));
+
     let error = match select(call, pin!(leader_changed(seen, leader))).await {
         Either::Left((Ok(response), _)) => return Ok(response),
         Either::Left((Err(error), _)) => ClientError::from(error),
@@ -73,7 +75,7 @@ async fn relay_error(
         ClientError::NotServed if name != CALLS => match core.node() {
             Some(node) => {
                 node.read_index().await.is_some()
-                    && node.current_view().leader.is_some_and(|it| it.is_of(&leader))
+                    && node.current_view().leader.is_some_and(|member| member.is_of(&leader))
             }
             None => false,
         },
@@ -89,7 +91,10 @@ async fn unavailable() -> RelayError {
 
 /// Serves [`ClientRequest::Probe`].
 pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientResponse> {
-    let node = core.node().filter(|_| !core.is_observer())?;
+    if core.is_observer() {
+        return None;
+    }
+    let node = core.node()?;
     let mut seen = core.leader_status().subscribe();
     let leader = node.current_view().leader?;
     core.bond_with(&leader).filter(|bond| bond.level().has(Feature::Forwarding))?;
@@ -137,17 +142,15 @@ pub(crate) async fn relay_responses(core: Arc<MemberState>) {
     loop {
         let first = core.queue().lowest();
         let calls = *withheld.borrow_and_update();
-        match calls
-            .filter(|(session, last)| core.queue().session() == Some(*session) && first <= *last)
-        {
-            Some((session, last)) => {
+        match calls {
+            Some((session, last)) if core.queue().session() == Some(session) && first <= last => {
                 Box::pin(complete(&core, session, first, last)).await;
                 if core.queue().lowest() == first {
                     sleep(RETRY_PAUSE).await;
                 }
             }
             // `core` holds the sender.
-            None => _ = withheld.changed().await,
+            _ => _ = withheld.changed().await,
         }
     }
 }
@@ -161,8 +164,15 @@ async fn complete(core: &MemberState, session: SessionId, first: u64, last: u64)
         first,
         last,
     };
+
     let outcomes = if core.results().is_exact() {
-        recall(core, core.local(), request).await?
+        match recall(core, core.local(), request).await {
+            Ok(outcomes) => outcomes,
+            Err(error) => {
+                tracing::debug!(%error, "this node's responses cannot be recalled");
+                return None;
+            }
+        }
     } else {
         match exchange(core, &ClientRequest::Recall(request), core.limit()).await {
             Ok(ClientResponse::Recalled(outcomes)) => outcomes,
@@ -172,23 +182,39 @@ async fn complete(core: &MemberState, session: SessionId, first: u64, last: u64)
             }
         }
     };
+
     node.inspect(move |applier: &ReplicaApplier| applier.complete(outcomes)).await
 }
 
-/// Returns the kept outcomes of a peer's calls; `None` unless they are the acknowledged ones.
+/// Returns the kept outcomes of a peer's calls. Fails unless they are the acknowledged ones.
 pub(super) async fn recall(
     core: &MemberState,
     owner: PeerId,
     request: RecallRequest,
-) -> Option<Vec<ApplyOutcome>> {
+) -> Result<Vec<ApplyOutcome>, GroupRequestError> {
     let RecallRequest { incarnation, index, session, first, last } = request;
-    let node = core.node().filter(|node| node.incarnation() == incarnation)?;
+    let node = core.node().filter(|node| node.incarnation() == incarnation);
+    let node = node.ok_or(GroupRequestError::NOT_SERVING)?;
+
     let mut applied = node.applied_watch();
     let reached = applied.wait_for(|applied| applied.cursor.index() >= index);
-    tokio::time::timeout(core.limit(), reached).await.ok()?.ok()?;
-    let mut outcomes =
-        node.inspect(move |applier: &ReplicaApplier| applier.recall(session, owner)).await??;
+    match tokio::time::timeout(core.limit(), reached).await {
+        Ok(Ok(_)) => {}
+        Ok(Err(_)) => return Err(GroupRequestError::STOPPED),
+        Err(_) => return Err(GroupRequestError::NOT_CURRENT),
+    }
+
+    let mut outcomes = node
+        .inspect(move |applier: &ReplicaApplier| applier.recall(session, owner))
+        .await
+        .ok_or(GroupRequestError::STOPPED)?
+        .ok_or(GroupRequestError::Unavailable(
+            "this member has no exact responses of that session",
+        ))?;
+
     // Responses that are no longer kept share one outcome, which may lie beyond `last`.
-    outcomes.retain(|it| first <= it.sequence && (it.sequence <= last || it.index.is_zero()));
-    Some(outcomes)
+    outcomes.retain(|outcome| {
+        first <= outcome.sequence && (outcome.sequence <= last || outcome.index.is_zero())
+    });
+    Ok(outcomes)
 }

@@ -12,7 +12,7 @@ pub(super) async fn find(connection: &ClientConnection) -> Result<MemberContact,
     let mut follower = None;
     let leads = |contact: &MemberContact| follower.insert(contact.clone()).leads();
     let found = connection.search(Vec::new(), leads).await;
-    let Some(follower) = follower.filter(|_| matches!(found, Err(ClientError::Offline))) else {
+    let (Err(ClientError::Offline), Some(follower)) = (&found, follower) else {
         return found;
     };
 
@@ -56,24 +56,26 @@ async fn wait_for_successor(
 
 async fn wait_for_detour(connection: &ClientConnection, current: &MemberContact) -> MemberContact {
     let interval = connection.core.config().consensus().heartbeat_interval;
-    let search = || async {
-        loop {
-            sleep(interval).await;
-            if let Some(other) =
-                find(connection).await.ok().filter(|found| found.peer != current.peer)
-            {
-                return other;
-            }
-        }
-    };
 
     // A member that responds to a greeting only waits for a slow commit.
     loop {
         tokio::select! {
             biased;
             Ok(_) = connection.greet(current.peer) => {}
-            other = search() => return other,
+            other = search_other(connection, current) => return other,
         }
         sleep(interval).await;
+    }
+}
+
+/// Searches once per heartbeat interval, until the way leads through another member than `current`.
+async fn search_other(connection: &ClientConnection, current: &MemberContact) -> MemberContact {
+    loop {
+        sleep(connection.core.config().consensus().heartbeat_interval).await;
+        if let Ok(other) = find(connection).await
+            && other.peer != current.peer
+        {
+            return other;
+        }
     }
 }

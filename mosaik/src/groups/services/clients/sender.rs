@@ -77,6 +77,7 @@ pub(crate) fn start(
     let connection = Arc::new(ClientConnection::new(core.clone(), functions, key, health));
     // A new leader must still have the responses to all calls that are under way.
     core.queue().update(|calls, _| calls.set_window(MAX_RESPONSES));
+
     let sender = ClientSender {
         connection: connection.clone(),
         leader: None,
@@ -87,6 +88,7 @@ pub(crate) fn start(
         formats: Vec::new(),
         in_doubt_below: 0,
     };
+
     let end = ClientEndGuard(core.clone());
     core.tasks().spawn("groups.client", async move {
         tokio::join!(sender.run(), expire_calls(&end.0, Index::zero));
@@ -129,6 +131,7 @@ impl ClientSender {
         let queue = connection.core.queue();
         let consensus = core.config().consensus();
         let mut backoff = Backoff::new(RETRY_PAUSE, consensus.heartbeat_interval / 2);
+
         loop {
             while queue.is_empty() && self.leader.is_some() {
                 tokio::select! {
@@ -138,15 +141,19 @@ impl ClientSender {
                     () = sleep(consensus.heartbeat_interval * 2), if connection.health.is_refused() => break,
                 }
             }
+
             let members_changed = connection.members.changed();
             let error = self.step().await.err();
-            error.iter().for_each(|error| connection.health.on_failure(error));
+            if let Some(error) = &error {
+                connection.health.on_failure(error);
+            }
             let is_online = error.is_none();
             core.set_client_online(is_online);
             if is_online {
                 backoff.reset();
                 continue;
             }
+
             self.leader = None;
             let is_idle = queue.is_empty();
             let pause = if is_idle { consensus.lease() } else { backoff.pause() };
@@ -167,6 +174,7 @@ impl ClientSender {
         if self.session.is_some_and(|(opened_in, _)| opened_in != incarnation) {
             self.end_session();
         }
+
         // Calls in doubt are sent again in their own format, which yields their outcomes or nothing.
         match &leader.format.refusal {
             _ if queue.is_empty() => {
@@ -179,19 +187,9 @@ impl ClientSender {
                 return Ok(());
             }
             Some(_) => queue.rewind(),
-            None => {
-                let generation = leader.status.generation;
-                let down = leader.format.down();
-                queue.update(|calls, _| {
-                    calls.set_format(generation, down);
-                    calls.protect_fields_of(leader.format.up());
-                });
-                if self.formats.last().is_none_or(|it| it.agreed != leader.format.agreed) {
-                    self.formats.push(leader.format.clone());
-                    self.formats.drain(..self.formats.len().saturating_sub(KEPT_FORMATS));
-                }
-            }
+            None => self.use_format_of(&leader),
         }
+
         match self.session {
             Some((_, nonce)) => {
                 let mut sender = SessionSender { client: self, leader, nonce, sent_below: None };
@@ -201,14 +199,30 @@ impl ClientSender {
         }
     }
 
+    /// Has the queue convert its calls to the format that the leader has named.
+    fn use_format_of(&mut self, leader: &MemberContact) {
+        let generation = leader.status.generation;
+        let down = leader.format.down();
+        self.connection.core.queue().update(|calls, _| {
+            calls.set_format(generation, down);
+            calls.protect_fields_of(leader.format.up());
+        });
+
+        if self.formats.last().is_none_or(|format| format.agreed != leader.format.agreed) {
+            self.formats.push(leader.format.clone());
+            self.formats.drain(..self.formats.len().saturating_sub(KEPT_FORMATS));
+        }
+    }
+
     async fn find_leader(&mut self) -> Result<Arc<MemberContact>, ClientError> {
         let is_fresh = self.contacted_at.is_some_and(|at| at.elapsed() < IDLE);
         let may_detour = self.searched_at.elapsed() < DETOUR;
-        let found = match self.leader.take().filter(|it| it.leads() || may_detour) {
+        let found = match self.leader.take().filter(|leader| leader.leads() || may_detour) {
             Some(leader) if is_fresh && !leader.format.may_refuse() => leader,
             Some(known) => {
-                let is_unchanged =
-                    |it: &MemberContact| it.leads() || it.status.leader == known.status.leader;
+                let is_unchanged = |contact: &MemberContact| {
+                    contact.leads() || contact.status.leader == known.status.leader
+                };
                 let greeted = tokio::select! {
                     greeted = self.connection.greet(known.peer) => greeted,
                     error = self.abandon(known.clone()) => Err(error),
@@ -220,7 +234,10 @@ impl ClientSender {
             }
             None => Arc::new(self.search().await?),
         };
-        self.contacted_at = self.contacted_at.filter(|_| is_fresh).or(Some(Instant::now()));
+
+        if !is_fresh {
+            self.contacted_at = Some(Instant::now());
+        }
         Ok(self.leader.insert(found).clone())
     }
 
@@ -255,11 +272,13 @@ impl ClientSender {
             response = request(&self.connection, leader, open, 0) => response,
             error = self.abandon(leader.clone()) => return Err(error),
         };
+
         if let Err(ClientError::Request(refusal)) = response {
             self.refuse_all(&CallOutcome::Refused { index: Index::zero(), refusal });
         }
         let response = response?;
         self.contacted_at = Some(Instant::now());
+
         match response {
             ClientResponse::Opened => {
                 self.session = Some((incarnation, nonce));
@@ -284,17 +303,21 @@ impl ClientSender {
         earlier_doubt: u64,
     ) -> Result<ControlFlow<()>, ClientError> {
         let queue = self.connection.core.queue().clone();
+
         let calls = batch.first..batch.first + batch.calls;
         // An older leader adds those of the other requests under way.
         let outcomes = select_outcomes(outcomes, &calls);
-        let final_outcome = outcomes.last().map(|(it, _)| (it.sequence, it.kind.clone()));
+        let final_outcome =
+            outcomes.last().map(|(outcome, _)| (outcome.sequence, outcome.kind.clone()));
+
         queue.update(|calls, notifications| {
             for (mut outcome, format) in outcomes {
-                let known = self.formats.iter().find(|it| Some(it.agreed) == format);
-                calls.translate_outcome(&mut outcome, || known.map(|it| it.up()));
+                let known = self.formats.iter().find(|known| Some(known.agreed) == format);
+                calls.translate_outcome(&mut outcome, || known.map(|format| format.up()));
                 calls.resolve(outcome, last, notifications);
             }
         });
+
         match final_outcome {
             Some((_, ApplyOutcomeKind::UnknownSession)) => {
                 self.in_doubt_below = earlier_doubt;
@@ -314,7 +337,8 @@ impl ClientSender {
             Some((first, ApplyOutcomeKind::Gap { expected })) if expected < first => {}
             // The group has switched, so no call of the earlier format is applied from now on.
             Some((_, ApplyOutcomeKind::Gap { expected })) if expected <= calls.end => {
-                (self.in_doubt_below, self.contacted_at) = (expected, None);
+                self.in_doubt_below = expected;
+                self.contacted_at = None;
             }
             _ if queue.lowest() >= calls.end => return Ok(ControlFlow::Continue(())),
             _ if queue.lowest() <= calls.start => return Err(ClientError::Offline),
@@ -335,13 +359,18 @@ impl ClientSender {
             true => drop(calls.lose(notifications)),
             false => calls.close(),
         });
-        (self.session, self.in_doubt_below) = (None, 0);
+        self.forget_session();
     }
 
     fn refuse_all(&mut self, outcome: &CallOutcome) {
         let queue = self.connection.core.queue();
         queue.update(|calls, notifications| calls.refuse_all(outcome, notifications));
-        (self.session, self.in_doubt_below) = (None, 0);
+        self.forget_session();
+    }
+
+    fn forget_session(&mut self) {
+        self.session = None;
+        self.in_doubt_below = 0;
     }
 }
 
@@ -377,8 +406,10 @@ impl<'a> BatchSender for SessionSender<'a> {
 
     fn send(&mut self, batch: &Batch) -> impl Future<Output = Self::Response> + Send + use<'a> {
         let earlier_doubt = self.client.in_doubt_below;
-        self.client.in_doubt_below =
-            earlier_doubt.max(*self.sent_below.insert(batch.first + batch.calls));
+        let end = batch.first + batch.calls;
+        self.sent_below = Some(end);
+        self.client.in_doubt_below = earlier_doubt.max(end);
+
         let connection = self.client.connection.clone();
         let leader = self.leader.clone();
         let run = batch.run.bytes().clone();
@@ -401,6 +432,7 @@ impl<'a> BatchSender for SessionSender<'a> {
                 .queue()
                 .update(|calls, notifications| calls.refuse(batch, refusal, notifications));
         }
+
         let response = response?;
         client.contacted_at = Some(Instant::now());
         if let ClientResponse::Outcomes(index, _) = response {
@@ -409,6 +441,7 @@ impl<'a> BatchSender for SessionSender<'a> {
                 .reads
                 .on_write(ReadFloor { incarnation: self.leader.status.incarnation, index });
         }
+
         // A later request may still be applied.
         let is_last = self.sent_below == Some(batch.first + batch.calls);
         let earlier_doubt = if is_last { earlier_doubt } else { client.in_doubt_below };

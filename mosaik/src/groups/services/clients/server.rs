@@ -20,7 +20,7 @@ use super::{
     relay::{forward, probe, recall},
 };
 use crate::{
-    discovery::PeerInfo,
+    discovery::{Discovery, PeerInfo},
     eligibility::{Require, Requirements},
     functions::{CallContext, Functions, UnlistedOptions},
     groups::{
@@ -81,34 +81,42 @@ impl ClientAccess {
     fn passes(&self, peer: &PeerInfo, has_proved: bool) -> bool {
         let Some(core) = self.core.upgrade() else { return false };
         let GroupConfig { validators, client_tickets, .. } = core.config();
-        has_proved && has_tickets(&core, peer, validators)
-            || client_tickets.admission.first().is_some_and(|it| !it.__is_dry_run())
-                && has_tickets(&core, peer, &client_tickets.admission)
+        let admission = &client_tickets.admission;
+        let takes_tickets = admission.first().is_some_and(|validator| !validator.__is_dry_run());
+
+        has_proved && has_tickets(core.discovery(), peer, validators)
+            || takes_tickets && has_tickets(core.discovery(), peer, admission)
     }
 
     /// Returns true if a client has the key and the tickets of a member.
     pub(crate) fn admits_as_member(&self, peer: &PeerId) -> bool {
         let has_proved = self.greeted.lock().get(peer) == Some(&true);
-        let Some(core) = self.core.upgrade().filter(|_| has_proved) else { return false };
+        if !has_proved {
+            return false;
+        }
+
+        let Some(core) = self.core.upgrade() else { return false };
         let peer = core.discovery().peer_info(peer);
-        peer.is_some_and(|peer| has_tickets(&core, &peer, &core.config().validators))
+        peer.is_some_and(|peer| has_tickets(core.discovery(), &peer, &core.config().validators))
     }
 
     /// Returns true if a peer may keep a subscriber's name from others; `None` while that is not known.
     pub(crate) fn may_lease(&self, peer: PeerId) -> Option<bool> {
         let core = self.core.upgrade()?;
-        let is_bonded = core.bonds().borrow().iter().any(|member| member.bond.peer() == peer);
-        Some(is_bonded || self.admits_as_member(&peer) || may_change_cursors(&core, peer).ok()?)
+        if is_bonded(&core, peer) || self.admits_as_member(&peer) {
+            return Some(true);
+        }
+        may_change_cursors(&core, peer).ok()
     }
 
     fn admits(&self, peer: &PeerInfo) -> bool {
         let has_proved = self.greeted.lock().get(peer.id()).copied();
+        if has_proved.is_some_and(|has_proved| self.passes(peer, has_proved)) {
+            return true;
+        }
+
         // A member has proved the key and its tickets for its bond.
-        let is_bonded = |core: Arc<MemberState>| {
-            core.bonds().borrow().iter().any(|it| it.bond.peer() == *peer.id())
-        };
-        has_proved.is_some_and(|has_proved| self.passes(peer, has_proved))
-            || self.core.upgrade().is_some_and(is_bonded)
+        self.core.upgrade().is_some_and(|core| is_bonded(&core, *peer.id()))
     }
 
     /// Serves a function to clients until the member ends. `serve` returns `None` while the member
@@ -122,7 +130,9 @@ impl ClientAccess {
     {
         let core = self.core.clone();
         self.serve_uncounted(name, move |request, client| {
-            core.upgrade().inspect(|core| core.counts().count_client_request());
+            if let Some(core) = core.upgrade() {
+                core.counts().count_client_request();
+            }
             serve(request, client)
         });
     }
@@ -137,15 +147,27 @@ impl ClientAccess {
     {
         let access = self.clone();
         let require: Require = Arc::new(move |peer| access.admits(peer));
+
         let access = self.clone();
         self.add(name, Some(require), REQUEST_BYTES, move |request, context: CallContext| {
             let access = access.clone();
             let client = *context.caller().id();
+
             // A reader that has just begun to tail would have to join again to answer.
-            let core = access.core.upgrade().filter(|it| !it.is_observer() || it.node().is_some());
-            let response = core.map(|_| serve(request, client));
-            // A ticket may have been revoked while the request waited.
-            async move { response.ok_or(())?.await.filter(|_| access.admits_id(&client)).ok_or(()) }
+            let can_answer = access
+                .core
+                .upgrade()
+                .is_some_and(|core| !core.is_observer() || core.node().is_some());
+            let response = can_answer.then(|| serve(request, client));
+
+            async move {
+                let Some(response) = response else { return Err(()) };
+                match response.await {
+                    // A ticket may have been revoked while the request waited.
+                    Some(response) if access.admits_id(&client) => Ok(response),
+                    _ => Err(()),
+                }
+            }
         });
     }
 
@@ -162,6 +184,7 @@ impl ClientAccess {
         Fut: Future<Output = Result<Res, ()>> + Send + 'static,
     {
         let Some(core) = self.core.upgrade() else { return };
+
         let config = core.config();
         let options = UnlistedOptions {
             id: function_id(&config.id, name),
@@ -181,17 +204,23 @@ impl ClientAccess {
             GroupRequestError::from(RequestRefusal::Malformed).report(&core, Some(client));
             return Some(MemberGreeting::Refused);
         };
+
         let proof_of = |context, key: AccessKey| {
             KeyProof::new(context, &key.or(core.config().key), &client, &core.local())
         };
         let is_proved = |key| {
-            proof.iter().chain(&newer_proof).any(|it| it.equals(&proof_of(CLIENT_PROOF, key)))
+            proof
+                .iter()
+                .chain(&newer_proof)
+                .any(|theirs| theirs.equals(&proof_of(CLIENT_PROOF, key)))
         };
-        let key = proof.and_then(|_| core.config().keyring.verify(client, is_proved));
+        let key =
+            if proof.is_some() { core.config().keyring.verify(client, is_proved) } else { None };
         let has_key = key.is_some();
         if !core.discovery().peer_info(&client).is_some_and(|peer| self.passes(&peer, has_key)) {
             return Some(MemberGreeting::Refused);
         }
+
         let mut greeted = self.greeted.lock();
         if greeted.len() >= MAX_GREETED {
             greeted.pop_first();
@@ -208,15 +237,28 @@ impl ClientAccess {
     }
 }
 
-fn has_tickets(core: &MemberState, peer: &PeerInfo, required: &[Arc<dyn TicketValidator>]) -> bool {
-    Requirements::tickets(required).authorize(peer, None, core.discovery()).is_ok()
+fn is_bonded(core: &MemberState, peer: PeerId) -> bool {
+    core.bonds().borrow().iter().any(|member| member.bond.peer() == peer)
+}
+
+fn has_tickets(
+    discovery: &Discovery,
+    peer: &PeerInfo,
+    required: &[Arc<dyn TicketValidator>],
+) -> bool {
+    Requirements::tickets(required).authorize(peer, None, discovery).is_ok()
 }
 
 fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> {
-    let (seen, log) = (*core.leader_status().borrow(), core.formats().log()?);
+    let seen = *core.leader_status().borrow();
+    if !seen.is_serving {
+        return None;
+    }
+
+    let log = core.formats().log()?;
     let agreed = &log.binding.agreed;
     Some(ServingStatus {
-        leader: seen.leader.filter(|_| seen.is_serving)?,
+        leader: seen.leader?,
         term: seen.term,
         incarnation: core.node()?.incarnation(),
         is_strict: core.config().quorum != Quorum::Elastic,
@@ -237,11 +279,13 @@ pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<Clien
     let functions = functions.clone();
     let access =
         Arc::new(ClientAccess { core: core.clone(), functions, greeted: Mutex::default() });
+
     let greeter = access.clone();
     access.add(GREETING, None, GREETING_BYTES, move |greeting: Bytes, context: CallContext| {
         let response = greeter.greet(*context.caller().id(), &greeting);
-        std::future::ready(response.and_then(|it| schema::encode(&it).ok()).ok_or(()))
+        std::future::ready(response.and_then(|greeting| schema::encode(&greeting).ok()).ok_or(()))
     });
+
     let limits = Arc::new((UncommittedLimit::new(), Arc::new(Semaphore::new(MAX_EVALUATED))));
     access.serve(CALLS, move |request: Bytes, client| {
         let core = core.upgrade();
@@ -263,6 +307,7 @@ pub(crate) fn serve_queries<M: StateMachine>(
     member: &Arc<TypedMember<M>>,
 ) {
     EncodedQueries::serve(member);
+
     let member = Arc::downgrade(member);
     let relayed = member.clone();
     access.serve_uncounted(MEMBER_QUERIES, move |query: M::Query, _| {
@@ -273,6 +318,7 @@ pub(crate) fn serve_queries<M: StateMachine>(
             Some((result.into(), index))
         }
     });
+
     access.serve(QUERIES, move |query: M::Query, _| {
         let member = member.upgrade();
         async move { Some(strong(member?, query).await?.into()) }
@@ -285,8 +331,6 @@ async fn respond(
     client: PeerId,
     request: &[u8],
 ) -> Result<ClientResponse, GroupRequestError> {
-    const NOT_CURRENT: GroupRequestError =
-        GroupRequestError::Unavailable("this member's state is not current");
     let (client, request) = match decode_message(request).or(Err(RequestRefusal::Malformed))? {
         ClientRequest::Forwarded { client: origin, request, tickets } => {
             let request = forwarded(core, client, &request)?;
@@ -295,44 +339,64 @@ async fn respond(
         }
         request => (client, request),
     };
-    let (incarnation, nonce, run) = match request {
+
+    match request {
+        ClientRequest::Open { incarnation, nonce } => {
+            log_request(core, uncommitted, client, incarnation, nonce, None).await
+        }
+        ClientRequest::Run { incarnation, nonce, run } => {
+            log_request(core, uncommitted, client, incarnation, nonce, Some(run)).await
+        }
         ClientRequest::Probe { term } => {
-            return Box::pin(probe(core, term)).await.ok_or(GroupRequestError::NO_LEADER);
+            Box::pin(probe(core, term)).await.ok_or(GroupRequestError::NO_LEADER)
         }
-        ClientRequest::Forward(request) => {
-            return Box::pin(forward(core, client, request)).await;
-        }
-        ClientRequest::Forwarded { .. } => return Err(RequestRefusal::Malformed.into()),
+        ClientRequest::Forward(request) => Box::pin(forward(core, client, request)).await,
+        ClientRequest::Forwarded { .. } => Err(RequestRefusal::Malformed.into()),
         ClientRequest::Read { format, command } => {
-            let batch = ReadBatch {
-                types: ReadTypes::Collection(format),
-                floor: None,
-                reads: vec![command],
-            };
-            return Ok(
-                match Box::pin(evaluate(core, evaluations, batch)).await.ok_or(NOT_CURRENT)? {
-                    ClientResponse::Reads(_, mut results) => ClientResponse::Read(Some(
-                        results.pop().flatten().ok_or(RequestRefusal::Unreadable)?.1,
-                    )),
-                    stale => stale,
-                },
-            );
+            Box::pin(read_alone(core, evaluations, format, command)).await
         }
         ClientRequest::Reads(batch) => {
             (1..batch.reads.len()).for_each(|_| core.counts().count_client_request());
-            return Box::pin(evaluate(core, evaluations, batch)).await.ok_or(NOT_CURRENT);
+            Box::pin(evaluate(core, evaluations, batch)).await
         }
         ClientRequest::Recall(request) => {
-            let outcomes = Box::pin(recall(core, client, request)).await;
-            return outcomes.map(ClientResponse::Recalled).ok_or(NOT_CURRENT);
+            Box::pin(recall(core, client, request)).await.map(ClientResponse::Recalled)
         }
-        ClientRequest::Open { incarnation, nonce } => (incarnation, nonce, None),
-        ClientRequest::Run { incarnation, nonce, run } => (incarnation, nonce, Some(run)),
-    };
+    }
+}
+
+/// Serves [`ClientRequest::Read`].
+async fn read_alone(
+    core: &Arc<MemberState>,
+    evaluations: &Arc<Semaphore>,
+    format: FormatId,
+    command: Bytes,
+) -> Result<ClientResponse, GroupRequestError> {
+    let batch =
+        ReadBatch { types: ReadTypes::Collection(format), floor: None, reads: vec![command] };
+    match evaluate(core, evaluations, batch).await? {
+        ClientResponse::Reads(_, mut results) => {
+            let (_, response) = results.pop().flatten().ok_or(RequestRefusal::Unreadable)?;
+            Ok(ClientResponse::Read(Some(response)))
+        }
+        stale => Ok(stale),
+    }
+}
+
+/// At the leader: logs a client's run, or without one opens its session.
+async fn log_request(
+    core: &MemberState,
+    uncommitted: &UncommittedLimit,
+    client: PeerId,
+    incarnation: IncarnationId,
+    nonce: u64,
+    run: Option<Bytes>,
+) -> Result<ClientResponse, GroupRequestError> {
     let Some(node) = leading_node(core, incarnation) else { return Ok(ClientResponse::Stale) };
     if let Err(not_yet) = core.formats().use_services() {
         return Ok(ClientResponse::NotYet(not_yet.holds));
     }
+
     let session = session_id(&client, nonce);
     let logged = match run.map(parse_run).transpose()? {
         None => {
@@ -347,11 +411,13 @@ async fn respond(
             if run.has_keys() {
                 Box::pin(prepare_for_keys(core, &node)).await?;
             }
-            let calls = run.view().map_or(0..0, |it| it.first..it.first + it.calls.count() as u64);
+            let calls =
+                run.view().map_or(0..0, |view| view.first..view.first + view.calls.count() as u64);
             let payload = accept_client_run(core, client, &run)?.payload;
             log(core, &node, uncommitted, (session, calls), payload).await
         }
     };
+
     Ok(logged.unwrap_or_else(|error| {
         error.report(core, Some(client));
         ClientResponse::Interrupted
@@ -369,6 +435,7 @@ pub(crate) async fn execute_as(
     }
     let (node, log) =
         core.node().zip(core.formats().log()).ok_or(GroupRequestError::NOT_SERVING)?;
+
     let not_yet =
         |error: ConvertError| GroupRequestError::NotYet(core.formats().not_yet(error.needs()));
     let session = session_id(&caller, u64::from_le_bytes(core.random().bytes()));
@@ -386,6 +453,7 @@ pub(crate) async fn execute_as(
             break;
         }
     }
+
     let open = Control::OpenClientSession { session, peer: caller };
     node.propose(LogPayload::control(core.now_us(), &open)).await?;
     node.propose(accept_run(core, caller, &run.finish())?.payload).await?.committed().await?;
@@ -398,7 +466,12 @@ fn forwarded(
     from: PeerId,
     request: &[u8],
 ) -> Result<ClientRequest, GroupRequestError> {
-    if !core.bonds().borrow().iter().any(|it| it.bond.peer() == from && !it.bond.is_observer()) {
+    if !core
+        .bonds()
+        .borrow()
+        .iter()
+        .any(|member| member.bond.peer() == from && !member.bond.is_observer())
+    {
         // Its bond may just have ended.
         return Err(GroupRequestError::Unavailable("the sender is no connected member"));
     }
@@ -425,6 +498,7 @@ async fn log(
     let permits = uncommitted.reserve(&payload).await?;
     let collector = core.service::<ClientOutcomes>().collect(session);
     let last = node.propose_holding(payload, permits).await?.committed().await?.index();
+
     let mut outcomes = Vec::new();
     let mut bytes = 0;
     let mut known: Option<(Arc<Format>, FormatId)> = None;
@@ -438,14 +512,16 @@ async fn log(
             true => outcome.kind = ApplyOutcomeKind::Forgotten,
             false => {}
         }
+
         let id = format.map(|format| {
             known.take_if(|(known, _)| !Arc::ptr_eq(known, &format));
             known.get_or_insert_with(|| (format.clone(), format.id())).1
         });
         outcomes.push((outcome, id));
     }
-    core.results()
-        .is_exact()
-        .then_some(ClientResponse::Outcomes(last, outcomes))
-        .ok_or(GroupRequestError::NOT_SERVING)
+
+    if !core.results().is_exact() {
+        return Err(GroupRequestError::NOT_SERVING);
+    }
+    Ok(ClientResponse::Outcomes(last, outcomes))
 }

@@ -46,6 +46,7 @@ pub(super) async fn execute(
     } else {
         SLOW_COMMIT
     };
+
     match core.execute_encoded(address.command(&operation), limit).await {
         Some(CallOutcome::Applied { reply, .. }) => reply.decode().map_err(|_| lacking()),
         Some(CallOutcome::Rejected { .. }) => Err(lacking()),
@@ -102,10 +103,17 @@ impl CursorMarks {
         let marked = *self.marked.lock();
         let mut written = self.written.subscribe();
         async move {
-            let has_ended = written.wait_for(|it| !it.as_ref().is_ok_and(|mark| *mark < marked));
+            let has_ended =
+                written.wait_for(|state| !state.as_ref().is_ok_and(|mark| *mark < marked));
             let written = timeout(limit, has_ended).await.or(Err(OutboxError::Offline))?;
             written.or(Err(OutboxError::GroupTerminated))?.clone().map(drop)
         }
+    }
+
+    /// Returns the subscription's number as the holder of its name; `None` while a claim is under way.
+    fn holder(&self) -> Option<u64> {
+        let mark @ (holder, _) = *self.marked.lock();
+        (mark != NO_HOLDER).then_some(holder)
     }
 
     pub(super) fn fail(&self, error: OutboxError) {
@@ -162,6 +170,7 @@ impl CursorTracker {
         work: WorkGuard,
     ) -> Result<Option<ItemGuard>, OutboxError> {
         self.check()?;
+
         let mut pending = self.pending.lock();
         if offset <= pending.items.back().map_or_else(|| self.position(), |(last, _)| *last) {
             match pending.get(offset) {
@@ -190,9 +199,15 @@ impl CursorTracker {
 
     fn advance(&self, pending: &mut PendingItems, work: WorkGuard) -> Result<(), OutboxError> {
         self.check()?;
-        let done = pending.items.iter().take_while(|(_, it)| *it == ItemProgress::Done).count();
+
+        let done = pending
+            .items
+            .iter()
+            .take_while(|(_, progress)| *progress == ItemProgress::Done)
+            .count();
         let Some((last, _)) = pending.items.drain(..done).next_back() else { return Ok(()) };
         self.marks.marked.lock().1 = last;
+
         match self.moved.try_send(work) {
             Ok(()) | Err(TrySendError::Full(_)) => Ok(()),
             Err(TrySendError::Closed(_)) => Err(OutboxError::GroupTerminated),
@@ -215,7 +230,10 @@ impl ItemGuard {
         if let Some(progress) = pending.get(self.offset) {
             *progress = ItemProgress::Done;
         }
-        self.work.take().map_or(Ok(()), |work| self.cursor.advance(&mut pending, work))
+        match self.work.take() {
+            Some(work) => self.cursor.advance(&mut pending, work),
+            None => Ok(()),
+        }
     }
 }
 
@@ -249,11 +267,10 @@ impl CursorWriter {
         self.core.tasks().clone().spawn("groups.cursor", async move {
             let _guards = guards;
             let Some(lease) = lease else { return self.run().await };
+
             let marks = self.marks.clone();
-            let holder =
-                || Some(*marks.marked.lock()).filter(|mark| *mark != NO_HOLDER).map(|mark| mark.0);
             let lost = async {
-                lease.hold(holder).await;
+                lease.hold(|| marks.holder()).await;
                 marks.fail(OutboxError::Displaced);
             };
             tokio::select! {
@@ -261,7 +278,8 @@ impl CursorWriter {
                 () = self.run() => {}
                 () = lost => {}
             }
-            lease.release(holder()).await;
+
+            lease.release(marks.holder()).await;
         });
     }
 
@@ -275,6 +293,7 @@ impl CursorWriter {
                 _ = self.core.shutdown().leaving() => None,
             };
             let Some(work) = work else { return };
+
             if let Err(error) = self.write().await {
                 self.marks.fail(error);
             }
@@ -289,6 +308,7 @@ impl CursorWriter {
             if mark == NO_HOLDER {
                 return Ok(());
             }
+
             let done = OutboxOperation::Done { name: self.name.clone(), holder, offset };
             match execute(&self.core, &self.address, done).await {
                 // The reader claims the name again, or has done so.
@@ -298,7 +318,11 @@ impl CursorWriter {
                 }
                 Ok(OutboxResponse::Refused) => return Err(OutboxError::Displaced),
                 Ok(_) => {
-                    self.marks.written.send_modify(|it| *it = it.clone().map(|it| it.max(mark)));
+                    self.marks.written.send_modify(|written| {
+                        if let Ok(written) = written {
+                            *written = mark.max(*written);
+                        }
+                    });
                     return Ok(());
                 }
                 Err(OutboxError::Offline) if !self.moves.is_closed() => sleep(WRITE_INTERVAL).await,

@@ -26,7 +26,11 @@ impl PublishedField {
         state: PublishedState<M>,
         &OutboxField { names, keep, get, .. }: &OutboxField<M>,
     ) -> Self {
-        Self { names, keep, with: Box::new(move |read| state.read(|it, _| read(get(it)))) }
+        Self {
+            names,
+            keep,
+            with: Box::new(move |read| state.read(|machine, _| read(get(machine)))),
+        }
     }
 
     pub(crate) fn source<T: StateMachineMessage>(self, core: &Arc<MemberState>) -> OutboxSource<T> {

@@ -49,8 +49,10 @@ pub(super) struct EndedClaim {
 impl EndedClaim {
     /// Returns the claim that a request ends if it is granted.
     pub(super) fn of<T: Clone>(request: &LeaseRequest, outbox: &Outbox<T>) -> Option<Self> {
-        let holder =
-            outbox.holder(&request.name).filter(|_| request.action == LeaseAction::Release)?;
+        if request.action != LeaseAction::Release {
+            return None;
+        }
+        let holder = outbox.holder(&request.name)?;
         Some(Self { name: request.name.clone(), holder })
     }
 
@@ -133,19 +135,19 @@ impl LeaseTable {
                 let has_ended = self.ended.get(&name).copied() == outbox.holder(&name);
                 !has_cursor || has_ended || self.earlier_end <= now
             }
-            (None, LeaseAction::Renew(holder)) => {
-                holder.is_none_or(|it| outbox.claim_status(&name, it) != ClaimStatus::Displaced)
-            }
+            (None, LeaseAction::Renew(holder)) => holder
+                .is_none_or(|number| outbox.claim_status(&name, number) != ClaimStatus::Displaced),
             _ => false,
         };
+
         if self.leases.len() > MAX_SUBSCRIBERS {
             self.leases.retain(|_, (_, end)| *end > now);
         }
         // The claim of a name beyond the limits is refused anyway.
         let fits = name.len() <= MAX_NAME_BYTES && self.leases.len() <= MAX_SUBSCRIBERS;
         if is_granted && (fits || has_cursor) {
-            self.leases
-                .insert(name, (id, if action == LeaseAction::Release { now } else { now + LEASE }));
+            let end = if action == LeaseAction::Release { now } else { now + LEASE };
+            self.leases.insert(name, (id, end));
         }
         is_granted
     }
@@ -208,6 +210,7 @@ impl SubscriberLease {
             let config = self.requests.core.config();
             tracing::warn!(group = %config.id.fmt_short(), subscriber = self.request.name, ?error, "{} keeps no leases for subscribers, so replicas displace each other; upgrade its members", config.title.name);
         }
+
         let is_held = !matches!(response, Some(Ok(false)));
         if is_held {
             self.valid_until.send_replace(sent_at + VALID_FOR);

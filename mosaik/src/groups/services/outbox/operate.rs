@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{OutboxError, OutboxItem, OutboxSource, cursor::execute, skipped};
 use crate::groups::{
-    MemberState,
+    GroupCaller, MemberState,
     replica::outbox::{
         Offset,
         command::{OutboxAddress, OutboxOperation, OutboxResponse},
@@ -66,6 +66,7 @@ pub(super) async fn cursors<S: OutboxItem>(
         wait_until_current(&core).await.ok_or(CursorError::Offline)?;
         let outbox = (source.current)();
         let done = outbox.cursor(&name).ok_or(CursorError::UnknownName)?;
+
         let address = &source.address;
         match change {
             CursorChange::MoveTo(to)
@@ -86,27 +87,25 @@ pub(super) async fn cursors<S: OutboxItem>(
             skipped::forget(&core, address, &name, outbox.skipped_by(&name)).await?;
         }
     }
+
     let outbox = (source.current)();
-    let report = |(name, lag): (&str, u64)| {
-        Some(CursorReport {
-            name: name.into(),
-            done: outbox.cursor(name)?,
-            lag,
-            skipped: outbox.skipped_by(name),
-        })
-    };
-    Ok(outbox.lags().filter_map(report).collect())
+    let reports = outbox.lags().filter_map(|(name, lag)| {
+        let done = outbox.cursor(name)?;
+        Some(CursorReport { name: name.into(), done, lag, skipped: outbox.skipped_by(name) })
+    });
+    Ok(reports.collect())
 }
 
 /// Moves a cursor as a subscriber would, with commands that every release applies.
 async fn move_to(
-    core: &MemberState,
+    core: &GroupCaller,
     address: &OutboxAddress,
     name: &str,
     offset: Offset,
 ) -> Result<(), OutboxError> {
     let execute = |operation| execute(core, address, operation);
     let claim = || execute(OutboxOperation::Claim { name: name.into() });
+
     for _ in 0..MOVE_ATTEMPTS {
         let mut claimed = claim().await?;
         // A cursor only advances, but that of a new name begins at the oldest item.
@@ -117,6 +116,7 @@ async fn move_to(
         let OutboxResponse::Claimed { holder, .. } = claimed else {
             return Err(OutboxError::NameRefused);
         };
+
         if execute(OutboxOperation::Done { name: name.into(), holder, offset }).await?
             == OutboxResponse::Done
         {

@@ -45,6 +45,7 @@ async fn check_on_current_state<S: OutboxItem>(
     if !outbox.lacks(after) || outbox.claim_status(name, *holder) != ClaimStatus::Held {
         return Some(false);
     }
+
     let cursor = outbox.cursor(name)?;
     if !is_future(core, &outbox, cursor) {
         return Some(cursor < after);

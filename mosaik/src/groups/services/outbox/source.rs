@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     groups::{
-        MemberState, StateMachineMessage, Term,
+        GroupConfig, MemberState, StateMachineMessage, Term,
         compat::Feature,
         member::meter::ServiceMeters,
         replica::{
@@ -145,12 +145,10 @@ impl Outboxes {
     }
 
     fn sample(core: &MemberState, sample: &mut Sample) {
-        let lags = core.service::<Self>().all().into_iter().flat_map(|it| it.report().lags);
-        sample.of(
-            core.config().id,
-            &telemetry::GROUP_OUTBOX_LAG,
-            lags.map(|it| it.1).max().unwrap_or(0),
-        );
+        let outboxes = core.service::<Self>().all();
+        let lags = outboxes.iter().flat_map(|outbox| outbox.report().lags);
+        let longest = lags.map(|(_, lag)| lag).max().unwrap_or(0);
+        sample.of(core.config().id, &telemetry::GROUP_OUTBOX_LAG, longest);
     }
 }
 
@@ -188,19 +186,25 @@ pub(super) type DecodedItem<T> = Result<T, String>;
 
 impl EncodedBatch {
     fn new<T: StateMachineMessage>(batch: OutboxBatch<T>) -> Self {
-        let layout = checked_schema_of::<T>().layout().and_then(|it| schema::encode(&**it).ok());
+        let layout =
+            checked_schema_of::<T>().layout().and_then(|layout| schema::encode(&**layout).ok());
         Self { layout: layout.unwrap_or_default(), batch: batch.encode() }
     }
 
     /// Returns `None` if the types are incompatible as a whole.
     pub(super) fn decode<T: StateMachineMessage>(self) -> Option<OutboxBatch<DecodedItem<T>>> {
-        let theirs = (self.layout.len() <= MAX_FORMAT_BYTES)
-            .then(|| schema::decode(&self.layout).ok())??;
+        if self.layout.len() > MAX_FORMAT_BYTES {
+            return None;
+        }
+        let theirs = schema::decode(&self.layout).ok()?;
         let conversion = checked_schema_of::<T>().layout()?.can_read(&Arc::new(theirs)).ok()?;
+
         Some(self.batch.map(|item| {
             let mut own = BytesMut::new();
-            conversion.convert(&item, Fidelity::Lossy, &mut own).map_err(|it| it.to_string())?;
-            schema::decode(&own).map_err(|it| it.to_string())
+            conversion
+                .convert(&item, Fidelity::Lossy, &mut own)
+                .map_err(|error| error.to_string())?;
+            schema::decode(&own).map_err(|error| error.to_string())
         }))
     }
 }
@@ -211,7 +215,7 @@ impl<T> OutboxBatch<T> {
         OutboxBatch {
             after,
             lost,
-            items: items.into_iter().map(|(at, it)| (at, map(it))).collect(),
+            items: items.into_iter().map(|(at, item)| (at, map(item))).collect(),
             claim,
         }
     }
@@ -250,36 +254,13 @@ impl<S: OutboxItem> OutboxSource<S> {
 
     /// Serves the outbox to clients and operators, and trims it.
     pub(crate) fn start(self, access: &Arc<ClientAccess>, keep: &[Keep]) {
-        let (Some(core), keep) = (self.core.upgrade(), keep.to_vec()) else { return };
+        let Some(core) = self.core.upgrade() else { return };
         for name in &*self.names {
-            let source = self.clone();
-            access.serve(&function_name(name), move |request, _| source.clone().serve(request));
-            let source = self.clone();
-            let clients = access.clone();
-            access.serve(&lease::function_name(name), move |request, client| {
-                let may_lease = clients.may_lease(client);
-                let lease = source.clone().lease(request);
-                // Without the ticket a client takes no lease, and goes on to the refusal of its claim.
-                async move { if may_lease? { lease.await } else { Some(true) } }
-            });
-            let source = self.clone();
-            access.serve_uncounted(&lease::release_function_name(name), move |claim, sender| {
-                std::future::ready(source.on_ended_claim(claim, sender))
-            });
-            let source = self.clone();
-            access.serve(&skipped::function_name(name), move |name, _| {
-                source.clone().skipped_by(name)
-            });
-            let source = self.clone();
-            let zone = core.config().zone;
-            access.serve(&encoded_function_name(name), move |request, _| {
-                source
-                    .clone()
-                    .serve(request)
-                    .map(move |it| sealed::within(zone, || it.map(EncodedBatch::new)))
-            });
+            self.serve_functions(name, access, core.config());
         }
         Outboxes::add(&core, Arc::new(self.clone()));
+
+        let keep = keep.to_vec();
         run_on_leader(&core.clone(), "groups.outbox", move || {
             let term = core.leader_status().borrow().term;
             self.leases.lock().begin_term(term, Instant::now());
@@ -287,13 +268,49 @@ impl<S: OutboxItem> OutboxSource<S> {
         });
     }
 
+    /// Serves the functions of the outbox under one of its names.
+    fn serve_functions(&self, name: &str, access: &Arc<ClientAccess>, config: &GroupConfig) {
+        let source = self.clone();
+        access.serve(&function_name(name), move |request, _| source.clone().serve(request));
+
+        let source = self.clone();
+        let clients = access.clone();
+        access.serve(&lease::function_name(name), move |request, client| {
+            let may_lease = clients.may_lease(client);
+            let lease = source.clone().lease(request);
+            // Without the ticket a client takes no lease, and goes on to the refusal of its claim.
+            async move { if may_lease? { lease.await } else { Some(true) } }
+        });
+
+        let source = self.clone();
+        access.serve_uncounted(&lease::release_function_name(name), move |claim, sender| {
+            std::future::ready(source.on_ended_claim(claim, sender))
+        });
+
+        let source = self.clone();
+        access.serve(&skipped::function_name(name), move |name, _| source.clone().skipped_by(name));
+
+        let source = self.clone();
+        let zone = config.zone;
+        access.serve(&encoded_function_name(name), move |request, _| {
+            source
+                .clone()
+                .serve(request)
+                .map(move |batch| sealed::within(zone, || batch.map(EncodedBatch::new)))
+        });
+    }
+
     /// Returns `None` unless a member has sent it.
     fn on_ended_claim(&self, claim: EndedClaim, sender: PeerId) -> Option<()> {
         let core = self.core.upgrade()?;
         let is_member = core.bonds().borrow().iter().any(|member| member.bond.peer() == sender);
+        if !is_member {
+            return None;
+        }
 
         let outbox = (self.current)();
-        is_member.then(|| self.leases.lock().add_ended(claim, &outbox))
+        self.leases.lock().add_ended(claim, &outbox);
+        Some(())
     }
 
     /// Passes a request to the leader's table. Returns `None` while there is no leader.
@@ -301,25 +318,23 @@ impl<S: OutboxItem> OutboxSource<S> {
         let core = self.core.upgrade()?;
         let status = *core.leader_status().borrow();
         if status.online && status.leader == Some(core.local()) {
-            let started =
-                core.service::<Outboxes>().all().into_iter().find(|it| it.name() == self.name())?;
+            let started = core
+                .service::<Outboxes>()
+                .all()
+                .into_iter()
+                .find(|outbox| outbox.name() == self.name())?;
             let ended = EndedClaim::of(&request, &(self.current)());
             let is_granted = started.apply_lease(request, status.term);
-            if let Some(claim) = ended.filter(|_| is_granted) {
+            if is_granted && let Some(claim) = ended {
                 Box::pin(claim.announce(&core, self.name())).await;
             }
             return Some(is_granted);
         }
+
         // Members admit the calls of a tailing reader only while they remember its greeting.
         core.reader().require_raft();
-        match Box::pin(call_leader(
-            &core,
-            &lease::function_name(self.name()),
-            request,
-            core.limit(),
-        ))
-        .await
-        {
+        let function = lease::function_name(self.name());
+        match Box::pin(call_leader(&core, &function, request, core.limit())).await {
             Ok(is_held) => Some(is_held),
             Err(RelayError::Unavailable) => None,
             // The leader's program keeps no such leases.
@@ -355,6 +370,7 @@ impl<S: OutboxItem> OutboxSource<S> {
                 return batch;
             }
         }
+
         for name in self.names.iter().map(|name| function_name(name)) {
             match Box::pin(call_leader(&core, &name, request.clone(), poll_limit(&core))).await {
                 Ok(batch) => return Some(batch),
@@ -362,6 +378,7 @@ impl<S: OutboxItem> OutboxSource<S> {
                 Err(RelayError::Unanswerable) => {}
             }
         }
+
         // The leader's program lacks the outbox, so it has no items yet.
         tokio::time::sleep(core.config().consensus().heartbeat_interval).await;
         let after = request.after.unwrap_or(Offset::START);
@@ -373,7 +390,9 @@ impl<S: OutboxItem> OutboxSource<S> {
         OutboxRead { after, holder }: OutboxRead,
     ) -> Option<OutboxBatch<S::Value>> {
         let core = self.core.upgrade()?;
-        let claim = |outbox: &Outbox<S>| holder.as_ref().map(|it| outbox.claim_status(&it.0, it.1));
+        let claim = |outbox: &Outbox<S>| {
+            holder.as_ref().map(|(name, number)| outbox.claim_status(name, *number))
+        };
         if let Some(after) = after {
             // The claim may be missing only because this member has not applied it yet.
             if claim(&(self.current)()) == Some(ClaimStatus::Unclaimed) {
@@ -387,24 +406,29 @@ impl<S: OutboxItem> OutboxSource<S> {
 
             let has_news = || {
                 let outbox = (self.current)();
-                outbox.end() > after || claim(&outbox).is_some_and(|it| it != ClaimStatus::Held)
+                outbox.end() > after
+                    || claim(&outbox).is_some_and(|status| status != ClaimStatus::Held)
             };
             wait_for_news(&core, has_news).await?;
         } else {
             wait_until_current(&core).await?;
         }
+
         let outbox = (self.current)();
-        let mut bytes = 0;
         let after = after.unwrap_or(outbox.end());
         #[cfg(any(test, feature = "faults"))]
         let after = match crate::test_hooks::faults::is_present(
             crate::test_hooks::faults::Fault::SkipsItems,
         ) {
-            true => {
-                outbox.after(after).nth(10).and(outbox.after(after).next()).map_or(after, |it| it.0)
-            }
+            true => outbox
+                .after(after)
+                .nth(10)
+                .and(outbox.after(after).next())
+                .map_or(after, |(offset, _)| offset),
             false => after,
         };
+
+        let mut bytes = 0;
         let fits = |(_, item): &(Offset, &S)| {
             let is_first = bytes == 0;
             bytes += 1 + item.encoded_len();
@@ -470,13 +494,15 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
 
         let ended = EndedClaim::of(&request, &outbox);
         let is_granted = leases.apply(request, &outbox, Instant::now());
-        if let Some(claim) = ended.filter(|_| is_granted) {
+        if is_granted && let Some(claim) = ended {
             leases.add_ended(claim, &outbox);
         }
         is_granted
     }
 
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {
-        self.read(OutboxRead { after, holder: None }).map(|it| it.map(OutboxBatch::encode)).boxed()
+        self.read(OutboxRead { after, holder: None })
+            .map(|batch| batch.map(OutboxBatch::encode))
+            .boxed()
     }
 }

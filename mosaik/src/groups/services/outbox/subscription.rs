@@ -153,6 +153,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         let limit = client.connection.core.limit();
         let leases =
             Arc::new(Poller::remote_within(client.clone(), &lease::function_name(name), limit));
+
         Self {
             address,
             skipped: Arc::new(Poller::remote_or_default(
@@ -227,7 +228,13 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
 
     /// Like [`Self::read`], with a result for each item. `None` if no member offers that.
     async fn read_each(&self, request: OutboxRead) -> Option<OutboxBatch<DecodedItem<T>>> {
-        let batch = self.encoded_reads.as_ref()?.poll(request).await?.ok()?;
+        let batch = match self.encoded_reads.as_ref()?.poll(request).await? {
+            Ok(batch) => batch,
+            Err(error) => {
+                tracing::debug!(?error, "no member sends the items of an outbox one by one");
+                return None;
+            }
+        };
         sealed::within(self.reads.core.config().zone, || batch.decode())
     }
 
@@ -240,6 +247,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         if *reads_each && let Some(batch) = self.read_each(request.clone()).await {
             return Ok(batch);
         }
+
         let whole = self.read(request.clone()).await;
         *reads_each = whole.is_err();
         match whole {
@@ -279,7 +287,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     }
 
     fn subscription(&self, position: Offset, named: Option<NamedSubscriber>) -> Subscription<T> {
-        let cursor = named.as_ref().map(|it| it.cursor.marks.clone());
+        let cursor = named.as_ref().map(|named| named.cursor.marks.clone());
         let reader = OutboxReader {
             outbox: self.clone(),
             position,
@@ -289,6 +297,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             undecodable: None,
             skipped: None,
         };
+
         let items = stream::unfold(Some(reader), |reader| async move {
             let mut reader = reader?;
             let next = reader.next().await;
@@ -320,7 +329,7 @@ impl NamedSubscriber {
         let (cursor, writer) =
             CursorTracker::new(outbox.reads.core.clone(), outbox.address.clone(), name.clone());
         let lease = waits.then(|| SubscriberLease::new(outbox.leases.clone(), name.clone()));
-        let valid_until = lease.as_ref().map(|it| it.valid_until.subscribe());
+        let valid_until = lease.as_ref().map(|lease| lease.valid_until.subscribe());
         Self {
             name,
             cursor,
@@ -334,11 +343,12 @@ impl NamedSubscriber {
     /// Waits until the subscriber may begin an item: while it has its lease, and its node does not drain.
     async fn admit(&mut self, core: &GroupCaller) -> Result<WorkGuard, OutboxError> {
         if let Some(valid_until) = &mut self.valid_until
-            && valid_until.wait_for(|it| *it > Instant::now()).await.is_err()
+            && valid_until.wait_for(|end| *end > Instant::now()).await.is_err()
         {
             self.cursor.check()?;
             return Err(OutboxError::GroupTerminated);
         }
+
         if let Some(work) = core.shutdown().admit() {
             return Ok(work);
         }
@@ -354,6 +364,7 @@ impl NamedSubscriber {
         if self.name.len() > MAX_NAME_BYTES {
             return Err(OutboxError::NameRefused);
         }
+
         if let Some((writer, lease)) = self.unstarted.take() {
             writer.spawn(lease, outbox.clone());
         }
@@ -363,6 +374,7 @@ impl NamedSubscriber {
         let OutboxResponse::Claimed { done, holder } = claimed.await? else {
             return Err(OutboxError::NameRefused);
         };
+
         self.cursor.begin((holder, done));
         self.holder = Some(holder);
         Ok(done)
@@ -372,6 +384,7 @@ impl NamedSubscriber {
     fn should_retry(&mut self, core: &GroupCaller) -> bool {
         let Some(offset) = self.cursor.take_dropped() else { return false };
         let retries = self.valid_until.is_some();
+
         if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             self.warned_at = Some(Instant::now());
             let config = core.config();
@@ -434,6 +447,7 @@ impl<T: StateMachineMessage> OutboxReader<T> {
                     let skipped = SkippedItems::load(&self.outbox, &named.name, self.position);
                     self.skipped = Some(Box::pin(skipped).await?);
                 }
+
                 if let Some(skipped) = &mut self.skipped
                     && let Some((offset, item)) = skipped.next(named.holder).await?
                 {
@@ -444,16 +458,19 @@ impl<T: StateMachineMessage> OutboxReader<T> {
                         guard: Some(DeliveryGuard::Skipped(guard)),
                     });
                 }
+
                 if named.should_retry(core) {
                     sleep(RETRY_PAUSE).await;
                     self.items.clear();
                     self.position = named.cursor.position();
                 }
             }
+
             let Some((offset, item)) = self.items.pop_front() else {
                 self.read_batch().await?;
                 continue;
             };
+
             let mut guard = None;
             if let Some(named) = &mut self.named {
                 let work = named.admit(core).await?;
@@ -462,6 +479,7 @@ impl<T: StateMachineMessage> OutboxReader<T> {
                     continue;
                 }
             }
+
             return match item {
                 Ok(item) => Ok(Delivery { offset, item, guard: guard.map(DeliveryGuard::InOrder) }),
                 Err(reason) => {
@@ -473,10 +491,12 @@ impl<T: StateMachineMessage> OutboxReader<T> {
     }
 
     async fn read_batch(&mut self) -> Result<(), OutboxError> {
-        let holder = self.named.as_ref().and_then(|it| Some((it.name.clone(), it.holder?)));
+        let holder =
+            self.named.as_ref().and_then(|named| Some((named.name.clone(), named.holder?)));
         let request = OutboxRead { after: Some(self.position), holder };
         let OutboxBatch { after, lost, items, claim } =
             self.outbox.read_items(request, &mut self.reads_each).await?;
+
         match (claim, &mut self.named) {
             (Some(ClaimStatus::Displaced), Some(named)) => {
                 named.cursor.marks.fail(OutboxError::Displaced);
@@ -495,6 +515,7 @@ impl<T: StateMachineMessage> OutboxReader<T> {
             }
             _ => {}
         }
+
         self.position = items.last().map_or(after, |(offset, _)| *offset);
         self.items = items.into();
         if lost > 0 { Err(OutboxError::Trimmed { lost }) } else { Ok(()) }
@@ -525,7 +546,8 @@ impl<T> Subscription<T> {
     /// # Errors
     /// [`OutboxError::Displaced`], or [`OutboxError::Offline`] after `forward_timeout`.
     pub fn flush(&self) -> impl Future<Output = Result<(), OutboxError>> + Send + 'static + use<T> {
-        let flushed = OptionFuture::from(self.cursor.as_ref().map(|it| it.flush(self.limit)));
+        let flushed =
+            OptionFuture::from(self.cursor.as_ref().map(|cursor| cursor.flush(self.limit)));
         async move { flushed.await.unwrap_or(Ok(())) }
     }
 }

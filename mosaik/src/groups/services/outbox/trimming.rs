@@ -46,6 +46,7 @@ impl OutboxRetention {
         if !self.limits.iter().any(|limit| matches!(limit, Keep::Bytes(_))) {
             return true;
         }
+
         let kept = outbox.count_until(self.measured);
         if kept > self.sizes.len() || outbox.offset_after(kept) != self.measured {
             // The state was replaced, or trimmed beyond the measured items.
@@ -53,10 +54,12 @@ impl OutboxRetention {
         }
         let dropped = self.sizes.drain(..self.sizes.len().saturating_sub(kept));
         self.bytes -= dropped.map(u64::from).sum::<u64>();
+
         for (offset, item) in outbox.after(self.measured).take(MEASURED_AT_ONCE) {
             let size = u32::try_from(item.encoded_len() as u64 + ITEM_BYTES).unwrap_or(u32::MAX);
             self.sizes.push_back(size);
-            (self.bytes, self.measured) = (self.bytes + u64::from(size), offset);
+            self.bytes += u64::from(size);
+            self.measured = offset;
         }
         self.measured >= outbox.end()
     }
@@ -67,6 +70,7 @@ impl OutboxRetention {
         let mut until = outbox.trimmed();
         let mut next_us = None;
         let with_slack = |limit: u64| limit.saturating_add(limit / SLACK);
+
         for limit in &self.limits {
             match *limit {
                 Keep::Bytes(limit) if self.bytes > with_slack(limit) => {
@@ -150,8 +154,12 @@ impl<T: OutboxItem> Schedule for Trimmer<T> {
         if until == outbox.trimmed() {
             return next_us.map(|at| Duration::from_micros(at.saturating_sub(now_us) + 1));
         }
+
         let command = self.source.address.command(&OutboxOperation::Trim { until });
-        Some(log_timer(&self.core, &command, None).await.map_or_else(|pause| pause, |_| INTERVAL))
+        match log_timer(&self.core, &command, None).await {
+            Ok(_) => Some(INTERVAL),
+            Err(pause) => Some(pause),
+        }
     }
 
     async fn changed(&mut self) {
@@ -168,7 +176,8 @@ mod tests {
     /// Pushes items of 10 bytes, at one a second, and trims as a leader does. Returns the least and the
     /// most items that were kept after the first trim.
     fn kept_range(limits: &[Keep]) -> (usize, usize) {
-        let (mut outbox, mut retention) = (Outbox::default(), OutboxRetention::new(limits));
+        let mut outbox = Outbox::default();
+        let mut retention = OutboxRetention::new(limits);
         let mut kept = Vec::new();
         for now_us in (1..=1000).map(|second| second * 1_000_000) {
             outbox.set_time(now_us);

@@ -30,7 +30,7 @@ use crate::{
     discovery::{Discovery, PeerDelta, PeerDeltas},
     functions::Functions,
     groups::{
-        FailureCause, MemberState, Operation,
+        FailureCause, GroupCaller, MemberState, Operation,
         member::{meter::Meter, served_readers::MAX_READERS},
         types::ids::IncarnationId,
         worker::{self, WorkerParts},
@@ -71,14 +71,15 @@ pub(crate) async fn serve(
 ) -> Result<(), FailureCause> {
     let core = parts.core.clone();
     let leave = parts.leave.clone();
-    let mut members = AnnouncedMembers::new(core.clone());
+    let mut members = AnnouncedMembers::new(core.caller());
     let mut shown = None;
     let mut end = TailEnd::Requested;
+
     while !leave.is_cancelled() && !core.is_leaving() {
         if is_observer {
             tokio::select! {
                 biased;
-                never = withdraw(&mut members, end, &mut shown) => match never {},
+                never = withdraw(&core, &mut members, end, &mut shown) => match never {},
                 served = Box::pin(worker::serve(&mut parts)) => served?,
             }
         } else {
@@ -86,6 +87,7 @@ pub(crate) async fn serve(
             let _ = core.discovery().remove_group(core.config().id);
             let meter = Arc::new(Meter { core: core.clone(), traffic: Arc::default() });
             parts.telemetry.add(meter.clone());
+
             let must_join = async {
                 tokio::select! {
                     () = leave.cancelled() => {}
@@ -100,6 +102,7 @@ pub(crate) async fn serve(
                 shown,
             );
             (end, shown) = Box::pin(tail.run(must_join)).await?;
+
             if !leave.is_cancelled() {
                 core.formats().set_log(None);
                 worker::announce(&core);
@@ -113,22 +116,24 @@ pub(crate) async fn serve(
 /// Ends an observer's membership once the group has enough members without it. Sets `shown` to the
 /// incarnation of its state.
 async fn withdraw(
+    core: &MemberState,
     members: &mut AnnouncedMembers,
     last_tail: TailEnd,
     shown: &mut Option<IncarnationId>,
 ) -> Infallible {
-    let core = members.core.clone();
     // A reader that was refused stays an observer for as long as that works.
     let mut stays = last_tail == TailEnd::Refused;
     while stays {
         sleep(RETRY).await;
         stays = core.leader_status().borrow().is_serving;
     }
+
     let mut pauses = Backoff::new(RETRY / 32, RETRY);
     while !core.reader().requires_raft() {
-        members.until(|it| it.count_senior() >= enough(core.discovery())).await;
+        members.until(|members| members.count_senior() >= enough(core.discovery())).await;
         let node = core.node().filter(|node| node.current_view().members.contains(&node.me()));
         *shown = node.map(|node| node.incarnation()).or(*shown);
+
         // It is ignored while the group may need the log on this node's disk.
         let _ = core.operate(Operation::Withdraw).await;
         sleep(pauses.pause()).await;
@@ -138,13 +143,13 @@ async fn withdraw(
 
 /// The other peers whose records list a group, each with the time at which its node started.
 struct AnnouncedMembers {
-    core: Arc<MemberState>,
+    core: Arc<GroupCaller>,
     deltas: PeerDeltas,
     started_at: BTreeMap<PeerId, DateTime<Utc>>,
 }
 
 impl AnnouncedMembers {
-    fn new(core: Arc<MemberState>) -> Self {
+    fn new(core: Arc<GroupCaller>) -> Self {
         let deltas = core.discovery().group_peers(core.config().id);
         Self { core, deltas, started_at: BTreeMap::new() }
     }
@@ -186,10 +191,13 @@ impl AnnouncedMembers {
             |members: &Self| members.started_at.len() < enough(members.core.discovery()) / 2;
         loop {
             self.until(is_too_few).await;
-            let _ = self.core.leader_status().subscribe().wait_for(|it| it.is_serving).await;
+            let _ =
+                self.core.leader_status().subscribe().wait_for(|status| status.is_serving).await;
+
             let peers = self.core.discovery().catalog().signed_peers_count();
             let turn = self.core.random().below(peers + 1);
             sleep(JOIN_SPREAD * u32::try_from(turn).unwrap_or(u32::MAX)).await;
+
             self.refresh();
             if is_too_few(self) && self.core.leader_status().borrow().is_serving {
                 return;

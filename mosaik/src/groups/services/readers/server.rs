@@ -21,6 +21,7 @@ use crate::{
     },
     id::PeerId,
     schema,
+    system::tasks::Tasks,
     transport::decode_message,
     util::{rope::Rope, sync::Mutex},
 };
@@ -52,21 +53,22 @@ impl KeptSnapshots {
 
     fn get(&self, hash: &[u8; 32]) -> Option<Rope> {
         let mut kept = self.kept.lock();
-        let (snapshot, used_at) = kept.iter_mut().find(|(it, _)| it.hash == *hash)?;
+        let (snapshot, used_at) = kept.iter_mut().find(|(snapshot, _)| snapshot.hash == *hash)?;
         *used_at = Instant::now();
         Some(snapshot.bytes.clone())
     }
 
-    fn keep(self: &Arc<Self>, core: &MemberState, snapshot: ExportedSnapshot) {
+    fn keep(self: &Arc<Self>, tasks: &Tasks, snapshot: ExportedSnapshot) {
         let mut kept = self.kept.lock();
         let was_empty = kept.is_empty();
-        kept.retain(|(it, _)| it.hash != snapshot.hash);
+        kept.retain(|(other, _)| other.hash != snapshot.hash);
         kept.push((snapshot, Instant::now()));
         if kept.len() > MAX_KEPT {
             kept.remove(0);
         }
+
         if was_empty {
-            core.tasks().spawn("groups.readers", self.clone().expire());
+            tasks.spawn("groups.readers", self.clone().expire());
         }
     }
 
@@ -89,22 +91,16 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
     let members = access.clone();
     let kept = Arc::<KeptSnapshots>::default();
     let warning = Once::new();
+
     access.serve_uncounted(TAIL, move |request: Bytes, reader| {
         let core = core.upgrade();
         let access = members.clone();
         let kept = kept.clone();
+
         let is_admitted = access.admits_as_member(&reader);
-        let has_capacity = core.as_ref().filter(|_| is_admitted).is_some_and(|core| {
-            let has_capacity = core.service::<ServedReaders>().admit(reader, Instant::now());
-            if !has_capacity {
-                warning.call_once(|| {
-                    tracing::warn!(group = %core.config().id.fmt_short(), "{} serves {MAX_READERS} \
-                        readers on this node, and leaves further ones to its other members",
-                        core.config().title.name);
-                });
-            }
-            has_capacity
-        });
+        let has_capacity =
+            is_admitted && core.as_ref().is_some_and(|core| admit_reader(core, reader, &warning));
+
         async move {
             let mut response = None;
             if has_capacity {
@@ -118,6 +114,7 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
                     }
                 };
             }
+
             // A ticket may have been revoked while the request waited.
             if !is_admitted || !access.admits_as_member(&reader) {
                 response = Some(TailResponse::Refused);
@@ -125,6 +122,19 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
             schema::encode(&response?).ok()
         }
     });
+}
+
+/// Returns true if the member has capacity for this reader. `warning` logs the first that it turns away.
+fn admit_reader(core: &MemberState, reader: PeerId, warning: &Once) -> bool {
+    let has_capacity = core.service::<ServedReaders>().admit(reader, Instant::now());
+    if !has_capacity {
+        warning.call_once(|| {
+            tracing::warn!(group = %core.config().id.fmt_short(), "{} serves {MAX_READERS} \
+                readers on this node, and leaves further ones to its other members",
+                core.config().title.name);
+        });
+    }
+    has_capacity
 }
 
 /// Like [`respond`], unless the reader lacks a feature that the log has by then.
@@ -170,12 +180,12 @@ async fn respond(
 /// Returns the Raft node of a member that is online and confirmed, and holds all of the agreed format.
 fn serving_node(core: &MemberState) -> Option<Arc<RaftNode>> {
     let is_whole = !core.formats().log()?.binding.is_partial;
-    core.node().filter(|_| {
-        is_whole
-            && !awaits_restore(core)
-            && core.results().is_confirmed()
-            && core.leader_status().borrow().online
-    })
+    let node = core.node()?;
+    let can_serve = is_whole
+        && !awaits_restore(core)
+        && core.results().is_confirmed()
+        && core.leader_status().borrow().online;
+    can_serve.then_some(node)
 }
 
 async fn start(
@@ -184,19 +194,26 @@ async fn start(
     theirs: &Agreement,
     covering: Option<EntryPosition>,
 ) -> Option<TailResponse> {
-    if agreement(core.config()).differs_from(theirs).is_some_and(|it| !it.is_of_format()) {
+    if agreement(core.config())
+        .differs_from(theirs)
+        .is_some_and(|mismatch| !mismatch.is_of_format())
+    {
         return Some(TailResponse::Mismatch);
     }
+
     let node = serving_node(core)?;
     let log = core.formats().log()?;
     let snapshot = node.export_snapshot();
     let incarnation = node.incarnation();
-    if covering.is_some_and(|it| it.incarnation == incarnation && it.index > snapshot.next) {
+    if covering.is_some_and(|position| {
+        position.incarnation == incarnation && position.index > snapshot.next
+    }) {
         if node.applied().entry >= Some(snapshot.next) && kept.may_make(Instant::now()) {
             node.snapshot().await.ok()?;
         }
         return Some(TailResponse::Missing);
     }
+
     let start = TailStart {
         next: EntryPosition { incarnation, index: snapshot.next },
         hash: snapshot.hash,
@@ -204,7 +221,7 @@ async fn start(
         formats: [log.base.encode(), log.binding.agreed.encode()],
         generation: log.generation,
     };
-    kept.keep(core, snapshot);
+    kept.keep(core.tasks(), snapshot);
     Some(TailResponse::Start(start))
 }
 
@@ -217,8 +234,12 @@ async fn entries(
     let mut seen = core.leader_status().subscribe();
     if !is_current {
         // Otherwise all readers would search the members during each election.
-        timeout(WAIT, seen.wait_for(|seen| seen.online)).await.ok()?.ok()?;
-    } else if let Some(node) = serving_node(core).filter(|it| it.incarnation() == from.incarnation)
+        let is_online = matches!(timeout(WAIT, seen.wait_for(|seen| seen.online)).await, Ok(Ok(_)));
+        if !is_online {
+            return None;
+        }
+    } else if let Some(node) =
+        serving_node(core).filter(|node| node.incarnation() == from.incarnation)
     {
         let mut applied = node.applied_watch();
         tokio::select! {
@@ -227,14 +248,17 @@ async fn entries(
             () = sleep(WAIT) => {}
         }
     }
+
     let node = serving_node(core)?;
-    let is_same = node.incarnation() == from.incarnation;
-    if is_same && has_diverged(core, &node, from.index, mark).await? {
+    if node.incarnation() != from.incarnation {
+        return Some(TailResponse::Missing);
+    }
+    if has_diverged(core, &node, from.index, mark).await? {
         return Some(if mark.is_some() { TailResponse::Diverged } else { TailResponse::Missing });
     }
 
     let seen = *seen.borrow();
-    Some(match is_same.then(|| node.applied_page(from.index, PAGE_BYTES)).flatten() {
+    Some(match node.applied_page(from.index, PAGE_BYTES) {
         Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term },
         None => TailResponse::Missing,
     })
@@ -263,14 +287,16 @@ mod tests {
 
     #[test]
     fn readers_have_one_snapshot_made_per_wait() {
-        let (kept, now) = (KeptSnapshots::default(), Instant::now());
+        let kept = KeptSnapshots::default();
+        let now = Instant::now();
         let times = [now, now, now + WAIT / 2, now + WAIT, now + WAIT];
         assert_eq!(times.map(|at| kept.may_make(at)), [true, false, false, true, false]);
     }
 
     #[test]
     fn full_member_admits_a_reader_when_another_has_gone() {
-        let (readers, now) = (ServedReaders::default(), Instant::now());
+        let readers = ServedReaders::default();
+        let now = Instant::now();
         let peer = |number: usize| {
             iroh::SecretKey::from_bytes(blake3::hash(&number.to_le_bytes()).as_bytes()).public()
         };

@@ -9,7 +9,7 @@ use super::protocol::{TAIL, TailEnvelope, TailRequest, TailResponse};
 use crate::{
     functions::{Functions, PeerCaller},
     groups::{
-        MemberState,
+        GroupCaller,
         compat::FeatureLevel,
         consensus::raft::LogMark,
         member::served_readers::WAIT,
@@ -44,13 +44,10 @@ pub(super) struct TailSource {
 }
 
 impl TailSource {
-    pub(super) fn new(core: &Arc<MemberState>, functions: &Functions) -> Self {
-        let connection = ClientConnection::new(
-            core.caller(),
-            functions,
-            Some(core.config().key),
-            ClientHealth::new(core.caller(), None),
-        );
+    pub(super) fn new(core: &Arc<GroupCaller>, functions: &Functions) -> Self {
+        let health = ClientHealth::new(core.clone(), None);
+        let connection =
+            ClientConnection::new(core.clone(), functions, Some(core.config().key), health);
         Self {
             caller: connection.caller(TAIL),
             connection,
@@ -74,12 +71,14 @@ impl TailSource {
             sleep_until(self.next_at).await;
         }
         let member = self.member().await?;
+
         let request = &TailEnvelope {
             request: request.clone(),
             reads_hashed_keys: true,
             mark,
             level: Some(FeatureLevel::CURRENT),
         };
+
         let started = Instant::now();
         let limit = WAIT + self.patience.peek();
         let response = tokio::select! {
@@ -89,6 +88,7 @@ impl TailSource {
         if started.elapsed() >= limit {
             self.patience.pause();
         }
+
         if let Ok(TailResponse::Entries { page, leader, .. }) = &response {
             self.move_at = (*leader == member).then(|| self.move_at.unwrap_or(started));
             self.backoff.reset();
@@ -125,6 +125,7 @@ impl TailSource {
         if self.move_at.is_none_or(|at| at > Instant::now()) {
             return Ok(member);
         }
+
         // The reader gets no entries while it waits for a member that may be dead.
         self.move_at = Some(Instant::now() + 5 * self.greeting_limit.peek());
         Ok(self.greet_next().await.unwrap_or(member))
@@ -137,14 +138,18 @@ impl TailSource {
             self.greeting_limit.pause();
             return Err(ClientError::NoMembers);
         };
+
         self.greeted.push(peer);
         let greeted = timeout(self.greeting_limit.peek(), self.connection.greet(peer)).await;
-        let status = greeted.map_err(|it| ClientError::Unreachable(it.to_string()))??.status;
+        let status =
+            greeted.map_err(|elapsed| ClientError::Unreachable(elapsed.to_string()))??.status;
         if !status.can_read {
             return Err(ClientError::Offline);
         }
+
         self.greeting_limit.reset();
-        (self.member, self.move_at) = (Some(peer), (status.leader == peer).then(Instant::now));
+        self.member = Some(peer);
+        self.move_at = (status.leader == peer).then(Instant::now);
         Ok(peer)
     }
 }

@@ -33,7 +33,8 @@ impl TailStatus {
     }
 
     pub(super) fn set_current(&mut self, status: LeaderStatus) {
-        (self.stale_since, self.is_failing) = (None, false);
+        self.stale_since = None;
+        self.is_failing = false;
         self.outages.recovered();
         self.writer.set_leader_status(status);
         self.writer.member().health().set(None);
@@ -49,16 +50,19 @@ impl TailStatus {
         let Some(since) = self.stale_since else { return pending().await };
         let core = self.writer.member();
         let config = core.config();
+
         if core.leader_status().borrow().is_serving {
             sleep_until(since + config.consensus().lease()).await;
             self.writer.set_leader_status(LeaderStatus::default());
         }
+
         let outage = self.is_failing.then_some(Outage::NoVoters);
         let reason = match outage {
             Some(outage) => outage.explain(&config.title, false, false),
             None => format!("{} has not caught up with its leader yet", config.title.name),
         };
         core.health().set(Some(Unready::Waiting(reason.clone())));
+
         loop {
             if let Some(outage) = self.outages.observe(outage, false, Instant::now()) {
                 tracing::warn!(group = %config.id.fmt_short(), "{reason}");

@@ -17,7 +17,7 @@ use crate::{
         replica::{
             format::Format,
             replay::HistorySummary,
-            state::{ReplicaFactory, RestoreError, Step},
+            state::{LogPayload, ReplicaFactory, RestoreError, Step},
         },
         services::clients::{ClientError, malformed},
         types::{ids::IncarnationId, index::Term},
@@ -63,6 +63,23 @@ impl From<ClientError> for TailError {
 
 fn unfit(what: &str) -> TailError {
     ClientError::Unanswerable(format!("the reader has other {what}")).into()
+}
+
+/// Applies and publishes entries. Returns `None` if a command panics.
+fn apply_entries(
+    mut applier: Box<ReplicaApplier>,
+    payloads: &[(Term, LogPayload)],
+) -> Result<Option<Box<ReplicaApplier>>, StateError> {
+    for (term, payload) in payloads {
+        match applier.apply(*term, payload) {
+            Step::Done => {}
+            Step::Begin | Step::Replace => applier.begin()?,
+            Step::Rebuild(_) => return Ok(None),
+        }
+    }
+
+    applier.publish();
+    Ok(Some(applier))
 }
 
 /// A reader that follows the log without being a member.
@@ -115,8 +132,10 @@ impl LogTail {
     ) -> Result<(TailEnd, Option<IncarnationId>), FailureCause> {
         let mut end = pin!(end);
         let mut freezes = self.core.reader().serve_freezes();
+
         while self.refusals < MAX_REFUSALS {
-            let (request, mark) = (self.next_request(), self.mark());
+            let request = self.next_request();
+            let mark = self.mark();
             let response = tokio::select! {
                 biased;
                 _ = &mut end => return Ok((TailEnd::Requested, self.shown)),
@@ -132,6 +151,7 @@ impl LogTail {
                 never = self.status.watch() => match never {},
                 response = self.source.request(&request, mark) => response,
             };
+
             let handled = match response {
                 Ok(response) => self.on_response(response).await,
                 Err(error) => Err(error.into()),
@@ -167,10 +187,12 @@ impl LogTail {
 
     fn on_error(&mut self, error: &ClientError) {
         tracing::debug!(group = %self.core.config().id.fmt_short(), %error, "a source has failed");
+
         // A source that has just gone offline holds the next request until it is back.
         if *error != ClientError::Offline || !self.status.is_current() {
             self.source.replace();
         }
+
         let may_work_as_observer =
             matches!(error, ClientError::NotServed | ClientError::Unanswerable(_));
         self.refusals = if may_work_as_observer { self.refusals + 1 } else { 0 };
@@ -183,9 +205,10 @@ impl LogTail {
             TailResponse::Mismatch => return Err(unfit("settings")),
             _ => {}
         }
+
         self.status.set_stale(false);
-        self.phase = match (std::mem::replace(&mut self.phase, TailPhase::Starting(None)), response)
-        {
+        let phase = std::mem::replace(&mut self.phase, TailPhase::Starting(None));
+        self.phase = match (phase, response) {
             (phase @ TailPhase::Starting(_), TailResponse::Missing) => {
                 self.source.pause();
                 phase
@@ -222,10 +245,12 @@ impl LogTail {
 
     /// Takes the formats of the source's log, and returns the one in which it began.
     fn begin_log(&mut self, start: &TailStart) -> Result<Arc<Format>, TailError> {
-        let [Some(base), Some(agreed)] = start.formats.each_ref().map(|it| Format::decode(it))
+        let [Some(base), Some(agreed)] =
+            start.formats.each_ref().map(|bytes| Format::decode(bytes))
         else {
             return Err(malformed().into());
         };
+
         let config = self.core.config();
         let binding = config.formats.bind(&agreed).map_err(|refusal| {
             if self.shown != Some(start.next.incarnation) {
@@ -235,6 +260,7 @@ impl LogTail {
             TailError::Fatal(FailureCause::Declaration(error.to_string()))
         })?;
         self.core.formats().begin_log(base.clone(), binding, start.generation);
+
         self.starts += 1;
         if self.starts == WARN_AT_STARTS {
             tracing::warn!(group = %config.id.fmt_short(), "{} cannot catch up: its sources drop \
@@ -263,12 +289,14 @@ impl LogTail {
         if (bytes.len() as u64) < start.len {
             return Ok(TailPhase::Loading(start, base, bytes));
         }
+
         let replica = (self.replica_factory)().with_base(base);
         let mut applier = Box::new(ReplicaApplier::outside_raft(
             replica,
             start.next.incarnation,
             self.writer.applied_writer(),
         ));
+
         let restore = move || match bytes.is_empty() {
             true => Ok(applier),
             false if blake3::hash(&bytes) != start.hash => {
@@ -288,29 +316,22 @@ impl LogTail {
     ) -> Result<TailPhase, TailError> {
         let next = EntryPosition { index: next, ..from };
         if !payloads.is_empty() {
-            let apply = move || {
-                for (term, payload) in &payloads {
-                    match applier.apply(*term, payload) {
-                        Step::Done => {}
-                        Step::Begin | Step::Replace => applier.begin()?,
-                        Step::Rebuild(_) => return Ok(None),
-                    }
-                }
-                applier.publish();
-                Ok(Some(applier))
-            };
+            let apply = move || apply_entries(applier, &payloads);
             // A member rebuilds its state from its log after a panic. The source has done that.
             let Some(applied) = self.blocking(apply).await? else {
                 return Ok(TailPhase::Starting(Some(next)));
             };
             applier = applied;
         }
+
         if is_last {
             self.reveal(&mut applier, from.incarnation);
         }
+
         let flags = applier.flags();
         if is_last && flags.takes_commands() {
-            (self.refusals, self.starts) = (0, 0);
+            self.refusals = 0;
+            self.starts = 0;
             self.status.set_current(LeaderStatus {
                 leader: Some(leader),
                 term,
@@ -330,7 +351,7 @@ impl LogTail {
         let flags = applier.flags();
         let is_same = self.shown == Some(incarnation);
         let is_behind = applier.index() < self.core.applied().index();
-        if let Some(shown) = self.shown_calls.as_ref().filter(|_| is_same) {
+        if is_same && let Some(shown) = &self.shown_calls {
             // A source that only lags has no calls of its own.
             let calls = applier.replica().summary();
             self.has_diverged |= calls.lacks(shown) && (!is_behind || shown.lacks(&calls));
