@@ -166,6 +166,7 @@ impl<'g> GroupBuilder<'g> {
         let schema =
             schema.unwrap_or_else(|| schema_of::<(M::Command, M::Response)>().fingerprint());
         let groups = self.groups;
+
         // A client stores nothing.
         let builder = self.with_storage(Storage::Memory);
         let config =
@@ -195,7 +196,9 @@ impl<'g> GroupBuilder<'g> {
         let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
         let declared =
             M::__options().and_then(|options| options.downcast::<SetGroupOptions>().ok());
-        if let Some(declare) = declared.filter(|_| !options.is_declared) {
+        if !options.is_declared
+            && let Some(declare) = declared
+        {
             let declared = declare(Self::new(groups, key)).options;
             if options.storage.is_none()
                 && declared.storage.is_some_and(|storage| storage != groups.0.storage)
@@ -447,9 +450,11 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let lacks_quorum = options.quorum.is_none()
             && options.on_rivals == OnRivals::default()
             && TypeId::of::<M>() != TypeId::of::<NoOp>();
+
         let builder = GroupBuilder { groups, key, options, machine: () };
         let config =
             builder.into_config::<M>(signature, machine.version(), machine.schema(), preference);
+
         if lacks_quorum && groups.0.default_quorums.lock().insert(TypeId::of::<M>()) {
             tracing::warn!(group = %config.id.fmt_short(), "{} names no quorum, so it is elastic, and discards one side's acknowledged commands after a split; choose one with `with_quorum`", config.title.name);
         }
@@ -462,6 +467,7 @@ pub(crate) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     if !config.formats.has_rising_versions() {
         return Err(JoinError::Migration);
     }
+
     let max_voters = config.max_voters;
     if !(1..=MOST_VOTERS).contains(&max_voters) {
         return Err(JoinError::MaxVoters(max_voters));
@@ -469,6 +475,7 @@ pub(crate) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     if let Some(expected) = config.expected_founders {
         check_expected_founders(config, expected).map_err(JoinError::ExpectedFounders)?;
     }
+
     match config.quorum {
         Quorum::Strict(founders) if founders % 2 == 0 => Err(JoinError::EvenQuorum(founders)),
         Quorum::Strict(founders) if founders > max_voters => {
@@ -501,9 +508,10 @@ fn check_types<M: StateMachine>(config: &GroupConfig) -> Result<(), JoinError> {
     if config.quorum == Quorum::Elastic && !M::__outboxes().is_empty() {
         return Err(JoinError::ElasticOutbox);
     }
+
     let messages = [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>()];
-    match messages.into_iter().chain(M::__state_schema()).find_map(|it| it.fault().map(Into::into))
-    {
+    let mut schemas = messages.into_iter().chain(M::__state_schema());
+    match schemas.find_map(|schema| schema.fault().map(Into::into)) {
         Some(fault) => Err(JoinError::Unreadable(fault)),
         None => Ok(()),
     }

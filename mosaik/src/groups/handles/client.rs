@@ -141,6 +141,7 @@ impl<M: StateMachine> Client<M> {
         let connection = self.connection().clone();
         let queries = self.queries.clone();
         let weak = self.weak.clone();
+
         SyncFuture::new(async move {
             let caller =
                 queries.get_or_init(|| (connection.caller(QUERIES), ReadTypes::of_queries::<M>()));
@@ -148,6 +149,7 @@ impl<M: StateMachine> Client<M> {
             let limit = core.config().consensus().query_timeout;
             let read =
                 timeout(limit, read_query(&connection, caller, &query, weak.as_ref(), limit));
+
             match core.tasks().until_cancelled(read).await {
                 Some(Ok(Ok(result))) => Ok(result),
                 Some(Ok(Err(ReadError::Encoding(error)))) => {

@@ -24,6 +24,7 @@ pub(crate) async fn compare_states(nodes: &[&Groups]) -> Result<(), String> {
     if ids.is_empty() {
         return Err("the nodes run no group; keep its handles until the check".into());
     }
+
     for id in ids {
         let group: Vec<_> = running().filter(|member| member.config().id == id).collect();
         let name = group.first().map(|member| member.config().title.name.clone());
@@ -31,11 +32,12 @@ pub(crate) async fn compare_states(nodes: &[&Groups]) -> Result<(), String> {
             format!("{} has no leader with a quorum among the nodes", name.unwrap_or_default())
         })?;
     }
+
     sleep(EXCHANGE).await;
-    members
+    let finding = members
         .iter()
-        .find_map(|member| member.results().read(|it| it.findings.first.clone()))
-        .map_or(Ok(()), Err)
+        .find_map(|member| member.results().read(|state| state.findings.first.clone()));
+    finding.map_or(Ok(()), Err)
 }
 
 async fn log_checkpoint(members: &[&Arc<MemberState>]) {

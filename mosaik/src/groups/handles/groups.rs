@@ -159,8 +159,12 @@ impl Groups {
 
     pub(crate) fn client_outages(&self) -> BTreeMap<GroupId, String> {
         let clients = self.0.clients();
-        let connections = clients.iter().map(|it| &it.connection);
-        connections.filter_map(|it| Some((it.core.config().id, it.health.outage()?))).collect()
+        let connections = clients.iter().map(|client| &client.connection);
+        connections
+            .filter_map(|connection| {
+                Some((connection.core.config().id, connection.health.outage()?))
+            })
+            .collect()
     }
 
     /// Returns this node's member of a group, without keeping it in the group.

@@ -57,6 +57,7 @@ impl NamedSettings {
         let empty = readiness
             .hold(format!("{} is empty, and waits for `mosaik restore`", core.config().title.name));
         unopened.set(None);
+
         core.service::<MemberUpkeep>().awaits_restore.store(true, Ordering::Relaxed);
         let member = core.clone();
         core.tasks().spawn("groups.restore", async move {
@@ -70,7 +71,9 @@ impl NamedSettings {
 
     /// A client has nothing to restore, and may share the members' settings.
     pub(super) fn on_client(&self, config: &GroupConfig) {
-        self.restore_guard(config).inspect(|unopened| unopened.set(None));
+        if let Some(unopened) = self.restore_guard(config) {
+            unopened.set(None);
+        }
     }
 
     fn restore_guard(&self, config: &GroupConfig) -> Option<&ReadinessGuard> {

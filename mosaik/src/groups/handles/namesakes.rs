@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 use crate::{
-    groups::{MemberState, Storage, storage::DiskStore},
+    groups::{GroupCaller, GroupConfig, MemberState, Storage, storage::DiskStore},
     id::GroupId,
 };
 
@@ -14,7 +14,7 @@ const OPENING: Duration = Duration::from_secs(1);
 
 /// Returns the task that looks for a namesake of a new member, and stores the member's own name and types.
 pub(crate) fn watch(core: Arc<MemberState>, store: DiskStore) -> impl Future<Output = ()> {
-    let is_stored = store.read(&core.config().id, |it| it.last_index()).flatten().is_some();
+    let is_stored = store.read(&core.config().id, |member| member.last_index()).flatten().is_some();
     async move {
         tokio::join!(store_name(&core, &store), async {
             if !is_stored {
@@ -25,38 +25,32 @@ pub(crate) fn watch(core: Arc<MemberState>, store: DiskStore) -> impl Future<Out
     }
 }
 
-async fn store_name(core: &Arc<MemberState>, store: &DiskStore) {
+async fn store_name(core: &MemberState, store: &DiskStore) {
     let config = core.config();
-    let name = &core.config().title.name;
-    if config.storage == Storage::Disk {
-        // A reader that tails is online too, but stores nothing.
-        _ = core
-            .leader_status()
-            .subscribe()
-            .wait_for(|it| it.online && core.node().is_some())
-            .await;
-        let types = store.store_types(&config.id, (config.format(), config.types()));
-        // One after the other, since both are written through the same temporary file.
-        if let Err(error) = store.store_name(&config.id, name).await.and(types.await) {
-            tracing::warn!(%error, "the name of {name} cannot be stored");
-        }
+    if config.storage != Storage::Disk {
+        return;
+    }
+
+    // A reader that tails is online too, but stores nothing.
+    _ = core
+        .leader_status()
+        .subscribe()
+        .wait_for(|status| status.online && core.node().is_some())
+        .await;
+
+    let name = &config.title.name;
+    let types = store.store_types(&config.id, (config.format(), config.types()));
+    // One after the other, since both are written through the same temporary file.
+    if let Err(error) = store.store_name(&config.id, name).await.and(types.await) {
+        tracing::warn!(%error, "the name of {name} cannot be stored");
     }
 }
 
-fn warn_of_namesake(core: &MemberState, store: &DiskStore) {
+fn warn_of_namesake(core: &GroupCaller, store: &DiskStore) {
     let config = core.config();
     let me = core.discovery().me();
-    // A title is a kind, a space and a name.
-    let name = |title: &str| title.split_once(' ').map(|(_, name)| name.to_owned());
-    let is_namesake = |group: &GroupId| match store.name_of(group) {
-        Some(title) => name(&title) == name(&config.title.name),
-        // Older releases stored no names. The types of a collection say little about it.
-        None => {
-            !config.is_collection() && store.read(group, |it| it.machine) == Some(config.format())
-        }
-    };
     let mut closed = store.groups().into_iter().filter(|group| !me.groups().contains(group));
-    if let Some(stored) = closed.find(is_namesake) {
+    if let Some(stored) = closed.find(|group| is_namesake(config, store, group)) {
         tracing::warn!(
             group = %config.id.fmt_short(),
             "{} starts empty, while the data directory holds one of that name under another key \
@@ -64,5 +58,18 @@ fn warn_of_namesake(core: &MemberState, store: &DiskStore) {
             config.title.name,
             stored.fmt_short(),
         );
+    }
+}
+
+fn is_namesake(config: &GroupConfig, store: &DiskStore, group: &GroupId) -> bool {
+    // A title is a kind, a space and a name.
+    let name = |title: &str| title.split_once(' ').map(|(_, name)| name.to_owned());
+    match store.name_of(group) {
+        Some(title) => name(&title) == name(&config.title.name),
+        // Older releases stored no names. The types of a collection say little about it.
+        None => {
+            !config.is_collection()
+                && store.read(group, |member| member.machine) == Some(config.format())
+        }
     }
 }

@@ -37,7 +37,7 @@ use crate::{
         replica::{
             config::GroupConfig,
             machine::{CallRecorder, ErasedMachine, MachineHost, StateMachine},
-            state::Replica,
+            state::{Replica, ReplicaFactory},
         },
         services::{
             clients::{self, ClientAccess, ClientHandle, ClientHealth},
@@ -119,7 +119,8 @@ impl JoinedGroup {
     }
 
     fn is_kept(&self) -> bool {
-        !self.gone.is_cancelled() || self.core.upgrade().is_some_and(|it| it.failure().is_some())
+        !self.gone.is_cancelled()
+            || self.core.upgrade().is_some_and(|core| core.failure().is_some())
     }
 }
 
@@ -159,39 +160,35 @@ pub(crate) struct Registry {
 
 impl Registry {
     pub(crate) fn start(parts: GroupsParts) -> Self {
-        let GroupsParts { transport, discovery, tasks, clock, random, config, .. } = parts;
-        let local = parts.local;
-        let network_id = parts.network_id;
-        let telemetry = parts.telemetry;
-        let zones = parts.zones;
         let bonds = BondRegistry::start(BondRegistryParts {
-            transport,
-            tasks: tasks.clone(),
-            random: random.clone(),
-            clock: clock.clone(),
-            handshake_timeout: config.handshake_timeout,
+            transport: parts.transport,
+            tasks: parts.tasks.clone(),
+            random: parts.random.clone(),
+            clock: parts.clock.clone(),
+            handshake_timeout: parts.config.handshake_timeout,
         });
+
         Self {
             groups: Mutex::default(),
             clients: Mutex::default(),
             functions: parts.functions,
             bonds,
-            discovery,
-            tasks,
-            clock,
+            discovery: parts.discovery,
+            tasks: parts.tasks,
+            clock: parts.clock,
             grid: TickGrid::new(),
-            random,
-            config,
+            random: parts.random,
+            config: parts.config,
             build: parts.build,
             named: parts.named,
             recorder: OnceLock::new(),
             default_quorums: Mutex::default(),
             storage: parts.storage,
             store: parts.store,
-            local,
-            network_id,
-            telemetry,
-            zones,
+            local: parts.local,
+            network_id: parts.network_id,
+            telemetry: parts.telemetry,
+            zones: parts.zones,
             readiness: parts.readiness,
             shutdown: parts.shutdown,
             leaving: CancellationToken::new(),
@@ -238,6 +235,7 @@ impl Registry {
         let opened: BTreeSet<GroupId> = self.groups.lock().keys().copied().collect();
         let catalog = self.discovery.catalog();
         let peers = || catalog.peers().filter(|peer| *peer.id() != self.local);
+
         if may_find_peers_late && peers().next().is_none() {
             return Some("it has found no peer yet");
         }
@@ -247,6 +245,7 @@ impl Registry {
         if self.store.iter().flat_map(DiskStore::groups).any(|group| !opened.contains(&group)) {
             return Some("its disk holds groups that the program has not opened yet");
         }
+
         let has_opened_nothing = opened.is_empty() && self.clients.lock().is_empty();
         // A peer with a group in common probably runs the same program.
         let is_alike = |groups: &&BTreeSet<_>| has_opened_nothing || !groups.is_disjoint(&opened);
@@ -267,25 +266,35 @@ impl Registry {
         config: GroupConfig,
         machine: M,
     ) -> Result<Group<M>, JoinError> {
-        let handle = self.join_with(config, |NewMemberParts { core, leave, clients }| {
-            let start = Arc::new(machine);
-            let published = MachineHost::begin(start.clone()).published();
-            let state = published.clone();
-            let zone = core.config().zone;
-            let recorder = self.recorder.get();
-            let recorder =
-                recorder.map(|it| it.add_member(core.config().clone(), self.local, &self.build));
-            let factory: MachineFactory = Box::new(move || {
-                let host = MachineHost::again(start.clone(), state.clone());
-                Box::new(host.in_zone(zone).with_recorder(recorder.clone()))
-            });
-            let shared = Arc::new(TypedMember::new(core, published));
-            if let Some(access) = clients {
-                start_services(&shared, &access);
-            }
-            (MemberHandle { shared, _leave: leave }, factory)
-        })?;
+        let handle = self.join_with(config, |parts| self.begin_machine(parts, machine))?;
         Ok(Group::new(handle))
+    }
+
+    /// Creates the handle and the machine factory of a new member, and starts the machine's services.
+    fn begin_machine<M: StateMachine>(
+        &self,
+        NewMemberParts { core, leave, clients }: NewMemberParts,
+        machine: M,
+    ) -> (MemberHandle<M>, MachineFactory) {
+        let start = Arc::new(machine);
+        let published = MachineHost::begin(start.clone()).published();
+
+        let state = published.clone();
+        let zone = core.config().zone;
+        let recorder = self
+            .recorder
+            .get()
+            .map(|recorder| recorder.add_member(core.config().clone(), self.local, &self.build));
+        let factory: MachineFactory = Box::new(move || {
+            let host = MachineHost::again(start.clone(), state.clone());
+            Box::new(host.in_zone(zone).with_recorder(recorder.clone()))
+        });
+
+        let shared = Arc::new(TypedMember::new(core, published));
+        if let Some(access) = clients {
+            start_services(&shared, &access);
+        }
+        (MemberHandle { shared, _leave: leave }, factory)
     }
 
     /// Returns the existing member's handle, or starts a member with the handle that `begin`
@@ -315,41 +324,42 @@ impl Registry {
             return Err(JoinError::NetworkGone);
         }
         self.check_storage(&config)?;
+
         let id = config.id;
-        // A handle must not be dropped while the registry is locked.
-        let (existing, core) = {
-            let mut groups = self.groups.lock();
-            groups.retain(|_, joined| joined.is_kept());
-            match groups.get(&id).and_then(JoinedGroup::handle) {
-                Some(existing) => existing,
-                None => {
-                    let is_member = !config.is_reader()
-                        || config.storage == Storage::Disk && self.store_with_log(&id).is_some()
-                        || !readers::has_enough_members(&self.discovery, &id);
-                    if is_member {
-                        let announced = self.discovery.add_group(id);
-                        announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
-                    }
-                    let succession = WorkerSuccession {
-                        earlier: groups.get(&id).map(|earlier| earlier.gone.clone()),
-                        gone: CancellationToken::new(),
-                    };
-                    let gone = succession.gone.clone();
-                    let (handle, core) = self.begin(config, begin, succession, is_member);
-                    groups.insert(id, JoinedGroup { handle: Arc::downgrade(&handle), core, gone });
-                    return Ok(handle);
-                }
+        let mut groups = self.groups.lock();
+        groups.retain(|_, joined| joined.is_kept());
+
+        let running = groups.get(&id).and_then(JoinedGroup::handle);
+        if let Some((handle, core)) = running {
+            // A handle must not be dropped while the registry is locked.
+            drop(groups);
+            if (*handle).type_id() != handle_type {
+                return Err(JoinError::TypeMismatch(id));
             }
-        };
-        if (*existing).type_id() != handle_type {
-            return Err(JoinError::TypeMismatch(id));
+            check_agreement(core.config(), &config)?;
+            check_client_tickets(core.config(), &config)?;
+            return Ok(handle);
         }
-        match worker::agreement(core.config()).differs_from(&worker::agreement(&config)) {
-            None => check_client_tickets(core.config(), &config).map(|()| existing),
-            Some(Mismatch { field, ours: running, theirs: asked, .. }) => {
-                Err(JoinError::ConfigMismatch { field, running, asked })
-            }
+
+        let is_member = self.begins_as_member(&config);
+        if is_member {
+            let announced = self.discovery.add_group(id);
+            announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
         }
+
+        let gone = CancellationToken::new();
+        let earlier = groups.get(&id).map(|earlier| earlier.gone.clone());
+        let succession = WorkerSuccession { earlier, gone: gone.clone() };
+        let (handle, core) = self.begin(config, begin, succession, is_member);
+        groups.insert(id, JoinedGroup { handle: Arc::downgrade(&handle), core, gone });
+        Ok(handle)
+    }
+
+    /// Returns false for a reader that begins by tailing a member.
+    fn begins_as_member(&self, config: &GroupConfig) -> bool {
+        !config.is_reader()
+            || config.storage == Storage::Disk && self.store_with_log(&config.id).is_some()
+            || !readers::has_enough_members(&self.discovery, &config.id)
     }
 
     fn store_with_log(&self, group: &GroupId) -> Option<&DiskStore> {
@@ -409,35 +419,24 @@ impl Registry {
         is_member: bool,
     ) -> (Arc<AnyHandle>, Weak<MemberState>) {
         let leave = self.leaving.child_token();
-        let network_id = self.network_id;
         let tasks = self.tasks.for_group(&config.id);
-        let (writer, operations) = self.new_member(config.clone(), tasks.child());
+        let (writer, operations) = self.new_member(config, tasks.child());
         let core = writer.member().clone();
-        if let Some(store) = &self.store {
-            core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
-            core.tasks().spawn("groups.scrub", scrub::follow(core.clone(), store.clone()));
-        }
-        self.named.await_restore(&core, &self.readiness);
-        let access = clients::serve(&core, &self.functions);
-        if config.is_collection() {
-            readers::serve_log(&core, &access);
-        }
-        let clients = Some(access);
-        let is_reader = config.is_reader();
-        let begun =
-            NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard(), clients };
-        let (handle, make_machine) = begin(begun);
-        let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
-        let replica_factory = move || {
-            Replica::new(make_machine(), config.id, network_id)
-                .with_formats(config.formats.clone())
-                .with_replay(replay_limit, config.zone)
-        };
+
+        let access = self.start_member_services(&core);
+        let (handle, make_machine) = begin(NewMemberParts {
+            core: core.clone(),
+            leave: leave.clone().drop_guard(),
+            clients: Some(access),
+        });
+
+        let replica_factory = self.replica_factory(core.config(), make_machine);
+        let is_on_disk = core.config().storage == Storage::Disk;
         let parts = WorkerParts {
             core: core.clone(),
             writer,
-            replica_factory: core.replica_factory.get_or_init(|| Arc::new(replica_factory)).clone(),
-            store: self.store.clone().filter(|_| config.storage == Storage::Disk),
+            replica_factory: core.replica_factory.get_or_init(|| replica_factory).clone(),
+            store: if is_on_disk { self.store.clone() } else { None },
             node_store: self.store.clone(),
             operations,
             bonds: self.bonds.clone(),
@@ -449,25 +448,62 @@ impl Registry {
             leave,
             succession,
         };
+        self.spawn_worker(&tasks, parts, is_member);
+
+        (handle, Arc::downgrade(&core))
+    }
+
+    /// Starts the services that do not depend on the type of a member's state machine.
+    fn start_member_services(&self, core: &Arc<MemberState>) -> Arc<ClientAccess> {
+        if let Some(store) = &self.store {
+            core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
+            core.tasks().spawn("groups.scrub", scrub::follow(core.clone(), store.clone()));
+        }
+        self.named.await_restore(core, &self.readiness);
+
+        let access = clients::serve(core, &self.functions);
+        if core.config().is_collection() {
+            readers::serve_log(core, &access);
+        }
+        access
+    }
+
+    fn replica_factory(
+        &self,
+        config: &GroupConfig,
+        make_machine: MachineFactory,
+    ) -> ReplicaFactory {
+        let GroupConfig { id, zone, .. } = *config;
+        let formats = config.formats.clone();
+        let network_id = self.network_id;
+        let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
+
+        Arc::new(move || {
+            Replica::new(make_machine(), id, network_id)
+                .with_formats(formats.clone())
+                .with_replay(replay_limit, zone)
+        })
+    }
+
+    /// Starts a member's task, for which [`Self::depart`] waits.
+    fn spawn_worker(&self, tasks: &Tasks, parts: WorkerParts, is_member: bool) {
+        let core = parts.core.clone();
+        let is_reader = core.config().is_reader();
         let functions = self.functions.clone();
-        let worker =
-            worker::run(parts, clients::relay_responses(core.clone()), move |mut parts| {
-                match is_reader {
-                    true => readers::serve(parts, functions, is_member).boxed(),
-                    false => async move { worker::serve(&mut parts).await }.boxed(),
-                }
-            });
+        let serve = move |mut parts: WorkerParts| match is_reader {
+            true => readers::serve(parts, functions, is_member).boxed(),
+            false => async move { worker::serve(&mut parts).await }.boxed(),
+        };
+        let worker = Box::pin(worker::run(parts, clients::relay_responses(core.clone()), serve));
+
         // The span is made inside the task, so that it is no child of the caller's.
-        let name = config.title.name;
-        let worker = Box::pin(worker);
+        let name = core.config().title.name.clone();
         let end_guard = core.end_on_drop();
         let worker = async move {
             let _end_guard = end_guard;
             worker.instrument(spans::group(&name)).await;
         };
-        let worker = self.members.track_future(worker);
-        tasks.spawn_uncancelled("groups.worker", worker);
-        (handle, Arc::downgrade(&core))
+        tasks.spawn_uncancelled("groups.worker", self.members.track_future(worker));
     }
 
     /// Creates a handle to an already terminated member. Used when joining fails.
@@ -477,15 +513,9 @@ impl Registry {
         cause: FailureCause,
         machine: M,
     ) -> Group<M> {
-        Group::new(Arc::new(self.ended_with(
-            config,
-            cause,
-            |NewMemberParts { core, leave, .. }| {
-                let shared =
-                    Arc::new(TypedMember::new(core, MachineHost::new(machine).published()));
-                MemberHandle { shared, _leave: leave }
-            },
-        )))
+        let NewMemberParts { core, leave, .. } = self.ended_member(config, cause);
+        let shared = Arc::new(TypedMember::new(core, MachineHost::new(machine).published()));
+        Group::new(Arc::new(MemberHandle { shared, _leave: leave }))
     }
 
     /// Like `ended`, for any type of handle.
@@ -501,12 +531,14 @@ impl Registry {
     fn ended_member(&self, config: GroupConfig, cause: FailureCause) -> NewMemberParts {
         let core = self.new_member(config, self.tasks.child()).0.member().clone();
         core.end(cause);
+
         let gone = core.tasks().token().clone();
         let failed = JoinedGroup { handle: Weak::<()>::new(), core: Arc::downgrade(&core), gone };
         let mut groups = self.groups.lock();
         groups.retain(|_, joined| joined.is_kept());
         groups.entry(core.config().id).or_insert(failed);
         drop(groups);
+
         NewMemberParts { core, leave: CancellationToken::new().drop_guard(), clients: None }
     }
 
@@ -514,26 +546,48 @@ impl Registry {
         let agreement =
             schema::encode(&(worker::agreement(&config), config.formats.own.id(), key.is_some()));
         let id = config.id.derive(agreement.unwrap_or_default());
+
         let mut clients = self.clients.lock();
         clients.retain(|_, client| client.strong_count() > 0);
-        clients.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let tasks = self.tasks.for_group(&config.id).child();
-            let readiness = config.holds_readiness.then(|| self.readiness.guard());
-            report_unreadable(&config);
-            self.named.on_client(&config);
-            let core = self.new_caller(config, tasks);
-            let health = ClientHealth::new(core.clone(), readiness);
-            self.telemetry.add(health.meter());
-            let (leaving, flush) = (self.leaving.clone(), clients::flush(core.clone()));
-            let flush = self.members.track_future(async move {
-                leaving.cancelled().await;
-                flush.await;
-            });
-            core.tasks().spawn("groups.flush", flush);
-            let client = Arc::new(clients::start(core, &self.functions, key, health));
-            clients.insert(id, Arc::downgrade(&client));
-            client
-        })
+        if let Some(client) = clients.get(&id).and_then(Weak::upgrade) {
+            return client;
+        }
+
+        let client = Arc::new(self.start_client(config, key));
+        clients.insert(id, Arc::downgrade(&client));
+        client
+    }
+
+    fn start_client(&self, config: GroupConfig, key: Option<GroupKey>) -> ClientHandle {
+        let tasks = self.tasks.for_group(&config.id).child();
+        let readiness = config.holds_readiness.then(|| self.readiness.guard());
+        report_unreadable(&config);
+        self.named.on_client(&config);
+
+        let core = self.new_caller(config, tasks);
+        let health = ClientHealth::new(core.clone(), readiness);
+        self.telemetry.add(health.meter());
+
+        // The node's departure waits for the client's outstanding calls.
+        let leaving = self.leaving.clone();
+        let flush = clients::flush(core.clone());
+        let flush = self.members.track_future(async move {
+            leaving.cancelled().await;
+            flush.await;
+        });
+        core.tasks().spawn("groups.flush", flush);
+
+        clients::start(core, &self.functions, key, health)
+    }
+}
+
+/// Refuses a second handle that differs from the running member in a setting on which members must agree.
+fn check_agreement(running: &GroupConfig, asked: &GroupConfig) -> Result<(), JoinError> {
+    match worker::agreement(running).differs_from(&worker::agreement(asked)) {
+        None => Ok(()),
+        Some(Mismatch { field, ours: running, theirs: asked, .. }) => {
+            Err(JoinError::ConfigMismatch { field, running, asked })
+        }
     }
 }
 

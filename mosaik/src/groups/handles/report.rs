@@ -1,6 +1,6 @@
 //! A member's report to operators, and their access to the member.
 
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
@@ -170,31 +170,41 @@ impl fmt::Display for GroupChange {
     }
 }
 
-pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> MemberReport {
+fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
     let config = core.config();
-    let seen = *core.leader_status().borrow();
-    let profile = &config.profile;
     let agreed = agreement(config);
     let upkeep = core.service::<MemberUpkeep>();
     let (dry_runs, required) = config.dry_runs_and_required();
-    let declaration = declarations
-        .declare((config.id, config.title.intent.as_deref()), config.zone, (profile.schemas)())
+
+    declarations
+        .declare(
+            (config.id, config.title.intent.as_deref()),
+            config.zone,
+            (config.profile.schemas)(),
+        )
         .options(
             Declaration::UNREADABLE,
-            config.schemas().find_map(|it| Some(it.1.unreadable()?.text.clone())),
+            config.schemas().find_map(|(_, schema)| Some(schema.unreadable()?.text.clone())),
         )
         .options(Declaration::UNRESTORABLE, core.health().snapshot_error())
         .option("quorum", agreed.quorum)
         .option("storage", agreed.storage)
-        .options("tickets", required.iter().map(|it| it.name()))
-        .options("dry_run", dry_runs.iter().map(|it| it.name()))
+        .options("tickets", required.iter().map(|validator| validator.name()))
+        .options("dry_run", dry_runs.iter().map(|validator| validator.name()))
         .option("version", agreed.machine_version)
         .option("schema", agreed.schema.fmt_short())
         .options("frozen", upkeep.is_frozen().then_some("by a final backup"))
         .options("unscrubbed", ScrubProgress::of(core).error)
         .options("held_back_by", core.formats().levels.holders().into_iter().take(MAX_HOLDERS))
         .option("max_voters", config.max_voters)
-        .option("snapshot_every", config.snapshot_every);
+        .option("snapshot_every", config.snapshot_every)
+}
+
+pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> MemberReport {
+    let config = core.config();
+    let seen = *core.leader_status().borrow();
+    let declaration = declare(core, declarations);
+
     let node = core.node();
     let members = node.as_ref().map(|node| node.current_view().members.clone());
     let members = members.unwrap_or_default();
@@ -203,9 +213,10 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
     };
     let progress = node.iter().flat_map(|node| node.progress());
     let fields = |content: &Arc<dyn CollectionContent>| content.fields(config.id, declarations);
+
     MemberReport {
         declaration,
-        kind: profile.kind.to_string(),
+        kind: config.profile.kind.to_string(),
         fields: core.collection().map(fields).unwrap_or_default(),
         is_observer: core.is_observer(),
         is_online: seen.online,
@@ -214,7 +225,9 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         committed: core.applied().index().0,
         voters: peers(&mut members.voters.iter()),
         learners: peers(&mut members.learners.iter()),
-        lags: progress.filter_map(|it| Some((core.peer_of(&it.member)?, it.behind))).collect(),
+        lags: progress
+            .filter_map(|follower| Some((core.peer_of(&follower.member)?, follower.behind)))
+            .collect(),
         has_storage_failed: core.storage_error().is_some(),
         health: Some(MemberHealthReport {
             failure: core.failure().map(|failure| failure.cause().to_string()),
@@ -227,7 +240,7 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         }),
         upgrade: core.formats().status(),
         services: Some(services(core, seen.leader == Some(core.local())))
-            .filter(|it| *it != ServicesReport::default()),
+            .filter(|services| *services != ServicesReport::default()),
         results: core.failure().is_none().then(|| core.results().report()),
         time: core.clock().report(core),
         state: core.failure().is_none().then(|| state_report(core)),
@@ -235,30 +248,45 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
 }
 
 fn services(core: &MemberState, leads: bool) -> ServicesReport {
+    let deadlines = match leads {
+        true => core.service::<TimerDeadlines>().0.lock().clone(),
+        false => BTreeMap::new(),
+    };
+    let delays = delays(core, &deadlines);
+
     let ahead_us = core.clock().ahead_us();
     let date = |due_us: u64| {
         DateTime::from_timestamp_micros(i64::try_from(due_us.saturating_sub(ahead_us)).ok()?)
     };
-    let deadlines = core.service::<TimerDeadlines>().0.lock().clone();
-    let deadlines = deadlines.iter().map(|(name, due_us)| (*name, *due_us)).filter(|_| leads);
-    let timers =
-        deadlines.clone().filter_map(|(name, due_us)| Some((true, (name.into(), due_us?))));
-    let subscribers = core
-        .service::<Outboxes>()
-        .all()
-        .into_iter()
-        .filter_map(|it| Some((false, it.last_subscriber()?)));
-    let delays = timers.chain(subscribers).map(|(is_timer, (name, due_us))| ServiceDelay {
+    ServicesReport {
+        delays: (!delays.is_empty()).then_some(delays),
+        client_requests: core.counts().client_requests(),
+        keys: core.service::<KeyMonitor>().usage().count as u64,
+        timers: deadlines
+            .into_iter()
+            .map(|(name, due_us)| (name.into(), due_us.and_then(date)))
+            .collect(),
+        outboxes: core.service::<Outboxes>().all().iter().map(|outbox| outbox.report()).collect(),
+    }
+}
+
+/// Returns the timers, and the last subscriber of each outbox, that are at least a minute behind.
+fn delays(
+    core: &MemberState,
+    deadlines: &BTreeMap<&'static str, Option<u64>>,
+) -> Vec<ServiceDelay> {
+    let delay = |is_timer: bool, name: String, due_us: u64| ServiceDelay {
         is_timer,
         name,
         seconds: core.now_us().saturating_sub(due_us) / 1_000_000,
-    });
-    let delays = Vec::from_iter(delays.filter(|it| it.seconds >= 60));
-    ServicesReport {
-        delays: Some(delays).filter(|it| !it.is_empty()),
-        client_requests: core.counts().client_requests(),
-        keys: core.service::<KeyMonitor>().usage().count as u64,
-        timers: deadlines.map(|(name, due_us)| (name.into(), due_us.and_then(date))).collect(),
-        outboxes: core.service::<Outboxes>().all().iter().map(|outbox| outbox.report()).collect(),
-    }
+    };
+
+    let timers =
+        deadlines.iter().filter_map(|(&name, &due_us)| Some(delay(true, name.into(), due_us?)));
+    let outboxes = core.service::<Outboxes>().all();
+    let subscribers = outboxes
+        .iter()
+        .filter_map(|outbox| outbox.last_subscriber())
+        .map(|(name, due_us)| delay(false, name, due_us));
+    timers.chain(subscribers).filter(|delay| delay.seconds >= 60).collect()
 }

@@ -185,6 +185,7 @@ pub fn outbox<L: GroupLink, O: OutboxType>(link: &L, position: usize) -> OutboxH
     let (route, _) = link.__route();
     let field = &L::Machine::__outboxes()[position];
     let name = field.names[0];
+
     match route {
         GroupRoute::Member(group) => {
             let core = group.core().clone();

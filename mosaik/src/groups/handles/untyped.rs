@@ -46,7 +46,7 @@ pub(crate) struct MethodTypes {
 
 impl MethodTypes {
     fn new(request: &Schema, response: &Schema) -> Self {
-        let names = request.layout().map(|it| it.variant_names()).unwrap_or_default();
+        let names = request.layout().map(|layout| layout.variant_names()).unwrap_or_default();
         Self { request: request.clone(), response: response.clone(), names }
     }
 }
@@ -58,6 +58,7 @@ impl CallTypes {
         let schemas = (member.config().profile.schemas)();
         let (fingerprint, [query, answer]) =
             functions.unlisted_types(&function_id(&config.id, QUERIES))?;
+
         Some(Self {
             format: config.formats.own.encode(),
             is_strict: config.quorum != Quorum::Elastic,
@@ -99,11 +100,13 @@ impl UntypedClient {
     ) -> Result<Bytes, String> {
         let core = &self.client.connection.core;
         timeout(self.limit, core.online()).await.or(Err(OFFLINE))?;
+
         let call = core.submit_once(EncodedCall::One(command), key, Kind::Response);
         let call = call.map_err(|invalid| match invalid {
             InvalidCall::Once(error) => error.to_string(),
             _ => "the command is larger than 8 MiB".into(),
         })?;
+
         Err(match core.outcome_within(call, Kind::Response, self.limit).await.or(Err(OFFLINE))? {
             CallOutcome::Applied { reply, .. } => {
                 return Ok(Bytes::copy_from_slice(reply.as_bytes()));
@@ -132,6 +135,7 @@ impl UntypedClient {
         let attempt = |member: Arc<MemberContact>, limit| async move {
             caller.call_encoded(member.peer, query.clone(), limit).await.map_err(ClientError::from)
         };
+
         match timeout(self.limit, connection.read_within(self.limit, attempt))
             .await
             .or(Err(OFFLINE))?

@@ -234,6 +234,7 @@ impl<M: StateMachine> CommandSender<M> {
                 return Err(CommandError::TooLarge { commands, size, limit });
             }
         };
+
         match self.core().outcome_of(started, kind).await {
             Ok((id, outcome)) => Ok((id, outcome, commands)),
             Err(CallAbort::QueueFull) => Err(CommandError::Offline(commands())),
@@ -313,6 +314,7 @@ impl<M: StateMachine> CommandSender<M> {
             let is_closed = queue.is_closed();
             return Err(if is_closed { CommandError::GroupTerminated } else { CommandError::Lost });
         };
+
         let (id, outcome) = resumed.outcome().await.ok_or(CommandError::GroupTerminated)?;
         match outcome {
             CallOutcome::Applied { index, reply } => self.decode_many(index, &reply, count),

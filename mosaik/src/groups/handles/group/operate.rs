@@ -13,7 +13,10 @@ use crate::{
             scrub::{self, KeptResponses, ScrubReport},
             time_reset,
         },
-        member::{results::ResultsReport, state::Operation, time::estimate::MAX_SLEWED},
+        member::{
+            caller::LeaderStatus, results::ResultsReport, state::Operation,
+            time::estimate::MAX_SLEWED,
+        },
         replica::{format::UpgradeStatus, machine::StateMachine},
         types::{
             error::{OperateError, backup::BackupError},
@@ -228,10 +231,9 @@ impl<M: StateMachine> Group<M> {
             self.core().tasks().pause(ENDED_PAUSE).await;
             return None;
         }
+
+        let leads = |seen: &LeaderStatus| seen.online && seen.leader == Some(local);
         loop {
-            let leads = |seen: &crate::groups::member::caller::LeaderStatus| {
-                seen.online && seen.leader == Some(local)
-            };
             let token = tokio::select! {
                 found = seen.wait_for(leads) => FencingToken::of(&*found.ok()?),
                 () = ended.cancelled() => return None,
@@ -258,7 +260,7 @@ impl<M: StateMachine> Group<M> {
 pub struct FencingToken(u64);
 
 impl FencingToken {
-    const fn of(seen: &crate::groups::member::caller::LeaderStatus) -> Self {
+    const fn of(seen: &LeaderStatus) -> Self {
         Self::new(seen.founded_ms, seen.term)
     }
 

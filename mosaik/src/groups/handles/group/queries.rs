@@ -59,6 +59,7 @@ impl<M: StateMachine> Group<M> {
                 QueryProgress::Waiting(query, SyncFuture::new(pending))
             }
         };
+
         async move {
             let (query, pending) = match started {
                 QueryProgress::Done(result) => return result,
@@ -123,6 +124,7 @@ impl<M: StateMachine> Group<M> {
         let applied = changes(core.applied_watch().subscribe());
         // A new incarnation may have a different state at the same position.
         let changes = stream::select(applied, changes(core.leader_status().subscribe()));
+
         let published = self.shared().published().clone();
         let ended = core.tasks().token().clone();
         Watching::new(move || published.read(|state, _| view(state)), changes, ended)
