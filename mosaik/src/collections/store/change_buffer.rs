@@ -44,9 +44,11 @@ impl<E: Clone> ChangeBuffer<E> {
     pub(crate) fn push(&self, events: &mut Vec<(Index, usize, E)>) {
         let mut dropped = Vec::new();
         let mut ring = self.0.lock();
+
         for event in events.drain(..) {
             ring.bytes += event.1;
             ring.events.push_back(event);
+
             while ring.events.len() > MAX_EVENTS || ring.bytes > MAX_BYTES {
                 let Some((version, bytes, event)) = ring.events.pop_front() else { break };
                 ring.bytes -= bytes;
@@ -55,6 +57,7 @@ impl<E: Clone> ChangeBuffer<E> {
                 dropped.push(event);
             }
         }
+
         drop(ring);
     }
 
@@ -66,6 +69,7 @@ impl<E: Clone> ChangeBuffer<E> {
         ring.bytes = 0;
         ring.since = version;
         let dropped = std::mem::take(&mut ring.events);
+
         drop(ring);
         drop(dropped);
     }
@@ -83,6 +87,7 @@ impl<E: Clone> ChangeBuffer<E> {
         let Some(offset) = position.checked_sub(ring.first) else {
             return ChangeLookup::Lagged;
         };
+
         match usize::try_from(offset).ok().and_then(|offset| ring.events.get(offset)) {
             Some((version, _, event)) => {
                 *position += 1;

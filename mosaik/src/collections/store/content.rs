@@ -40,7 +40,8 @@ fn shown_value(root: &Root, field: u32, stored: &[u8]) -> Option<BytesMut> {
 
 impl CollectionContent for StoreRows {
     fn is_lookup(&self, command: &[u8]) -> bool {
-        let (root, mut input) = (self.published.load(), CommandReader(command));
+        let root = self.published.load();
+        let mut input = CommandReader(command);
         let field = input.index().ok().and_then(|field| root.fields.get(field));
         field.zip(input.byte().ok()).is_some_and(|(field, op)| field.lookups().contains(&op))
     }
@@ -62,6 +63,7 @@ impl CollectionContent for StoreRows {
         let mut input = CommandReader(command);
         let mut response = BytesMut::new();
         let mut copy = root.fields.get(input.index().ok()?)?.trial();
+
         let at = CommandOrigin {
             index: root.version().0,
             time_us: member.now_us(),
@@ -79,7 +81,9 @@ impl CollectionContent for StoreRows {
                 name: field.name.to_owned(),
                 kind: (field.kind.name)().into(),
                 len: state.entry_count() as u64,
-                columns: columns.map(|(it, ty)| declarations.type_report(group, it, &ty)).collect(),
+                columns: columns
+                    .map(|(role, ty)| declarations.type_report(group, role, &ty))
+                    .collect(),
             }
         });
         fields.collect()
@@ -95,15 +99,21 @@ impl CollectionContent for StoreRows {
                 if !row.first().is_some_and(|key| filter.selects_key(key)) {
                     return true;
                 }
+
                 let value = row.last().and_then(|value| shown_value(&root, field, value));
                 let kept = &row[..row.len() - usize::from(value.is_some())];
                 let row = kept.iter().copied().chain(value.as_deref());
+
                 // Each cell's length takes at most four bytes.
-                let size = row.clone().map(|cell| cell.len() + 4).sum();
-                let left = bytes.checked_sub(size).filter(|_| count < filter.limit);
+                let size: usize = row.clone().map(|cell| cell.len() + 4).sum();
+                if count >= filter.limit {
+                    return false;
+                }
                 // A large entry does not hide the small ones after it.
-                let Some(left) = left else { return count < filter.limit && size > LARGE_ENTRY };
-                (bytes, count) = (left, count + 1);
+                let Some(left) = bytes.checked_sub(size) else { return size > LARGE_ENTRY };
+
+                bytes = left;
+                count += 1;
                 row.for_each(|cell| put_bytes(&mut cells, cell));
                 filter.key.is_none()
             });
@@ -119,6 +129,7 @@ impl CollectionContent for StoreRows {
         if input.cells.next().is_some() {
             return Err("the entry has too many parts".into());
         }
+
         let mut out = BytesMut::new();
         put_number(&mut out, u64::from(write.field));
         out.extend_from_slice(&command.encoded);
@@ -146,19 +157,25 @@ impl CollectionContent for StoreRows {
     fn changes_after(&self, version: Index) -> ChangeCursor {
         let fields = (0..).zip(self.fields.iter().zip(self.published.buffers()));
         let cursors =
-            fields.map(|(at, (it, buffer))| (it.kind.changes)(buffer.clone(), at, version));
+            fields.map(|(at, (field, buffer))| (field.kind.changes)(buffer.clone(), at, version));
         let mut cursors: Vec<ChangeCursor> = cursors.collect();
-        let columns: Vec<_> = self.fields.iter().map(|it| (it.kind.columns)().len()).collect();
+
+        let columns: Vec<_> =
+            self.fields.iter().map(|field| (field.kind.columns)().len()).collect();
         let published = self.published.clone();
         Box::new(move |until| {
             let changes: Vec<_> =
                 cursors.iter_mut().map(|next| next(until)).collect::<Option<_>>()?;
             let mut changes = changes.concat();
             changes.sort_by_key(|change| change.version);
+
             let root = published.root();
             let Some(view) = &root.partial else { return Some(changes) };
+
             for change in &mut changes {
-                (change.version > view.since.0).then_some(())?;
+                if change.version <= view.since.0 {
+                    return None;
+                }
                 if let Some((column, cell)) = change.cells.last_mut()
                     && usize::from(*column) + 1 == columns[change.field as usize]
                     && let Some(value) = shown_value(&root, change.field, cell)

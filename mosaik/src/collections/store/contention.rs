@@ -48,6 +48,7 @@ impl AttemptQueues {
         let mut all = self.0.lock();
         let mut queues = BTreeMap::new();
         let known = all.len();
+
         for (read, has_conflicted) in reads {
             if let Some(queue) =
                 all.get(&read).and_then(Weak::upgrade).filter(|queue| !queue.permit.is_closed())

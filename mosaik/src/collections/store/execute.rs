@@ -29,8 +29,7 @@ impl Store {
         part: fn(&C) -> Part<'_>,
     ) -> Writing<Version, C> {
         let (field, inner) = part(&command);
-        let encode = || port::encode(field, |out| inner.put(out, self.life));
-        let encoded = self.within_zone(encode);
+        let encoded = self.within_zone(|| port::encode(field, |out| inner.put(out, self.life)));
         let checked = check_sent(&command).and(self.check_owner(inner, None)).and(encoded);
         self.write(command, checked, None)
     }
@@ -52,6 +51,7 @@ impl Store {
             let mut out = BytesMut::new();
             self.within_zone(|| command.put(&mut out, life)).map(|()| out.len())
         };
+
         let is_member = matches!(self.owner, StoreOwner::Member { .. });
         if is_member && key.is_none() || encode(0)? == encode(u64::MAX)? {
             return Ok(());
@@ -78,6 +78,7 @@ impl Store {
     ) -> Writing<Version, Vec<C>> {
         let encoded = commands.iter().try_for_each(check_sent).and(steps);
         let encoded = encoded.map(|steps| transaction::encode(self.fields, true, false, &steps));
+
         // An empty list creates no log entry and yields the current version.
         if commands.is_empty() {
             return Writing::ready(Ok(Version(self.published.load().version())));
@@ -105,6 +106,7 @@ impl<K: CollectionKind> Port<K> {
     ) -> Writing<Version, T> {
         let store = self.store();
         let field = self.field();
+
         let down = store.agreed_translator();
         let seen = match &down {
             Some(down) => down.digest(field, &command, response, self.read(K::len) == 0),
@@ -112,6 +114,7 @@ impl<K: CollectionKind> Port<K> {
         };
         let step = RecordedStep { field, command, seen: Some(seen) };
         let command = transaction::encode(store.fields, true, down.is_some(), &[step]);
+
         store.call(value, Ok(command), None, Kind::Response, |_, version, reply, value| {
             if reply.as_bytes() == [DONE] {
                 Ok(version)

@@ -60,17 +60,21 @@ pub(super) struct InheritedLeases {
 impl Schedule for ExpiryTask {
     async fn run_due(&mut self) -> Option<Duration> {
         self.inherit_leases();
+
         let (deadline, owners) = {
             let root = self.published.load();
             // `EXPIRE` frees hidden entries.
-            let has_hidden = root.fields.iter().any(|it| it.stored_count() > it.entry_count());
+            let has_hidden =
+                root.fields.iter().any(|field| field.stored_count() > field.entry_count());
             let owners = Vec::from_iter(root.expiries().flat_map(|expiries| expiries.owners()));
             (if has_hidden { Some(0) } else { root.next_deadline() }, owners)
         };
+
         if let Some(gone) = self.first_gone(&owners) {
             tracing::debug!(peer = %gone.peer.fmt_short(), "removing the entries of a peer that left, restarted or timed out");
             return Some(self.command(GONE, |out| put_owner(out, &gone)).await);
         }
+
         let due = deadline.map(|at| Duration::from_micros(at.saturating_sub(self.core.now_us())));
         if due.is_some_and(|due| due.is_zero()) {
             if let Some(left) = self.inherited_lease_left() {
@@ -78,6 +82,7 @@ impl Schedule for ExpiryTask {
             }
             return Some(self.command(EXPIRE, |_| {}).await);
         }
+
         due.into_iter().chain((!owners.is_empty()).then_some(LIVENESS_INTERVAL)).min()
     }
 
@@ -118,12 +123,14 @@ impl ExpiryTask {
         if owners.is_empty() {
             return None;
         }
+
         let now = Instant::now();
         let node = self.core.node();
         let heartbeat = node.as_ref().map(|node| node.timing().heartbeat).unwrap_or_default();
         let timeout = self.member_timeout.max(heartbeat.saturating_mul(HEARTBEATS));
         let progress = node.map(|node| node.progress()).unwrap_or_default();
         let discovery = self.core.discovery();
+
         owners.iter().copied().find(|owner| {
             if owner.peer == self.me.peer {
                 return owner.life != self.me.life && !discovery.me().is_of_run(owner.life);
@@ -131,12 +138,14 @@ impl ExpiryTask {
             if discovery.has_restarted(&owner.peer, owner.life) {
                 return true;
             }
+
             let of = progress.iter().filter(|other| other.member.is_of(&owner.peer));
             let age = of.filter_map(|other| other.acknowledged).min();
             let last = self.last_seen.entry(*owner).or_insert(now);
             if let Some(at) = age.and_then(|age| now.checked_sub(age)) {
                 *last = (*last).max(at);
             }
+
             let silent = now - *last;
             // The catalog also drops long-silent peers, so a missing record does not prove a
             // departure.

@@ -266,8 +266,10 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
 
     /// Returns the previously published state, brought up to date, unless a reader still holds it.
     fn other(&mut self) -> Option<K::State> {
-        let (redo, (last, changes)) = (K::REDO?, self.last.take()?);
+        let redo = K::REDO?;
+        let (last, changes) = self.last.take()?;
         let TypedFieldState(mut state) = Arc::into_inner(last)?;
+
         redo(&mut state, &changes);
         Some(state)
     }
@@ -317,24 +319,29 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
         let before = K::is_fragile().then(|| state.clone());
         let event_count = changes.len();
         let response_len = response.len();
+
         let step = AssertUnwindSafe(|| {
             let mut events = keep::<K>(changes, at);
             change(state, CommandContext { input, at, response, events: &mut events })
         });
         let done = catch_unwind(step);
+
         // Only a replay keeps it up to date.
-        self.search.take_if(|_| self.changes.len() > event_count);
-        done.map_or_else(
-            |panic| {
+        if self.changes.len() > event_count {
+            self.search = None;
+        }
+
+        match done {
+            Ok(done) => done.map_err(WriteRefusal::from),
+            Err(panic) => {
                 if let Some(before) = before {
                     self.state = Some(before);
                 }
                 self.changes.truncate(event_count);
                 response.truncate(response_len);
                 Err(WriteRefusal::Panicked(panic_text(&*panic).to_owned()))
-            },
-            |done| done.map_err(WriteRefusal::from),
-        )
+            }
+        }
     }
 }
 
@@ -374,9 +381,11 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         let mut search =
             self.search.take().filter(|search| search.entry == entry).unwrap_or_default();
         search.entry = entry;
+
         self.guarded(command, at, response, &mut |state, step| {
             K::replay(state, step, note, &mut search)
         })?;
+
         self.search = Some(search);
         Ok(self.effect_since(before))
     }
@@ -412,11 +421,16 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
     }
 
     fn finish(&mut self, keep: bool) {
-        if let Some((state, changes)) = self.before.take().filter(|_| !keep) {
-            self.search.take_if(|_| self.changes.len() > changes);
-            self.state = Some(state);
-            self.changes.truncate(changes);
+        let Some((state, change_count)) = self.before.take() else { return };
+        if keep {
+            return;
         }
+
+        if self.changes.len() > change_count {
+            self.search = None;
+        }
+        self.state = Some(state);
+        self.changes.truncate(change_count);
     }
 
     fn copy(&mut self) -> Arc<dyn FieldState> {
@@ -425,15 +439,22 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
 
     fn state(&mut self) -> Arc<dyn FieldState> {
         self.search = None;
+
         if let Some(state) = self.state.take() {
             let state = Arc::new(TypedFieldState(state));
             let last = self.published.replace(state.clone());
+
             // Do not keep a much larger old state: it is dropped in the background, not by the next
             // command.
-            let last = last.filter(|last| K::REDO.is_some() && !is_much_more(&**last, &*state));
-            let changes = || self.changes.iter().map(|(_, _, event)| event.clone()).collect();
-            self.last = last.map(|last| (last, changes()));
+            self.last = match last {
+                Some(last) if K::REDO.is_some() && !is_much_more(&*last, &*state) => {
+                    let changes = self.changes.iter().map(|(_, _, event)| event.clone()).collect();
+                    Some((last, changes))
+                }
+                _ => None,
+            };
         }
+
         self.published.get_or_insert_with(|| Arc::new(TypedFieldState(K::State::default()))).clone()
     }
 
@@ -460,7 +481,9 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
 
     fn reset(&mut self, version: Index) {
         self.changes.clear();
-        self.buffer.iter().for_each(|buffer| buffer.reset(version));
+        if let Some(buffer) = &self.buffer {
+            buffer.reset(version);
+        }
     }
 }
 

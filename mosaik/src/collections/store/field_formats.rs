@@ -57,21 +57,24 @@ impl FieldFormats {
         convert: impl Fn(&FieldTranslator, &[u8]) -> Result<B, ConvertError>,
         mut is_it: impl FnMut(&[u8]) -> bool,
     ) -> bool {
-        let agreed = self.agreed.as_ref().and_then(|it| convert(it, stored).ok());
+        let agreed = self.agreed.as_ref().and_then(|translator| convert(translator, stored).ok());
         let agreed = agreed.as_ref().map_or(stored, AsRef::as_ref);
-        let mut earlier = self.earlier.iter().filter_map(|it| convert(it, agreed).ok());
-        is_it(agreed) || is_replay && earlier.any(|it| is_it(it.as_ref()))
+        let mut earlier =
+            self.earlier.iter().filter_map(|translator| convert(translator, agreed).ok());
+        is_it(agreed) || is_replay && earlier.any(|encoded| is_it(encoded.as_ref()))
     }
 
     #[cold]
     fn decode<T: DeserializeOwned>(&self, stored: &[u8]) -> Result<T, DecodeError> {
         let Some(own) = &self.own else { return schema::decode(stored) };
+
         let refuse = |refusal| _ = self.refusal.set(refusal);
         let value = own.value(stored, Fidelity::Lossy).inspect_err(|error| {
             if let ConvertError::Exceeds(limit) = error {
                 refuse(FormatRefusal::Lacks(own.role.clone(), (**limit).clone()));
             }
         })?;
+
         // The writers' type may accept it.
         schema::decode(&value)
             .inspect_err(|error| refuse(FormatRefusal::Value(own.role.clone(), error.to_string())))
@@ -80,7 +83,7 @@ impl FieldFormats {
 
 /// Returns true if [`decode_stored`] converts values to the program's own types.
 pub(super) fn is_converted() -> bool {
-    CURRENT.with_borrow(|formats| formats.as_ref().is_some_and(|it| it.own.is_some()))
+    CURRENT.with_borrow(|formats| formats.as_ref().is_some_and(|formats| formats.own.is_some()))
 }
 
 /// Decodes a stored value.
@@ -99,7 +102,7 @@ pub(crate) fn any_encoding(stored: &[u8], mut is_it: impl FnMut(&[u8]) -> bool) 
         Some(formats) => formats.any_encoding(
             stored,
             true,
-            |it, value| it.value(value, Fidelity::Lossless),
+            |translator, value| translator.value(value, Fidelity::Lossless),
             is_it,
         ),
         None => is_it(stored),

@@ -35,12 +35,15 @@ pub(super) fn fingerprint(fields: &[FieldSpec]) -> UniqueId {
 /// Declares the format of a store, with one part for each field.
 pub(crate) fn declared_formats(version: u32, fields: &[FieldSpec]) -> DeclaredFormats {
     debug_assert!(
-        fields.iter().all(|it| encoding_of(&(it.kind.name)()).is_some()),
+        fields.iter().all(|field| encoding_of(&(field.kind.name)()).is_some()),
         "`KINDS` lists every kind"
     );
-    let part = |it: &FieldSpec| FormatPart::new(it.name, &(it.kind.name)(), &(it.kind.schemas)());
+
     let machine = MachineFormat::new(version, fingerprint(fields), None);
-    let own = Arc::new(Format::new(machine, fields.iter().map(part)));
+    let parts = fields
+        .iter()
+        .map(|field| FormatPart::new(field.name, &(field.kind.name)(), &(field.kind.schemas)()));
+    let own = Arc::new(Format::new(machine, parts));
     DeclaredFormats {
         own,
         values: Arc::new(StoreValues::new(fields)),
@@ -53,9 +56,10 @@ pub(crate) fn declared_formats(version: u32, fields: &[FieldSpec]) -> DeclaredFo
 /// The [`Translate`](crate::groups::replica::format::Translate) of stores. It matches the fields by name.
 fn translate_store(reader: &Format, writer: &Format) -> Result<Translation, RoleIncompatibility> {
     let mut unmatched: BTreeMap<_, _> =
-        reader.parts.iter().enumerate().map(|(at, it)| (&it.name, at)).collect();
-    let new = reader.parts.iter().map(|it| encoding(it).map(ReaderField::New));
+        reader.parts.iter().enumerate().map(|(at, part)| (&part.name, at)).collect();
+    let new = reader.parts.iter().map(|part| encoding(part).map(ReaderField::New));
     let mut store = StoreTranslator { writer: Vec::new(), reader: new.collect::<Result<_, _>>()? };
+
     let mut unknown = None;
     for (number, theirs) in writer.parts.iter().enumerate() {
         store.writer.push(match unmatched.remove(&theirs.name) {
@@ -71,6 +75,7 @@ fn translate_store(reader: &Format, writer: &Format) -> Result<Translation, Role
             }
         });
     }
+
     if let Some((theirs, new)) = unknown.zip(unmatched.keys().next()) {
         let advice = "keep the name of a field that was renamed, whose entries would be missing";
         let renamed = Incompatibility::of_kinds("a field", &quoted(new), &quoted(&theirs.name));
@@ -79,6 +84,7 @@ fn translate_store(reader: &Format, writer: &Format) -> Result<Translation, Role
             Box::new(Incompatibility { advice, ..renamed }),
         ));
     }
+
     Ok(Translation(Arc::new(store)))
 }
 
@@ -89,6 +95,7 @@ fn translate_field(
     if ours.kind != theirs.kind {
         return Err(other_kind(ours, &quoted(&theirs.kind)));
     }
+
     let mut field = FieldTranslator {
         encoding: encoding(theirs)?,
         role: String::new(),
@@ -102,10 +109,11 @@ fn translate_field(
             name => format!("{role} of the {} {}", shown(&ours.kind), quoted(name)),
         };
         let verdict = if role == VALUE { own.can_read(other) } else { own.can_read_key(other) };
-        field
-            .conversions
-            .push(verdict.map_err(|it| RoleIncompatibility(field.role.clone(), Box::new(it)))?);
+        let conversion =
+            verdict.map_err(|cause| RoleIncompatibility(field.role.clone(), Box::new(cause)))?;
+        field.conversions.push(conversion);
     }
+
     // A queue responds with priority, key and value in a row, without their lengths.
     if let [priority, key, _] = &ours.layouts[..]
         && (priority.has_unknown_part() || key.has_unknown_part())
@@ -118,11 +126,12 @@ fn translate_field(
             Box::new(Incompatibility { advice, ..changed }),
         ));
     }
+
     Ok(field)
 }
 
 fn encoding(part: &FormatPart) -> Result<&'static KindEncoding, RoleIncompatibility> {
-    let known = encoding_of(&part.kind).filter(|it| it.roles.len() == part.layouts.len());
+    let known = encoding_of(&part.kind).filter(|known| known.roles.len() == part.layouts.len());
     known.ok_or_else(|| other_kind(part, "unknown"))
 }
 
@@ -136,7 +145,7 @@ fn other_kind(ours: &FormatPart, theirs: &str) -> RoleIncompatibility {
 
 /// Makes a name that may be untrusted fit for a message.
 fn shown(name: &str) -> String {
-    name.chars().filter(|it| !it.is_control()).take(SHOWN_CHARS).collect()
+    name.chars().filter(|character| !character.is_control()).take(SHOWN_CHARS).collect()
 }
 
 fn quoted(name: &str) -> String {

@@ -82,6 +82,7 @@ impl Member {
         let before = self.root().version();
         ctx.begin(Cursor::new(Term(1), before), Term(1), run.commands(), origin().time_us);
         ctx.set_caller(origin().caller);
+
         let mut responses = Vec::new();
         if let Some(run) = run.view() {
             run.calls.flatten().for_each(|command| _ = self.values.command(command));
@@ -90,6 +91,7 @@ impl Member {
             };
             self.machine.apply(run.calls, &mut ctx, on_response).expect("nothing panics");
         }
+
         self.machine.publish(before + run.commands());
         responses
     }
@@ -142,22 +144,25 @@ fn of_all(number: u64, rest: &[u8]) -> BytesMut {
     command(FIELDS.len() + number as usize, rest)
 }
 
+/// A transaction with the commands of all fields, each of which expects the response `seen`.
+fn transaction_of_all(keep: bool, seen: Option<&[u8]>) -> BytesMut {
+    let steps = commands().into_iter().map(|(field, words)| RecordedStep {
+        field: u32::try_from(field).unwrap_or_default(),
+        command: words.bytes().into(),
+        seen: seen.map(digest),
+    });
+    transaction::encode(FIELDS.len() as u64, keep, false, &Vec::from_iter(steps)).into()
+}
+
 /// Returns sample transactions and expiry commands.
 fn commands_of_all() -> Vec<BytesMut> {
     let mut owner = BytesMut::new();
     put_owner(&mut owner, &Owner { peer: origin().caller, life: 7 });
-    let transaction = |keep, seen: Option<&[u8]>| {
-        let step = |(field, words): (usize, RawCommand)| {
-            let field = u32::try_from(field).unwrap_or_default();
-            RecordedStep { field, command: words.bytes().into(), seen: seen.map(digest) }
-        };
-        let steps: Vec<RecordedStep> = commands().into_iter().map(step).collect();
-        transaction::encode(FIELDS.len() as u64, keep, false, &steps).into()
-    };
+
     vec![
-        transaction(true, None),
-        transaction(false, None),
-        transaction(true, Some(&[])),
+        transaction_of_all(true, None),
+        transaction_of_all(false, None),
+        transaction_of_all(true, Some(&[])),
         of_all(EXPIRE, &[]),
         of_all(GONE, &owner),
     ]
@@ -170,6 +175,7 @@ fn take_calls(bytes: &[u8]) -> bool {
     let mut other = Member::new(&FIELDS);
     one.apply(&begin());
     assert!(other.restore(&one.snapshot(), one.root().version()), "it was encoded");
+
     assert_eq!(one.apply(&run), other.apply(&run), "members answer the same");
     assert_eq!(one.snapshot(), other.snapshot(), "members have the same state");
     true
@@ -182,6 +188,7 @@ fn take_snapshot(bytes: &[u8]) -> bool {
         return false;
     }
     assert_eq!(checked, Ok(()), "it was restored");
+
     member.apply(&calls([of_all(EXPIRE, &[])]));
     let mut other = Member::new(&FIELDS);
     assert!(other.restore(&member.snapshot(), member.root().version()), "it was encoded");
@@ -200,6 +207,7 @@ pub(in crate::collections) fn decoders() -> Vec<Decoder> {
     for command in commands_of_all() {
         forwarded = forwarded.sample(calls([command]).bytes().to_vec());
     }
+
     let mut member = Member::new(&FIELDS);
     member.apply(&begin());
     let mut snapshots =
@@ -208,5 +216,6 @@ pub(in crate::collections) fn decoders() -> Vec<Decoder> {
         member.apply(&calls([command]));
         snapshots = snapshots.sample(member.snapshot());
     }
+
     [forwarded, snapshots].into_iter().chain(translation::decoders()).collect()
 }

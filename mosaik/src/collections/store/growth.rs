@@ -29,6 +29,7 @@ impl GrowthTrial {
     pub(super) fn admit(&mut self, command: &[u8]) -> bool {
         // The command is an expiry, or all members will refuse it.
         let Ok(after) = self.apply(CommandReader(command)) else { return true };
+
         let fits = stored_size(&after) <= self.limit.max(stored_size(&self.fields));
         if fits {
             self.fields = after;

@@ -11,7 +11,7 @@ use serde::de::Error as _;
 
 use super::{
     expiry::{ExpiryTrigger, take_owner},
-    field::{WorkingFields, is_much_more},
+    field::{WorkingField, WorkingFields, is_much_more},
     kind::{CommandOrigin, ReplayEntry},
     refusal::WriteRefusal,
     replay::Execution,
@@ -120,20 +120,22 @@ impl StoreMachine {
         let Self { fields, format, response, note, published, .. } = self;
         let fields = format.stored(fields);
         let execution = replay.unwrap_or(Execution::First(note));
+
         let mut input = CommandReader(command);
         let number = input.number()?;
         let field = usize::try_from(number).ok().and_then(|number| fields.get_mut(number));
         if let Some(field) = field {
             return execution.apply(&mut **field, input, at, response);
         }
+
         match number - fields.len() as u64 {
             TRANSACTION => transaction::apply(fields, input, at, response, execution),
             EXPIRE => {
                 input.finish()?;
                 note.put_u8(1);
-                fields
-                    .iter_mut()
-                    .for_each(|field| field.end(&ExpiryTrigger::Until(at.time_us), at));
+                for field in fields {
+                    field.end(&ExpiryTrigger::Until(at.time_us), at);
+                }
                 Ok(())
             }
             ADOPT => fields.get_mut(input.index()?).ok_or(Malformed)?.adopt(input, at),
@@ -141,10 +143,13 @@ impl StoreMachine {
             GONE => {
                 let gone = take_owner(&mut input)?;
                 input.finish()?;
+
                 if is_shown {
                     published.presence.on_gone(&gone, fields.iter_mut().map(|field| field.copy()));
                 }
-                fields.iter_mut().for_each(|field| field.end(&ExpiryTrigger::Of(gone), at));
+                for field in fields {
+                    field.end(&ExpiryTrigger::Of(gone), at);
+                }
                 Ok(())
             }
             _ => Err(WriteRefusal::Malformed),
@@ -156,6 +161,7 @@ impl StoreMachine {
             CommandOrigin { index: ctx.index().0, time_us: ctx.time_us(), caller: ctx.caller() };
         self.response.clear();
         self.note.clear();
+
         let Some(first) = ctx.first_execution() else {
             return self.apply_command(command, &at, None);
         };
@@ -163,12 +169,14 @@ impl StoreMachine {
             self.response.extend_from_slice(ctx.first_response().unwrap_or_default());
             return Ok(());
         }
+
         // Deadlines stay where they were.
         at.time_us = first.time_us;
         let entry = ReplayEntry {
             last_index: ctx.log_position().index().0,
             has_distinct_jobs: first.has_distinct_jobs,
         };
+
         let mut overwrites = false;
         let replay = Execution::Replay { note: &first.note, entry, overwrites: &mut overwrites };
         self.apply_command(command, &at, Some(replay))?;
@@ -201,13 +209,15 @@ impl StoreMachine {
         }
         if self.hidden.is_some() {
             self.hidden = Some(self.root(version));
-            return self.fields.iter_mut().for_each(|field| field.forget_changes());
+            self.fields.iter_mut().for_each(|field| field.forget_changes());
+            return;
         }
 
         let root = self.root(version);
         let before = self.published.replace(root);
         self.published.presence.on_replaced(&before, &self.published.load());
         self.drop_elsewhere(before);
+
         self.fields.iter_mut().for_each(|field| field.reset(version));
         self.published.notify(version);
     }
@@ -223,16 +233,14 @@ impl StoreMachine {
     }
 
     /// Replaces the fields with those of a snapshot. An error changes nothing.
-    fn decode(&mut self, format: StoredFormat, mut bytes: &[u8]) -> Result<(), DecodeError> {
+    fn decode(&mut self, format: StoredFormat, bytes: &[u8]) -> Result<(), DecodeError> {
         let mut fields = self.empty_fields(&format);
-        let decode = || {
-            for field in format.stored(&mut fields) {
-                *field = field.decode(take_field_state(&mut bytes)?)?;
-            }
-            if bytes.is_empty() { Ok(()) } else { Err(DecodeError::custom("bytes are left")) }
-        };
-        guarded(|| sealed::within(self.zone, decode)).map_err(DecodeError::custom)??;
-        (self.fields, self.format) = (fields, format);
+        let decode = || decode_fields(format.stored(&mut fields), bytes);
+        guarded(|| sealed::within(self.zone, decode))
+            .unwrap_or_else(|panic| Err(DecodeError::custom(panic)))?;
+
+        self.fields = fields;
+        self.format = format;
         Ok(())
     }
 
@@ -262,6 +270,7 @@ impl ErasedMachine for StoreMachine {
             let many = call.count_left() != 1;
             let mut responses = BytesMut::new();
             let mut malformed = false;
+
             for command in call {
                 let zone = self.zone;
                 let done = guarded(|| sealed::within(zone, || self.apply_one(command, ctx)));
@@ -271,11 +280,13 @@ impl ErasedMachine for StoreMachine {
                     malformed = true;
                     self.warn(&refusal, ctx);
                 }
+
                 ctx.skip(1);
                 if many && responses.len() <= MAX_COMMAND_BYTES {
                     put_bytes(&mut responses, &self.response);
                 }
             }
+
             let response = match (malformed, many) {
                 (true, _) => MachineResponse::Undecodable,
                 // The limit is needed because each of many short commands can request the whole
@@ -296,15 +307,19 @@ impl ErasedMachine for StoreMachine {
         if self.refusal.get().is_some() {
             return;
         }
-        (self.warned, self.is_torn) = (false, false);
+
+        self.warned = false;
+        self.is_torn = false;
         self.logged_overwrites = 0;
         if self.is_replaced || self.hidden.is_some() {
             return self.begin(version);
         }
+
         // Nothing new has been applied, so there is nothing to publish.
         if version == self.published.load().version {
             return;
         }
+
         self.swap_root(version);
         self.fields.iter_mut().for_each(|field| field.emit_changes());
         self.published.notify(version);
@@ -332,9 +347,11 @@ impl ErasedMachine for StoreMachine {
         // Buffered changes keep their encodings, which only a partial view tells apart.
         let continues = is_same && (binding.is_partial || format.has_bytes_of(&self.format));
         self.decode(format, bytes)?;
-        match continues && self.hidden.is_none() && !self.is_torn {
-            true => self.swap_root(version),
-            false => self.begin(version),
+
+        if continues && self.hidden.is_none() && !self.is_torn {
+            self.swap_root(version);
+        } else {
+            self.begin(version);
         }
         Ok(())
     }
@@ -351,7 +368,8 @@ impl ErasedMachine for StoreMachine {
     }
 
     fn set_earlier_formats(&mut self, earlier: &mut dyn Iterator<Item = Translation>) {
-        let earlier: Vec<_> = earlier.map(|it| StoreTranslator::of(&it)).collect();
+        let earlier: Vec<_> =
+            earlier.map(|translation| StoreTranslator::of(&translation)).collect();
         self.format.assign(&mut self.fields, &earlier, &self.refusal);
     }
 
@@ -376,6 +394,7 @@ impl ErasedMachine for StoreMachine {
         let mut input = CommandReader(command);
         let number = input.number().map_or(usize::MAX, |number| number as usize);
         let Some(kind) = self.kinds.get(number) else { return "transaction".into() };
+
         let method =
             input.0.first().and_then(|op| kind.methods.get(usize::from(op & !RETURN_PREVIOUS)));
         let method = *method.unwrap_or(&"read");
@@ -397,6 +416,17 @@ fn encode_fields(root: &Root, out: &mut dyn StateWriter) {
         out.buffer().put_u64_le(field.size() as u64);
         field.encode(out);
     }
+}
+
+/// Replaces each field with its state in these bytes, which [`encode_fields`] has written.
+fn decode_fields(
+    fields: &mut [Box<dyn WorkingField>],
+    mut bytes: &[u8],
+) -> Result<(), DecodeError> {
+    for field in fields {
+        *field = field.decode(take_field_state(&mut bytes)?)?;
+    }
+    if bytes.is_empty() { Ok(()) } else { Err(DecodeError::custom("bytes are left")) }
 }
 
 impl FrozenMachine for Arc<Root> {
@@ -429,7 +459,9 @@ impl FrozenMachine for Arc<Root> {
 /// Returns the commands that add all entries, or those of one owner, where they are missing.
 fn restate(root: &Root, owner: Option<PeerId>) -> Vec<Bytes> {
     let mut commands = Vec::new();
-    for (number, field) in root.fields.iter().enumerate().filter(|(_, it)| it.entry_count() > 0) {
+    for (number, field) in
+        root.fields.iter().enumerate().filter(|(_, field)| field.entry_count() > 0)
+    {
         let add_command =
             |entries: &[u8]| commands.push(adoption(root.fields.len(), number, entries));
         in_batches(|out| field.restate(owner, out), add_command);

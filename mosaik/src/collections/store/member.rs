@@ -109,17 +109,21 @@ impl Store {
 
     /// Returns true the first time for a field.
     pub(crate) fn is_first_take(&self, field: u32) -> bool {
-        self.has_taken.get(field as usize).is_some_and(|it| !it.swap(true, Ordering::Relaxed))
+        self.has_taken.get(field as usize).is_some_and(|taken| !taken.swap(true, Ordering::Relaxed))
     }
 
     /// Returns the state that all handles of a field share.
     pub(super) fn shared<S: Default + Send + Sync + 'static>(&self, field: u32) -> Arc<S> {
         let mut known = self.shared[field as usize].lock();
-        known.as_ref().and_then(|it| it.upgrade()?.downcast().ok()).unwrap_or_else(|| {
-            let shared = Arc::new(S::default());
-            *known = Some(Arc::downgrade(&shared) as _);
-            shared
-        })
+        if let Some(shared) = known.as_ref().and_then(Weak::upgrade)
+            && let Ok(shared) = shared.downcast::<S>()
+        {
+            return shared;
+        }
+
+        let shared = Arc::new(S::default());
+        *known = Some(Arc::downgrade(&shared) as _);
+        shared
     }
 
     /// Returns the way to the agreed format, unless that is this program's own.

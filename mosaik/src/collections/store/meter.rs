@@ -38,6 +38,7 @@ impl StoreMeter {
                 None => totals.push((metric, field.entry_count())),
             }
         }
+
         for (metric, total) in totals {
             sample.of(self.group, metric, total as u64);
         }
@@ -48,16 +49,14 @@ impl StoreMeter {
         if counts.is_empty() {
             return;
         }
-        for (metric, value) in [
-            (
-                &telemetry::JOBS_WAITING,
-                counts.iter().map(|it| it.waiting + it.delayed).sum::<usize>(),
-            ),
-            (&telemetry::JOBS_TAKEN, counts.iter().map(|it| it.taken).sum()),
-            (&telemetry::JOBS_DEAD, counts.iter().map(|it| it.dead).sum()),
-        ] {
-            sample.of(self.group, metric, value as u64);
-        }
+
+        let waiting: usize = counts.iter().map(|jobs| jobs.waiting + jobs.delayed).sum();
+        let taken: usize = counts.iter().map(|jobs| jobs.taken).sum();
+        let dead: usize = counts.iter().map(|jobs| jobs.dead).sum();
+
+        sample.of(self.group, &telemetry::JOBS_WAITING, waiting as u64);
+        sample.of(self.group, &telemetry::JOBS_TAKEN, taken as u64);
+        sample.of(self.group, &telemetry::JOBS_DEAD, dead as u64);
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::{
     field::{FieldState, TypedFieldState},
     format::declared_formats,
@@ -62,7 +64,7 @@ impl StoreMigration {
 
     /// Checks that each migration leads to the next, and the last to this version and these fields.
     pub(super) fn check(chain: &[Self], version: u32, fields: &[FieldSpec]) -> Result<(), String> {
-        let next = chain.iter().skip(1).map(|it| (it.version, &it.fields[..]));
+        let next = chain.iter().skip(1).map(|step| (step.version, &step.fields[..]));
         for (step, (version, fields)) in chain.iter().zip(next.chain([(version, fields)])) {
             let from = step.version;
             if from >= version {
@@ -70,19 +72,18 @@ impl StoreMigration {
                     "the migration from version {from} must lead to a higher one: raise `version`"
                 ));
             }
-            if !step
-                .result
-                .iter()
-                .map(|it| (it.kind)())
-                .eq(fields.iter().map(|it| (it.kind.kind)()))
-            {
+
+            let returned = step.result.iter().map(|kind| (kind.kind)());
+            let expected = fields.iter().map(|field| (field.kind.kind)());
+            if !returned.eq(expected) {
                 return Err(format!(
                     "the migration from version {from} must return the types of version {version}"
                 ));
             }
+
             // The kind of a stand-alone collection is part of its group's id.
             if let ([old @ FieldSpec { name: "", .. }], [new]) = (&step.fields[..], fields)
-                && let [old, new] = [old, new].map(|it| (it.kind.name)())
+                && let [old, new] = [old, new].map(|field| (field.kind.name)())
                 && old != new
             {
                 return Err(format!(
@@ -96,17 +97,26 @@ impl StoreMigration {
     pub(super) fn erase(&self, zone: Option<&'static ZoneLabel>) -> EarlierVersion {
         let DeclaredFormats { own: format, values, .. } =
             declared_formats(self.version, &self.fields);
-        let host = self.clone();
+
         let step = self.clone();
-        let convert = move |state: &[u8]| {
-            let (mut machine, published) = step.machine(zone);
-            machine.restore(state, Index::zero()).map_err(|error| error.to_string())?;
-            let fields = sealed::within(zone, || (step.convert)(published.root())).0.into();
-            let root = Arc::new(Root::new(Index::zero(), fields));
-            root.encode().map_err(|error| error.to_string())
-        };
-        let host = move || Box::new(host.machine(zone).0.hide()) as Box<dyn ErasedMachine>;
+        let host = move || Box::new(step.machine(zone).0.hide()) as Box<dyn ErasedMachine>;
+        let step = self.clone();
+        let convert = move |state: &[u8]| step.convert_state(state, zone);
         EarlierVersion { format, values, host: Arc::new(host), convert: Arc::new(convert) }
+    }
+
+    /// Converts an encoded state of this version to one of the next.
+    fn convert_state(
+        &self,
+        state: &[u8],
+        zone: Option<&'static ZoneLabel>,
+    ) -> Result<Bytes, String> {
+        let (mut machine, published) = self.machine(zone);
+        machine.restore(state, Index::zero()).map_err(|error| error.to_string())?;
+
+        let MigratedFields(fields) = sealed::within(zone, || (self.convert)(published.root()));
+        let root = Arc::new(Root::new(Index::zero(), fields.into()));
+        root.encode().map_err(|error| error.to_string())
     }
 
     /// Creates a machine of this version, with a published state that no handle reads.

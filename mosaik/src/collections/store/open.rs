@@ -30,7 +30,6 @@ use crate::{
     id::UniqueId,
     network::Network,
     schema::sealed::ZoneLabel,
-    system::tasks::Tasks,
     telemetry::Metered,
 };
 
@@ -89,10 +88,12 @@ impl StoreSpec<'_> {
                 "the kind `{kind}` needs a strict quorum, such as `Quorum::Strict(3)`"
             ));
         }
-        match config.keep.iter().all(|(name, _)| self.topics().any(|field| field.name == *name)) {
-            true => config.check(),
-            false => Err("`keep` is only for a topic; remove it".into()),
+
+        if !config.keep.iter().all(|(name, _)| self.topics().any(|field| field.name == *name)) {
+            return Err("`keep` is only for a topic; remove it".into());
         }
+
+        config.check()
     }
 
     /// Checks the migrations, and that the element types decode to what was encoded. A fault is an
@@ -100,6 +101,7 @@ impl StoreSpec<'_> {
     /// without the fault.
     fn check(&self, observer: bool) -> Result<(), String> {
         StoreMigration::check(self.migrations, self.version, self.fields)?;
+
         let mut schemas = self.fields.iter().flat_map(|field| (field.kind.schemas)());
         match schemas.find_map(|schema| schema.fault().map(ToOwned::to_owned)) {
             Some(fault) if observer => {
@@ -135,6 +137,7 @@ impl StoreSpec<'_> {
         let mut key = self.key();
         let mut validators = config.validators.clone();
         let mut client_tickets = config.client_tickets.clone();
+
         let zone = config.zone.as_ref().map(|zone| groups.zones().enter(zone));
         if let Some(zone) = &zone {
             key = key.in_zone(&zone.digest());
@@ -142,6 +145,7 @@ impl StoreSpec<'_> {
             client_tickets.enter(zone);
         }
         let zone = zone.map(|zone| zone.label());
+
         let preference = match observer {
             true => LeadershipPreference::Observer,
             false => LeadershipPreference::Normal,
@@ -195,21 +199,20 @@ impl Store {
         let observer = role == StoreRole::Reader;
         let life = life(network);
         let config = spec.config(options, network.groups(), observer);
+
         if role == StoreRole::Client {
             let key = config.key;
             let client = network.groups().client(config, Some(key));
             let core = client.connection.core.clone();
             return Arc::new(Self::new(spec, options, life, core, StoreOwner::Client(client)));
         }
-        let create =
-            |parts: NewMemberParts, tasks: Tasks| Self::create(spec, options, life, parts, tasks);
+
+        let create = |parts: NewMemberParts| Self::create(spec, options, life, parts);
         let checked = spec.check_options(options).and_then(|()| spec.check(observer));
-        let joined = checked.map_err(FailureCause::Declaration).and_then(|()| {
-            Ok(network.groups().join_with(config.clone(), |parts| {
-                let tasks = parts.core.tasks().clone();
-                create(parts, tasks)
-            })?)
-        });
+        let joined = checked
+            .map_err(FailureCause::Declaration)
+            .and_then(|()| Ok(network.groups().join_with(config.clone(), create)?));
+
         let refused = match joined {
             Ok(store) if !store.published.is_of(&spec.kinds()) => FailureCause::Declaration(
                 "this node has opened it before with other element types".to_owned(),
@@ -228,13 +231,11 @@ impl Store {
             ),
             Err(refused) => refused,
         };
+
         let group = config.group_id();
         let name = &config.title.name;
         tracing::error!(group = %group.fmt_short(), error = %refused, "{name} is not opened");
-        network.groups().ended_with(config, refused, |parts| {
-            let tasks = parts.core.tasks().clone();
-            create(parts, tasks).0
-        })
+        network.groups().ended_with(config, refused, |parts| create(parts).0)
     }
 
     fn create(
@@ -242,7 +243,6 @@ impl Store {
         options: &CollectionConfig,
         life: u64,
         parts: NewMemberParts,
-        tasks: Tasks,
     ) -> (Self, MachineFactory) {
         let NewMemberParts { core, leave, clients } = parts;
         let store = Self::new(
@@ -252,15 +252,18 @@ impl Store {
             core.caller(),
             StoreOwner::Member { member: core.clone(), _leave: Arc::new(leave) },
         );
+
         let kinds = spec.field_kinds();
         let published = store.published.clone();
         let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
         let visible = published.clone();
         let zone = core.config().zone;
+        let tasks = core.tasks().clone();
         let factory: MachineFactory = Box::new(move || {
             let machine = StoreMachine::new(&kinds, visible.clone(), tasks.clone());
             Box::new(machine.in_zone(zone).with_names(names.clone()).hide())
         });
+
         let expiry_task = ExpiryTask {
             core: core.clone(),
             published: published.clone(),
@@ -271,6 +274,7 @@ impl Store {
             inherited: None,
         };
         run_on_leader(&core, "collections.keeper", move || expiry_task.clone());
+
         let group = *core.config().group_id();
         let meter = StoreMeter::new(group, published.clone(), spec.fields);
         core.service::<ServiceMeters>().add(move |_, sample| Metered::sample(&meter, sample));
@@ -278,15 +282,17 @@ impl Store {
             fields: spec.fields.to_vec(),
             published: published.clone(),
         }));
+
         for (number, FieldSpec { name, kind }) in (0..).zip(spec.fields) {
             let Some(access) = &clients else { break };
             let keep =
-                options.keep.iter().filter(|(of, _)| of == name).map(|(_, it)| *it).collect();
+                options.keep.iter().filter(|(of, _)| of == name).map(|(_, limit)| *limit).collect();
             (kind.start)(
                 FieldServices { core: &core, access, name, number, fields: store.fields, keep },
                 &published,
             );
         }
+
         (store, factory)
     }
 

@@ -48,6 +48,7 @@ pub(crate) fn submit(
         core.submit(EncodedCall::One(command), Kind::Response)
             .map_err(|invalid| refused(invalid, ()))
     });
+
     let core = core.clone();
     async move {
         let submitted = submitted.map_err(StoreCallError::Failed)?;
@@ -67,10 +68,12 @@ pub(crate) fn submit_until_applied(
     let core = store.core.clone();
     let when = store.when.clone();
     let first = submit(&core, command.clone());
+
     async move {
         let mut response = first.await;
         // If this closes the collection, the other members soon consider this node gone.
         drop(store);
+
         loop {
             response = match response {
                 Err(StoreCallError::Pending(call)) => call.wait().await,

@@ -199,6 +199,7 @@ impl Store {
     ) -> Result<Bytes, Error<()>> {
         let command = command.map_err(|error| Error::Encoding((), error))?;
         let client = self.client().ok_or(Error::NetworkDown)?;
+
         let response = self.core.tasks().until_cancelled(read_collection(
             &client.connection,
             command,
@@ -241,6 +242,7 @@ impl Store {
             }
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
+
         // The future of a write keeps the collection open.
         let store = self.clone();
         Writing::new(async move {
@@ -303,7 +305,7 @@ impl<K: CollectionKind> Listener<K> {
     pub(crate) fn after(port: Port<K>, version: Version) -> Self {
         let buffer = port.buffer();
         let is_reverted = port.store.published.is_reverted(version.0);
-        let position = buffer.position_after(version.0).filter(|_| !is_reverted);
+        let position = if is_reverted { None } else { buffer.position_after(version.0) };
         Self { port, buffer, position, skip_until: version.0 }
     }
 
@@ -315,6 +317,7 @@ impl<K: CollectionKind> Listener<K> {
                 Some(position) => self.buffer.next(position),
                 None => ChangeLookup::Lagged,
             };
+
             match lookup {
                 ChangeLookup::Event(version, _) if version <= self.skip_until => {}
                 ChangeLookup::Event(version, event) => return Some(Ok((version, event))),

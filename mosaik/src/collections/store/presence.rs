@@ -158,7 +158,8 @@ impl Store {
         step: CommandReader<'_>,
         is_single: bool,
     ) -> Result<(), Malformed> {
-        let (root, presence) = (self.published.load(), &self.published.presence);
+        let root = self.published.load();
+        let presence = &self.published.presence;
         let state = root.fields.get(field).ok_or(Malformed)?;
 
         state.written_keys(step.0, &mut |write| {
@@ -196,7 +197,8 @@ impl PresenceTask {
 
             // A merge or a rebuild may have brought them back.
             let lost = {
-                let (root, mut state) = (self.published.load(), presence.state.lock());
+                let root = self.published.load();
+                let mut state = presence.state.lock();
                 state.lost.retain(|key, _| !owns(&root, &self.owner, key));
                 state.lost.clone()
             };

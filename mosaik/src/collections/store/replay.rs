@@ -43,6 +43,7 @@ impl Execution<'_> {
         response: &mut BytesMut,
     ) -> Result<(), WriteRefusal> {
         let before = field.is_bulk_removal(command).then(|| field.len());
+
         match self {
             Self::First(note) => {
                 let start = note.len();
@@ -59,6 +60,7 @@ impl Execution<'_> {
                 *overwrites |= *first == NO_OVERWRITE && effect == WriteEffect::Overwrite;
             }
         }
+
         if let Some(before) = before {
             put_number(response, before.saturating_sub(field.len()) as u64);
         }

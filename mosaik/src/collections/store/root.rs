@@ -50,7 +50,7 @@ impl Root {
 
     /// The state of a field.
     pub(crate) fn state<K: CollectionKind>(&self, field: u32) -> &K::State {
-        let state = self.fields.get(field as usize).and_then(|it| it.as_any().downcast_ref());
+        let state = self.fields.get(field as usize).and_then(|state| state.as_any().downcast_ref());
         state.expect("field kinds are checked when the store is opened")
     }
 
@@ -86,17 +86,14 @@ impl PublishedStore {
         kinds: Box<[TypeId]>,
     ) -> Self {
         let root = Root::new(Index::zero(), fields);
-        let version = watch::Sender::new(Index::zero());
-        let expiries = Notify::new();
-        let (replaced, presence) = Default::default();
         Self {
             root: ArcSwap::from_pointee(root),
-            version,
+            version: watch::Sender::new(Index::zero()),
             buffers,
             kinds,
-            expiries,
-            replaced,
-            presence,
+            expiries: Notify::new(),
+            replaced: AtomicU64::new(0),
+            presence: Presence::default(),
         }
     }
 
@@ -124,7 +121,8 @@ impl PublishedStore {
     }
 
     pub(crate) fn buffer<K: CollectionKind>(&self, field: u32) -> Arc<ChangeBuffer<K::Event>> {
-        let buffer = self.buffers.get(field as usize).and_then(|it| it.clone().downcast().ok());
+        let buffer =
+            self.buffers.get(field as usize).and_then(|buffer| buffer.clone().downcast().ok());
         buffer.expect("field kinds are checked when the store is opened")
     }
 

@@ -73,18 +73,17 @@ impl FieldKind {
                 (Arc::new(TypedFieldState::<K>(K::State::default())), buffer)
             },
             work: |buffer| {
-                let typed = |it: Arc<dyn Any + Send + Sync>| {
-                    it.downcast().expect("it was made of the same kind")
-                };
-                Box::new(DoubleBufferedField::<K>::new(buffer.map(typed)))
+                let buffer =
+                    buffer.map(|buffer| buffer.downcast().expect("it was made of the same kind"));
+                Box::new(DoubleBufferedField::<K>::new(buffer))
             },
         }
     }
 
     /// Creates the initial states and the change buffers of a store with these fields.
     pub(super) fn publish(kinds: &[Self]) -> PublishedStore {
-        let (states, buffers): (Vec<_>, Vec<_>) = kinds.iter().map(|it| (it.create)()).unzip();
-        let types = kinds.iter().map(|it| (it.kind)()).collect();
+        let (states, buffers): (Vec<_>, Vec<_>) = kinds.iter().map(|kind| (kind.create)()).unzip();
+        let types = kinds.iter().map(|kind| (kind.kind)()).collect();
         PublishedStore::new(states.into(), buffers.into(), types)
     }
 
@@ -102,9 +101,11 @@ fn changes_of<K: CollectionKind>(
 ) -> ChangeCursor {
     let buffer = buffer.downcast::<ChangeBuffer<K::Event>>().ok();
     let mut position = buffer.as_ref().and_then(|buffer| buffer.position_after(after));
+
     Box::new(move |until| {
         let buffer = buffer.as_ref()?;
         let position = position.as_mut()?;
+
         let mut changes = Vec::new();
         loop {
             match buffer.next(position) {

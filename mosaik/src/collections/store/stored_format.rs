@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{
+    encoding::FieldTranslator,
     field::{WorkingField, WorkingFields},
     field_formats::FieldFormats,
     root::{PartialView, Root},
@@ -68,6 +69,7 @@ impl StoredFormat {
     ) -> WorkingFields {
         let own = |number: usize| kinds[number].work(Some(buffers[number].clone()));
         let Self::Agreed(up, _) = self else { return (0..kinds.len()).map(own).collect() };
+
         let agreed = up.writer.iter().map(|field| match field {
             WriterField::Shared(number, _) => own(*number),
             WriterField::Unknown(encoding, _) => {
@@ -86,20 +88,20 @@ impl StoredFormat {
         earlier: &[Arc<StoreTranslator>],
         refusal: &Arc<OnceLock<FormatRefusal>>,
     ) {
-        let changing = |store: &Arc<StoreTranslator>, number| {
-            let (_, field) = store.target(number).ok()?;
-            (!field.values().is_identity()).then(|| field.clone())
-        };
         for (number, field) in self.stored(fields).iter_mut().enumerate() {
             let (own, agreed, agreed_number) = match self {
                 Self::Equal => (None, None, Some(number)),
                 Self::Own(down) => {
-                    (None, changing(down, number), down.target(number).ok().map(|it| it.0))
+                    let agreed_number = down.target(number).ok().map(|(number, _)| number);
+                    (None, changing(down, number), agreed_number)
                 }
                 Self::Agreed(up, _) => (changing(up, number), None, Some(number)),
             };
-            let earlier: Vec<_> =
-                earlier.iter().filter_map(|it| changing(it, agreed_number?)).collect();
+            let earlier: Vec<_> = earlier
+                .iter()
+                .filter_map(|translator| changing(translator, agreed_number?))
+                .collect();
+
             let differs = own.is_some() || agreed.is_some() || !earlier.is_empty();
             field.set_formats(differs.then(|| {
                 Arc::new(FieldFormats { own, agreed, earlier, refusal: refusal.clone() })
@@ -111,12 +113,14 @@ impl StoredFormat {
     pub(super) fn root(&self, fields: &mut WorkingFields, version: Index) -> Root {
         let fields = fields.iter_mut().map(|field| field.state()).collect();
         let Self::Agreed(up, since) = self else { return Root::new(version, fields) };
+
         let (stored, new) = fields.split_at(up.writer.len());
         let mut new = new.iter();
         let own = up.reader.iter().filter_map(|field| match field {
             ReaderField::Shared(number, _) => stored.get(*number),
             ReaderField::New(_) => new.next(),
         });
+
         let view = PartialView {
             stored: Arc::new(Root::new(version, stored.into())),
             up: up.clone(),
@@ -124,4 +128,10 @@ impl StoredFormat {
         };
         Root { version, fields: own.cloned().collect(), partial: Some(Box::new(view)) }
     }
+}
+
+/// Returns the translator of the writer's field with this number, if it changes the values.
+fn changing(store: &StoreTranslator, number: usize) -> Option<Arc<FieldTranslator>> {
+    let (_, field) = store.target(number).ok()?;
+    (!field.values().is_identity()).then(|| field.clone())
 }

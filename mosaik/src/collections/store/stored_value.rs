@@ -33,6 +33,7 @@ impl<T: DeserializeOwned> StoredValue<T> {
         {
             return Self::Decoded(value);
         }
+
         let decode = |encoded: &[u8]| {
             sealed::within(None, || schema::decode(encoded))
                 .expect("a value's `Deserialize` must accept the bytes that it has accepted before")

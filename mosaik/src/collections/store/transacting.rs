@@ -124,7 +124,7 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
         let Trial { result, steps, is_translated } = self.store.trial(&self.run)?;
         // With no steps, or an abort that read nothing, there is nothing to validate.
         let is_certain =
-            steps.is_empty() || result.is_err() && steps.iter().all(|it| it.seen.is_none());
+            steps.is_empty() || result.is_err() && steps.iter().all(|step| step.seen.is_none());
         if is_certain {
             return Poll::Ready(Some(result.map_err(TxError::from)));
         }
@@ -177,7 +177,7 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
                         }
                         Ok(_) => {
                             let backoff = this.backoff.as_mut();
-                            match backoff.and_then(|it| it.after_conflict(&this.store)) {
+                            match backoff.and_then(|backoff| backoff.after_conflict(&this.store)) {
                                 Some(pause) => {
                                     this.phase = TxPhase::Paused(pause);
                                     continue;

@@ -55,8 +55,9 @@ pub(super) fn encode(
 ) -> Bytes {
     let mut out = BytesMut::new();
     put_number(&mut out, fields + TRANSACTION);
-    let has_reads = || steps.iter().any(|step| step.seen.is_some());
-    out.put_u8(u8::from(keep) | if is_translated && has_reads() { IS_TRANSLATED } else { 0 });
+    let has_translated_reads = is_translated && steps.iter().any(|step| step.seen.is_some());
+    out.put_u8(u8::from(keep) | if has_translated_reads { IS_TRANSLATED } else { 0 });
+
     for step in steps {
         put_step(&mut out, step.field as usize, step.seen.as_ref(), &step.command);
     }
@@ -117,24 +118,35 @@ pub(super) fn apply(
         response.put_u8(CONFLICT);
         return Ok(());
     }
+
     let keep = input.flag()?;
     let mut touched = BTreeSet::new();
     let done = run(fields, &mut touched, input, at, &mut execution);
+
     let keep = keep && done == Ok(true);
-    touched.into_iter().for_each(|number| fields[number].finish(keep));
+    for number in touched {
+        fields[number].finish(keep);
+    }
     match execution {
         Execution::First(notes) if keep && has_changes(CommandReader(notes)) => {}
         Execution::First(notes) => notes.clear(),
         Execution::Replay { overwrites, .. } => *overwrites &= keep,
     }
+
     response.put_u8(if done? { DONE } else { CONFLICT });
     Ok(())
 }
 
 /// Returns true if one of the steps with these notes has changed something.
 fn has_changes(mut notes: CommandReader<'_>) -> bool {
-    let mut next = || notes.bytes().and_then(|note| notes.bytes().map(|_removed| note)).ok();
-    std::iter::from_fn(&mut next).any(|note| !note.is_empty())
+    while let Ok(note) = notes.bytes()
+        && let Ok(_removed) = notes.bytes()
+    {
+        if !note.is_empty() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Runs the steps. Returns false at the first response that differs from the recorded one.
@@ -152,23 +164,34 @@ fn run(
         if touched.insert(number) {
             field.begin();
         }
+
         step_response.clear();
         let is_as_before =
             run_step(&mut **field, CommandReader(command), at, &mut step_response, execution)?;
-        let is_seen = |seen: &[u8; DIGEST]| match field.formats() {
-            None => *seen == digest(&step_response),
-            Some(formats) => formats.any_encoding(
-                &step_response,
-                matches!(execution, Execution::Replay { .. }),
-                |it, response| it.response(command, response, Fidelity::Lossless),
-                |response| *seen == digest(response),
-            ),
-        };
+        let is_seen = |seen| has_digest(&**field, command, &step_response, seen, execution);
         if !is_as_before || !seen.is_none_or(is_seen) {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+/// Returns true if a step's response has the digest that its caller saw.
+fn has_digest(
+    field: &dyn WorkingField,
+    command: &[u8],
+    response: &[u8],
+    seen: &[u8; DIGEST],
+    execution: &Execution<'_>,
+) -> bool {
+    let Some(formats) = field.formats() else { return *seen == digest(response) };
+
+    formats.any_encoding(
+        response,
+        matches!(execution, Execution::Replay { .. }),
+        |translator, response| translator.response(command, response, Fidelity::Lossless),
+        |response| *seen == digest(response),
+    )
 }
 
 /// Runs one step. Its part of the transaction's note is its own note and, for a bulk removal, its response.
@@ -195,6 +218,7 @@ fn run_step(
             let note = rest.bytes()?;
             let removed = rest.bytes()?;
             *notes = rest.0;
+
             // A step without effect runs too: the other steps may rely on its postcondition.
             let mut fresh = BytesMut::new();
             let execution = match note {

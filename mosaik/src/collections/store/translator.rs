@@ -77,11 +77,10 @@ impl StoreTranslator {
         match self.target(field as usize) {
             Err(_) if is_empty => LEFT_EMPTY,
             field => {
-                let convert = |(_, it): (_, &Arc<FieldTranslator>)| {
-                    it.response(command, response, Fidelity::Lossless)
-                };
+                let converted = field
+                    .and_then(|(_, field)| field.response(command, response, Fidelity::Lossless));
                 // It fails only after a write that is refused with `NotYet`.
-                digest(field.and_then(convert).as_deref().unwrap_or(response))
+                digest(converted.as_deref().unwrap_or(response))
             }
         }
     }
@@ -95,11 +94,12 @@ impl StoreTranslator {
     ) -> ConvertResult {
         let mut input = CommandReader(command);
         let number = input.index()?;
-        let Some(operation) = number.checked_sub(self.writer.len()).map(|it| it as u64) else {
+        let Some(operation) = (number as u64).checked_sub(self.writer.len() as u64) else {
             let (number, field) = self.target(number)?;
             put_number(out, number as u64);
             return field.command(input.0, fidelity, out);
         };
+
         put_number(out, operation.checked_add(self.reader.len() as u64).ok_or(Malformed)?);
         match operation {
             TRANSACTION => self.transaction(input, fidelity, is_sent, out),
@@ -124,6 +124,7 @@ impl StoreTranslator {
     ) -> ConvertResult {
         let flags = input.byte()?;
         out.put_u8(if is_sent { flags & !IS_TRANSLATED } else { flags });
+
         let mut converted = BytesMut::new();
         while !input.is_empty() {
             let (number, seen, command) = transaction::take_step(&mut input)?;
@@ -136,6 +137,19 @@ impl StoreTranslator {
             transaction::put_step(out, number, seen, &converted);
         }
         Ok(())
+    }
+
+    /// Like [`Translator::erased_by`], for a command of the reader's field with this number.
+    fn erased_by_step(&self, number: usize, command: &[u8]) -> Option<&ReadLimit> {
+        let field = self.source(number)?;
+        let op = *command.first()?;
+        let overwrites = field.encoding.overwrites
+            && (field.encoding.arguments)(op).iter().any(EncodingPart::has_value);
+        if !overwrites {
+            return None;
+        }
+
+        field.values().limits().iter().find(|limit| limit.kind == ReadLimitKind::Field)
     }
 }
 
@@ -170,6 +184,7 @@ impl Translator for StoreTranslator {
             out.put(field.note(note)?);
             return Ok(());
         }
+
         if number as u64 == self.reader.len() as u64 + TRANSACTION {
             command.byte()?;
             while !command.is_empty() {
@@ -196,6 +211,7 @@ impl Translator for StoreTranslator {
             states.push(state);
         }
         CommandReader(state).finish()?;
+
         for field in &self.reader {
             out.put_u64_le(0);
             let start = out.len();
@@ -219,21 +235,15 @@ impl Translator for StoreTranslator {
     }
 
     fn erased_by(&self, command: &[u8]) -> Option<&ReadLimit> {
-        let erased = |number: usize, command: &[u8]| {
-            let field = self.source(number)?;
-            let op = *command.first()?;
-            let overwrites = field.encoding.overwrites
-                && (field.encoding.arguments)(op).iter().any(EncodingPart::has_value);
-            field.values().limits().iter().find(|it| overwrites && it.kind == ReadLimitKind::Field)
-        };
         let mut input = CommandReader(command);
         let number = input.index().ok()?;
         if number as u64 != self.reader.len() as u64 + TRANSACTION {
-            return erased(number, input.0);
+            return self.erased_by_step(number, input.0);
         }
+
         input.byte().ok()?;
         let mut steps = std::iter::from_fn(|| transaction::take_step(&mut input).ok());
-        steps.find_map(|(number, _, command)| erased(number, command))
+        steps.find_map(|(number, _, command)| self.erased_by_step(number, command))
     }
 
     fn reading_limit(&self) -> Option<(&str, &ReadLimit)> {

@@ -193,6 +193,7 @@ impl TxCore {
             self.failed.set(Some(TxError::Encoding(error)));
             return None;
         }
+
         let mut response = BytesMut::new();
         let mut fields = self.fields.borrow_mut();
         let copy = fields.get_mut(field as usize)?;
@@ -202,6 +203,7 @@ impl TxCore {
             self.failed.set(Some(TxError::Refused));
             return None;
         }
+
         let seen = is_read.then(|| match &self.down {
             Some(down) => {
                 down.digest(field, &command, &response, copy.len() == 0 && !self.may_be_split)
@@ -259,15 +261,17 @@ impl<'t> FieldTx<'t> {
     ) {
         // The iterator is the user's code, and must not run where sealed values can be serialized.
         let elements: Vec<T> = elements.into_iter().collect();
-        if !elements.is_empty() {
-            self.core.step(self.field, false, |out| {
-                out.put_u8(op);
-                elements.into_iter().try_for_each(|element| {
-                    check_sent(&element)?;
-                    encode(out, &element)
-                })
-            });
+        if elements.is_empty() {
+            return;
         }
+
+        self.core.step(self.field, false, |out| {
+            out.put_u8(op);
+            elements.into_iter().try_for_each(|element| {
+                check_sent(&element)?;
+                encode(out, &element)
+            })
+        });
     }
 
     /// Applies and records an encoded command whose response is validated at commit.

@@ -35,14 +35,22 @@ impl From<Malformed> for ElementRefusal {
     }
 }
 
+/// Fails only if an element was refused. Malformed bytes pass.
+fn refused_element(checked: CheckResult) -> Result<(), String> {
+    match checked {
+        Err(ElementRefusal(Some(element))) => Err(element),
+        Ok(()) | Err(ElementRefusal(None)) => Ok(()),
+    }
+}
+
 impl StoreValues {
     pub(super) fn new(fields: &[FieldSpec]) -> Self {
-        let field = |FieldSpec { name, kind }: &FieldSpec| FieldValues {
+        let fields = fields.iter().map(|FieldSpec { name, kind }| FieldValues {
             name,
             encoding: (kind.encoding)(),
             schemas: (kind.schemas)(),
-        };
-        Self(fields.iter().map(field).collect())
+        });
+        Self(fields.collect())
     }
 
     fn check_command(&self, mut input: CommandReader<'_>) -> CheckResult {
@@ -50,6 +58,7 @@ impl StoreValues {
         if number as u64 != self.0.len() as u64 + TRANSACTION {
             return self.check_step(number, input);
         }
+
         input.byte()?;
         while !input.is_empty() {
             let (number, _, command) = take_step(&mut input)?;
@@ -62,19 +71,23 @@ impl StoreValues {
         let field = self.0.get(number).ok_or(Malformed)?;
         field.check((field.encoding.arguments)(input.byte()?), &mut input, EntryName::Only)
     }
+
+    fn check_state(&self, mut state: &[u8]) -> CheckResult {
+        for field in &self.0 {
+            let mut input = CommandReader(take_field_state(&mut state).or(Err(Malformed))?);
+            field.check(field.encoding.state, &mut input, EntryName::Only)?;
+        }
+        Ok(())
+    }
 }
 
 impl ValueCheck for StoreValues {
     fn command(&self, command: &[u8]) -> Result<(), String> {
-        self.check_command(CommandReader(command)).or_else(|it| it.0.map_or(Ok(()), Err))
+        refused_element(self.check_command(CommandReader(command)))
     }
 
-    fn state(&self, mut state: &[u8]) -> Result<(), String> {
-        let check = |field: &FieldValues| {
-            let mut input = CommandReader(take_field_state(&mut state).or(Err(Malformed))?);
-            field.check(field.encoding.state, &mut input, EntryName::Only)
-        };
-        self.0.iter().try_for_each(check).or_else(|it| it.0.map_or(Ok(()), Err))
+    fn state(&self, state: &[u8]) -> Result<(), String> {
+        refused_element(self.check_state(state))
     }
 }
 
@@ -125,23 +138,21 @@ impl FieldValues {
     }
 
     fn decode(&self, ty: usize, element: &[u8], entry: EntryName<'_>) -> CheckResult {
-        guarded(|| self.schemas[ty].check(element)).flatten().map_err(|error| {
-            let entry = match entry {
-                EntryName::Key(ty, key) if !self.schemas[ty].is_sealed() => {
-                    format!(
-                        "entry {}",
-                        shown(DynamicValue::shown(Some(&self.schemas[ty]), key).to_string())
-                    )
-                }
-                EntryName::Position(position) => format!("entry {position}"),
-                _ => "the entry".into(),
-            };
-            let field =
-                if self.name.is_empty() { String::new() } else { format!(" of `{}`", self.name) };
-            ElementRefusal(Some(format!(
-                "the {} of {entry}{field} ({error})",
-                self.encoding.roles[ty]
-            )))
-        })
+        let Err(error) = guarded(|| self.schemas[ty].check(element)).flatten() else {
+            return Ok(());
+        };
+
+        let entry = match entry {
+            EntryName::Key(ty, key) if !self.schemas[ty].is_sealed() => {
+                let key = DynamicValue::shown(Some(&self.schemas[ty]), key).to_string();
+                format!("entry {}", shown(key))
+            }
+            EntryName::Position(position) => format!("entry {position}"),
+            _ => "the entry".into(),
+        };
+        let field =
+            if self.name.is_empty() { String::new() } else { format!(" of `{}`", self.name) };
+        let role = self.encoding.roles[ty];
+        Err(ElementRefusal(Some(format!("the {role} of {entry}{field} ({error})"))))
     }
 }

@@ -64,8 +64,7 @@ impl When {
     }
 }
 
-async fn until(version: &mut watch::Receiver<Index>, is_it: impl FnMut(Index) -> bool) {
-    let mut is_it = is_it;
+async fn until(version: &mut watch::Receiver<Index>, mut is_it: impl FnMut(Index) -> bool) {
     if version.wait_for(|now| is_it(*now)).await.is_err() {
         std::future::pending::<()>().await;
     }

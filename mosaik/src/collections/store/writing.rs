@@ -108,7 +108,9 @@ pub(crate) fn update<V, T>(
                 ready!(running.poll_unpin(cx));
                 pause = None;
             }
-            if let Some(read) = read.filter(|_| sent.is_none()) {
+            if let Some(read) = read
+                && sent.is_none()
+            {
                 position.join(&store, [(read, backoff.is_some())]);
                 ready!(position.poll_ready(cx));
             }

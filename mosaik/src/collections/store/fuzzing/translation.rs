@@ -92,7 +92,7 @@ fn member(fields: &[FieldSpec]) -> Member {
 /// Returns, for each old field, the command that fills it and then its samples.
 fn samples() -> [Vec<BytesMut>; 9] {
     fn of<K: CommandSamples>() -> Vec<BytesMut> {
-        [K::begin()].into_iter().chain(K::samples()).map(|it| it.bytes().into()).collect()
+        [K::begin()].into_iter().chain(K::samples()).map(|sample| sample.bytes().into()).collect()
     }
     [
         of::<MapKind<String, u16>>(),
@@ -110,9 +110,12 @@ fn samples() -> [Vec<BytesMut>; 9] {
 fn filled() -> Member {
     static STATE: LazyLock<Bytes> = LazyLock::new(|| {
         let mut old = member(&OLD);
-        old.apply(&calls(samples().iter().enumerate().map(|(at, it)| command(at, &it[0]))));
+        old.apply(&calls(
+            samples().iter().enumerate().map(|(at, commands)| command(at, &commands[0])),
+        ));
         old.snapshot()
     });
+
     let mut old = member(&OLD);
     assert!(old.restore(&STATE, Index(7)));
     old
@@ -123,6 +126,7 @@ fn take_command(command: &[u8]) -> bool {
     let Versions { writer, reader, .. } = &*VERSIONS;
     let (up, down) = writer.machine_translations().expect("the formats differ");
     let Ok(translated) = up.commands([command], Lossless) else { return false };
+
     let mut old = filled();
     let mut new = member(&NEW);
     let state = up.whole_state(&old.snapshot(), Lossless).expect("it was encoded");
@@ -134,6 +138,7 @@ fn take_command(command: &[u8]) -> bool {
     assert_eq!(down.whole_state(&new.snapshot(), Lossless), Ok(old.snapshot()));
     // Three members would take more memory than a decoder may.
     drop(old);
+
     let MachineResponse::Applied(reply) = &response else {
         assert_eq!(response, expected);
         return false;
@@ -142,6 +147,7 @@ fn take_command(command: &[u8]) -> bool {
         down.reply(&[command], reply.as_bytes()).map(MachineResponse::Applied),
         Ok(expected)
     );
+
     let mut agreed_note = BytesMut::new();
     assert!(note.is_empty() || down.note(command, &note, &mut agreed_note).is_ok());
     assert_eq!(agreed_note, expected_note);
@@ -166,7 +172,7 @@ fn take_state(state: &[u8]) -> bool {
 }
 
 fn take_format(bytes: &[u8]) -> bool {
-    let Some(Ok(binding)) = Format::decode(bytes).map(|it| VERSIONS.new.bind(&it)) else {
+    let Some(Ok(binding)) = Format::decode(bytes).map(|format| VERSIONS.new.bind(&format)) else {
         return false;
     };
     binding.up.is_none_or(|up| up.whole_state(&filled().snapshot(), Lossless).is_ok())
@@ -175,6 +181,7 @@ fn take_format(bytes: &[u8]) -> bool {
 pub(super) fn decoders() -> [Decoder; 3] {
     let mut commands = Decoder::new("collections/translated-command", take_command);
     let mut states = Decoder::new("collections/translated-state", take_state);
+
     for (field, samples) in (0..).zip(samples()) {
         for sample in samples {
             let alone = command(field as usize, &sample);
@@ -182,6 +189,7 @@ pub(super) fn decoders() -> [Decoder; 3] {
             let MachineResponse::Applied(reply) = old.apply(&calls([&alone])).remove(0).1 else {
                 continue;
             };
+
             let step =
                 RecordedStep { field, command: sample, seen: Some(digest(reply.as_bytes())) };
             commands = commands.sample(alone).sample(transaction::encode(
@@ -193,6 +201,7 @@ pub(super) fn decoders() -> [Decoder; 3] {
             states = states.sample(old.snapshot());
         }
     }
+
     let restated = filled().machine.freeze().rebuild().unwrap_or_default();
     let formats =
         Decoder::new("collections/format", take_format).sample(VERSIONS.writer.agreed.encode());
