@@ -21,17 +21,7 @@ use crate::{
 
 impl<K: Key, V: Value> EntryTable<K, V> {
     pub(crate) fn size(&self) -> usize {
-        let of = |entry: &TableEntry<K, V>| {
-            let key = entry.key_len as u64;
-            let value = entry.value_bytes().len() as u64;
-            let expiry = match entry.expiry() {
-                None => 0,
-                Some(EntryExpiry::Until(deadline)) => number_len(deadline),
-                Some(EntryExpiry::Of(owner)) => 32 + number_len(owner.life),
-            };
-            entry.encoded.len() + number_len(key) + number_len(value) + 1 + expiry
-        };
-        self.iter().map(of).sum::<usize>()
+        self.iter().map(encoded_len).sum()
     }
 
     /// Appends the key, value and expiry of each entry.
@@ -69,6 +59,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
             put_bytes(out, entry.key_bytes());
             put_number(out, entry.value_bytes().len() as u64);
             writer.put_stored(&entry.encoded, entry.key_len as usize);
+
             let out = writer.buffer();
             match entry.expiry() {
                 None => out.extend_from_slice(&[0]),
@@ -95,6 +86,18 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         }
         Ok(table)
     }
+}
+
+/// Returns the number of bytes that [`EntryTable::encode`] appends for an entry.
+fn encoded_len<K, V>(entry: &TableEntry<K, V>) -> usize {
+    let key = entry.key_len as u64;
+    let value = entry.value_bytes().len() as u64;
+    let expiry = match entry.expiry() {
+        None => 0,
+        Some(EntryExpiry::Until(deadline)) => number_len(deadline),
+        Some(EntryExpiry::Of(owner)) => 32 + number_len(owner.life),
+    };
+    entry.encoded.len() + number_len(key) + number_len(value) + 1 + expiry
 }
 
 /// Decodes an entry from a snapshot.

@@ -69,14 +69,18 @@ impl HiddenEntries {
         if !self.covers(expiry, key) {
             return false;
         }
+
         self.owned.retain_mut(|(owner, keys)| {
             if expiry == Some(EntryExpiry::Of(*owner)) {
                 keys.remove(key);
             }
             !keys.is_empty()
         });
+
         self.count -= 1;
-        self.until.take_if(|_| self.count == 0);
+        if self.count == 0 {
+            self.until = None;
+        }
         true
     }
 }
@@ -106,19 +110,23 @@ mod tests {
         purged: usize,
         events: &mut Vec<TableEvent<u8, u8>>,
     ) -> (bool, Vec<u8>) {
-        let (found, first) = (table.get(&key).is_some(), events.len());
+        let found = table.get(&key).is_some();
+        let first = events.len();
+
         let emit = &mut |event| events.push(event);
         let expiry = match action {
             0..=3 => Some(EntryExpiry::Of(owner(time % 2))),
             4 => None,
             _ => Some(EntryExpiry::Until(time)),
         };
+
         match action {
             20 => table.take(&[key], emit),
             21 => table.expire(&ExpiryTrigger::Until(time), purged, emit),
             22 => table.expire(&ExpiryTrigger::Of(owner(time % 2)), purged, emit),
             _ => table.put(entry(&[key], &[action], expiry).unwrap(), emit),
         }
+
         let gone = events[first..].iter().filter_map(|event| match event {
             TableEvent::Inserted { before, .. } => before.as_ref(),
             TableEvent::Removed(entry) | TableEvent::Expired(entry) => Some(entry),
@@ -153,7 +161,7 @@ mod tests {
                 prop_assert_eq!(encoded(&hiding), encoded(&removing));
                 prop_assert_eq!(redone.expiries(), hiding.expiries());
                 prop_assert!(redone == removing);
-                let keys = |table: &Table| -> Vec<u8> { table.clone().into_iter().map(|it| it.key).collect() };
+                let keys = |table: &Table| -> Vec<u8> { table.clone().into_iter().map(|entry| entry.key).collect() };
                 prop_assert_eq!(keys(&hiding), keys(&removing));
             }
         }
@@ -174,7 +182,8 @@ mod tests {
 
     #[test]
     fn insertion_by_an_owner_that_returns_frees_only_two() {
-        let (mut table, expiry) = (Table::default(), Some(EntryExpiry::Of(owner(0))));
+        let mut table = Table::default();
+        let expiry = Some(EntryExpiry::Of(owner(0)));
         (0..100).for_each(|key| insert(&mut table, key, expiry));
         table.expire(&ExpiryTrigger::Of(owner(0)), 10, &mut drop);
         insert(&mut table, 99, expiry);

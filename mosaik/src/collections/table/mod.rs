@@ -109,8 +109,12 @@ impl<K, V> Clone for EntryTable<K, V> {
 
 impl<K, V> Default for EntryTable<K, V> {
     fn default() -> Self {
-        let (entries, expiries, hidden) = Default::default();
-        Self { entries, expiries, hidden, bytes: 0 }
+        Self {
+            entries: HashTrie::default(),
+            expiries: ExpiryIndex::default(),
+            hidden: HiddenEntries::default(),
+            bytes: 0,
+        }
     }
 }
 
@@ -170,6 +174,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         for entry in self.iter() {
             table.set_migrated(convert(&entry.key, entry.value()), entry.expiry());
         }
+
         assert!(
             table.len() == self.len(),
             "two keys have become one: merge them with `iter` and `collect`"
@@ -177,13 +182,11 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         table
     }
 
-    pub(super) fn set_migrated(&mut self, entry: (K, V), expiry: Option<EntryExpiry>) {
-        let key = element::encode_migrated(&entry.0);
-        let value = element::encode_migrated(&entry.1);
-        self.set(Arc::new(
-            keep((entry.0, StoredValue::Decoded(entry.1)), (&key, &value), expiry)
-                .expect("a key is under 4 GiB"),
-        ));
+    pub(super) fn set_migrated(&mut self, (key, value): (K, V), expiry: Option<EntryExpiry>) {
+        let key_bytes = element::encode_migrated(&key);
+        let value_bytes = element::encode_migrated(&value);
+        let entry = keep((key, StoredValue::Decoded(value)), (&key_bytes, &value_bytes), expiry);
+        self.set(Arc::new(entry.expect("a key is under 4 GiB")));
     }
 
     /// Returns true if every key of this table is also in `other`.
@@ -206,6 +209,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         let before = self.set(entry.clone());
         let renews =
             before.as_ref().is_some_and(|before| before.value_bytes() == entry.value_bytes());
+
         let entry = SharedTableEntry(entry);
         let before = before.map(SharedTableEntry);
         events(TableEvent::Inserted { entry, before, renews });
@@ -221,12 +225,14 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 matches!(expiry, Some(EntryExpiry::Until(at)) if self.hidden.covers_deadline(at));
             self.purge(if is_due { usize::MAX } else { 2 });
         }
+
         if let Some(expiry) = expiry {
             self.expiries.add(expiry, entry.key_bytes());
         }
         self.bytes += entry.encoded.len();
         let before = self.entries.insert(entry)?;
         self.bytes -= before.encoded.len();
+
         if let Some(old) = before.expiry().filter(|old| Some(*old) != expiry) {
             self.expiries.remove(old, before.key_bytes());
         }
@@ -258,6 +264,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 self.entries
                     .prefetch(events.iter().filter_map(TableEvent::entry).map(Keyed::key_hash));
             }
+
             for event in events {
                 match event {
                     TableEvent::Inserted { entry, .. } => drop(self.set(entry.0.clone())),
@@ -281,6 +288,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         let CommandContext { mut input, at, response, events } = step;
         let op = input.byte()?;
         let returns_previous = op & op::RETURN_PREVIOUS != 0;
+
         match op & !op::RETURN_PREVIOUS {
             op @ (op::INSERT | op::INSERT_FOR | op::INSERT_WHILE_MEMBER) => {
                 let key = input.bytes()?;
@@ -295,13 +303,16 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                     _ => None,
                 };
                 input.finish()?;
+
                 let entry = entry(key, value, expiry)?;
                 if returns_previous {
                     self.put_value_of(response, key);
                 }
-                match op == op::INSERT_FOR && returns_previous {
-                    true => self.renew(entry, events),
-                    false => self.put(entry, events),
+
+                if op == op::INSERT_FOR && returns_previous {
+                    self.renew(entry, events);
+                } else {
+                    self.put(entry, events);
                 }
             }
             op::EXTEND => {
@@ -309,6 +320,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 while !input.is_empty() {
                     entries.push(entry(input.bytes()?, input.bytes()?, None)?);
                 }
+
                 let mut entries = entries.into_iter();
                 while entries.len() > 0 {
                     self.entries.prefetch(entries.as_slice().iter().map(Keyed::key_hash));
@@ -318,6 +330,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
             op::REMOVE => {
                 let key = input.bytes()?;
                 input.finish()?;
+
                 if returns_previous {
                     self.put_value_of(response, key);
                 }
@@ -328,6 +341,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 while !check.is_empty() {
                     check.bytes()?;
                 }
+
                 while !input.is_empty() {
                     self.take(input.bytes()?, events);
                 }
@@ -344,6 +358,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 let expected = input.option()?;
                 let new = input.option()?;
                 input.finish()?;
+
                 let new = new.map(|value| entry(key, value, None)).transpose()?;
                 let is_equal = self.find(key).map(|entry| entry.value_bytes()) == expected;
                 if is_equal {
@@ -408,6 +423,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
             let entries = due().filter_map(|key| self.entries.get(key).cloned());
             entries.for_each(|entry| events(TableEvent::Expired(SharedTableEntry(entry))));
         }
+
         self.hidden.add(&mut self.expiries, trigger, count);
         if self.hidden.count() > 0 {
             self.purge(purged);
@@ -419,7 +435,9 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     fn purge(&mut self, count: usize) {
         let keys: Vec<Box<[u8]>> =
             self.hidden.keys(&self.expiries).take(count).map(Box::from).collect();
-        keys.iter().for_each(|key| drop(self.unset(key)));
+        for key in &keys {
+            self.unset(key);
+        }
     }
 }
 

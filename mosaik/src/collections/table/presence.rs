@@ -13,14 +13,15 @@ use crate::collections::{
 
 impl<K: Key, V: Value> EntryTable<K, V> {
     pub(crate) fn owned_entries(&self, owner: &Owner) -> Vec<OwnedEntry> {
-        let encode = |key: Box<[u8]>| {
-            let mut encoded = BytesMut::new();
-            Self::encode_entries(std::iter::once(&**self.find(&key)?), &mut encoded);
-            Some(OwnedEntry { key, encoded: encoded.freeze() })
-        };
-
         let keys = self.expiries.expired_keys(&ExpiryTrigger::Of(*owner));
-        keys.into_iter().filter_map(encode).collect()
+        keys.into_iter().filter_map(|key| self.owned_entry(key)).collect()
+    }
+
+    fn owned_entry(&self, key: Box<[u8]>) -> Option<OwnedEntry> {
+        let entry = self.find(&key)?;
+        let mut encoded = BytesMut::new();
+        Self::encode_entries(std::iter::once(&**entry), &mut encoded);
+        Some(OwnedEntry { key, encoded: encoded.freeze() })
     }
 }
 
@@ -34,7 +35,9 @@ pub(in crate::collections) fn written_keys(
         op::INSERT_WHILE_MEMBER => on_write(KeyWrite::WhileMember(input.bytes()?)),
         // An exchange that fails writes nothing, and one that stores a value leaves no free key.
         op::COMPARE_EXCHANGE => {
-            let (key, _expected, new) = (input.bytes()?, input.option()?, input.option()?);
+            let key = input.bytes()?;
+            let _expected = input.option()?;
+            let new = input.option()?;
             if new.is_none() {
                 on_write(KeyWrite::Other(key));
             }

@@ -46,7 +46,8 @@ fn count_below<E>(leaf: &Leaf<E>, hash: u64) -> usize {
 fn search<E: Keyed>(leaf: &Leaf<E>, hash: u64, key: &[u8]) -> Result<usize, usize> {
     let first = count_below(leaf, hash);
     let colliding = leaf[first..].iter().take_while(|(other, _)| *other == hash).count();
-    let found = leaf[first..][..colliding].binary_search_by(|(_, it)| it.key_bytes().cmp(key));
+    let found =
+        leaf[first..][..colliding].binary_search_by(|(_, entry)| entry.key_bytes().cmp(key));
     found.map(|at| first + at).map_err(|at| first + at)
 }
 
@@ -87,9 +88,13 @@ impl<E: Keyed> HashTrie<E> {
     /// of consecutive insertions wait for each other's atomic operations.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         let mut leaves: [(u64, &Leaf<E>); PREFETCHED] = [(0, &[]); PREFETCHED];
-        leaves.iter_mut().zip(hashes).for_each(|(slot, hash)| *slot = (hash, self.leaf(hash)));
-        let found =
-            leaves.map(|(hash, leaf)| leaf.get(count_below(leaf, hash)).filter(|it| it.0 == hash));
+        for (slot, hash) in leaves.iter_mut().zip(hashes) {
+            *slot = (hash, self.leaf(hash));
+        }
+
+        let found = leaves.map(|(hash, leaf)| {
+            leaf.get(count_below(leaf, hash)).filter(|(other, _)| *other == hash)
+        });
         let load = |(_, entry): &(u64, Arc<E>)| Arc::strong_count(entry) + entry.key_bytes().len();
         black_box(found.into_iter().flatten().map(load).sum::<usize>());
     }
@@ -99,6 +104,7 @@ impl<E: Keyed> HashTrie<E> {
         let hash = entry.key_hash();
         let mut node = &mut self.root;
         let mut used = 0;
+
         loop {
             match node {
                 TrieNode::Branch(children) => {
@@ -115,8 +121,11 @@ impl<E: Keyed> HashTrie<E> {
                         self.len += 1;
                         return None;
                     }
+
                     let mut leaves: [Vec<_>; CHILDREN] = Default::default();
-                    leaf.drain(..).for_each(|it| leaves[child(it.0, used)].push(it));
+                    for (hash, entry) in leaf.drain(..) {
+                        leaves[child(hash, used)].push((hash, entry));
+                    }
                     *node = TrieNode::Branch(Arc::new(leaves.map(TrieNode::Leaf)));
                 }
             }
@@ -143,6 +152,7 @@ impl<E: Keyed> TrieNode<E> {
             Self::Branch(children) => Arc::make_mut(children),
         };
         let removed = children[child(hash, used)].remove(hash, key, used + BITS);
+
         let left: Option<usize> =
             children.iter_mut().map(|child| child.as_leaf().map(|leaf| leaf.len())).sum();
         if left.is_some_and(|left| left <= LEAF_ENTRIES / 2) {
@@ -277,11 +287,15 @@ mod tests {
             mask in prop::sample::select(&[0, 7, 0xe0 << 56, u64::MAX]),
             steps in prop::collection::vec((any::<u8>(), any::<u8>()), 0..900),
         ) {
-            let (mut trie, mut model, mut copies) = (HashTrie::default(), BTreeMap::new(), Vec::new());
+            let mut trie = HashTrie::default();
+            let mut model = BTreeMap::new();
+            let mut copies = Vec::new();
             for (number, (key, choice)) in steps.into_iter().enumerate() {
-                let (hash, key) = (hash(&[key]) & mask, [key]);
-                let found = trie.get_hashed(hash, &key).map(|it| **it);
+                let key = [key];
+                let hash = hash(&key) & mask;
+                let found = trie.get_hashed(hash, &key).map(|entry| **entry);
                 prop_assert_eq!(found, model.get(&(hash, key)).copied());
+
                 // It grows first, and then shrinks.
                 let (ours, expected) = if usize::from(choice) * 2 > number {
                     let entry = TestEntry(hash, key, number);
@@ -289,11 +303,12 @@ mod tests {
                 } else {
                     (trie.remove_hashed(hash, &key), model.remove(&(hash, key)))
                 };
-                prop_assert_eq!(ours.map(|it| *it), expected);
+                prop_assert_eq!(ours.map(|entry| *entry), expected);
                 if number % 100 == 0 {
                     copies.push((trie.clone(), model.clone()));
                 }
             }
+
             for (trie, model) in copies.into_iter().chain([(trie, model)]) {
                 prop_assert_eq!(trie.len(), model.len());
                 let (mut ours, mut expected) = (trie.iter(), model.values());
@@ -303,14 +318,15 @@ mod tests {
                         _ => prop_assert_eq!(ours.next(), expected.next()),
                     }
                 }
-                prop_assert!(trie.into_iter().map(|it| *it).eq(model.into_values()));
+                prop_assert!(trie.into_iter().map(|entry| *entry).eq(model.into_values()));
             }
         }
     }
 
     #[test]
     fn emptied_trie_keeps_no_branch() {
-        let (mut trie, keys) = (HashTrie::default(), (0..=u8::MAX).map(|key| [key]));
+        let mut trie = HashTrie::default();
+        let keys = (0..=u8::MAX).map(|key| [key]);
         keys.clone().for_each(|key| drop(trie.insert(Arc::new(TestEntry(hash(&key), key, 0)))));
         assert!(trie.root.as_leaf().is_none());
         assert_eq!(keys.filter_map(|key| trie.remove(&key)).count(), 256);
