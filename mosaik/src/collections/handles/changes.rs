@@ -98,6 +98,7 @@ impl<K: ChangeSource> Stream for Changes<K> {
                 Some(Err(version)) => return Poll::Ready(Some(Err(Lagged { version }))),
                 None => {}
             }
+
             let (changed, watched) = ready!(self.waiting.poll(cx));
             let ended = self.listener.port().store().core().tasks().token().clone();
             self.waiting.set(next_version(watched, ended));

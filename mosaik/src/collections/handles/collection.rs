@@ -60,7 +60,11 @@ pub struct StructDeclaration {
 impl StructDeclaration {
     /// Declares a struct without migrations.
     pub fn new(version: u32, fields: &[Field]) -> Self {
-        Self { version, fields: fields.iter().map(|it| it.0).collect(), migrations: Vec::new() }
+        Self {
+            version,
+            fields: fields.iter().map(|field| field.0).collect(),
+            migrations: Vec::new(),
+        }
     }
 
     /// Adds the migration from the previous declaration, and those of that one.
@@ -69,11 +73,13 @@ impl StructDeclaration {
         convert: fn(Old) -> New,
     ) -> Self {
         // A struct that migrates from its own type would recurse without end. Its version is refused.
-        let Self { version, fields, migrations } = match TypeId::of::<Old>() == TypeId::of::<New>()
-        {
-            true => Self { fields: self.fields.clone(), migrations: Vec::new(), ..self },
-            false => Old::declaration(),
+        let is_same_type = TypeId::of::<Old>() == TypeId::of::<New>();
+        let Self { version, fields, migrations } = if is_same_type {
+            Self { fields: self.fields.clone(), migrations: Vec::new(), ..self }
+        } else {
+            Old::declaration()
         };
+
         let result = self.fields.iter().map(|field| field.kind).collect();
         let convert = Arc::new(move |root| convert(Old::of(&Snapshot(root))).fields());
         self.migrations = migrations;

@@ -57,15 +57,14 @@ where
     I: IntoIterator<Item = T>,
 {
     let elements: Vec<T> = elements.into_iter().collect();
-    match port.store().within_zone(|| parts(begin, &elements, encode)) {
-        Ok(parts) => {
-            let mut rest = parts.into_iter();
-            let Some(first) = rest.next() else { return Writing::ready(Ok(port.version())) };
-            let (count, write) = first.submit(port);
-            Extension { port: port.clone(), elements, count, write, rest }.wait()
-        }
-        Err(error) => Writing::ready(Err(Error::Encoding(elements, error))),
-    }
+    let mut rest = match port.store().within_zone(|| parts(begin, &elements, encode)) {
+        Ok(parts) => parts.into_iter(),
+        Err(error) => return Writing::ready(Err(Error::Encoding(elements, error))),
+    };
+
+    let Some(first) = rest.next() else { return Writing::ready(Ok(port.version())) };
+    let (count, write) = first.submit(port);
+    Extension { port: port.clone(), elements, count, write, rest }.wait()
 }
 
 fn parts<T: Sent>(
@@ -75,16 +74,17 @@ fn parts<T: Sent>(
 ) -> Result<Vec<ExtendBatch>, EncodeError> {
     let mut parts: Vec<ExtendBatch> = Vec::new();
     for element in elements {
-        let is_full = |part: &ExtendBatch| part.command.len() >= WRITE_BYTES;
-        if parts.last().is_none_or(is_full) {
+        if parts.last().is_none_or(|part| part.command.len() >= WRITE_BYTES) {
             let mut command = BytesMut::new();
             begin(&mut command);
             parts.push(ExtendBatch { command, elements: 0 });
         }
+
         let Some(part) = parts.last_mut() else { continue };
         let before = part.command.len();
         check_sent(element)?;
         encode(&mut part.command, element)?;
+
         if part.elements > 0 && part.command.len() > MAX_COMMAND_BYTES - FRAME_BYTES {
             // This large element overflows the batch, but may fit into a batch of its own.
             let mut command = BytesMut::new();
@@ -127,10 +127,13 @@ impl<K: CollectionKind, T: Value> Extension<K, T> {
                 if let Err(Error::Timeout(())) = outcome {
                     return (Err(Error::Timeout(self.elements.clone())), Some(self.wait()));
                 }
+
                 let is_written = matches!(outcome, Ok(_) | Err(Error::Lagging(_)));
-                let Some(next) = self.rest.next().filter(|_| is_written) else {
+                let next = if is_written { self.rest.next() } else { None };
+                let Some(next) = next else {
                     return (outcome.map_err(|error| error.map(|()| self.elements)), None);
                 };
+
                 self.elements.drain(..self.count);
                 (self.count, self.write) = next.submit(&self.port);
             }

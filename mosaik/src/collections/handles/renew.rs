@@ -32,12 +32,15 @@ pub(crate) fn renew<K: CollectionKind, T: Serialize + Clone + Send + Sync + 'sta
     ttl: Duration,
     value_of: ValueOf<K::State>,
 ) -> impl Future<Output = Result<(Version, bool), Error<T>>> + Send + Sync + 'static + use<K, T> {
-    let (port, store) = (port.clone(), port.store().clone());
+    let port = port.clone();
+    let store = port.store().clone();
+
     let mut encoded = BytesMut::new();
     let first = match store.within_zone(|| schema::encode_canonical_into(&key, &mut encoded)) {
         Ok(()) => attempt(&port, key.clone(), &encoded, ttl, value_of),
         Err(error) => (false, Writing::ready(Err(Error::Encoding(key.clone(), error)))),
     };
+
     update(store, None, Some(first), move || attempt(&port, key.clone(), &encoded, ttl, value_of))
 }
 
@@ -70,6 +73,7 @@ pub(crate) fn renew_in<T: Serialize>(field: &FieldTx<'_>, key: &T, ttl: Duration
         put_value(out, key)?;
         schema::encode_canonical_into(key, &mut encoded)
     });
+
     let Some((1, value)) = response.split_first() else { return false };
     field.repeat(&renewal(&encoded, value, ttl));
     true
