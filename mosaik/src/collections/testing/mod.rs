@@ -32,9 +32,12 @@ pub(super) fn apply_command<K: CollectionKind>(
         response: &mut response,
         events: &mut events,
     };
-    let done = K::step(state, step);
-    done.inspect_err(|_| assert!(emitted.is_empty() && response.is_empty()))
-        .map(|()| (response, emitted))
+
+    if let Err(malformed) = K::step(state, step) {
+        assert!(emitted.is_empty() && response.is_empty());
+        return Err(malformed);
+    }
+    Ok((response, emitted))
 }
 
 /// Returns the snapshot encoding of a state and checks its declared size.

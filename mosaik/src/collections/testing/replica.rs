@@ -81,6 +81,7 @@ impl<K: ChangeSource> CollectionReplica<K> {
             assert_eq!(out, self.encoded(), "what is told is all that has changed");
             assert_eq!(K::expiries(&self.redone), K::expiries(&self.state));
         }
+
         events.retain(K::is_emitted);
         events.into_iter().map(K::to_change).collect()
     }
@@ -91,6 +92,7 @@ impl<K: ChangeSource> CollectionReplica<K> {
     ) -> Result<CommandEffects<K::Change>, Malformed> {
         self.index += 1;
         let at = self.at();
+
         let mut response = BytesMut::new();
         let mut emitted = Vec::new();
         let events = &mut |event| emitted.push(event);
@@ -100,6 +102,7 @@ impl<K: ChangeSource> CollectionReplica<K> {
             response: &mut response,
             events,
         };
+
         K::step(&mut self.state, step)?;
         Ok(CommandEffects { response, changes: self.changes_from(emitted) })
     }
@@ -111,10 +114,12 @@ impl<K: ChangeSource> CollectionReplica<K> {
     {
         let before = self.encoded();
         let kept = self.state.clone();
+
         let done = self.run(command).is_ok();
         if !done {
             assert_eq!(self.encoded(), before, "what is no command changes nothing");
         }
+
         // A copy stays as it was.
         let mut out = BytesMut::new();
         K::encode(&kept, &mut out);
