@@ -72,6 +72,7 @@ fn encoded<K: CollectionKind>(state: &K::State) -> BytesMut {
 /// Applies a command, and checks that a malformed one causes no change, response or event.
 fn step<K: CollectionKind>(state: &mut K::State, command: &[u8]) -> bool {
     let before = encoded::<K>(state);
+
     let mut response = BytesMut::new();
     let mut event_bytes = 0;
     let events = &mut |event| event_bytes += K::event_bytes(&event).max(1);
@@ -82,6 +83,7 @@ fn step<K: CollectionKind>(state: &mut K::State, command: &[u8]) -> bool {
         events,
     };
     let done = K::step(state, step);
+
     if let Err(Malformed) = done {
         assert_eq!((event_bytes, response.len()), (0, 0), "nothing was said");
         assert_eq!(encoded::<K>(state), before, "nothing has changed");
@@ -119,6 +121,7 @@ fn of<K: CommandSamples>(commands: &'static str, states: &'static str) -> [Decod
     commands.refused = K::refused().iter().map(|command| command.bytes().to_vec()).collect();
     let mut state = K::State::default();
     let mut states = Decoder::new(states, take_state::<K>).sample(encoded::<K>(&state));
+
     for command in std::iter::once(K::begin()).chain(K::samples()) {
         assert!(step::<K>(&mut state, command.bytes()));
         commands = commands.sample(command.bytes());
