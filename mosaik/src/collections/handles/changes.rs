@@ -11,7 +11,7 @@ use tokio_util::sync::ReusableBoxFuture;
 
 use crate::{
     collections::{
-        store::{CollectionKind, Listener, Port},
+        store::{CollectionKind, Listener, Port, Store},
         types::version::Version,
     },
     groups::Index,
@@ -60,17 +60,33 @@ pub trait ChangeSource: CollectionKind {
 pub struct Changes<K: ChangeSource> {
     #[debug("{:?}", listener.port())]
     listener: Listener<K>,
-    /// Waits for the next version. Yields false once no more versions can come.
     #[debug(skip)]
-    waiting: ReusableBoxFuture<'static, (bool, watch::Receiver<Index>)>,
+    waiting: VersionWait,
 }
 
 impl<K: ChangeSource> Changes<K> {
     pub(crate) fn new(port: Port<K>, version: Version) -> Self {
-        let ended = port.store().core().tasks().token().clone();
-        let watched = port.store().published().watch();
-        let wait = next_version(watched, ended);
-        Self { listener: Listener::after(port, version), waiting: ReusableBoxFuture::new(wait) }
+        let waiting = VersionWait::new(port.store());
+        Self { listener: Listener::after(port, version), waiting }
+    }
+}
+
+/// Waits for the next version of a store.
+struct VersionWait(ReusableBoxFuture<'static, (bool, watch::Receiver<Index>)>);
+
+impl VersionWait {
+    fn new(store: &Store) -> Self {
+        let ended = store.core().tasks().token().clone();
+        let watched = store.published().watch();
+        Self(ReusableBoxFuture::new(next_version(watched, ended)))
+    }
+
+    /// Yields false once no more versions can come.
+    fn poll_changed(&mut self, store: &Store, cx: &mut Context<'_>) -> Poll<bool> {
+        let (changed, watched) = ready!(self.0.poll(cx));
+        let ended = store.core().tasks().token().clone();
+        self.0.set(next_version(watched, ended));
+        Poll::Ready(changed)
     }
 }
 
@@ -99,10 +115,8 @@ impl<K: ChangeSource> Stream for Changes<K> {
                 None => {}
             }
 
-            let (changed, watched) = ready!(self.waiting.poll(cx));
-            let ended = self.listener.port().store().core().tasks().token().clone();
-            self.waiting.set(next_version(watched, ended));
-            if !changed {
+            let Self { listener, waiting } = &mut *self;
+            if !ready!(waiting.poll_changed(listener.port().store(), cx)) {
                 return Poll::Ready(None);
             }
         }

@@ -6,7 +6,10 @@ use bytes::{BufMut, BytesMut};
 
 use crate::{
     collections::{
-        store::{CollectionKind, Port, writing::Writing},
+        store::{
+            CollectionKind, Port,
+            writing::{Writing, with_value},
+        },
         types::{error::Error, value::Value, version::Version},
     },
     groups::MAX_COMMAND_BYTES,
@@ -74,7 +77,7 @@ fn parts<T: Sent>(
 ) -> Result<Vec<ExtendBatch>, EncodeError> {
     let mut parts: Vec<ExtendBatch> = Vec::new();
     for element in elements {
-        if parts.last().is_none_or(|part| part.command.len() >= WRITE_BYTES) {
+        if parts.last().is_none_or(ExtendBatch::is_full) {
             let mut command = BytesMut::new();
             begin(&mut command);
             parts.push(ExtendBatch { command, elements: 0 });
@@ -85,27 +88,34 @@ fn parts<T: Sent>(
         check_sent(element)?;
         encode(&mut part.command, element)?;
 
-        if part.elements > 0 && part.command.len() > MAX_COMMAND_BYTES - FRAME_BYTES {
-            // This large element overflows the batch, but may fit into a batch of its own.
+        // A large element that overflows the batch may fit into a batch of its own.
+        if let Some(overflow) = part.end_element(before) {
             let mut command = BytesMut::new();
             begin(&mut command);
-            command.unsplit(part.command.split_off(before));
+            command.unsplit(overflow);
             parts.push(ExtendBatch { command, elements: 1 });
-        } else {
-            part.elements += 1;
         }
     }
     Ok(parts)
 }
 
 impl ExtendBatch {
+    fn is_full(&self) -> bool {
+        self.command.len() >= WRITE_BYTES
+    }
+
+    /// Counts the element that was appended at `start`, or splits it off if it overflows the batch.
+    fn end_element(&mut self, start: usize) -> Option<BytesMut> {
+        if self.elements > 0 && self.command.len() > MAX_COMMAND_BYTES - FRAME_BYTES {
+            return Some(self.command.split_off(start));
+        }
+        self.elements += 1;
+        None
+    }
+
     /// Returns the number of elements and their write.
     fn submit<K: CollectionKind>(self, port: &Port<K>) -> (usize, Writing<Version, ()>) {
-        let command = port.encode(|out| {
-            out.extend_from_slice(&self.command);
-            Ok(())
-        });
-        (self.elements, port.write((), command))
+        (self.elements, port.write_encoded(&self.command))
     }
 }
 
@@ -131,7 +141,7 @@ impl<K: CollectionKind, T: Value> Extension<K, T> {
                 let is_written = matches!(outcome, Ok(_) | Err(Error::Lagging(_)));
                 let next = if is_written { self.rest.next() } else { None };
                 let Some(next) = next else {
-                    return (outcome.map_err(|error| error.map(|()| self.elements)), None);
+                    return (outcome.map_err(|error| with_value(error, self.elements)), None);
                 };
 
                 self.elements.drain(..self.count);

@@ -267,6 +267,8 @@ macro_rules! handle {
     };
 }
 
+use std::sync::Arc;
+
 use crate::{
     collections::store::{
         CollectionKind, FieldKind, FieldSpec, Port, Store, StoreRole, StoreSpec,
@@ -301,9 +303,21 @@ pub(crate) fn open<K: CollectionKind>(
     config: CollectionConfig,
     role: StoreRole,
 ) -> Port<K> {
-    let fields = [FieldSpec { name: "", kind: FieldKind::of::<K>() }];
+    Port::new(open_store(network, id, &config, role, &K::name(), FieldKind::of::<K>()), 0)
+}
+
+/// The part of [`open`] that is not generic.
+fn open_store(
+    network: &Network,
+    id: UniqueId,
+    config: &CollectionConfig,
+    role: StoreRole,
+    kind_name: &str,
+    kind: FieldKind,
+) -> Arc<Store> {
+    let fields = [FieldSpec { name: "", kind }];
     let version = config.version;
     let migrations = &config.migrations[..];
-    let spec = StoreSpec { kind: &K::name(), id, version, fields: &fields, migrations };
-    Port::new(Store::open(network, &spec, &config, role), 0)
+    let spec = StoreSpec { kind: kind_name, id, version, fields: &fields, migrations };
+    Store::open(network, &spec, config, role)
 }

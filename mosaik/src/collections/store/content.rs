@@ -157,7 +157,7 @@ impl CollectionContent for StoreRows {
     fn changes_after(&self, version: Index) -> ChangeCursor {
         let fields = (0..).zip(self.fields.iter().zip(self.published.buffers()));
         let cursors =
-            fields.map(|(at, (field, buffer))| (field.kind.changes)(buffer.clone(), at, version));
+            fields.map(|(at, (field, buffer))| field.kind.changes(buffer.clone(), at, version));
         let mut cursors: Vec<ChangeCursor> = cursors.collect();
 
         let columns: Vec<_> =

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 
 use super::{
     kind::CollectionKind,
     member::{Store, StoreOwner},
+    pending::EncodedWrite,
     port::{self, Port},
     transaction::{self, DONE, RecordedStep},
     writing::Writing,
@@ -28,10 +29,14 @@ impl Store {
         command: C,
         part: fn(&C) -> Part<'_>,
     ) -> Writing<Version, C> {
-        let (field, inner) = part(&command);
-        let encoded = self.within_zone(|| port::encode(field, |out| inner.put(out, self.life)));
-        let checked = check_sent(&command).and(self.check_owner(inner, None)).and(encoded);
+        let encoded = self.encode_part(part(&command));
+        let checked = check_sent(&command).and(encoded);
         self.write(command, checked, None)
+    }
+
+    fn encode_part(&self, (field, inner): Part<'_>) -> EncodedWrite {
+        let encoded = self.within_zone(|| port::encode(field, |out| inner.put(out, self.life)));
+        self.check_owner(inner, None).and(encoded)
     }
 
     /// Executes commands atomically, as a transaction without reads.
@@ -76,14 +81,32 @@ impl Store {
         steps: Result<Vec<RecordedStep>, EncodeError>,
         key: Option<&OnceKey>,
     ) -> Writing<Version, Vec<C>> {
-        let encoded = commands.iter().try_for_each(check_sent).and(steps);
-        let encoded = encoded.map(|steps| transaction::encode(self.fields, true, false, &steps));
+        let encoded = self.encode_steps(commands.iter().try_for_each(check_sent).and(steps));
 
         // An empty list creates no log entry and yields the current version.
         if commands.is_empty() {
             return Writing::ready(Ok(Version(self.published.load().version())));
         }
         self.write(commands, encoded, key)
+    }
+
+    fn encode_steps(&self, steps: Result<Vec<RecordedStep>, EncodeError>) -> EncodedWrite {
+        steps.map(|steps| transaction::encode(self.fields, true, false, &steps))
+    }
+
+    /// Encodes a transaction that applies a command only if its response equals `response`.
+    fn encode_if(&self, field: u32, command: BytesMut, response: &[u8]) -> Bytes {
+        let down = self.agreed_translator();
+        let seen = match &down {
+            Some(down) => {
+                let is_empty = self.published.load().fields[field as usize].entry_count() == 0;
+                down.digest(field, &command, response, is_empty)
+            }
+            None => transaction::digest(response),
+        };
+
+        let step = RecordedStep { field, command, seen: Some(seen) };
+        transaction::encode(self.fields, true, down.is_some(), &[step])
     }
 }
 
@@ -105,15 +128,7 @@ impl<K: CollectionKind> Port<K> {
         response: &[u8],
     ) -> Writing<Version, T> {
         let store = self.store();
-        let field = self.field();
-
-        let down = store.agreed_translator();
-        let seen = match &down {
-            Some(down) => down.digest(field, &command, response, self.read(K::len) == 0),
-            None => transaction::digest(response),
-        };
-        let step = RecordedStep { field, command, seen: Some(seen) };
-        let command = transaction::encode(store.fields, true, down.is_some(), &[step]);
+        let command = store.encode_if(self.field(), command, response);
 
         store.call(value, Ok(command), None, Kind::Response, |_, version, reply, value| {
             if reply.as_bytes() == [DONE] {

@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use super::{
     change_buffer::ChangeBuffer,
     expiry::{ExpiryIndex, ExpiryTrigger, Owner},
-    field_formats::FieldFormats,
+    field_formats::{FieldFormats, FieldFormatsScope},
     jobs::WorkCounts,
     kind::{
         CollectionKind, CommandContext, CommandOrigin, ElementSearch, KeyWrite, OwnedEntry,
@@ -127,7 +127,7 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
     }
 
     fn trial(&self) -> Box<dyn WorkingField> {
-        DoubleBufferedField::<K>::new(None).with(self.0.clone())
+        Box::new(DoubleBufferedField::<K>::with_state(self.0.clone(), None, None))
     }
 
     fn lookups(&self) -> &'static [u8] {
@@ -246,22 +246,24 @@ pub(super) struct DoubleBufferedField<K: CollectionKind> {
 
 impl<K: CollectionKind> DoubleBufferedField<K> {
     pub(super) fn new(buffer: Option<Arc<ChangeBuffer<K::Event>>>) -> Self {
-        let state = Some(K::State::default());
+        Self::with_state(K::State::default(), buffer, None)
+    }
+
+    fn with_state(
+        state: K::State,
+        buffer: Option<Arc<ChangeBuffer<K::Event>>>,
+        formats: Option<Arc<FieldFormats>>,
+    ) -> Self {
         Self {
-            state,
+            state: Some(state),
             search: None,
             published: None,
             last: None,
             changes: Vec::new(),
             before: None,
             buffer,
-            formats: None,
+            formats,
         }
-    }
-
-    fn with(&self, state: K::State) -> Box<dyn WorkingField> {
-        let buffer = self.buffer.clone();
-        Box::new(Self { state: Some(state), formats: self.formats.clone(), ..Self::new(buffer) })
     }
 
     /// Returns the previously published state, brought up to date, unless a reader still holds it.
@@ -314,7 +316,7 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
         response: &mut BytesMut,
         change: &mut StateChange<'_, K>,
     ) -> Result<(), WriteRefusal> {
-        let _formats = self.formats.clone().map(FieldFormats::enter);
+        let _formats = enter_formats(self.formats.as_ref());
         let (state, changes) = self.work();
         let before = K::is_fragile().then(|| state.clone());
         let event_count = changes.len();
@@ -331,18 +333,47 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
             self.search = None;
         }
 
-        match done {
-            Ok(done) => done.map_err(WriteRefusal::from),
-            Err(panic) => {
-                if let Some(before) = before {
-                    self.state = Some(before);
-                }
-                self.changes.truncate(event_count);
-                response.truncate(response_len);
-                Err(WriteRefusal::Panicked(panic_text(&*panic).to_owned()))
+        if done.is_err() {
+            if before.is_some() {
+                self.state = before;
             }
+            self.changes.truncate(event_count);
+        }
+        outcome_of_change(done, response, response_len)
+    }
+}
+
+// The functions below are not generic, so that they are not compiled again for each kind of field.
+
+fn enter_formats(formats: Option<&Arc<FieldFormats>>) -> Option<FieldFormatsScope> {
+    formats.cloned().map(FieldFormats::enter)
+}
+
+/// Returns the outcome of a change. After a panic, cuts the response back to its former length.
+fn outcome_of_change(
+    done: std::thread::Result<Result<(), Malformed>>,
+    response: &mut BytesMut,
+    response_len: usize,
+) -> Result<(), WriteRefusal> {
+    match done {
+        Ok(done) => done.map_err(WriteRefusal::from),
+        Err(panic) => {
+            response.truncate(response_len);
+            Err(WriteRefusal::Panicked(panic_text(&*panic).to_owned()))
         }
     }
+}
+
+/// Returns the last search if it is of this log entry, and otherwise a new one.
+fn search_for(entry: ReplayEntry, last: Option<Box<ElementSearch>>) -> Box<ElementSearch> {
+    match last {
+        Some(search) if search.entry == entry => search,
+        _ => Box::new(ElementSearch { entry, ..ElementSearch::default() }),
+    }
+}
+
+fn has_opcode(command: CommandReader<'_>, opcodes: &[u8]) -> bool {
+    command.0.first().is_some_and(|op| opcodes.contains(op))
 }
 
 impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
@@ -378,9 +409,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         (note, entry): (&[u8], ReplayEntry),
     ) -> Result<WriteEffect, WriteRefusal> {
         let before = self.changes.len();
-        let mut search =
-            self.search.take().filter(|search| search.entry == entry).unwrap_or_default();
-        search.entry = entry;
+        let mut search = search_for(entry, self.search.take());
 
         self.guarded(command, at, response, &mut |state, step| {
             K::replay(state, step, note, &mut search)
@@ -399,7 +428,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
     }
 
     fn is_bulk_removal(&self, command: CommandReader<'_>) -> bool {
-        command.0.first().is_some_and(|op| K::BULK_REMOVALS.contains(op))
+        has_opcode(command, K::BULK_REMOVALS)
     }
 
     fn len(&mut self) -> usize {
@@ -467,8 +496,9 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError> {
-        let _formats = self.formats.clone().map(FieldFormats::enter);
-        Ok(self.with(K::decode(bytes)?))
+        let _formats = enter_formats(self.formats.as_ref());
+        let state = K::decode(bytes)?;
+        Ok(Box::new(Self::with_state(state, self.buffer.clone(), self.formats.clone())))
     }
 
     fn formats(&self) -> Option<&FieldFormats> {

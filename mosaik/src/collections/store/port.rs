@@ -15,7 +15,7 @@ use super::{
     kind::CollectionKind,
     member::Store,
     pending::{EncodedWrite, PendingCall, error_of, refused},
-    writing::{WriteOutcome, Writing},
+    writing::{Writing, with_value},
 };
 use crate::{
     collections::types::{
@@ -27,6 +27,7 @@ use crate::{
     },
     groups::{
         CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, OnceKey, Reply,
+        member::caller::StartedCall,
         services::clients::{ReadOptions, WeakReads, read_collection},
     },
     schema::{EncodeError, check_sent},
@@ -39,7 +40,8 @@ pub(super) fn encode(
 ) -> EncodedWrite {
     let mut command = BytesMut::new();
     put_number(&mut command, u64::from(field));
-    put(&mut command).map(|()| command.freeze())
+    put(&mut command)?;
+    Ok(command.freeze())
 }
 
 /// A field of a store. Clones share the store.
@@ -146,6 +148,11 @@ impl<K: CollectionKind> Port<K> {
         self.store.write(value, checked, self.key())
     }
 
+    /// Like `write`, for a command that lacks only the field number.
+    pub(crate) fn write_encoded(&self, body: &[u8]) -> Writing<Version, ()> {
+        self.store.write_encoded(self.field, body, self.key())
+    }
+
     /// Like `write`, and also decodes the response.
     pub(crate) fn request<T: Value, A: DeserializeOwned + 'static>(
         &self,
@@ -221,6 +228,19 @@ impl Store {
         self.call(value, command, key, CallKind::Execute, |_, version, _, _| Ok(version))
     }
 
+    fn write_encoded(
+        self: &Arc<Self>,
+        field: u32,
+        body: &[u8],
+        key: Option<&OnceKey>,
+    ) -> Writing<Version, ()> {
+        let command = encode(field, |out| {
+            out.extend_from_slice(body);
+            Ok(())
+        });
+        self.write((), command, key)
+    }
+
     /// Submits an encoded command that includes its field number. `finish` reads its response.
     pub(super) fn call<R: 'static, T: Clone + Send + Sync + 'static>(
         self: &Arc<Self>,
@@ -230,63 +250,124 @@ impl Store {
         kind: CallKind,
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> Writing<R, T> {
-        let submitted = match command {
+        self.start_write(command, key, kind).into_writing(kind, value, finish)
+    }
+
+    fn start_write(
+        self: &Arc<Self>,
+        command: EncodedWrite,
+        key: Option<&OnceKey>,
+        kind: CallKind,
+    ) -> WriteCall {
+        let call = match command {
             Ok(command) => {
                 self.track_presence(&command);
                 self.core.submit_once(EncodedCall::One(command), key, kind)
             }
             // The failure that has closed the store says more than one value does.
             Err(_) if self.core.queue().is_closed() || self.core.failure().is_some() => {
-                let error = Error::ended(&self.core);
-                return Writing::new(async { (Err(error), None) });
+                return WriteCall::Ended(Error::ended(&self.core));
             }
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
 
         // The future of a write keeps the collection open.
-        let store = self.clone();
+        WriteCall::Started { call, store: self.clone() }
+    }
+}
+
+/// A write without the caller's value, so that the wait for it is compiled only once.
+enum WriteCall {
+    Started {
+        call: Result<StartedCall, InvalidCall>,
+        store: Arc<Store>,
+    },
+    /// The response did not arrive in time.
+    Late {
+        store: Arc<Store>,
+        call: PendingCall,
+    },
+    /// The write was not submitted, and the store has ended with this error.
+    Ended(Error<()>),
+}
+
+/// The result of one wait for a write.
+enum WriteProgress {
+    Applied {
+        store: Arc<Store>,
+        version: Version,
+        reply: Reply,
+    },
+    /// The write can be awaited again.
+    Timeout(WriteCall),
+    Failed(Error<()>),
+}
+
+impl WriteCall {
+    /// Returns the future of the write. `finish` reads its response.
+    fn into_writing<R: 'static, T: Clone + Send + Sync + 'static>(
+        self,
+        kind: CallKind,
+        value: T,
+        finish: impl FnOnce(&Store, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
+    ) -> Writing<R, T> {
         Writing::new(async move {
-            let resolved = match submitted {
-                Ok(submitted) => store.core.outcome_of(submitted, kind).await,
-                Err(invalid) => return (Err(refused(invalid, value)), None),
-            };
-            store.outcome(resolved, kind, value, finish)
+            match self.wait(kind).await {
+                WriteProgress::Applied { store, version, reply } => {
+                    (finish(&store, version, reply, value), None)
+                }
+                WriteProgress::Timeout(rest) => {
+                    let timeout = Error::Timeout(value.clone());
+                    (Err(timeout), Some(rest.into_writing(kind, value, finish)))
+                }
+                WriteProgress::Failed(error) => (Err(with_value(error, value)), None),
+            }
         })
     }
 
-    fn outcome<R: 'static, T: Clone + Send + Sync + 'static>(
-        self: Arc<Self>,
-        resolved: Result<(u64, CallOutcome), CallAbort>,
-        kind: CallKind,
-        value: T,
-        finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
-    ) -> WriteOutcome<R, T> {
-        let error = match resolved {
+    /// Waits for the response, up to the write timeout.
+    async fn wait(self, kind: CallKind) -> WriteProgress {
+        match self {
+            Self::Started { store, call: Ok(call) } => {
+                let resolved = store.core.outcome_of(call, kind).await;
+                WriteProgress::new(store, resolved)
+            }
+            Self::Started { call: Err(invalid), .. } => WriteProgress::Failed(refused(invalid, ())),
+            Self::Late { store, call } => {
+                let resolved = call.resume(kind).await;
+                WriteProgress::new(store, resolved)
+            }
+            Self::Ended(error) => WriteProgress::Failed(error),
+        }
+    }
+}
+
+impl WriteProgress {
+    fn new(store: Arc<Store>, resolved: Result<(u64, CallOutcome), CallAbort>) -> Self {
+        match resolved {
             Ok((_, CallOutcome::Applied { index, reply })) => {
-                return (finish(&self, Version(index), reply, value), None);
+                Self::Applied { store, version: Version(index), reply }
             }
             Ok((id, CallOutcome::Timeout)) => {
-                let call = PendingCall::new(self.core.clone(), id);
-                let timeout = Error::Timeout(value.clone());
-                let rest =
-                    async move { self.outcome(call.resume(kind).await, kind, value, finish) };
-                return (Err(timeout), Some(Writing::new(rest)));
+                let call = PendingCall::new(store.core.clone(), id);
+                Self::Timeout(WriteCall::Late { store, call })
             }
-            Ok((_, outcome)) => error_of(&self.core, outcome, value),
-            Err(CallAbort::QueueFull) => Error::Offline(value),
-            Err(CallAbort::Ended) => Error::ended(&self.core),
-        };
-        (Err(error), None)
+            Ok((_, outcome)) => Self::Failed(error_of(&store.core, outcome, ())),
+            Err(CallAbort::QueueFull) => Self::Failed(Error::Offline(())),
+            Err(CallAbort::Ended) => Self::Failed(Error::ended(&store.core)),
+        }
     }
 }
 
 impl<K: CollectionKind> Clone for Port<K> {
     fn clone(&self) -> Self {
         Self {
-            shared: self.shared.clone(),
+            store: self.store.clone(),
+            field: self.field,
             key: self.key.clone(),
             weak: self.weak.clone(),
-            ..Self::new(self.store.clone(), self.field)
+            kind: PhantomData,
+            shared: self.shared.clone(),
         }
     }
 }

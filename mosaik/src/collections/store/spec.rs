@@ -46,10 +46,11 @@ pub(crate) struct FieldKind {
     pub(super) start: fn(FieldServices<'_>, &Arc<PublishedStore>),
     pub(super) schemas: fn() -> Vec<Arc<Schema>>,
     pub(super) columns: fn() -> Columns,
-    pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
     pub(super) command_of_row: fn(&mut RowInput<'_>) -> Result<RowCommand, String>,
     create: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
     work: fn(Option<Arc<dyn Any + Send + Sync>>) -> Box<dyn WorkingField>,
+    position_after: fn(&(dyn Any + Send + Sync), Index) -> Option<u64>,
+    next_change: fn(&(dyn Any + Send + Sync), &mut u64) -> ChangeLookup<RowChange>,
 }
 
 impl FieldKind {
@@ -66,7 +67,6 @@ impl FieldKind {
             },
             schemas: K::schemas,
             columns: K::columns,
-            changes: changes_of::<K>,
             command_of_row: K::command_of_row,
             create: || {
                 let buffer = Arc::new(ChangeBuffer::<K::Event>::default());
@@ -77,6 +77,8 @@ impl FieldKind {
                     buffer.map(|buffer| buffer.downcast().expect("it was made of the same kind"));
                 Box::new(DoubleBufferedField::<K>::new(buffer))
             },
+            position_after: position_after::<K>,
+            next_change: next_change::<K>,
         }
     }
 
@@ -91,38 +93,65 @@ impl FieldKind {
     pub(super) fn work(&self, buffer: Option<Arc<dyn Any + Send + Sync>>) -> Box<dyn WorkingField> {
         (self.work)(buffer)
     }
+
+    /// Returns a cursor over the changes of one field after a version.
+    pub(super) fn changes(
+        &self,
+        buffer: Arc<dyn Any + Send + Sync>,
+        field: u32,
+        after: Index,
+    ) -> ChangeCursor {
+        let next_change = self.next_change;
+        let mut position = (self.position_after)(&*buffer, after);
+
+        Box::new(move |until| {
+            let position = position.as_mut()?;
+            let mut changes = Vec::new();
+            loop {
+                match next_change(&*buffer, position) {
+                    ChangeLookup::Event(version, _) if version <= after => {}
+                    // Other fields may not have the changes of that version yet.
+                    ChangeLookup::Event(version, _) if version > until => {
+                        *position -= 1;
+                        break;
+                    }
+                    ChangeLookup::Event(Index(version), RowChange { change, cells }) => {
+                        changes.push(EncodedChange {
+                            version,
+                            field,
+                            change: change.into(),
+                            cells,
+                        });
+                    }
+                    ChangeLookup::Lagged => return None,
+                    ChangeLookup::Nothing => break,
+                }
+            }
+            Some(changes)
+        })
+    }
 }
 
-/// Returns a cursor over the changes of one field after a version.
-fn changes_of<K: CollectionKind>(
-    buffer: Arc<dyn Any + Send + Sync>,
-    field: u32,
-    after: Index,
-) -> ChangeCursor {
-    let buffer = buffer.downcast::<ChangeBuffer<K::Event>>().ok();
-    let mut position = buffer.as_ref().and_then(|buffer| buffer.position_after(after));
+/// Calls [`ChangeBuffer::position_after`] on the buffer of a field of this kind.
+fn position_after<K: CollectionKind>(
+    buffer: &(dyn Any + Send + Sync),
+    version: Index,
+) -> Option<u64> {
+    buffer.downcast_ref::<ChangeBuffer<K::Event>>()?.position_after(version)
+}
 
-    Box::new(move |until| {
-        let buffer = buffer.as_ref()?;
-        let position = position.as_mut()?;
+/// Calls [`ChangeBuffer::next`] on the buffer of a field of this kind, and describes the change as a row.
+fn next_change<K: CollectionKind>(
+    buffer: &(dyn Any + Send + Sync),
+    position: &mut u64,
+) -> ChangeLookup<RowChange> {
+    let Some(buffer) = buffer.downcast_ref::<ChangeBuffer<K::Event>>() else {
+        return ChangeLookup::Lagged;
+    };
 
-        let mut changes = Vec::new();
-        loop {
-            match buffer.next(position) {
-                ChangeLookup::Event(version, _) if version <= after => {}
-                // Other fields may not have the changes of that version yet.
-                ChangeLookup::Event(version, _) if version > until => {
-                    *position -= 1;
-                    break;
-                }
-                ChangeLookup::Event(Index(version), event) => {
-                    let RowChange { change, cells } = K::row_change(&event);
-                    changes.push(EncodedChange { version, field, change: change.into(), cells });
-                }
-                ChangeLookup::Lagged => return None,
-                ChangeLookup::Nothing => break,
-            }
-        }
-        Some(changes)
-    })
+    match buffer.next(position) {
+        ChangeLookup::Event(version, event) => ChangeLookup::Event(version, K::row_change(&event)),
+        ChangeLookup::Lagged => ChangeLookup::Lagged,
+        ChangeLookup::Nothing => ChangeLookup::Nothing,
+    }
 }

@@ -54,11 +54,16 @@ use crate::groups::Reply;
 #[must_use = "a transaction does nothing unless it is awaited"]
 #[debug("Transaction {{ .. }}")]
 pub struct Transaction<R, F> {
-    store: Arc<Store>,
+    attempts: TxAttempts,
     run: F,
+    phase: TxPhase<R>,
+}
+
+/// The part of a [`Transaction`] that does not depend on its closure, and so is compiled only once.
+struct TxAttempts {
+    store: Arc<Store>,
     /// `None` before the first attempt.
     backoff: Option<ConflictBackoff>,
-    phase: TxPhase<R>,
     position: QueuePosition,
     /// The digest of the first response to each read of the last run.
     seen: BTreeMap<ReadId, [u8; DIGEST]>,
@@ -78,16 +83,20 @@ enum TxPhase<R> {
     Over,
 }
 
-impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
-    pub(crate) fn new(store: Arc<Store>, run: F) -> Self {
-        Self {
-            store,
-            run,
-            backoff: None,
-            phase: TxPhase::Ready,
-            position: QueuePosition::default(),
-            seen: BTreeMap::new(),
-        }
+/// The end of one wait for an attempt's response.
+enum AttemptOutcome {
+    /// The values that the closure has read were current.
+    Validated,
+    /// The attempt has conflicted, and another follows after this pause.
+    Retry(ConflictPause),
+    /// The response did not arrive in time.
+    Late(PendingCall),
+    Failed(TxError),
+}
+
+impl TxAttempts {
+    fn new(store: Arc<Store>) -> Self {
+        Self { store, backoff: None, position: QueuePosition::default(), seen: BTreeMap::new() }
     }
 
     /// Takes the reads of a new run. It is pending if the run has to wait for others of this node.
@@ -115,27 +124,78 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
         self.position.poll_ready(cx)
     }
 
-    /// Runs the closure locally and submits its steps. Returns the outcome if it does not depend on
-    /// the group.
-    fn attempt(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<R, TxError>>> {
-        let has_waited = self.position.is_waiting();
-        ready!(self.position.poll_ready(cx));
-
-        let Trial { result, steps, is_translated } = self.store.trial(&self.run)?;
+    /// Submits the steps of a run; `keep` is false if it has aborted. Returns `None` if its outcome does
+    /// not depend on the group.
+    fn poll_submit(
+        &mut self,
+        tx: TxCore,
+        keep: bool,
+        has_waited: bool,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<TxResponseFuture>, TxError>> {
+        let Trial { steps, is_translated } = tx.into_trial()?;
         // With no steps, or an abort that read nothing, there is nothing to validate.
-        let is_certain =
-            steps.is_empty() || result.is_err() && steps.iter().all(|step| step.seen.is_none());
+        let is_certain = steps.is_empty() || !keep && steps.iter().all(|step| step.seen.is_none());
         if is_certain {
-            return Poll::Ready(Some(result.map_err(TxError::from)));
+            return Poll::Ready(Ok(None));
         }
         ready!(self.poll_queues(&steps, has_waited, cx));
 
         self.backoff.get_or_insert_with(ConflictBackoff::new);
-        let command = transaction::encode(self.store.fields, result.is_ok(), is_translated, &steps);
+        let command = transaction::encode(self.store.fields, keep, is_translated, &steps);
         self.store.track_presence(&command);
-        let response = submit(&self.store.core, Ok(command));
-        self.phase = TxPhase::Sent(result, Box::pin(response));
-        Poll::Ready(None)
+        let response: TxResponseFuture = Box::pin(submit(&self.store.core, Ok(command)));
+        Poll::Ready(Ok(Some(response)))
+    }
+
+    /// Waits for the response to the submitted attempt.
+    fn poll_outcome(
+        &mut self,
+        response: &mut TxResponseFuture,
+        cx: &mut Context<'_>,
+    ) -> Poll<AttemptOutcome> {
+        Poll::Ready(match ready!(response.as_mut().poll(cx)) {
+            Ok(reply) if reply.as_bytes() == [DONE] => {
+                self.position.on_commit();
+                AttemptOutcome::Validated
+            }
+            Ok(_) => {
+                let backoff = self.backoff.as_mut();
+                match backoff.and_then(|backoff| backoff.after_conflict(&self.store)) {
+                    Some(pause) => AttemptOutcome::Retry(pause),
+                    None => AttemptOutcome::Failed(TxError::Conflict),
+                }
+            }
+            Err(StoreCallError::Pending(call)) => AttemptOutcome::Late(call),
+            Err(StoreCallError::Unknown(_)) => AttemptOutcome::Failed(TxError::Lost),
+            Err(StoreCallError::Failed(error)) => AttemptOutcome::Failed(error.into()),
+        })
+    }
+}
+
+impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
+    pub(crate) fn new(store: Arc<Store>, run: F) -> Self {
+        Self { attempts: TxAttempts::new(store), run, phase: TxPhase::Ready }
+    }
+
+    /// Runs the closure locally and submits its steps. Returns the outcome if it does not depend on
+    /// the group.
+    fn attempt(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<R, TxError>>> {
+        let has_waited = self.attempts.position.is_waiting();
+        ready!(self.attempts.position.poll_ready(cx));
+
+        let tx = self.attempts.store.begin_trial();
+        let result = (self.run)(&tx);
+
+        let submitted = ready!(self.attempts.poll_submit(tx, result.is_ok(), has_waited, cx));
+        Poll::Ready(match submitted {
+            Ok(Some(response)) => {
+                self.phase = TxPhase::Sent(result, response);
+                None
+            }
+            Ok(None) => Some(result.map_err(TxError::from)),
+            Err(error) => Some(Err(error)),
+        })
     }
 }
 
@@ -165,39 +225,26 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
                     this.phase = TxPhase::Sent(result, Box::pin(call.wait()))
                 }
                 TxPhase::Sent(result, mut response) => {
-                    let Poll::Ready(response) = response.as_mut().poll(cx) else {
+                    let Poll::Ready(outcome) = this.attempts.poll_outcome(&mut response, cx) else {
                         this.phase = TxPhase::Sent(result, response);
                         return Poll::Pending;
                     };
 
-                    break match response {
-                        Ok(reply) if reply.as_bytes() == [DONE] => {
-                            this.position.on_commit();
-                            result.map_err(TxError::from)
-                        }
-                        Ok(_) => {
-                            let backoff = this.backoff.as_mut();
-                            match backoff.and_then(|backoff| backoff.after_conflict(&this.store)) {
-                                Some(pause) => {
-                                    this.phase = TxPhase::Paused(pause);
-                                    continue;
-                                }
-                                None => Err(TxError::Conflict),
-                            }
-                        }
-                        Err(StoreCallError::Pending(call)) => {
+                    match outcome {
+                        AttemptOutcome::Validated => break result.map_err(TxError::from),
+                        AttemptOutcome::Retry(pause) => this.phase = TxPhase::Paused(pause),
+                        AttemptOutcome::Late(call) => {
                             this.phase = TxPhase::Late(result, call);
-                            Err(TxError::Timeout)
+                            break Err(TxError::Timeout);
                         }
-                        Err(StoreCallError::Unknown(_)) => Err(TxError::Lost),
-                        Err(StoreCallError::Failed(error)) => Err(error.into()),
-                    };
+                        AttemptOutcome::Failed(error) => break Err(error),
+                    }
                 }
                 TxPhase::Over => panic!("a transaction was awaited again after its end"),
             }
         };
 
-        this.position.leave();
+        this.attempts.position.leave();
         Poll::Ready(outcome)
     }
 }

@@ -179,21 +179,22 @@ impl TxCore {
         is_read: bool,
         put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
     ) -> Option<BytesMut> {
-        sealed::within(self.zone, || self.step_within(field, is_read, put))
+        sealed::within(self.zone, || {
+            let mut command = BytesMut::new();
+            if let Err(error) = put(&mut command) {
+                self.fail_encoding(error);
+                return None;
+            }
+            self.step_within(field, is_read, command)
+        })
     }
 
-    fn step_within(
-        &self,
-        field: u32,
-        is_read: bool,
-        put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
-    ) -> Option<BytesMut> {
-        let mut command = BytesMut::new();
-        if let Err(error) = put(&mut command) {
-            self.failed.set(Some(TxError::Encoding(error)));
-            return None;
-        }
+    fn fail_encoding(&self, error: EncodeError) {
+        self.failed.set(Some(TxError::Encoding(error)));
+    }
 
+    /// Applies an encoded command to the copy of its field, and records it. Call it within the zone.
+    fn step_within(&self, field: u32, is_read: bool, command: BytesMut) -> Option<BytesMut> {
         let mut response = BytesMut::new();
         let mut fields = self.fields.borrow_mut();
         let copy = fields.get_mut(field as usize)?;
@@ -212,6 +213,16 @@ impl TxCore {
         });
         self.steps.borrow_mut().push(RecordedStep { field, command, seen });
         Some(response)
+    }
+
+    /// Returns the recorded steps, or the error that prevents submitting them.
+    pub(super) fn into_trial(self) -> Result<Trial, TxError> {
+        match self.failed.take() {
+            Some(error) => Err(error),
+            None => {
+                Ok(Trial { steps: self.steps.into_inner(), is_translated: self.down.is_some() })
+            }
+        }
     }
 
     /// Ends the transaction with this message unless the condition holds.
@@ -242,7 +253,7 @@ impl<'t> FieldTx<'t> {
     /// different value.
     pub(crate) fn sending<'v, T: Sent>(&self, values: impl IntoIterator<Item = &'v T>) -> &Self {
         if let Err(error) = values.into_iter().try_for_each(check_sent) {
-            self.core.failed.set(Some(TxError::Encoding(error)));
+            self.core.fail_encoding(error);
         }
         self
     }
@@ -349,19 +360,15 @@ impl<'t> FieldTx<'t> {
 }
 
 /// A transaction that has run here, to be validated by the group.
-pub(super) struct Trial<R> {
-    pub(super) result: Result<R, Abort>,
+pub(super) struct Trial {
     pub(super) steps: Vec<RecordedStep>,
     /// True if the digests are of an agreed format that is not this program's own.
     pub(super) is_translated: bool,
 }
 
 impl Store {
-    /// Runs a transaction on the local state.
-    pub(super) fn trial<R>(
-        &self,
-        run: &impl Fn(&TxCore) -> Result<R, Abort>,
-    ) -> Result<Trial<R>, TxError> {
+    /// Starts a run of a transaction on the local state.
+    pub(super) fn begin_trial(&self) -> TxCore {
         let root = self.published.root();
         let at = CommandOrigin {
             index: root.version().0 + 1,
@@ -369,17 +376,10 @@ impl Store {
             caller: self.core.local(),
         };
         let tx = TxCore::new(root, at, self.life, self.core.config().zone);
+
         let down = self.agreed_translator();
         let may_be_split = down.is_some() && self.core.may_be_split();
-        let tx = TxCore { down, may_be_split, ..tx };
-
-        let result = run(&tx);
-        match tx.failed.take() {
-            Some(error) => Err(error),
-            None => {
-                Ok(Trial { result, steps: tx.steps.into_inner(), is_translated: tx.down.is_some() })
-            }
-        }
+        TxCore { down, may_be_split, ..tx }
     }
 }
 

@@ -87,6 +87,50 @@ impl<R, T> Future for Writing<R, T> {
 impl<R, T> UnwindSafe for Writing<R, T> {}
 impl<R, T> RefUnwindSafe for Writing<R, T> {}
 
+/// Puts the caller's value into the error of a write.
+pub(crate) fn with_value<T>(error: Error<()>, value: T) -> Error<T> {
+    error.map(|()| value)
+}
+
+/// The part of an [`update`] that does not depend on its types: decides when the next attempt runs.
+struct UpdateAttempts {
+    store: Arc<Store>,
+    read: Option<ReadId>,
+    /// `None` before the first attempt.
+    backoff: Option<ConflictBackoff>,
+    pause: Option<ConflictPause>,
+    position: QueuePosition,
+}
+
+impl UpdateAttempts {
+    fn new(store: Arc<Store>, read: Option<ReadId>) -> Self {
+        Self { store, read, backoff: None, pause: None, position: QueuePosition::default() }
+    }
+
+    /// Waits for the end of the pause and, unless the attempt is sent already, for others of this node.
+    fn poll_ready(&mut self, is_sent: bool, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(pause) = &mut self.pause {
+            ready!(pause.poll_unpin(cx));
+            self.pause = None;
+        }
+        if let Some(read) = self.read
+            && !is_sent
+        {
+            self.position.join(&self.store, [(read, self.backoff.is_some())]);
+            ready!(self.position.poll_ready(cx));
+        }
+
+        self.backoff.get_or_insert_with(ConflictBackoff::new);
+        Poll::Ready(())
+    }
+
+    /// Starts the pause after a conflict. Returns false if that was the last attempt.
+    fn back_off(&mut self) -> bool {
+        self.pause = self.backoff.as_mut().and_then(|backoff| backoff.after_conflict(&self.store));
+        self.pause.is_some()
+    }
+}
+
 /// Repeats an exchange until it succeeds. `attempt` submits one, and returns the value that it
 /// writes; `first` is one that was submitted already. `read` is the value, if exchanges change it.
 /// Like a [`Writing`], the future can be awaited again after a timeout.
@@ -97,38 +141,25 @@ pub(crate) fn update<V, T>(
     attempt: impl Fn() -> (V, Writing<Version, T>),
 ) -> impl Future<Output = Result<(Version, V), Error<T>>> + Unpin {
     let mut sent = first;
-    let mut backoff = None;
-    let mut pause = None::<ConflictPause>;
-    let mut position = QueuePosition::default();
+    let mut attempts = UpdateAttempts::new(store, read);
 
     // Boxed, so that it is `Unpin` whatever the closure holds.
     Box::pin(poll_fn(move |cx| {
         loop {
-            if let Some(running) = &mut pause {
-                ready!(running.poll_unpin(cx));
-                pause = None;
-            }
-            if let Some(read) = read
-                && sent.is_none()
-            {
-                position.join(&store, [(read, backoff.is_some())]);
-                ready!(position.poll_ready(cx));
-            }
+            ready!(attempts.poll_ready(sent.is_some(), cx));
 
-            let backoff = backoff.get_or_insert_with(ConflictBackoff::new);
             let (value, mut write) = sent.take().unwrap_or_else(&attempt);
             let Poll::Ready(outcome) = write.poll_unpin(cx) else {
                 sent = Some((value, write));
                 return Poll::Pending;
             };
             if outcome.is_ok() {
-                position.on_commit();
+                attempts.position.on_commit();
             }
 
             let outcome = match outcome {
                 Err(Error::Mismatch(key)) => {
-                    pause = backoff.after_conflict(&store);
-                    if pause.is_some() {
+                    if attempts.back_off() {
                         continue;
                     }
                     Err(Error::Conflict(key))
@@ -139,7 +170,7 @@ pub(crate) fn update<V, T>(
                 }
                 outcome => outcome.map(|version| (version, value)),
             };
-            position.leave();
+            attempts.position.leave();
             return Poll::Ready(outcome);
         }
     }))

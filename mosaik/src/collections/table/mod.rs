@@ -2,6 +2,7 @@
 //!
 //! They are kept in a [`HashTrie`], whose order is the same on every member.
 
+mod command;
 mod encoding;
 mod entry;
 mod hidden;
@@ -12,14 +13,15 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::{BufMut, BytesMut};
 
-pub(super) use self::{encoding::take_expiry, entry::TableEvent, presence::written_keys};
 use self::{
+    command::TableCommand,
     entry::{SharedTableEntry, TableEntry, entry, keep},
     hidden::HiddenEntries,
     trie::{HashTrie, PREFETCHED, TrieIntoIter},
 };
+pub(super) use self::{encoding::take_expiry, entry::TableEvent, presence::written_keys};
 use super::{
-    store::{CommandContext, EntryExpiry, ExpiryIndex, ExpiryTrigger, MAX_EVENTS, Owner, element},
+    store::{CommandContext, EntryExpiry, ExpiryIndex, ExpiryTrigger, MAX_EVENTS, element},
     types::{
         scratch::with_encoded,
         slot::Keyed,
@@ -285,37 +287,22 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         &mut self,
         step: CommandContext<'_, TableEvent<K, V>>,
     ) -> Result<(), Malformed> {
-        let CommandContext { mut input, at, response, events } = step;
-        let op = input.byte()?;
-        let returns_previous = op & op::RETURN_PREVIOUS != 0;
+        let CommandContext { input, at, response, events } = step;
 
-        match op & !op::RETURN_PREVIOUS {
-            op @ (op::INSERT | op::INSERT_FOR | op::INSERT_WHILE_MEMBER) => {
-                let key = input.bytes()?;
-                let value = input.bytes()?;
-                let expiry = match op {
-                    op::INSERT_FOR => {
-                        Some(EntryExpiry::Until(at.time_us.saturating_add(input.number()?)))
-                    }
-                    op::INSERT_WHILE_MEMBER => {
-                        Some(EntryExpiry::Of(Owner { peer: at.caller, life: input.number()? }))
-                    }
-                    _ => None,
-                };
-                input.finish()?;
-
+        match TableCommand::read(input, at)? {
+            TableCommand::Insert { key, value, expiry, returns_previous, is_renewal } => {
                 let entry = entry(key, value, expiry)?;
                 if returns_previous {
                     self.put_value_of(response, key);
                 }
 
-                if op == op::INSERT_FOR && returns_previous {
+                if is_renewal {
                     self.renew(entry, events);
                 } else {
                     self.put(entry, events);
                 }
             }
-            op::EXTEND => {
+            TableCommand::Extend(mut input) => {
                 let mut entries = Vec::new();
                 while !input.is_empty() {
                     entries.push(entry(input.bytes()?, input.bytes()?, None)?);
@@ -327,38 +314,24 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                     entries.by_ref().take(PREFETCHED).for_each(|entry| self.put(entry, events));
                 }
             }
-            op::REMOVE => {
-                let key = input.bytes()?;
-                input.finish()?;
-
+            TableCommand::Remove { key, returns_previous } => {
                 if returns_previous {
                     self.put_value_of(response, key);
                 }
                 self.take(key, events);
             }
-            op::REMOVE_MANY => {
-                let mut check = input;
-                while !check.is_empty() {
-                    check.bytes()?;
-                }
-
-                while !input.is_empty() {
-                    self.take(input.bytes()?, events);
+            TableCommand::RemoveMany(mut keys) => {
+                while !keys.is_empty() {
+                    self.take(keys.bytes()?, events);
                 }
             }
-            op::CLEAR => {
-                input.finish()?;
+            TableCommand::Clear => {
                 if self.len() > 0 {
                     *self = Self::default();
                     events(TableEvent::Cleared);
                 }
             }
-            op::COMPARE_EXCHANGE => {
-                let key = input.bytes()?;
-                let expected = input.option()?;
-                let new = input.option()?;
-                input.finish()?;
-
+            TableCommand::CompareExchange { key, expected, new } => {
                 let new = new.map(|value| entry(key, value, None)).transpose()?;
                 let is_equal = self.find(key).map(|entry| entry.value_bytes()) == expected;
                 if is_equal {
@@ -369,19 +342,16 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                 }
                 response.extend_from_slice(&[u8::from(is_equal)]);
             }
-            op::GET => {
-                self.put_value_of(response, input.bytes()?);
-            }
-            op::CONTAINS => {
-                let found = self.find(input.bytes()?).is_some();
+            TableCommand::Get(key) => self.put_value_of(response, key),
+            TableCommand::Contains(key) => {
+                let found = self.find(key).is_some();
                 response.extend_from_slice(&[u8::from(found)]);
             }
-            op::LEN => put_number(response, self.len() as u64),
-            op::ALL => self.iter().for_each(|entry| {
+            TableCommand::Len => put_number(response, self.len() as u64),
+            TableCommand::All => self.iter().for_each(|entry| {
                 put_bytes(response, entry.key_bytes());
                 put_bytes(response, entry.value_bytes());
             }),
-            _ => return Err(Malformed),
         }
         Ok(())
     }
