@@ -72,6 +72,13 @@ thread_local! {
 /// Restores the previous audience when dropped, also after a panic.
 struct AudienceGuard(Audience, PhantomData<*const ()>);
 
+impl AudienceGuard {
+    #[inline]
+    fn enter(audience: Audience) -> Self {
+        Self(AUDIENCE.replace(audience), PhantomData)
+    }
+}
+
 impl Drop for AudienceGuard {
     #[inline]
     fn drop(&mut self) {
@@ -79,16 +86,11 @@ impl Drop for AudienceGuard {
     }
 }
 
-#[inline]
-fn in_scope<R>(scope: Audience, run: impl FnOnce() -> R) -> R {
-    let _restore = AudienceGuard(AUDIENCE.replace(scope), PhantomData);
-    run()
-}
-
 /// Encodes or decodes for peers: of this zone, or anybody.
 #[inline]
 pub(crate) fn within<R>(zone: Option<&'static ZoneLabel>, run: impl FnOnce() -> R) -> R {
-    in_scope(zone.map_or(Audience::Anybody, Audience::Zone), run)
+    let _restore = AudienceGuard::enter(zone.map_or(Audience::Anybody, Audience::Zone));
+    run()
 }
 
 /// Returns true if this thread encodes and decodes outside any zone.
@@ -98,7 +100,8 @@ pub(crate) fn is_for_anybody() -> bool {
 
 /// Encodes or decodes what does not leave this node: samples of a type, and keys that are looked for.
 pub(crate) fn locally<R>(run: impl FnOnce() -> R) -> R {
-    in_scope(Audience::Nobody, run)
+    let _restore = AudienceGuard::enter(Audience::Nobody);
+    run()
 }
 
 /// A value that stays in its trust zone.

@@ -24,6 +24,7 @@ use super::{
 use crate::{
     discovery::{Discovery, PeerInfo},
     id::{PeerId, StreamId},
+    schema::Schema,
     system::{random::Random, tasks::Tasks},
     telemetry::Meters,
     util::sync::Mutex,
@@ -222,9 +223,7 @@ impl ProducerRegistry {
         if let Some(found) = found {
             return Err(found.into_error(stream, codec));
         }
-        if let Some(part) = codec.schema().as_deref().and_then(|schema| schema.unreadable()) {
-            tracing::warn!("stream {name} has a type with unreadable values: {}", part.text);
-        }
+        warn_of_unreadable_values(&name, codec.schema().as_deref());
 
         // Conditions and descriptions are the user's code, and handles lock the registry when they
         // are dropped: both without the lock.
@@ -261,14 +260,24 @@ impl ProducerRegistry {
             return Err(found.into_error(stream, codec));
         }
 
+        self.start_worker(&stream, &name, &handle, worker);
+        Ok(Producer::new(handle, codec))
+    }
+
+    fn start_worker(&self, stream: &StreamId, name: &str, handle: &ProducerOwner, worker: Worker) {
         self.telemetry.add(handle.core().meter.clone());
         let running = self.leaving.producer();
-        self.tasks.for_stream(&stream).spawn("streams.producer", async move {
+        self.tasks.for_stream(stream).spawn("streams.producer", async move {
             let _running = running;
             worker.run().await;
         });
 
         tracing::debug!(stream = %name, "producing");
-        Ok(Producer::new(handle, codec))
+    }
+}
+
+fn warn_of_unreadable_values(name: &str, schema: Option<&Schema>) {
+    if let Some(part) = schema.and_then(Schema::unreadable) {
+        tracing::warn!("stream {name} has a type with unreadable values: {}", part.text);
     }
 }

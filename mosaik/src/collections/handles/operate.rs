@@ -13,7 +13,7 @@ macro_rules! operations {
                 &self,
                 reader: impl tokio::io::AsyncRead + Unpin,
             ) -> Result<(), crate::groups::BackupError> {
-                crate::groups::commands::backup::restore(self.port.store().member(), reader, |_, _| {}).await
+                crate::groups::commands::backup::restore(self.port.store().member(), reader, &|_, _| {}).await
             }
 
             /// Makes a collection that has lost its quorum go on with the reachable writers. Acknowledged

@@ -1,6 +1,10 @@
 //! The builder that configures and joins a group.
 
-use std::{any::TypeId, borrow::Cow, sync::Arc};
+use std::{
+    any::{Any, TypeId},
+    borrow::Cow,
+    sync::Arc,
+};
 
 use super::{group::Group, options::GroupOptions};
 use crate::{
@@ -23,7 +27,7 @@ use crate::{
         },
     },
     id::{GroupId, UniqueId},
-    schema::{checked_schema_of, schema_of},
+    schema::{Schema, checked_schema_of, schema_of},
     tickets::{self, TicketValidator, ZoneRef},
 };
 
@@ -55,6 +59,46 @@ pub struct GroupBuilder<'g, M = ()> {
 
 /// Sets the options of a `#[group_state]`.
 pub(super) type SetGroupOptions = fn(GroupBuilder<'_>) -> GroupBuilder<'_>;
+
+/// What a state machine's type says about its group. With this, the code that builds a configuration is
+/// compiled once, and not for each machine.
+struct MachineDeclaration {
+    name: Option<&'static str>,
+    options: Option<Box<dyn Any>>,
+    zone: fn() -> Option<ZoneRef>,
+    has_outbox: bool,
+    schemas: fn() -> Vec<(&'static str, Arc<Schema>)>,
+    formats: fn(u32, UniqueId) -> DeclaredFormats,
+}
+
+impl MachineDeclaration {
+    fn of<M: StateMachine>() -> Self {
+        Self {
+            name: M::__name(),
+            options: M::__options(),
+            zone: M::__zone,
+            has_outbox: !M::__outboxes().is_empty(),
+            schemas: || {
+                named_schemas(
+                    checked_schema_of::<M::Command>(),
+                    checked_schema_of::<M::Response>(),
+                    M::__state_schema(),
+                )
+            },
+            formats: machine_formats::<M>,
+        }
+    }
+}
+
+fn named_schemas(
+    command: Arc<Schema>,
+    response: Arc<Schema>,
+    state: Option<Arc<Schema>>,
+) -> Vec<(&'static str, Arc<Schema>)> {
+    let mut schemas = vec![("command", command), ("response", response)];
+    schemas.extend(state.map(|schema| ("state", schema)));
+    schemas
+}
 
 /// An error from joining a group. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -192,10 +236,21 @@ impl<'g> GroupBuilder<'g> {
         schema: UniqueId,
         preference: LeadershipPreference,
     ) -> GroupConfig {
+        self.config_for(MachineDeclaration::of::<M>(), signature, version, schema, preference)
+    }
+
+    fn config_for(
+        self,
+        machine: MachineDeclaration,
+        signature: UniqueId,
+        version: u32,
+        schema: UniqueId,
+        preference: LeadershipPreference,
+    ) -> GroupConfig {
         let Self { groups, mut key, mut options, .. } = self;
-        let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
+        let name = machine.name.map_or_else(|| signature.name(), Cow::Borrowed);
         let declared =
-            M::__options().and_then(|options| options.downcast::<SetGroupOptions>().ok());
+            machine.options.and_then(|options| options.downcast::<SetGroupOptions>().ok());
         if !options.is_declared
             && let Some(declare) = declared
         {
@@ -211,7 +266,7 @@ impl<'g> GroupBuilder<'g> {
         }
 
         let operator_key = key;
-        let zone = options.zone.or_else(M::__zone).map(|zone| groups.zones().enter(&zone));
+        let zone = options.zone.or_else(machine.zone).map(|zone| groups.zones().enter(&zone));
         if let Some(zone) = &zone {
             key = key.in_zone(&zone.digest());
             options.validators.extend(zone.validators());
@@ -230,12 +285,7 @@ impl<'g> GroupBuilder<'g> {
                 kind: "group".into(),
                 operator_key,
                 columns: Arc::default(),
-                schemas: || {
-                    let command = ("command", checked_schema_of::<M::Command>());
-                    let response = ("response", checked_schema_of::<M::Response>());
-                    let state = M::__state_schema().map(|schema| ("state", schema));
-                    [command, response].into_iter().chain(state).collect()
-                },
+                schemas: machine.schemas,
             },
             id,
             key,
@@ -246,13 +296,13 @@ impl<'g> GroupBuilder<'g> {
             max_voters: options.max_voters.unwrap_or(DEFAULT_MAX_VOTERS),
             expected_founders: options.expected_founders,
             snapshot_every: options.snapshot_every.unwrap_or(DEFAULT_SNAPSHOT_EVERY),
-            has_outbox: !M::__outboxes().is_empty(),
+            has_outbox: machine.has_outbox,
             validators: options.validators,
             inherited_validators: options.inherited_validators,
             client_tickets: options.client_tickets,
             preference,
             schema,
-            formats: Arc::new(machine_formats::<M>(version, schema)),
+            formats: Arc::new((machine.formats)(version, schema)),
             upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: options.holds_readiness.unwrap_or(true),
             zone: zone.map(|zone| zone.label()),
@@ -397,13 +447,11 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     #[must_use]
     pub fn join(self) -> Group<M> {
         let (groups, config, machine) = self.into_parts();
-        let checked = check(&config).and_then(|()| check_types::<M>(&config));
+        let checked = check(&config).and_then(|()| check_types(&config));
         match checked.and_then(|()| groups.join(config.clone(), machine.clone())) {
             Ok(group) => group,
             Err(error) => {
-                let group = config.id.fmt_short();
-                let name = &config.title.name;
-                tracing::error!(%group, %error, "cannot join the {name}");
+                log_failed_join(&config, &error);
                 groups.ended(config, error.into(), machine)
             }
         }
@@ -416,7 +464,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     pub fn try_join(self) -> Result<Group<M>, JoinError> {
         let (groups, config, machine) = self.into_parts();
         check(&config)?;
-        check_types::<M>(&config)?;
+        check_types(&config)?;
         groups.join(config, machine)
     }
 
@@ -455,10 +503,23 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let config =
             builder.into_config::<M>(signature, machine.version(), machine.schema(), preference);
 
-        if lacks_quorum && groups.0.default_quorums.lock().insert(TypeId::of::<M>()) {
-            tracing::warn!(group = %config.id.fmt_short(), "{} names no quorum, so it is elastic, and discards one side's acknowledged commands after a split; choose one with `with_quorum`", config.title.name);
+        if lacks_quorum {
+            warn_of_default_quorum(groups, &config, TypeId::of::<M>());
         }
         (groups, config, machine)
+    }
+}
+
+fn log_failed_join(config: &GroupConfig, error: &JoinError) {
+    let group = config.id.fmt_short();
+    let name = &config.title.name;
+    tracing::error!(%group, %error, "cannot join the {name}");
+}
+
+/// Warns once for each type of machine.
+fn warn_of_default_quorum(groups: &Groups, config: &GroupConfig, machine: TypeId) {
+    if groups.0.default_quorums.lock().insert(machine) {
+        tracing::warn!(group = %config.id.fmt_short(), "{} names no quorum, so it is elastic, and discards one side's acknowledged commands after a split; choose one with `with_quorum`", config.title.name);
     }
 }
 
@@ -504,14 +565,13 @@ fn check_expected_founders(config: &GroupConfig, expected: usize) -> Result<(), 
 
 /// Checks that the command, response and state types decode to the values that were encoded, and that
 /// the quorum suits the machine.
-fn check_types<M: StateMachine>(config: &GroupConfig) -> Result<(), JoinError> {
-    if config.quorum == Quorum::Elastic && !M::__outboxes().is_empty() {
+fn check_types(config: &GroupConfig) -> Result<(), JoinError> {
+    if config.quorum == Quorum::Elastic && config.has_outbox {
         return Err(JoinError::ElasticOutbox);
     }
 
-    let messages = [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>()];
-    let mut schemas = messages.into_iter().chain(M::__state_schema());
-    match schemas.find_map(|schema| schema.fault().map(Into::into)) {
+    let schemas = (config.profile.schemas)();
+    match schemas.iter().find_map(|(_, schema)| schema.fault().map(Into::into)) {
         Some(fault) => Err(JoinError::Unreadable(fault)),
         None => Ok(()),
     }

@@ -224,7 +224,7 @@ async fn restore(
     progress: watch::Sender<RestoreProgress>,
 ) -> Result<Feed, InspectRefusal> {
     let publish = |bytes, total| _ = progress.send_replace(Some((bytes as u64, total as u64)));
-    backup::restore(&member, upload, publish).await.map_err(failed)?;
+    backup::restore(&member, upload, &publish).await.map_err(failed)?;
     let last = InspectResponse::Working(*progress.borrow());
     Ok(stream::iter([last, InspectResponse::Done]).boxed())
 }

@@ -90,16 +90,8 @@ pub(super) fn read_fields<'de, V: Visitor<'de>>(
     let mut fields =
         SampleFields { scope, names, ahead: order.into_iter(), given: None, requested: false };
     let result = visitor.visit_map(&mut fields);
-    let given = fields.given;
-    let requested = fields.requested;
-
-    let mut plan = scope.plan.borrow_mut();
-    match (&result, given) {
-        (Err(TraceError::DuplicateField(name)), Some(field)) => {
-            plan.field_given_before(scope.group, field, (names[field as usize], name));
-        }
-        (Err(_), _) if !requested => plan.feed_as_seq(scope.group),
-        _ => {}
+    if let Err(error) = &result {
+        fields.record_refusal(error);
     }
     result
 }
@@ -136,6 +128,20 @@ struct SampleFields<'a> {
     given: Option<u32>,
     /// True once the visitor has requested a name.
     requested: bool,
+}
+
+impl SampleFields<'_> {
+    fn record_refusal(&self, error: &TraceError) {
+        let group = self.scope.group;
+        let mut plan = self.scope.plan.borrow_mut();
+        match (error, self.given) {
+            (TraceError::DuplicateField(name), Some(field)) => {
+                plan.field_given_before(group, field, (self.names[field as usize], name));
+            }
+            _ if !self.requested => plan.feed_as_seq(group),
+            _ => {}
+        }
+    }
 }
 
 impl<'de> MapAccess<'de> for SampleFields<'_> {

@@ -69,6 +69,20 @@ impl<'a> Scope<'a> {
         self.read(index, |tracer| seed.deserialize(tracer))
     }
 
+    fn choose_variant(&self, ty: TypeId) -> Result<u32> {
+        self.plan.borrow_mut().choose_variant(ty, self.explore).ok_or(TraceError::Incomplete)
+    }
+
+    fn record_variant(&self, ty: TypeId, index: u32, is_built: bool) {
+        if !self.explore {
+            return;
+        }
+        match is_built {
+            true => self.plan.borrow_mut().variant_built(ty, index),
+            false => self.plan.borrow_mut().variant_failed(ty, index),
+        }
+    }
+
     pub(super) fn with_group(&self, group: PositionGroup) -> Self {
         Self { group, ..*self }
     }
@@ -301,16 +315,9 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         visitor: V,
     ) -> Result<V::Value> {
         self.named::<V>(name, Form::Enum(variants), |scope, ty| {
-            let chosen = scope.plan.borrow_mut().choose_variant(ty, scope.explore);
-            let index = chosen.ok_or(TraceError::Incomplete)?;
+            let index = scope.choose_variant(ty)?;
             let result = visitor.visit_enum(SampleVariant::new(scope, ty, index));
-            if scope.explore {
-                let mut plan = scope.plan.borrow_mut();
-                match &result {
-                    Ok(_) => plan.variant_built(ty, index),
-                    Err(_) => plan.variant_failed(ty, index),
-                }
-            }
+            scope.record_variant(ty, index, result.is_ok());
             result
         })
     }

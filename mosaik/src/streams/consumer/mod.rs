@@ -51,6 +51,7 @@ use crate::{
     eligibility::Roster,
     id::{PeerId, StreamId},
     schema::Schema,
+    system::tasks::Tasks,
     util::sync::Mutex,
 };
 
@@ -148,6 +149,45 @@ impl ConsumerState {
         self.drain.as_ref().is_some_and(|drain| drain.shutdown.has_started())
     }
 
+    /// Starts the worker of a new consumer. It ends when the returned tasks are cancelled.
+    fn start(
+        config: ConsumerConfig,
+        schema: Option<Arc<Schema>>,
+        streams: &StreamsState,
+    ) -> (Arc<Self>, Tasks) {
+        let StreamsState { transport, discovery, random, tasks, telemetry, .. } = streams;
+        let tasks = tasks.for_stream(&config.stream_id).child();
+
+        if let Some(fault) = schema.as_ref().and_then(|schema| schema.fault()) {
+            // It can be read if the producers have another type.
+            tracing::warn!(
+                stream = %config.name, %fault,
+                "this type cannot read what it writes; its producers must use another type"
+            );
+        }
+
+        let id = u64::from_le_bytes(random.bytes());
+        let core = Arc::new(Self::new(config, schema, id, streams));
+        telemetry.add(core.meter.clone());
+
+        // Each subscription queues at most a few reports. A tokio channel would allocate 1.5 KB up
+        // front.
+        let (reports, received) = channel();
+        let context = SubscriptionContext {
+            transport: transport.clone(),
+            discovery: discovery.clone(),
+            random: random.clone(),
+            reports,
+            tasks: tasks.clone(),
+        };
+
+        tracing::debug!(stream = %core.config.name, "consuming");
+        let worker = Worker::new(core.clone(), context, received);
+        tasks.spawn("streams.consumer", worker.run());
+
+        (core, tasks)
+    }
+
     /// Counts and logs items that their producer takes for delivered.
     fn count_lost(&self, count: u64, cause: &str) {
         self.meter.lost.fetch_add(count, Ordering::Relaxed);
@@ -173,37 +213,7 @@ impl Drop for ConsumerState {
 
 impl<D> Consumer<D> {
     pub(super) fn open(config: ConsumerConfig, codec: Codec<D>, streams: &StreamsState) -> Self {
-        let StreamsState { transport, discovery, random, tasks, telemetry, .. } = streams;
-        let tasks = tasks.for_stream(&config.stream_id).child();
-
-        let schema = codec.schema();
-        if let Some(fault) = schema.as_ref().and_then(|schema| schema.fault()) {
-            // It can be read if the producers have another type.
-            tracing::warn!(
-                stream = %config.name, %fault,
-                "this type cannot read what it writes; its producers must use another type"
-            );
-        }
-
-        let id = u64::from_le_bytes(random.bytes());
-        let core = Arc::new(ConsumerState::new(config, schema, id, streams));
-        telemetry.add(core.meter.clone());
-
-        // Each subscription queues at most a few reports. A tokio channel would allocate 1.5 KB up
-        // front.
-        let (reports, received) = channel();
-        let context = SubscriptionContext {
-            transport: transport.clone(),
-            discovery: discovery.clone(),
-            random: random.clone(),
-            reports,
-            tasks: tasks.clone(),
-        };
-
-        tracing::debug!(stream = %core.config.name, "consuming");
-        let worker = Worker::new(core.clone(), context, received);
-        tasks.spawn("streams.consumer", worker.run());
-
+        let (core, tasks) = ConsumerState::start(config, codec.schema(), streams);
         let key = core.reader.lock().new_key();
         Self { core, codec, key, _ends: Arc::new(tasks.cancel_on_drop()) }
     }

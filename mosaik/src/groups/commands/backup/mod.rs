@@ -225,9 +225,17 @@ fn format_of_file(config: &GroupConfig, file: &BackupFile) -> Option<Arc<Format>
 pub(crate) async fn restore(
     core: &Arc<MemberState>,
     reader: impl AsyncRead + Unpin,
-    progress: impl Fn(usize, usize),
+    progress: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<(), BackupError> {
     let file = BackupFile::read(reader, core.config().consensus().transfer_limit()).await?;
+    restore_file(core, file, progress).await
+}
+
+async fn restore_file(
+    core: &Arc<MemberState>,
+    file: BackupFile,
+    progress: &(dyn Fn(usize, usize) + Sync),
+) -> Result<(), BackupError> {
     let named = format_of_file(core.config(), &file);
     let format = core.config().check_format(file.machine, named, || None)?;
 
@@ -250,7 +258,7 @@ async fn replicate(
     node: &RaftNode,
     backup: &StartState,
     time: LogTime,
-    progress: impl Fn(usize, usize),
+    progress: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<(), BackupError> {
     if !core.origin().is_new() {
         return Err(BackupError::NotNew);
@@ -275,7 +283,7 @@ async fn replicate(
         _ => BackupError::Offline,
     })?;
 
-    let applied = log_parts(core, node, backup, &progress);
+    let applied = log_parts(core, node, backup, progress);
     let mut seen = core.leader_status().subscribe();
     let term = node.current_view().term;
     tokio::select! {
@@ -295,7 +303,7 @@ async fn log_parts(
     core: &MemberState,
     node: &RaftNode,
     backup: &StartState,
-    progress: impl Fn(usize, usize),
+    progress: &(dyn Fn(usize, usize) + Sync),
 ) {
     let mut last = Index::zero();
     let mut sent = 0;

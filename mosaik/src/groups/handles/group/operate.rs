@@ -323,7 +323,7 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`BackupError::NotNew`] if the group has a state already; for the rest see [`BackupError`].
     pub async fn restore(&self, reader: impl AsyncRead + Unpin) -> Result<(), BackupError> {
-        backup::restore(self.core(), reader, |_, _| {}).await
+        backup::restore(self.core(), reader, &|_, _| {}).await
     }
 }
 

@@ -307,6 +307,11 @@ impl ClientConnection {
         }
     }
 
+    /// Searches for a member that can answer reads.
+    async fn search_readable(&self, skipped: Vec<PeerId>) -> Result<MemberContact, ClientError> {
+        self.search(skipped, |member| member.status.can_read).await
+    }
+
     /// Like [`Self::call`], but returns the default instead of searching all members for the function.
     pub(super) async fn call_or_default<Req: Sent + Clone, Res: Sent + Default>(
         &self,
@@ -410,9 +415,7 @@ impl ClientConnection {
             let is_fresh = known.is_none();
             let source = match known {
                 Some(source) => Ok(source),
-                None => Box::pin(self.search(unable.clone(), |member| member.status.can_read))
-                    .await
-                    .map(Arc::new),
+                None => Box::pin(self.search_readable(unable.clone())).await.map(Arc::new),
             };
 
             let error = match source {

@@ -1,6 +1,6 @@
 //! Decides on which thread a query runs. A slow one must not block the tasks that keep the leader.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{
     sync::oneshot,
@@ -97,6 +97,17 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     limit: Duration,
     queries: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
+    let output = run_boxed(core, thread, limit, Box::new(|| Box::new(queries()))).await?;
+    output.downcast().ok().map(|output| *output)
+}
+
+/// The part of [`run_blocking`] that is compiled once for all state machines.
+async fn run_boxed(
+    core: &Arc<MemberState>,
+    thread: QueryThread,
+    limit: Duration,
+    queries: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
+) -> Option<Box<dyn Any + Send>> {
     let member = core.clone();
     let (mut sender, result) = oneshot::channel();
 
