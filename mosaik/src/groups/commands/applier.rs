@@ -28,7 +28,7 @@ use crate::{
         },
         replica::{
             encoding::session_id::SessionId,
-            format::{Format, FormatBinding, LogFormats, Translation},
+            format::{Format, FormatBinding, LogFormats, ResponseTranslation},
             machine::MachinePanic,
             replay::Lineage,
             state::{
@@ -305,13 +305,20 @@ impl ReplicaApplier {
         StateError(text)
     }
 
-    /// Returns the way from the format of the response at this index to the node's own, if there is one.
-    fn translation_at(&self, index: Index) -> Option<Option<Translation>> {
+    /// Returns the way from the format of the response at this index to the node's own.
+    fn translation_at(&self, index: Index) -> ResponseTranslation {
         let declared = &self.core.config().formats;
         let (binding, _) = self.replica.binding();
-        match self.replica.format_at(index)? {
-            format if Arc::ptr_eq(format, &binding.agreed) => Some(binding.up.clone()),
-            format => declared.translation(&declared.own, format).ok(),
+        let Some(format) = self.replica.format_at(index) else {
+            return ResponseTranslation::Impossible;
+        };
+        if Arc::ptr_eq(format, &binding.agreed) {
+            return ResponseTranslation::compatible(binding.up.clone());
+        }
+
+        match declared.translation(&declared.own, format) {
+            Ok(translation) => ResponseTranslation::compatible(translation),
+            Err(_) => ResponseTranslation::Impossible,
         }
     }
 

@@ -20,7 +20,7 @@ use super::{
 use crate::groups::{
     replica::{
         encoding::{response::MachineResponse, run::RunBuilder, session_id::SessionId},
-        format::Translation,
+        format::{ResponseTranslation, Translation},
         state::{ApplyOutcome, ApplyOutcomeKind},
     },
     types::{error::OnceError, index::Index},
@@ -468,12 +468,11 @@ impl<W> CallTable<W> {
         }
     }
 
-    /// Converts a response to this node's own format. `up` returns `None` if there is no way to it, and
-    /// `Some(None)` if the response is in that format already.
+    /// Converts a response to this node's own format.
     pub(crate) fn translate_outcome(
         &self,
         outcome: &mut ApplyOutcome,
-        up: impl FnOnce() -> Option<Option<Translation>>,
+        up: impl FnOnce() -> ResponseTranslation,
     ) {
         let (ApplyOutcomeKind::Executed(response) | ApplyOutcomeKind::Repeated(response)) =
             &mut outcome.kind
@@ -483,11 +482,11 @@ impl<W> CallTable<W> {
         let MachineResponse::Applied(reply) = response else { return };
 
         let translated = match up() {
-            Some(None) => return,
-            Some(Some(up)) => self
+            ResponseTranslation::Unneeded => return,
+            ResponseTranslation::By(up) => self
                 .commands(outcome.sequence)
                 .and_then(|commands| up.reply(commands, reply.as_bytes()).ok()),
-            None => None,
+            ResponseTranslation::Impossible => None,
         };
         *response = translated.map_or(MachineResponse::Unencodable, MachineResponse::Applied);
     }

@@ -17,6 +17,7 @@ pub use member::{NotYet, UpgradeStatus};
 pub use switch::{HoldReason, UpgradeHold};
 pub(crate) use switch::{SwitchDecision, SwitchView};
 pub(crate) use translate::{
-    ConvertResult, RoleIncompatibility, Translate, Translation, Translator, translate_machine,
+    ConvertResult, ResponseTranslation, RoleIncompatibility, Translate, Translation, Translator,
+    translate_machine,
 };
 pub(crate) use values::{MachineValues, ValueCheck};

@@ -82,6 +82,21 @@ pub(crate) struct RoleIncompatibility(pub(crate) String, pub(crate) Box<Incompat
 #[debug("Translation")]
 pub(crate) struct Translation(pub(crate) Arc<dyn Translator>);
 
+/// The way from the format of a response to that of its caller.
+pub(crate) enum ResponseTranslation {
+    /// Both have the same encoding.
+    Unneeded,
+    By(Translation),
+    Impossible,
+}
+
+impl ResponseTranslation {
+    /// Returns the way between two compatible formats, which have a translation only if they differ.
+    pub(crate) fn compatible(translation: Option<Translation>) -> Self {
+        translation.map_or(Self::Unneeded, Self::By)
+    }
+}
+
 impl Deref for Translation {
     type Target = dyn Translator;
 

@@ -21,7 +21,7 @@ use crate::{
         consensus::raft::transmission_limit,
         member::calls::{Batch, BatchSender, SLOW_COMMIT, select_outcomes, send_batches},
         replica::{
-            format::{FormatId, SERVICES},
+            format::{FormatId, ResponseTranslation, SERVICES},
             state::{ApplyOutcome, ApplyOutcomeKind, MAX_RESPONSES},
         },
         types::{ids::IncarnationId, index::Index},
@@ -313,7 +313,10 @@ impl ClientSender {
         queue.update(|calls, notifications| {
             for (mut outcome, format) in outcomes {
                 let known = self.formats.iter().find(|known| Some(known.agreed) == format);
-                calls.translate_outcome(&mut outcome, || known.map(|format| format.up()));
+                calls.translate_outcome(&mut outcome, || match known {
+                    Some(format) => ResponseTranslation::compatible(format.up()),
+                    None => ResponseTranslation::Impossible,
+                });
                 calls.resolve(outcome, last, notifications);
             }
         });
