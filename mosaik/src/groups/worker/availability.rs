@@ -152,7 +152,7 @@ impl Availability<'_> {
             return Some("has two incarnations, which have not merged yet");
         }
         if self.awaits_build_change {
-            return Some("waits for the handover to this node's build");
+            return Some("waits for the change to this node's build");
         }
 
         let members = active.view().committed.clone();

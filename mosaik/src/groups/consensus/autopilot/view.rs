@@ -58,7 +58,7 @@ pub(crate) struct Member {
     pub(crate) preference: VotingPreference,
     /// One of its tickets has expired, leeway included.
     pub(crate) expired: bool,
-    /// It can lead only after a handover.
+    /// It can lead only after a build change.
     pub(crate) is_unconfirmed: bool,
     /// It announced that it leaves for good: a graceful stop with its log in memory, or `leave()`.
     pub(crate) leaving: bool,

@@ -182,7 +182,7 @@ impl Checkpoints {
                 &cx.core,
                 after,
                 last,
-                "its state was too large to be compared before the handover, and has not matched since",
+                "its state was too large to be compared before the build change, and has not matched since",
             );
         }
     }

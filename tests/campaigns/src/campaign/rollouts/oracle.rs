@@ -67,7 +67,7 @@ impl ResultsOracle {
     pub fn finish(mut self, plan: &BuildPlan, state: Option<ShopState>) -> RolloutOutcome {
         if let Some(state) = state {
             self.check_results(&state);
-            self.check_handovers(plan, &state);
+            self.check_build_changes(plan, &state);
         }
         let mut outcome = self.outcome;
         let ranges = &outcome.recomputed;
@@ -116,8 +116,8 @@ impl ResultsOracle {
         }
     }
 
-    /// Checks that the behaviour changes at one index for each handover.
-    fn check_handovers(&mut self, plan: &BuildPlan, state: &ShopState) {
+    /// Checks that the behaviour changes at one index for each build change.
+    fn check_build_changes(&mut self, plan: &BuildPlan, state: &ShopState) {
         let of_sale = |sale: &Sale| Some((sale.invoice.index, sale.build()?));
         let received = self.results.iter().filter_map(|(_, result)| match result {
             ShopResult::Response(sale) => of_sale(sale),

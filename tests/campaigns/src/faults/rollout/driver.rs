@@ -28,8 +28,8 @@ use crate::{
 
 /// The longest wait of a client in a run that passes.
 const WAIT_LIMIT: Duration = secs(1);
-/// The largest state, in megabytes, whose handover to another build must keep to [`WAIT_LIMIT`].
-const HANDOVER_MEGABYTES: u64 = 10;
+/// The largest state, in megabytes, whose change to another build must keep to [`WAIT_LIMIT`].
+const BUILD_CHANGE_MEGABYTES: u64 = 10;
 /// The longest time for one step, plus a quarter of a second for each megabyte of the state.
 const STEP_LIMIT: Duration = secs(30);
 /// The time in which a checkpoint follows a write.
@@ -455,7 +455,7 @@ impl<'a> RolloutDriver<'a> {
         let is_graceful = plan.from.is_none()
             && !plan.has_faults
             && !plan.has_outage()
-            && (plan.behaviour.is_none() || plan.fill.0 <= HANDOVER_MEGABYTES);
+            && (plan.behaviour.is_none() || plan.fill.0 <= BUILD_CHANGE_MEGABYTES);
         if let Some(ClientWait { span, began, process, target }) = checker.longest_wait {
             self.times.wait = span;
             if span > scaled(WAIT_LIMIT) && is_graceful && !plan.is_busy {

@@ -163,7 +163,7 @@ impl ShopChecker {
     /// Describes what has happened to the results.
     pub fn summary(&self) -> String {
         let loads: u64 = self.reports.values().map(|report| report.loads).sum();
-        let mut parts = vec![format!("{} handovers, {loads} loads", self.switches().len())];
+        let mut parts = vec![format!("{} build changes, {loads} loads", self.switches().len())];
         parts.extend(self.was_closed.then(|| "closed".into()));
         parts.extend(
             self.recomputed.iter().map(|(first, last)| format!("{first} to {last} recomputed")),

@@ -71,7 +71,7 @@ impl RolloutPlan {
                 self.has_faults.then_some(if is_killed { StepFault::Killed } else { crash });
             self.steps.push(RolloutStep { node, is_new, fault });
         }
-        // The rebuild of a large state after a panic would hide the pause of the handover.
+        // The rebuild of a large state after a panic would hide the pause of the build change.
         let kinds = if self.fill.0 > 0 { &[Sale, Response, State] } else { in_turn(&KINDS, seed) };
         let can_close = self.has_faults && (nodes == 1 || way == RolloutWay::AllAtOnce);
         self.behaviour = Some(BehaviourPlan {
