@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     groups::{
-        GroupEvent, LeaveReason,
+        GroupCaller, GroupEvent, LeaveReason,
         commands::{
             applier::ReplicaApplier,
             requests::{MemberRequest, decode, decode_response, encode},
@@ -22,7 +22,7 @@ use crate::{
         consensus::{
             bonds::BondHandle,
             formation::{DiscardReason, HandoverOutcome, Input},
-            raft::{InitialSnapshot, transmission_limit},
+            raft::{InitialSnapshot, WireError, transmission_limit},
         },
         member::{calls::RequestRefusal, state::MemberState},
         replica::{
@@ -74,6 +74,25 @@ pub(super) struct HandoverResult {
     outcome: HandoverOutcome,
     /// True if this node's client session continues in the incarnation.
     keeps_session: bool,
+}
+
+/// The reason why an attempt has ended without an outcome. The formation repeats the handover.
+#[derive(Debug, thiserror::Error)]
+enum HandoverError {
+    #[error("a request to the leader has failed: {0}")]
+    Wire(#[from] WireError),
+    #[error("the leader's response is no answer to the request")]
+    BadResponse,
+    #[error("the leader refuses a part of the rebuild: {0}")]
+    Refused(RequestRefusal),
+    #[error("the leader has not staged a part of the rebuild")]
+    NotStaged,
+    #[error("the rebuild is staged, and the rest needs a new plan")]
+    Staged,
+    #[error("another member is sending the same calls")]
+    Duplicate,
+    #[error("the member has stopped")]
+    Stopped,
 }
 
 impl HandoverState {
@@ -218,10 +237,13 @@ pub(super) fn spawn_handover(
     };
 
     cx.core.tasks().spawn("groups.handover", async move {
-        let outcome = retained
-            .hand_over(&core, &leader, format, &mut terms)
-            .await
-            .unwrap_or(HandoverOutcome::Failed);
+let attempt = retained.hand_over(&core, &leader, format, &mut terms).await;
+let outcome = attempt.unwrap_or_else(|error| {
+    let group = core.config().group_id().fmt_short();
+    tracing::debug!(%group, leader = %leader.peer().fmt_short(), %error, "a handover is not complete");
+    HandoverOutcome::Failed
+});
+
         let result = HandoverResult { to, outcome, keeps_session: terms.session.is_some() };
         // Fails only if the worker has ended.
         let _ = reports.send(WorkerTaskReport::HandedOver(Box::new(result))).await;
@@ -265,12 +287,12 @@ pub(super) async fn initial_snapshot(
 
 impl RetainedState {
     /// Returns the state at the end of the log, or `None` if the machine refuses its own snapshot.
-    async fn state(&self, core: &MemberState) -> Option<Arc<FrozenReplica>> {
+    async fn state(&self, core: &GroupCaller) -> Option<Arc<FrozenReplica>> {
         self.state.get_or_init(|| self.apply_log(core)).await.clone()
     }
 
     /// Applies the log to a new replica. A failure is logged.
-    async fn apply_log(&self, core: &MemberState) -> Option<Arc<FrozenReplica>> {
+    async fn apply_log(&self, core: &GroupCaller) -> Option<Arc<FrozenReplica>> {
         let log = self.log.clone();
         let replica = (self.replica_factory)();
         let applied =
@@ -286,21 +308,21 @@ impl RetainedState {
         }
     }
 
-    /// Returns `None` if a request fails, or the handover is to be planned again.
+    /// Fails if a request fails, or the handover is to be planned again.
     async fn hand_over(
         &self,
         core: &MemberState,
         leader: &BondHandle,
         (format, generation): (Arc<Format>, u8),
         terms: &mut HandoverTerms,
-    ) -> Option<HandoverOutcome> {
+    ) -> Result<HandoverOutcome, HandoverError> {
         let to = terms.to;
-        let Some(state) = self.state(core).await else { return Some(HandoverOutcome::Unreadable) };
+        let Some(state) = self.state(core).await else { return Ok(HandoverOutcome::Unreadable) };
 
         let request = |request: MemberRequest| async move {
             let request = encode(&(to, request));
             let limit = core.limit().saturating_add(transmission_limit(request.len()));
-            leader.request(request, limit).await.ok()
+            leader.request(request, limit).await
         };
 
         let history = match leader.level().has(Feature::RecalledSessions) {
@@ -309,7 +331,8 @@ impl RetainedState {
             }
             false => MemberRequest::History,
         };
-        let theirs: HistorySummary = decode(&request(history).await?)?;
+        let theirs: HistorySummary =
+            decode(&request(history).await?).ok_or(HandoverError::BadResponse)?;
 
         // Without a replay, a state that lacks an answered call also lacks all calls in flight.
         let continues = terms.replays || theirs.next(core.session()) >= core.queue().lowest();
@@ -330,8 +353,9 @@ impl RetainedState {
             let plan = Handover::plan(state.retained(), &theirs, terms);
             HandoverAttempt::new(plan, &theirs, terms.has_lost && !terms.replays)
         };
-        let Some(mut attempt) = core.tasks().blocking("groups.handover", plan).await? else {
-            return Some(HandoverOutcome::Refused);
+        let planned = core.tasks().blocking("groups.handover", plan).await;
+        let Some(mut attempt) = planned.ok_or(HandoverError::Stopped)? else {
+            return Ok(HandoverOutcome::Refused);
         };
 
         let rebuild_end = attempt.batches.iter().position(|(batch, _)| batch.ends_rebuild());
@@ -345,7 +369,7 @@ impl RetainedState {
             tracing::warn!(group = %config.id.fmt_short(), "{} merges a large state in several steps; if it splits again before the last, check for duplicates", config.title.name);
             if is_staged {
                 // The next plan has only what the leader has not committed by then.
-                return None;
+                return Err(HandoverError::Staged);
             }
         }
 
@@ -357,14 +381,15 @@ impl RetainedState {
                         0 => MemberRequest::Replay(batch),
                         _ => MemberRequest::ReplayIn(batch, generation),
                     };
-                    is_logged = decode(&request(replay).await?)?;
+                    is_logged =
+                        decode(&request(replay).await?).ok_or(HandoverError::BadResponse)?;
                 }
-                HandoverStep::Retry => return None,
+                HandoverStep::Retry => return Err(HandoverError::Duplicate),
                 HandoverStep::Accepted { dropped } => {
                     if let Some(dropped) = dropped {
                         report_merge(core, kept, dropped);
                     }
-                    return Some(HandoverOutcome::Accepted);
+                    return Ok(HandoverOutcome::Accepted);
                 }
             }
         }
@@ -372,21 +397,22 @@ impl RetainedState {
 }
 
 /// Uploads a rebuild to the leader's stage. Returns false if the leader refuses to hold it whole, so that
-/// its batches must be committed one by one, and `None` if the upload is to be repeated.
-async fn stage_rebuild<R: Future<Output = Option<Bytes>>>(
+/// its batches must be committed one by one. After an error the upload is to be repeated.
+async fn stage_rebuild<R: Future<Output = Result<Bytes, WireError>>>(
     batches: Vec<ReplayBatch>,
     generation: u8,
     request: impl Fn(MemberRequest) -> R,
-) -> Option<bool> {
+) -> Result<bool, HandoverError> {
     for (position, batch) in (0..).zip(batches) {
         let response = request(MemberRequest::Stage { batch, position, generation }).await?;
-        match decode_response(&response)? {
+        match decode_response(&response).ok_or(HandoverError::BadResponse)? {
             Ok(true) => {}
-            Err(RequestRefusal::TooLarge) => return Some(false),
-            Ok(false) | Err(_) => return None,
+            Ok(false) => return Err(HandoverError::NotStaged),
+            Err(RequestRefusal::TooLarge) => return Ok(false),
+            Err(refusal) => return Err(HandoverError::Refused(refusal)),
         }
     }
-    Some(true)
+    Ok(true)
 }
 
 pub(super) fn report_merge(core: &MemberState, kept: u64, dropped: u64) {
@@ -527,8 +553,9 @@ mod tests {
             (encode_refusal(RequestRefusal::ForeignCaller), None),
             (encode_refusal(RequestRefusal::TooLarge), Some(false)),
         ] {
-            let request = |_| std::future::ready(Some(response.clone()));
-            assert_eq!(stage_rebuild(vec![ReplayBatch::default()], 0, request).await, is_staged);
+            let request = |_| std::future::ready(Ok(response.clone()));
+            let staged = stage_rebuild(vec![ReplayBatch::default()], 0, request).await;
+            assert_eq!(staged.ok(), is_staged);
         }
     }
 

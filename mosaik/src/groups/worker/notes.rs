@@ -31,7 +31,14 @@ impl NotesKeeper {
         evictions: &mut Evictions,
     ) {
         match store.membership_of(cx.config().group_id()) {
-            Ok(stored) => self.published = decode(&stored).unwrap_or_default(),
+            // A member that has stored no notes has no file.
+            Ok(stored) if stored.is_empty() => self.published = MembershipNotes::default(),
+            Ok(stored) => {
+                self.published = decode(&stored).unwrap_or_else(|| {
+        tracing::warn!(group = %cx.group(), "{} cannot decode its notes on evictions, and takes those of its peers", cx.name());
+        MembershipNotes::default()
+    });
+            }
             Err(error) => {
                 tracing::warn!(group = %cx.group(), %error, "{} has lost its notes on evictions, and takes those of its peers", cx.name());
             }

@@ -237,6 +237,7 @@ impl Persistence {
                         opened.insert(store.start(group, new.map(|member| *member)).await?);
                     self.log = Some(stored.disk.clone());
                 }
+                // A write returns `None` only if the node stops. The supervisor reports one that fails.
                 DiskEffect::Sync => _ = store.write(group, Vec::new()).await,
                 DiskEffect::Remove => _ = store.write(group, vec![StoredChange::Remove]).await,
             }

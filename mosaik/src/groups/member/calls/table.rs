@@ -17,14 +17,29 @@ use super::{
     call::{Batch, CallOutcome, EncodedCall, Kind},
     format::CallFormat,
 };
-use crate::groups::{
-    replica::{
-        encoding::{response::MachineResponse, run::RunBuilder, session_id::SessionId},
-        format::{ResponseTranslation, Translation},
-        state::{ApplyOutcome, ApplyOutcomeKind},
+use crate::{
+    groups::{
+        replica::{
+            encoding::{response::MachineResponse, run::RunBuilder, session_id::SessionId},
+            format::{ResponseTranslation, Translation},
+            state::{ApplyOutcome, ApplyOutcomeKind},
+        },
+        types::{error::OnceError, index::Index},
     },
-    types::{error::OnceError, index::Index},
+    schema::evolution::ConvertError,
+    util::fmt::shown,
 };
+
+/// The reason why a response has no form in this node's own format.
+#[derive(Debug, thiserror::Error)]
+enum TranslateError {
+    #[error(transparent)]
+    Convert(ConvertError),
+    #[error("its call is no longer outstanding")]
+    UnknownCall,
+    #[error("there is no translation from its format")]
+    Impossible,
+}
 
 #[derive(Debug)]
 struct OutstandingCall<W> {
@@ -483,12 +498,23 @@ impl<W> CallTable<W> {
 
         let translated = match up() {
             ResponseTranslation::Unneeded => return,
-            ResponseTranslation::By(up) => self
-                .commands(outcome.sequence)
-                .and_then(|commands| up.reply(commands, reply.as_bytes()).ok()),
-            ResponseTranslation::Impossible => None,
+            ResponseTranslation::By(up) => match self.commands(outcome.sequence) {
+                Some(commands) => {
+                    up.reply(commands, reply.as_bytes()).map_err(TranslateError::Convert)
+                }
+                None => Err(TranslateError::UnknownCall),
+            },
+            ResponseTranslation::Impossible => Err(TranslateError::Impossible),
         };
-        *response = translated.map_or(MachineResponse::Unencodable, MachineResponse::Applied);
+
+        *response = match translated {
+            Ok(reply) => MachineResponse::Applied(reply),
+            Err(error) => {
+                let sequence = outcome.sequence;
+                tracing::debug!(sequence, error = %shown(error.to_string()), "a response cannot be translated");
+                MachineResponse::Unencodable
+            }
+        };
     }
 
     /// Completes the call with this sequence number. Calls are applied in order, so earlier calls

@@ -24,6 +24,7 @@ use crate::{
         worker::{WorkerTaskReport, context::WorkerContext},
     },
     schema::EncodeError,
+    util::fmt::shown,
 };
 
 #[derive(Debug)]
@@ -75,6 +76,10 @@ fn hash_checkpoint(
 
     match (&digest, stored.zip(scratch)) {
         (Err(EncodeError::Unreadable(excess)), _) => report_excess(member, own.id.index, excess),
+        (Err(error), _) => {
+            let group = member.config().id.fmt_short();
+            tracing::debug!(%group, index = %own.id.index, error = %shown(error.to_string()), "a checkpoint has no digest");
+        }
         // A difference may close the group, and then no load would show its cause.
         (Ok(digest), Some((stored, scratch))) => {
             let differs = digest.state != stored.state;
@@ -82,7 +87,7 @@ fn hash_checkpoint(
                 report_unsuitable_digest(member);
             }
         }
-        _ => {}
+        (Ok(_), None) => {}
     }
 
     HashedCheckpoint { own, digest: digest.ok(), hash_time, clone_time }
