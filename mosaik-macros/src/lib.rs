@@ -40,14 +40,7 @@ use proc_macro::TokenStream;
 
 /// Makes a type a stream: it can be produced and consumed under its name.
 ///
-/// ```ignore
-/// #[mosaik::stream("sensors.temperature")]
-/// #[derive(Debug, Clone)]
-/// pub struct Reading { pub sensor: u64, pub celsius: f64 }
-///
-/// let mut out = Reading::producer(&network);
-/// let mut inp = Reading::consumer(&network);
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("stream/example.md"))]
 ///
 /// The string is the stream's *intent*: its id is the intent's blake3 hash (64 hex digits are the
 /// id itself). Without one it is `"<package>::<Type>"`. Goes on structs and enums, generic ones
@@ -85,30 +78,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Makes a type the state of a group, and its public methods the group's commands and queries.
 ///
-/// ```ignore
-/// #[mosaik::group_state("bank.ledger", quorum = 3)]
-/// #[derive(Default, Clone)]
-/// pub struct Ledger { accounts: BTreeMap<String, u64> }
-///
-/// #[mosaik::group_state]
-/// impl Ledger {
-///     /// Adds to an account and returns its balance.
-///     pub fn deposit(&mut self, account: String, amount: u64) -> u64 {
-///         let balance = self.accounts.entry(account).or_default();
-///         *balance += amount;
-///         *balance
-///     }
-///
-///     pub fn balance(&self, account: String) -> Option<u64> {
-///         self.accounts.get(&account).copied()
-///     }
-/// }
-///
-/// let ledger = Ledger::join(&network, key);
-/// let balance = ledger.deposit("ann".into(), 5).await?;       // agreed upon, applied, its result
-/// let seen = ledger.balance("ann".into()).await?;             // includes every confirmed command
-/// let fast = ledger.read(|state| state.accounts.len());       // what this member knows
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("group_state/example.md"))]
 ///
 /// The attribute stands twice: on the struct or enum, above its derives, and on one `impl` block,
 /// which may be in another module. The type stays a plain type that unit tests use without a network;
@@ -169,24 +139,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Makes a struct replicated: its fields are collections that one consensus group keeps together.
 ///
-/// ```ignore
-/// #[mosaik::replicated("game.world")]
-/// pub struct World {
-///     pub players: Map<PlayerId, Player>,
-///     pub events: Vec<Event>,
-///     pub banned: Set<PlayerId>,
-///     pub motd: String,
-/// }
-///
-/// let world = World::writer(&network);                   // World::reader has no write methods
-/// world.players().insert(id, player).await?;
-/// let left = world.transaction(|tx| {
-///     let player = tx.players().take(&id);
-///     tx.events().push_back(Event::Left(id));
-///     tx.require(!tx.banned().contains(&id), "banned")?;
-///     Ok(player)
-/// }).await?;
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("replicated/example.md"))]
 ///
 /// The bare names `Map`, `Vec`, `Set`, `Cell`, `Once` and `PriorityQueue` are mosaik's collections,
 /// whatever is imported; a field of any other type that is serde's and `Clone` is a cell, and
@@ -211,10 +164,10 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `migrate = from_v1` | a function from the previous declaration's plain value to this one |
 /// | `upgrade = "by-hand"` | the switch to compatible newer types waits for an operator; default: the node's `--upgrade` |
 /// | `ready = false` | the node's readiness does not depend on this struct |
+/// | `crate = ::path` | where a renamed mosaik is found |
 ///
 /// A field of the type `Topic<T>` or `Locks<K>` needs a `quorum`. `#[topic(keep = "7d")]` limits a topic's
 /// items, as `#[outbox]` does.
-/// | `crate = ::path` | where a renamed mosaik is found |
 ///
 /// Generates `World::writer` and `World::reader`, and the types `WorldWriter` and `WorldReader`, with
 /// an accessor for each field (the collection itself), `read`, `when`, `version`, `group_id`, and
@@ -229,11 +182,7 @@ pub fn replicated(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// Adds serde's derives, through mosaik's own serde, to a type that travels inside others: nested
 /// types, errors, keys and values.
 ///
-/// ```ignore
-/// #[mosaik::data]
-/// #[derive(Debug, Clone)]
-/// pub struct Position { pub x: f32, pub y: f32 }
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("data/example.md"))]
 ///
 /// With a name, as in `#[mosaik::data("game.position")]`, the type can be a parameter of a generic
 /// stream or state, whose id then includes that name.
@@ -250,13 +199,7 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Makes an `async fn` a function that other nodes can call.
 ///
-/// ```ignore
-/// #[mosaik::function("text.shout", timeout = "5s")]
-/// pub async fn shout(text: String) -> Result<String, ShoutError> { Ok(text.to_uppercase()) }
-///
-/// let _serving = shout::serve(&network)?;                          // on one node or several
-/// let loud = shout::caller(&network).call("hello".into()).await?;  // on any other
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("function/example.md"))]
 ///
 /// The function can still be called as it is. A type of the same name serves and calls it. Several
 /// parameters are called as a tuple; a last one of the type `CallContext` identifies the caller. A `Result`
@@ -285,12 +228,7 @@ pub fn function(attribute: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Makes a function the entry point of a program that is a node.
 ///
-/// ```ignore
-/// #[mosaik::main("my-app", tags = ["matcher"])]
-/// async fn main(network: Network, args: Args) -> anyhow::Result<()> {
-///     serve(network, args).await
-/// }
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("main/example.md"))]
 ///
 /// Builds the tokio runtime, reads flags and `MOSAIK_*` variables, starts logging, builds the
 /// `Network` and runs the body; on Ctrl-C or SIGTERM the node finishes its calls and jobs and then
@@ -318,18 +256,7 @@ pub fn main(attribute: TokenStream, item: TokenStream) -> TokenStream {
 
 /// Makes a function a test that is given connected nodes.
 ///
-/// ```ignore
-/// #[mosaik::network_test]
-/// async fn they_meet(nodes: [Network; 3]) {
-///     assert_eq!(nodes[0].discovery().catalog().peers_count(), 2);
-/// }
-///
-/// #[mosaik::network_test(sim, seed = 7, seeds = 100)]
-/// async fn they_survive_a_partition(nodes: [Network; 5]) {
-///     nodes.partition(&[&[0, 1], &[2, 3, 4]]);
-///     nodes.heal();
-/// }
-/// ```
+#[cfg_attr(not(doctest), doc = include_str!("network_test/example.md"))]
 ///
 /// Parameters are `Network` or `[Network; N]`, as many as one likes; all nodes know each other when
 /// the body begins. The test fails after a time limit instead of hanging.

@@ -5,6 +5,8 @@
 pub mod declare;
 #[cfg(all(doc, not(doctest)))]
 pub mod guide;
+#[cfg(all(doctest, feature = "main"))]
+mod macro_examples;
 #[cfg(feature = "macros")]
 mod macros;
 pub mod primitives;

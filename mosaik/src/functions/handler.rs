@@ -225,6 +225,21 @@ impl<Req, T, E> Builder<'_, Req, Streamed<T>, E> {
 
 /// A function that this node serves. Dropping it ends that at once, with the calls that are being
 /// worked on; on a [draining](crate::Network::drain) node those finish.
+///
+/// ```
+/// #[mosaik::function("text.count_words")]
+/// async fn count_words(text: String) -> usize {
+///     text.split_whitespace().count()
+/// }
+///
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// let handler = count_words::serve(&network)?;
+///
+/// // Peers can call the function until the handler is dropped.
+/// drop(handler);
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "the function is served as long as this is held"]
 pub struct Handler<Req, Res, E = ()> {
     service: Arc<ServedFunction>,

@@ -30,6 +30,22 @@ const RETRY: Duration = Duration::from_secs(1);
 /// [guide](crate::guide::http#live-views).
 ///
 /// Create one feed when the program starts, and clone it: its streams share one subscription.
+///
+/// ```
+/// use axum::{Router, extract::State, routing::get};
+/// use mosaik::collections::Topic;
+/// use mosaik::web::{EventFeed, EventStream, LastEventId};
+///
+/// async fn events(State(feed): State<EventFeed<String>>, last: LastEventId) -> EventStream<String> {
+///     feed.stream(last).await
+/// }
+///
+/// # async fn example(network: mosaik::Network) {
+/// let news = Topic::<String>::client(&network, "news");
+/// let routes = Router::new().route("/events", get(events)).with_state(EventFeed::new(&news));
+/// # let _: Router = routes;
+/// # }
+/// ```
 #[derive(Clone, derive_more::Debug)]
 #[debug("EventFeed({:?})", cache.outbox)]
 pub struct EventFeed<T> {
@@ -115,6 +131,27 @@ impl<T: StateMachineMessage> EventFeed<T> {
 }
 
 /// The response of an [`EventFeed`] to one browser. It ends when the node drains.
+///
+/// ```
+/// use axum::extract::{Path, State};
+/// use mosaik::web::{EventFeed, EventStream, LastEventId};
+///
+/// #[mosaik::data]
+/// #[derive(Clone)]
+/// struct Message {
+///     room: String,
+///     text: String,
+/// }
+///
+/// async fn room_events(
+///     State(feed): State<EventFeed<Message>>,
+///     Path(room): Path<String>,
+///     last: LastEventId,
+/// ) -> EventStream<Message> {
+///     feed.stream(last).await.filter(move |message| message.room == room)
+/// }
+/// # let _: axum::routing::MethodRouter<EventFeed<Message>> = axum::routing::get(room_events);
+/// ```
 #[derive(derive_more::Debug)]
 #[debug("EventStream({position:?})")]
 #[must_use = "return it from the handler"]

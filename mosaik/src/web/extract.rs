@@ -20,6 +20,35 @@ pub(super) const NO_POSITION: &str = "none";
 ///
 /// A request gets status 400 unless it has one such header of 1 to 255 ASCII characters, with or without
 /// quotes. `Option<IdempotencyKey>` also accepts a request without the header.
+///
+/// ```
+/// use axum::extract::State;
+/// use mosaik::groups::ClientOf;
+/// use mosaik::web::{IdempotencyKey, Problem};
+///
+/// # #[mosaik::group_state("docs.counter", quorum = 3)]
+/// # #[derive(Clone, Default)]
+/// # struct Counter(u64);
+/// # #[mosaik::group_state]
+/// # impl Counter {
+/// #     pub fn add(&mut self, by: u64) -> u64 {
+/// #         self.0 += by;
+/// #         self.0
+/// #     }
+/// # }
+/// # #[derive(Clone)]
+/// # struct User { id: u64 }
+/// // `Counter` is a `#[group_state]`, and your authentication layer has added the `User`.
+/// async fn increment(
+///     State(counter): State<ClientOf<Counter>>,
+///     user: axum::Extension<User>,
+///     key: IdempotencyKey,
+/// ) -> Result<String, Problem> {
+///     let total = counter.once(key.scoped(user.id)).add(1).await?;
+///     Ok(total.to_string())
+/// }
+/// # let _: axum::routing::MethodRouter<ClientOf<Counter>> = axum::routing::post(increment);
+/// ```
 // It is not `Serialize`, so `once` does not take it without a scope.
 #[derive(Clone, Debug)]
 pub struct IdempotencyKey(String);
@@ -72,6 +101,19 @@ impl<S: Send + Sync> OptionalFromRequestParts<S> for IdempotencyKey {
 /// It comes from the `Last-Event-ID` header, which a browser sends when it reconnects. A new `EventSource`
 /// cannot set that header, so `?last-event-id=` in the URL counts without it. Other text than an event's id
 /// gets status 400.
+///
+/// ```
+/// use axum::extract::State;
+/// use mosaik::web::{EventFeed, EventStream, LastEventId};
+///
+/// async fn events(State(feed): State<EventFeed<String>>, last: LastEventId) -> EventStream<String> {
+///     if let LastEventId(Some(offset)) = last {
+///         println!("a browser resumes after {offset}");
+///     }
+///     feed.stream(last).await
+/// }
+/// # let _: axum::routing::MethodRouter<EventFeed<String>> = axum::routing::get(events);
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LastEventId(pub Option<Offset>);
 

@@ -21,6 +21,31 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 /// `?` converts the errors of commands, queries, collections and calls. The
 /// [status](crate::guide::http#errors) then says whether the request was applied, and whether to repeat it.
 /// The error's own text is logged, and never sent.
+///
+/// ```
+/// use axum::{extract::State, http::StatusCode};
+/// use mosaik::{groups::ClientOf, web::Problem};
+///
+/// # #[mosaik::group_state("docs.counter", quorum = 3)]
+/// # #[derive(Clone, Default)]
+/// # struct Counter(u64);
+/// # #[mosaik::group_state]
+/// # impl Counter {
+/// #     pub fn add(&mut self, by: u64) -> u64 {
+/// #         self.0 += by;
+/// #         self.0
+/// #     }
+/// # }
+/// // `Counter` is a `#[group_state]` with the command `add`.
+/// async fn add(State(counter): State<ClientOf<Counter>>, body: String) -> Result<String, Problem> {
+///     let Ok(amount) = body.parse() else {
+///         return Err(Problem::new(StatusCode::BAD_REQUEST, "the body must be a number"));
+///     };
+///     let total = counter.add(amount).await?;
+///     Ok(total.to_string())
+/// }
+/// # let _: axum::routing::MethodRouter<ClientOf<Counter>> = axum::routing::post(add);
+/// ```
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{status}: {}", cause.as_ref().unwrap_or(detail))]
 pub struct Problem {

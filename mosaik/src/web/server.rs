@@ -58,6 +58,20 @@ const TOO_MANY_STREAMS: &str = "too many event streams and WebSockets are open; 
 /// It raises the process's limit on open files as far as it may. Connections get three quarters of that
 /// limit, so that they cannot keep the node from its own files. Handlers can extract
 /// `ConnectInfo<SocketAddr>`.
+///
+/// ```
+/// use axum::{Router, routing::get};
+/// use mosaik::web;
+/// use tokio::net::TcpListener;
+///
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// let routes = Router::new().route("/", get(async || "hello")).merge(web::health_routes(&network));
+///
+/// let listener = TcpListener::bind("127.0.0.1:8080").await?;
+/// web::serve(&network, listener, routes).await;
+/// # Ok(())
+/// # }
+/// ```
 pub fn serve(
     network: &Network,
     listener: TcpListener,

@@ -41,6 +41,18 @@ use crate::{
 /// node's own handler responds if no other can. Clones share what they know.
 ///
 /// It converts requests and responses for a handler with a compatible version of the types.
+///
+/// ```
+/// #[mosaik::function("text.count_words")]
+/// async fn count_words(text: String) -> usize;
+///
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// let caller = count_words::caller(&network);
+/// let words = caller.call("to be or not to be".into()).await?;
+/// assert_eq!(words, 6);
+/// # Ok(())
+/// # }
+/// ```
 pub struct Caller<Req, Res, E = ()> {
     core: Arc<CallerState>,
     when: When,

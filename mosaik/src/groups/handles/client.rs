@@ -31,6 +31,30 @@ type QueryCaller<M> = PeerCaller<<M as StateMachine>::Query, <M as StateMachine>
 /// Cheap to clone. The clients of one group on one node share a session, so their commands are applied
 /// in call order. When the last one is dropped, their outstanding calls fail with `GroupTerminated`,
 /// unless the node has begun to stop: it then still sends them.
+///
+/// ```
+/// use mosaik::groups::{Connect, GroupKey};
+///
+/// # #[mosaik::group_state("docs.counter", quorum = 3)]
+/// # #[derive(Clone, Default)]
+/// # struct Counter(u64);
+/// # #[mosaik::group_state]
+/// # impl Counter {
+/// #     pub fn add(&mut self, by: u64) -> u64 {
+/// #         self.0 += by;
+/// #         self.0
+/// #     }
+/// # }
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// // `Counter` is a `#[group_state]` with the command `add`. Its handle wraps a `Client<Counter>`.
+/// let counter = Counter::client(&network, GroupKey::from_secret("counters"));
+/// let total = counter.add(5).await?;
+///
+/// // A command that is repeated with the same key is applied once.
+/// let total = counter.once("request 17").add(5).await?;
+/// # Ok(())
+/// # }
+/// ```
 pub struct Client<M: StateMachine> {
     handle: Arc<ClientHandle>,
     /// Created by the first query.

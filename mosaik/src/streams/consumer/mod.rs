@@ -66,6 +66,21 @@ use crate::{
 ///
 /// Clones share the channels: each item goes to one of them. The channels end with the
 /// last clone.
+///
+/// ```
+/// #[mosaik::stream("sensors.temperature")]
+/// #[derive(Debug, Clone)]
+/// struct Reading {
+///     celsius: f64,
+/// }
+///
+/// # async fn example(network: mosaik::Network) {
+/// let mut readings = Reading::consumer(&network);
+/// while let Some(reading) = readings.recv().await {
+///     println!("{} °C", reading.celsius);
+/// }
+/// # }
+/// ```
 pub struct Consumer<D> {
     core: Arc<ConsumerState>,
     codec: Codec<D>,

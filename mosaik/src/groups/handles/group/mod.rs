@@ -29,6 +29,33 @@ pub(crate) use self::{commands::CommandSender, sync::SyncFuture};
 ///
 /// Cheap to clone; clones share the member. When the last one is dropped, a member in memory leaves
 /// the group. One on disk stops, and keeps its log and its vote for the next join.
+///
+/// ```
+/// use mosaik::groups::GroupKey;
+///
+/// #[mosaik::group_state("docs.counter", quorum = 3)]
+/// #[derive(Clone, Default)]
+/// struct Counter(u64);
+///
+/// #[mosaik::group_state]
+/// impl Counter {
+///     pub fn add(&mut self, by: u64) -> u64 {
+///         self.0 += by;
+///         self.0
+///     }
+/// }
+///
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// // The handle that `join` returns dereferences to a `Group<Counter>`.
+/// let counter = Counter::join(&network, GroupKey::from_secret("counters"));
+/// counter.when().online().await;
+///
+/// let total = counter.add(5).await?;
+/// let local = counter.read(|state| state.0);
+/// println!("the leader is {:?}", counter.leader());
+/// # Ok(())
+/// # }
+/// ```
 #[derive(derive_more::Debug)]
 #[debug("Group {{ id: \"{}\", leader: {:?}, committed: {}, .. }}", self.id().short(), self.leader(), self.committed())]
 pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);

@@ -531,6 +531,21 @@ impl<T: StateMachineMessage> OutboxReader<T> {
 ///
 /// One with a name yields nothing once its node [drains](crate::Network::drain). The drain waits for its items
 /// in work, and for its cursor.
+///
+/// ```
+/// use mosaik::{collections::Topic, futures::TryStreamExt};
+///
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// let orders = Topic::<String>::client(&network, "orders");
+///
+/// let mut billing = orders.subscribe_or_wait("billing");
+/// while let Some(order) = billing.try_next().await? {
+///     println!("billing order {}: {}", order.offset(), *order);
+///     order.done().await?;
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(derive_more::Debug)]
 #[debug("Subscription {{ .. }}")]
 #[must_use = "a subscription does nothing unless it is polled"]
