@@ -27,7 +27,7 @@ use crate::{
         types::{ids::MemberId, index::Term},
         worker::{context::WorkerContext, incarnation::ActiveIncarnation, ticks::TICK},
     },
-    util::backoff::Backoff,
+    util::{backoff::Backoff, fmt::shown},
 };
 
 /// The time beyond that of a hash for which a member waits for the checkpoint that it has requested.
@@ -288,7 +288,14 @@ async fn send_state(
 
     let (nonce, frozen) = frozen?;
     let mark = CheckpointId::of_load(frozen.applied().index(), nonce);
-    let digest = core.tasks().blocking("groups.digest", move || digest_of(&frozen)).await?.ok()?;
+    let digest = match core.tasks().blocking("groups.digest", move || digest_of(&frozen)).await? {
+        Ok(digest) => digest,
+        Err(error) => {
+            tracing::debug!(%to, error = %shown(error.to_string()), "the state that a member has loaded has no digest");
+            return None;
+        }
+    };
+
     let notice = WorkerNotice::Digest { incarnation: node.incarnation(), mark, digest };
     core.bond_with(&to)?.send(encode(&notice)).ok()
 }
