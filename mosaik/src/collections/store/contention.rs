@@ -30,8 +30,9 @@ impl ReadId {
     }
 }
 
+/// The queues of one store, by the value that their attempts read.
 #[derive(Default)]
-struct AttemptQueues(Mutex<BTreeMap<ReadId, Weak<AttemptQueue>>>);
+pub(super) struct AttemptQueues(Mutex<BTreeMap<ReadId, Weak<AttemptQueue>>>);
 
 struct AttemptQueue {
     permit: Arc<Semaphore>,
@@ -107,7 +108,7 @@ pub(super) struct QueuePosition {
 impl QueuePosition {
     /// Joins the queues of these values, unless it is in them. Each comes with true if it has conflicted.
     pub(super) fn join(&mut self, store: &Store, reads: impl IntoIterator<Item = (ReadId, bool)>) {
-        let queues = store.member().service::<AttemptQueues>().of(reads);
+        let queues = store.attempt_queues.of(reads);
         if self.is_waiting() || queues.keys().all(|read| self.held.contains_key(read)) {
             return;
         }

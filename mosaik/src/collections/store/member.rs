@@ -12,7 +12,9 @@ use std::{
 
 use tokio_util::sync::DropGuard;
 
-use super::{root::PublishedStore, translator::StoreTranslator, when::When};
+use super::{
+    contention::AttemptQueues, root::PublishedStore, translator::StoreTranslator, when::When,
+};
 use crate::{
     collections::types::events::CollectionEvents,
     groups::{
@@ -64,6 +66,7 @@ pub(crate) struct Store {
     pub(super) has_taken: Box<[AtomicBool]>,
     /// The state that the handles of each field share, while one exists.
     pub(super) shared: Box<[Mutex<Option<Weak<dyn Any + Send + Sync>>>]>,
+    pub(super) attempt_queues: AttemptQueues,
     pub(super) owner: StoreOwner,
 }
 

@@ -9,6 +9,7 @@ use std::{
 use super::{
     config::CollectionConfig,
     content::StoreRows,
+    contention::AttemptQueues,
     expiry::Owner,
     expiry_task::ExpiryTask,
     format::{declared_formats, fingerprint},
@@ -323,6 +324,7 @@ impl Store {
             next_assignment,
             has_taken,
             shared,
+            attempt_queues: AttemptQueues::default(),
             owner,
         }
     }

@@ -7,10 +7,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::sync::Semaphore;
 
 use super::{
-    evaluate::{EncodedQueries, evaluate, read_types},
+    evaluate::ReadEvaluator,
     protocol::{
         CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
         MEMBER_QUERIES, MemberGreeting, QUERIES, ReadBatch, ReadTypes, ServingStatus, function_id,
@@ -59,8 +58,6 @@ use crate::{
 
 /// The most clients whose greeting a member remembers. Beyond it one is forgotten, and greets again.
 const MAX_GREETED: usize = 65_536;
-/// The most reads of a collection that a member evaluates at once, since each may copy all of it.
-const MAX_EVALUATED: usize = 4;
 /// The largest greeting, in bytes.
 const GREETING_BYTES: usize = 1024;
 /// The largest other request, in bytes: the largest call, and as much again as a log entry holds.
@@ -74,6 +71,7 @@ pub(crate) struct ClientAccess {
     functions: Functions,
     /// The clients that have greeted this run, and so know its format, with whether they proved the key.
     greeted: Mutex<BTreeMap<PeerId, bool>>,
+    evaluator: Arc<ReadEvaluator>,
 }
 
 impl ClientAccess {
@@ -232,7 +230,7 @@ impl ClientAccess {
         tracing::debug!(client = %client.fmt_short(), ?level, "a client is admitted");
         Some(MemberGreeting::Admitted(
             key.map(|key| proof_of(MEMBER_PROOF, key)),
-            status(&core, known),
+            status(&core, &self.evaluator, known),
         ))
     }
 }
@@ -249,7 +247,11 @@ fn has_tickets(
     Requirements::tickets(required).authorize(peer, None, discovery).is_ok()
 }
 
-fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> {
+fn status(
+    core: &MemberState,
+    evaluator: &ReadEvaluator,
+    known: Option<FormatId>,
+) -> Option<ServingStatus> {
     let seen = *core.leader_status().borrow();
     if !seen.is_serving {
         return None;
@@ -269,7 +271,7 @@ fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> 
             && (core.collection().is_none() || core.results().is_confirmed()),
         generation: log.generation,
         format: (known != Some(agreed.id())).then(|| agreed.encode()),
-        read_types: read_types(core),
+        read_types: evaluator.read_types(core),
     })
 }
 
@@ -277,8 +279,13 @@ fn status(core: &MemberState, known: Option<FormatId>) -> Option<ServingStatus> 
 pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<ClientAccess> {
     let core = Arc::downgrade(core);
     let functions = functions.clone();
-    let access =
-        Arc::new(ClientAccess { core: core.clone(), functions, greeted: Mutex::default() });
+    let evaluator = Arc::new(ReadEvaluator::new());
+    let access = Arc::new(ClientAccess {
+        core: core.clone(),
+        functions,
+        greeted: Mutex::default(),
+        evaluator: evaluator.clone(),
+    });
 
     let greeter = access.clone();
     access.add(GREETING, None, GREETING_BYTES, move |greeting: Bytes, context: CallContext| {
@@ -286,13 +293,13 @@ pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<Clien
         std::future::ready(response.and_then(|greeting| schema::encode(&greeting).ok()).ok_or(()))
     });
 
-    let limits = Arc::new((UncommittedLimit::new(), Arc::new(Semaphore::new(MAX_EVALUATED))));
+    let shared = Arc::new((UncommittedLimit::new(), evaluator));
     access.serve(CALLS, move |request: Bytes, client| {
         let core = core.upgrade();
-        let limits = limits.clone();
+        let shared = shared.clone();
         async move {
             let core = core?;
-            let response = match respond(&core, &limits, client, &request).await {
+            let response = match respond(&core, &shared, client, &request).await {
                 Ok(response) => response,
                 Err(error) => ClientResponse::Refused(error.report(&core, Some(client))?),
             };
@@ -306,7 +313,7 @@ pub(crate) fn serve_queries<M: StateMachine>(
     access: &Arc<ClientAccess>,
     member: &Arc<TypedMember<M>>,
 ) {
-    EncodedQueries::serve(member);
+    access.evaluator.serve_queries(member);
 
     let member = Arc::downgrade(member);
     let relayed = member.clone();
@@ -327,7 +334,7 @@ pub(crate) fn serve_queries<M: StateMachine>(
 
 async fn respond(
     core: &Arc<MemberState>,
-    (uncommitted, evaluations): &(UncommittedLimit, Arc<Semaphore>),
+    (uncommitted, evaluator): &(UncommittedLimit, Arc<ReadEvaluator>),
     client: PeerId,
     request: &[u8],
 ) -> Result<ClientResponse, GroupRequestError> {
@@ -353,11 +360,11 @@ async fn respond(
         ClientRequest::Forward(request) => Box::pin(forward(core, client, request)).await,
         ClientRequest::Forwarded { .. } => Err(RequestRefusal::Malformed.into()),
         ClientRequest::Read { format, command } => {
-            Box::pin(read_alone(core, evaluations, format, command)).await
+            Box::pin(read_alone(core, evaluator, format, command)).await
         }
         ClientRequest::Reads(batch) => {
             (1..batch.reads.len()).for_each(|_| core.counts().count_client_request());
-            Box::pin(evaluate(core, evaluations, batch)).await
+            Box::pin(evaluator.evaluate(core, batch)).await
         }
         ClientRequest::Recall(request) => {
             Box::pin(recall(core, client, request)).await.map(ClientResponse::Recalled)
@@ -368,13 +375,13 @@ async fn respond(
 /// Serves [`ClientRequest::Read`].
 async fn read_alone(
     core: &Arc<MemberState>,
-    evaluations: &Arc<Semaphore>,
+    evaluator: &Arc<ReadEvaluator>,
     format: FormatId,
     command: Bytes,
 ) -> Result<ClientResponse, GroupRequestError> {
     let batch =
         ReadBatch { types: ReadTypes::Collection(format), floor: None, reads: vec![command] };
-    match evaluate(core, evaluations, batch).await? {
+    match evaluator.evaluate(core, batch).await? {
         ClientResponse::Reads(_, mut results) => {
             let (_, response) = results.pop().flatten().ok_or(RequestRefusal::Unreadable)?;
             Ok(ClientResponse::Read(Some(response)))
