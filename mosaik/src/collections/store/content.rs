@@ -17,7 +17,8 @@ use super::{
 use crate::{
     collections::types::wire::{CommandReader, put_bytes, put_number},
     groups::{
-        ChangeCursor, CollectionContent, EncodedField, FieldReport, Index, MemberState, RowFilter,
+        ChangeCursor, CollectionContent, EncodedField, FieldReport, GroupCaller, Index,
+        MemberState, RowFilter,
         member::content::{GrowthCheck, RowCommand, RowWrite},
     },
     id::GroupId,
@@ -140,12 +141,12 @@ impl CollectionContent for StoreRows {
         stored_size(&self.published.load().fields)
     }
 
-    fn growth_check(&self, member: &MemberState, time_us: u64) -> GrowthCheck {
+    fn growth_check(&self, core: &GroupCaller, time_us: u64) -> GrowthCheck {
         let root = self.published.root();
         let mut trial = GrowthTrial {
             fields: root.fields.clone(),
-            at: CommandOrigin { index: root.version().0, time_us, caller: member.local() },
-            limit: member.config().consensus().state_limit,
+            at: CommandOrigin { index: root.version().0, time_us, caller: core.local() },
+            limit: core.config().consensus().state_limit,
         };
         Box::new(move |command| trial.admit(command))
     }

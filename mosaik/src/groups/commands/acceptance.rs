@@ -55,7 +55,8 @@ pub(crate) fn accept_client_run(
     client: PeerId,
     run: &EncodedRun,
 ) -> Result<CheckedRun, GroupRequestError> {
-    check_run(core, client, run, forbids_cursors(core, client, run)?)
+    let collection = core.collection().map(|content| &**content);
+    check_run(core, client, run, forbids_cursors(core, collection, client, run)?)
 }
 
 fn check_run(
@@ -152,7 +153,12 @@ impl CommandChecker<'_> {
         let is_method_forbidden = !self.forbidden.is_empty()
             && schema::take(command).is_ok_and(|(variant, _)| self.forbidden.contains(&variant));
         is_method_forbidden
-            || self.are_cursors_forbidden && changes_cursor(self.core, binding, command)
+            || self.are_cursors_forbidden
+                && changes_cursor(
+                    self.core.collection().map(|content| &**content),
+                    binding,
+                    command,
+                )
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::{
     functions::Functions,
     groups::{
-        CallOutcome, EncodedCall, GroupKey, Groups, InvalidCall, Kind, MemberState, OnceKey,
+        CallOutcome, EncodedCall, GroupConfig, GroupKey, Groups, InvalidCall, Kind, OnceKey,
         Quorum,
         replica::format::Format,
         services::clients::{
@@ -53,9 +53,8 @@ impl MethodTypes {
 
 impl CallTypes {
     /// Returns `None` for a collection.
-    pub(crate) fn of(member: &MemberState, functions: &Functions) -> Option<Self> {
-        let config = member.config();
-        let schemas = (member.config().profile.schemas)();
+    pub(crate) fn of(config: &GroupConfig, functions: &Functions) -> Option<Self> {
+        let schemas = (config.profile.schemas)();
         let (fingerprint, [query, answer]) =
             functions.unlisted_types(&function_id(&config.id, QUERIES))?;
 

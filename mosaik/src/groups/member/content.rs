@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::{
-    groups::Index,
+    groups::{GroupCaller, Index, MemberState},
     id::GroupId,
     schema::{
         self,
@@ -131,16 +131,12 @@ pub(crate) trait CollectionContent: Send + Sync {
 
     /// Runs a command of one field on a copy of the state. Returns the version and the response, or `None`
     /// if it is refused. It may visit every entry.
-    fn evaluate(
-        &self,
-        member: &crate::groups::MemberState,
-        command: &[u8],
-    ) -> Option<(Index, Bytes)>;
+    fn evaluate(&self, member: &MemberState, command: &[u8]) -> Option<(Index, Bytes)>;
 
     /// Returns about the encoded size of the state, in constant time.
     fn bytes(&self) -> u64;
 
-    fn growth_check(&self, member: &crate::groups::MemberState, time_us: u64) -> GrowthCheck;
+    fn growth_check(&self, core: &GroupCaller, time_us: u64) -> GrowthCheck;
 
     fn has_deadlines(&self) -> bool;
 

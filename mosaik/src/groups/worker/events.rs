@@ -14,7 +14,7 @@ use super::{
 use crate::{
     discovery::{Catalog, PeerDelta, SignedPeerEntry},
     groups::{
-        GroupEvent, LeaveReason, MemberState, StorageError,
+        GroupCaller, GroupEvent, LeaveReason, StorageError,
         commands::{
             notices::{DeadPeerStartTimes, StatusWithFormats, WorkerNotice},
             requests::{decode, encode},
@@ -393,7 +393,7 @@ impl Worker {
 pub(super) struct OwnRecordWatch(Option<(watch::Receiver<Catalog>, SignedPeerEntry)>);
 
 impl OwnRecordWatch {
-    pub(super) fn new(core: &MemberState) -> Self {
+    pub(super) fn new(core: &GroupCaller) -> Self {
         if core.config().auth().is_empty() {
             return Self(None);
         }

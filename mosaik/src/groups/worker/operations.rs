@@ -30,7 +30,7 @@ use crate::{
         },
         member::{
             caller::LeaderStatus,
-            state::{MemberState, Operation, OperationRequest},
+            state::{Operation, OperationRequest},
         },
         replica::format::HoldReason,
         types::{error::Error, ids::MemberId, majority::majority},
@@ -118,7 +118,8 @@ impl Worker {
         let core = self.cx.core.clone();
         self.cx.core.tasks().spawn("groups.recover", async move {
             let mut seen = core.leader_status().subscribe();
-            let is_online = |seen: &LeaderStatus| seen.online && !is_stranded(&core);
+            let is_online =
+                |seen: &LeaderStatus| seen.online && !is_stranded(core.node().as_deref());
             let online = timeout(RECOVERY, seen.wait_for(is_online)).await;
             let _ = done.send(online.map(drop).map_err(|_| Error::Timeout));
         });
@@ -415,8 +416,8 @@ impl Worker {
 
 /// Returns true if the member has no Raft node, or has lost its leader. A follower counts as online for
 /// another lease after that.
-fn is_stranded(core: &MemberState) -> bool {
-    core.node().is_none_or(|node| {
+fn is_stranded(node: Option<&RaftNode>) -> bool {
+    node.is_none_or(|node| {
         let view = node.current_view();
         view.role != Role::Leader && !view.is_healthy
     })

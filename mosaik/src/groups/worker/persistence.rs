@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::{context::WorkerContext, node::LogStart, rollback, spec};
 use crate::{
     groups::{
-        MachineFormat, MemberState,
+        GroupCaller, MachineFormat,
         commands::{notices::WorkerNotice, requests::encode},
         compat::StoredSigns,
         consensus::{
@@ -117,7 +117,7 @@ impl Persistence {
     }
 
     /// Resumes the stored member in a new formation, if there is one.
-    pub(super) async fn restore(&self, core: &MemberState, formation: &mut Formation) {
+    pub(super) async fn restore(&self, core: &GroupCaller, formation: &mut Formation) {
         let Some(store) = &self.store else { return };
         let config = core.config();
         let new_id = formation.me();
@@ -139,7 +139,7 @@ impl Persistence {
 
         formation.resume(member, incarnation, decode_timing(timing, spec::timing(config)));
         if store.is_refused(member).await {
-            rollback::log_refusal(core);
+            rollback::log_refusal(config);
             formation.await_readmission();
             // Without peers, the only effect is a status, which the bonds start with anyway.
             formation.on(Input::Renewed(new_id), Instant::now());
@@ -305,7 +305,7 @@ impl Persistence {
     /// Keeps a member that was rolled back from resuming.
     pub(super) async fn refuse(&self, cx: &WorkerContext, member: MemberId) {
         let Some(store) = &self.store else { return };
-        rollback::log_refusal(&cx.core);
+        rollback::log_refusal(cx.config());
         if let Err(error) = store.refuse(member).await {
             tracing::error!(%error, "cannot store that the member was rolled back");
         }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use super::WorkerTaskReport;
 use crate::{
     groups::{
-        MemberState,
+        GroupConfig, MemberState,
         consensus::bonds::DiskWitness,
         storage::{DiskStore, StoredMember, Testimony},
         types::ids::MemberId,
@@ -55,8 +55,8 @@ impl DiskWitness for RollbackGuard {
     }
 }
 
-pub(super) fn log_refusal(core: &MemberState) {
-    let group = core.config().group_id().fmt_short();
+pub(super) fn log_refusal(config: &GroupConfig) {
+    let group = config.group_id().fmt_short();
     tracing::error!(%group, "the data directory was rolled back or copied: another member has seen a \
         later state of it; this node does not vote, and rejoins as a new member once the others \
         have a leader");

@@ -14,7 +14,7 @@ use crate::{
             formation,
             raft::{RaftLimits, Timing},
         },
-        member::state::MemberState,
+        member::caller::GroupCaller,
         replica::config::GroupConfig,
         types::{
             config::{Quorum, Storage},
@@ -37,12 +37,12 @@ pub(super) fn is_on_disk(config: &GroupConfig) -> bool {
     config.storage() == Storage::Disk
 }
 
-pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config {
+pub(super) fn formation(core: &GroupCaller, clock: &Clock) -> formation::Config {
     let config = core.config();
     let consensus = config.consensus();
     let mut formation = formation::Config::new(strict(config), config.max_voters());
     formation.expected_founders = config.expected_founders();
-    formation.observer = core.is_observer();
+    formation.observer = core.reader.is_observer();
     formation.reluctant = is_reluctant(config);
     formation.is_on_disk = is_on_disk(config);
     formation.replays = config.replays();
@@ -109,7 +109,7 @@ pub(super) fn limits(config: &GroupConfig) -> RaftLimits {
 }
 
 pub(super) fn bonds(
-    core: &Arc<MemberState>,
+    core: &Arc<GroupCaller>,
     discovery: &Discovery,
     session: u64,
     status: Bytes,
@@ -128,7 +128,7 @@ pub(super) fn bonds(
         }),
         formats: Some(core.formats().clone()),
         session,
-        observer: core.is_observer(),
+        observer: core.reader.is_observer(),
         status,
         handler,
         witness: None,

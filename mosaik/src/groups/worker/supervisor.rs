@@ -17,7 +17,7 @@ use super::{
 use crate::{
     discovery::Discovery,
     groups::{
-        OperateError,
+        GroupCaller, OperateError,
         commands::{notices::encode_status, proposer::Proposer, service},
         consensus::{
             bonds::BondRegistry,
@@ -268,7 +268,7 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
 }
 
 /// Adds the group to this node's record again.
-pub(crate) fn announce(core: &MemberState) {
+pub(crate) fn announce(core: &GroupCaller) {
     let group = *core.config().group_id();
     if let Err(error) = core.discovery().add_group(group) {
         tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node");

@@ -8,11 +8,12 @@ use tokio::{
 };
 
 use super::{
-    context::WorkerContext, incarnation::ActiveIncarnation, peers::KnownPeers, ticks::OPENING,
+    ReplicaFactory, context::WorkerContext, incarnation::ActiveIncarnation, peers::KnownPeers,
+    ticks::OPENING,
 };
 use crate::{
     groups::{
-        MemberState, Storage,
+        GroupCaller, Storage,
         compat::Feature,
         consensus::{formation::FormationStatus, raft::RaftNode},
         replica::{
@@ -240,11 +241,12 @@ impl Upgrades {
 
 /// Tries the migration in a task, which logs a failure. The receiver gets whether it has worked.
 fn spawn_trial(cx: &WorkerContext, node: RaftNode) -> oneshot::Receiver<bool> {
-    let core = cx.core.clone();
+    let core = cx.core.caller();
+    let new_replica = cx.replica_factory.clone();
     let (done, trial) = oneshot::channel();
 
     cx.core.tasks().spawn("groups.migration", async move {
-        let Some(result) = try_migration(&core, &node).await else { return };
+        let Some(result) = try_migration(&core, &new_replica, &node).await else { return };
         if let Err(error) = &result {
             let group = core.config().id.fmt_short();
             let name = &core.config().title.name;
@@ -258,8 +260,12 @@ fn spawn_trial(cx: &WorkerContext, node: RaftNode) -> oneshot::Receiver<bool> {
 }
 
 /// Returns `None` if the member's log has ended meanwhile.
-async fn try_migration(core: &MemberState, node: &RaftNode) -> Option<Result<(), String>> {
-    let replica = core.replica_factory.get()?().with_base(core.formats().log()?.base);
+async fn try_migration(
+    core: &GroupCaller,
+    new_replica: &ReplicaFactory,
+    node: &RaftNode,
+) -> Option<Result<(), String>> {
+    let replica = new_replica().with_base(core.formats().log()?.base);
     let switch = [(Term::zero(), LogPayload::switch(0, &core.config().formats.own))];
     let snapshot = node.encode_state().await?;
 

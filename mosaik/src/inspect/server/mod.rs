@@ -206,7 +206,7 @@ impl InspectServer {
                 if member.config().zone.is_some() {
                     return Err(InspectRefusal::InTrustZone);
                 }
-                let types = CallTypes::of(&member, &self.parts.functions);
+                let types = CallTypes::of(member.config(), &self.parts.functions);
                 InspectResponse::CallTypes(types.ok_or(InspectRefusal::NotFound)?.into())
             }
             InspectRequest::TapOutbox { group, proof, outbox, after } => {

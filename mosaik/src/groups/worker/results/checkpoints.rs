@@ -12,12 +12,12 @@ use super::{
 };
 use crate::{
     groups::{
-        MemberState,
+        GroupConfig,
         commands::notices::{WorkerNotice, notify_leader},
         health::event::GroupEvent,
         member::results::{
-            CheckpointId, DeferredComparison, DigestTable, ReplicaDigest, ResultsEntry,
-            UNSUITABLE_DIGEST, agreed_digest,
+            CheckpointId, DeferredComparison, DigestTable, MemberResults, ReplicaDigest,
+            ResultsEntry, UNSUITABLE_DIGEST, agreed_digest,
         },
         replica::state::Control,
         types::{ids::IncarnationId, index::Term},
@@ -228,7 +228,7 @@ impl Checkpoints {
             if !differs {
                 cx.core.results().update(|state| state.findings.differing.remove(&peer));
             } else if id.is_of_load() {
-                report_unsuitable_digest(&cx.core);
+                report_unsuitable_digest(cx.config(), cx.core.results());
             } else {
                 self.on_difference(cx, peer, id);
             }
@@ -271,8 +271,7 @@ impl Checkpoints {
     }
 }
 
-pub(super) fn report_unsuitable_digest(core: &MemberState) {
-    let config = core.config();
+pub(super) fn report_unsuitable_digest(config: &GroupConfig, results: &MemberResults) {
     tracing::error!(group = %config.id.fmt_short(), "{} {UNSUITABLE_DIGEST}", config.title.name);
-    core.results().update(|state| state.confirmation.has_unsuitable_digest = true);
+    results.update(|state| state.confirmation.has_unsuitable_digest = true);
 }

@@ -84,7 +84,7 @@ fn hash_checkpoint(
         (Ok(digest), Some((stored, scratch))) => {
             let differs = digest.state != stored.state;
             if differs && has_unsuitable_digest(replica, *scratch) {
-                report_unsuitable_digest(member);
+                report_unsuitable_digest(member.config(), member.results());
             }
         }
         (Ok(_), None) => {}
