@@ -258,8 +258,7 @@ fn check_attributes(input: &DeriveInput, errors: &mut Errors) {
 
     if let Data::Enum(data) = &input.data {
         for variant in &data.variants {
-            for meta in
-                serde_metas(&variant.attrs).filter(|meta| meta.path().is_ident("untagged"))
+            for meta in serde_metas(&variant.attrs).filter(|meta| meta.path().is_ident("untagged"))
             {
                 let why = "enums travel by the number of their variant";
                 errors.at(&meta, cannot_carry(meta.path(), why));

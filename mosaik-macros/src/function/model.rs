@@ -104,7 +104,8 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
 
 /// Returns true if the last segment of a type's path is this name.
 fn is_called(ty: &Type, name: &str) -> bool {
-    matches!(ty, Type::Path(path) if path.path.segments.last().is_some_and(|last| last.ident == name))
+    let Type::Path(path) = ty else { return false };
+    path.path.segments.last().is_some_and(|last| last.ident == name)
 }
 
 fn returns(output: Type, errors_as_text: bool, errors: &mut Errors) -> Returns {

@@ -237,12 +237,12 @@ pub(super) fn spawn_handover(
     };
 
     cx.core.tasks().spawn("groups.handover", async move {
-let attempt = retained.hand_over(&core, &leader, format, &mut terms).await;
-let outcome = attempt.unwrap_or_else(|error| {
-    let group = core.config().group_id().fmt_short();
-    tracing::debug!(%group, leader = %leader.peer().fmt_short(), %error, "a handover is not complete");
-    HandoverOutcome::Failed
-});
+        let attempt = retained.hand_over(&core, &leader, format, &mut terms).await;
+        let outcome = attempt.unwrap_or_else(|error| {
+            let group = core.config().group_id().fmt_short();
+            tracing::debug!(%group, leader = %leader.peer().fmt_short(), %error, "a handover is not complete");
+            HandoverOutcome::Failed
+        });
 
         let result = HandoverResult { to, outcome, keeps_session: terms.session.is_some() };
         // Fails only if the worker has ended.

@@ -35,9 +35,9 @@ impl NotesKeeper {
             Ok(stored) if stored.is_empty() => self.published = MembershipNotes::default(),
             Ok(stored) => {
                 self.published = decode(&stored).unwrap_or_else(|| {
-        tracing::warn!(group = %cx.group(), "{} cannot decode its notes on evictions, and takes those of its peers", cx.name());
-        MembershipNotes::default()
-    });
+                    tracing::warn!(group = %cx.group(), "{} cannot decode its notes on evictions, and takes those of its peers", cx.name());
+                    MembershipNotes::default()
+                });
             }
             Err(error) => {
                 tracing::warn!(group = %cx.group(), %error, "{} has lost its notes on evictions, and takes those of its peers", cx.name());

@@ -300,8 +300,8 @@ impl ChangeRun<'_> {
         let report = select::report(survey, &leader, group);
         let report = report.with_context(|| format!("the leader of {name} has not reported"))?;
         let seconds = report.time.as_ref().and_then(|time| time.ahead).with_context(|| {
-format!("the time of {name} is not ahead of its clocks; if those are wrong, correct them first")
-})?;
+            format!("the time of {name} is not ahead of its clocks; if those are wrong, correct them first")
+        })?;
         out.confirm(format_args!(
             "the timestamps of {name} go back by {seconds} s. Make sure that the clocks are right"
         ))

@@ -361,10 +361,10 @@ impl SettingsCheck<'_> {
                 self.observer.titles(holders.values().flatten())
             );
             findings.push(Finding::problem(
-"groups",
-text,
-"the group is split; check that they reach each other. If old members have returned after a restore, stop them. If a node with an empty directory has founded it again, back up both and stop that node. If a node has missed a rotation, restart it with the current --rotated-keys",
-));
+                "groups",
+                text,
+                "the group is split; check that they reach each other. If old members have returned after a restore, stop them. If a node with an empty directory has founded it again, back up both and stop that node. If a node has missed a rotation, restart it with the current --rotated-keys",
+            ));
         }
         findings
     }

@@ -164,7 +164,7 @@ fn log_failure(group: &BondGroup, bond: &BondHandle, error: &BondServeError) {
     ) {
         bond.state().violation.call_once(|| {
             tracing::warn!(%group, peer = %peer.fmt_short(), %error, "a member has sent a malformed or oversized request");
-});
+        });
     } else {
         tracing::debug!(%group, peer = %peer.fmt_short(), %error, "a member's request gets no response");
     }

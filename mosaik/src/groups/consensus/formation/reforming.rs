@@ -158,9 +158,10 @@ impl Formation {
         loss.rival_since = self.successor(ours).map(|_| loss.rival_since.unwrap_or(now));
 
         let own = (self.candidacy(view), Reverse(self.peer));
-        let is_behind = self.bonded_members(ours).any(|(peer, status)| {
-matches!(status.quorum, QuorumStatus::Lost(log) if (log, Reverse(*peer)) > own)
-});
+        let is_behind = self.bonded_members(ours).any(|(peer, status)| match status.quorum {
+            QuorumStatus::Lost(log) => (log, Reverse(*peer)) > own,
+            _ => false,
+        });
         let defers = is_behind || self.peers.any_reforming();
         if std::mem::replace(&mut loss.is_deferring, defers) {
             loss.defers_until = now + self.config.gather_for;

@@ -126,9 +126,9 @@ impl ReadEvaluator {
         batch: ReadBatch,
     ) -> Result<ClientResponse, GroupRequestError> {
         self.evaluate_batch(core, batch).await.map_err(|error| {
-        tracing::debug!(group = %core.config().id.fmt_short(), %error, "a client's reads are not served");
-        GroupRequestError::NOT_CURRENT
-    })
+            tracing::debug!(group = %core.config().id.fmt_short(), %error, "a client's reads are not served");
+            GroupRequestError::NOT_CURRENT
+        })
     }
 
     async fn evaluate_batch(
