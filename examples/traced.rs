@@ -1,7 +1,7 @@
 //! One call over three nodes, traced with OpenTelemetry.
 //!
 //! A calls B, and B calls C. C writes to a map that B reads, and sends an item to A.
-//! `cargo run --example traced` prints the collected spans as a tree.
+//! `cargo run --example traced --features traced` prints the collected spans as a tree.
 
 use std::{
     collections::HashMap,

@@ -1,17 +1,15 @@
 #!/usr/bin/env bash
-# Runs what `cargo test` leaves out for its length: the tests marked `#[ignore = "long"]`, and those of
-# tests/campaigns/. Arguments go to the test programs.
+# Runs what the other commands leave out for its length: the tests marked `#[ignore = "long"]`, and
+# the seeds of tests/campaigns/. Arguments go to the test programs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # libtest cannot choose tests by the reason for which they are ignored.
-mapfile -t long < <(git grep -h -A4 '#\[ignore = "long"\]' -- '*.rs' | sed -n 's/.*fn \(\w*\)(.*/::\1/p')
+mapfile -t long < <(git grep -h -A4 '#\[ignore = "long"\]' -- '*.rs' | sed -n 's/.*fn \(\w*\)(.*/\1/p')
 [ "${#long[@]}" -eq "$(git grep '#\[ignore = "long"\]' -- '*.rs' | wc -l)" ] ||
     { echo "a mark is not followed by the name of its test" >&2; exit 1; }
-cargo test --locked --workspace --lib --test all -- --ignored "${long[@]}" "$@"
+cargo test --locked --tests -- --ignored "${long[@]}" "$@"
 
 # With `-p`, cargo would choose other features, and compile all dependencies again.
-# shellcheck disable=SC2016 # the runner expands it
-only='[ "$CARGO_PKG_NAME" != mosaik-campaigns ] || exec "$@"'
-cargo test --locked --workspace --lib --test seeds \
-    --config "target.'cfg(all())'.runner = ['sh', '-c', '$only', '-']" -- "$@"
+cargo test --locked --workspace --test extended -- --ignored "${long[@]}" "$@"
+cargo test --locked --workspace --test seeds -- "$@"

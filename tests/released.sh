@@ -59,7 +59,8 @@ against_today() {
     sed -i '/^\[workspace.dependencies\]/,$d' "$manifest"
     sed -n '/^\[workspace.dependencies\]/,$p' Cargo.toml >>"$manifest"
     sed -i '/^\[dev-dependencies\]/,$d' "$tests"
-    sed -n '/^\[dev-dependencies\]/,$p' tests/Cargo.toml >>"$tests"
+    sed -n -e '/^\[dev-dependencies\]/a proc-macro2.workspace = true' \
+        -e '/^\[dev-dependencies\]/,$p' tests/extended/Cargo.toml >>"$tests"
     as_members "$1" examples examples/orderbook tests
     cp Cargo.lock "$folder/"
     # Today's workspace has `pure` from mosaik-macros. Without it, iroh would be compiled again.
@@ -130,7 +131,8 @@ first_nodes() {
     as_members "$1" mosaik mosaik-macros examples examples/orderbook tests
     cargo build --manifest-path "$folder/Cargo.toml" -p mosaik-tests --bin test-node
     cp "$built/test-node" "$folder/test-node"
-    RELEASED_NODE=$folder/test-node cargo test --locked --test all -- --ignored released::
+    RELEASED_NODE=$folder/test-node cargo test --locked --workspace --test extended -- \
+        --ignored released::
 }
 
 # What a release's tests and today's would say of a wrong value differently: --skip for each.

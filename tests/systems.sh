@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that the library, the examples and the tests of `cargo test` compile for macOS and Windows.
+# Checks that the library, the examples and the integration tests compile for macOS and Windows.
 # micromamba installs a toolchain with both standard libraries, from conda-forge, into target/systems/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -29,4 +29,5 @@ for system in "${SYSTEMS[@]}"; do
     export "CC_${system//-/_}=true" "AR_${system//-/_}=$tools/archiver"
     options+=(--target "$system")
 done
-cargo check --locked --lib --bins --examples --tests "${options[@]}" "$@"
+cargo check --locked --workspace --exclude mosaik-campaigns --exclude 'mosaik-ui-*' \
+    --lib --bins --examples --tests "${options[@]}" "$@"

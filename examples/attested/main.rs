@@ -1,7 +1,8 @@
 //! A three-hop pipeline that only attested peers can join. Card payments go from a shop through a
 //! risk check to a bank, and never leave the trust zone.
 //!
-//! - `cargo run --example attested -- --simulate` starts the hops and an outsider as processes.
+//! - `cargo run --example attested --features attested -- --simulate` starts the hops and an outsider
+//!   as processes.
 //! - On confidential machines with the same image, run `attested shop`, `attested risk` and `attested bank`.
 //! - `attested measure [FILE]` prints the measurements of this machine, or of a file that `attested ticket
 //!   FILE` wrote.

@@ -15,12 +15,21 @@ use serde_json::Value;
 /// # Panics
 /// If it does not compile.
 pub fn example(name: &'static str) -> PathBuf {
-    static BUILT: Mutex<BTreeMap<&str, PathBuf>> = Mutex::new(BTreeMap::new());
-    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-    built.entry(name).or_insert_with(|| build(name)).clone()
+    build_once(name, &[])
 }
 
-fn build(name: &str) -> PathBuf {
+/// Like [`example`], for one that needs a feature which only the extended tests turn on.
+pub fn example_with_features(name: &'static str) -> PathBuf {
+    build_once(name, &["--workspace"])
+}
+
+fn build_once(name: &'static str, options: &[&str]) -> PathBuf {
+    static BUILT: Mutex<BTreeMap<&str, PathBuf>> = Mutex::new(BTreeMap::new());
+    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
+    built.entry(name).or_insert_with(|| build(name, options)).clone()
+}
+
+fn build(name: &str, options: &[&str]) -> PathBuf {
     let mut cargo = cargo();
     cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     cargo.args([
@@ -30,6 +39,7 @@ fn build(name: &str) -> PathBuf {
         "--example",
         name,
     ]);
+    cargo.args(options);
     cargo.args((!cfg!(debug_assertions)).then_some("--release"));
     let output = cargo.output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

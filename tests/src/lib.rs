@@ -22,18 +22,16 @@ use tracing_subscriber::{
 
 mod counter;
 mod examples;
+pub mod groups;
 pub mod hostile;
-pub mod ledger;
-pub mod map_node;
 pub mod netns;
 pub mod node_log;
 mod process;
-pub mod short_lived;
-pub mod transfer;
+pub mod tickets;
 pub mod unix;
 
 pub use counter::{Counter, PANIC, execute_with_retry};
-pub use examples::{cargo, example};
+pub use examples::{cargo, example, example_with_features};
 pub use process::{NodeProcess, Process, http_get, http_request};
 
 /// The polling interval of [`eventually`].
@@ -65,9 +63,10 @@ pub fn within<F: Future>(
     let caller = Location::caller();
     async move {
         let limit = scaled(limit);
-        timeout(limit, future)
-            .await
-            .unwrap_or_else(|_| panic!("{caller}: {what} took longer than {limit:?}"))
+        match timeout(limit, future).await {
+            Ok(output) => output,
+            Err(_) => panic!("{caller}: {what} took longer than {limit:?}"),
+        }
     }
 }
 
@@ -92,6 +91,11 @@ pub fn eventually(
         bounded.await;
         begun.elapsed()
     }
+}
+
+/// Lets time pass in which nothing is to happen.
+pub async fn pass(span: Duration) {
+    sleep(span).await;
 }
 
 /// Logs to the terminal when `TEST_TRACE` asks for it: `on`, `debug`, `trace`, `info`, ...

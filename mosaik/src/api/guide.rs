@@ -4,7 +4,7 @@
 //! [tutorial](crate::guide::tutorial).
 
 // The chapters are also read as plain files, where their links point to files. Here `links.md`
-// comes first and redirects them to items. Their examples are tested in `tests/all/guide`.
+// comes first and redirects them to items. Their examples are tested in `tests/basic/guide`.
 
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/getting-started.md")]

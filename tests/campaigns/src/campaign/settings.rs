@@ -14,7 +14,7 @@ use mosaik::{
     network::{NetworkBuilder, RotatedKeys},
     testing::{DiskFaults, Faults, Simulation, reconfigure},
 };
-use mosaik_tests::ledger::{KEY, Ledger, LedgerSettings, TicketStage};
+use mosaik_extended_tests::ledger::{KEY, Ledger, LedgerSettings, TicketStage};
 use rand::{prelude::*, rngs::StdRng, seq::IteratorRandom};
 use tokio::{
     task::JoinSet,

@@ -1,0 +1,11 @@
+//! Nodes in processes of their own, which are killed, stopped or measured.
+
+mod expiry;
+mod groups;
+mod local_discovery;
+mod loss;
+mod memory;
+mod short_lived;
+mod shutdown;
+mod silence;
+mod transfer;
