@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests that `cargo test` leaves out for their features, namespaces, processes or build time:
-# tests/extended/, tests/reach/, and the unit tests that need those features. For Linux. Arguments go to
-# the test programs.
+# tests/extended/, tests/reach/, the unit tests and doc examples that need those features, and the unit
+# tests of the campaigns. For Linux. Arguments go to the programs of the first two.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -17,9 +17,8 @@ list_unit_tests() {
 }
 basic=$(list_unit_tests)
 further=$(list_unit_tests --workspace | comm -23 - <(echo "$basic"))
-if [ $# -eq 0 ]; then
-    # shellcheck disable=SC2086 # the names are arguments
-    cargo test --locked --workspace --lib -- --exact $further
-fi
+# shellcheck disable=SC2086 # the names are arguments
+cargo test --locked --workspace --lib -- --exact $further
+cargo test --locked --workspace --doc
 
 cargo test --locked --workspace --test extended --test reach -- "$@"
