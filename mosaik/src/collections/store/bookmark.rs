@@ -3,10 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::member::Store;
-use crate::{
-    collections::types::version::Version,
-    groups::{member::shown::ShownIncarnation, types::ids::IncarnationId},
-};
+use crate::{collections::types::version::Version, groups::types::ids::IncarnationId};
 
 /// A [`Version`] of one incarnation of a collection. Unlike a bare version, it can be kept while the
 /// collection is founded again, restored, recovered or split, all of which repeat versions.
@@ -46,12 +43,12 @@ impl Store {
             });
         }
 
-        let shown = self.member().service::<ShownIncarnation>().0.borrow();
+        let shown = self.member().monitors().shown.borrow();
         Some(Bookmark { incarnation: (*shown)?, version: Version(self.published.load().version()) })
     }
 
     pub(crate) async fn reach_bookmark(&self, wanted: Bookmark) -> Result<(), BookmarkError> {
-        let mut incarnations = self.member().service::<ShownIncarnation>().0.subscribe();
+        let mut incarnations = self.member().monitors().shown.subscribe();
         let mut versions = self.published.watch();
         let mut status = self.core.leader_status().subscribe();
 

@@ -25,8 +25,7 @@ use crate::{
     groups::{
         FailureCause, GroupCaller, GroupConfig, GroupKey, GroupProfile, Groups,
         LeadershipPreference, MachineFactory, NewMemberParts, Quorum, Title,
-        member::meter::ServiceMeters, replica::format::DeclaredFormats,
-        services::timers::run_on_leader,
+        replica::format::DeclaredFormats, services::timers::run_on_leader,
     },
     id::UniqueId,
     network::Network,
@@ -278,7 +277,7 @@ impl Store {
 
         let group = *core.config().group_id();
         let meter = StoreMeter::new(group, published.clone(), spec.fields);
-        core.service::<ServiceMeters>().add(move |_, sample| Metered::sample(&meter, sample));
+        core.counts().services.add(move |_, sample| Metered::sample(&meter, sample));
         core.set_collection(Arc::new(StoreRows {
             fields: spec.fields.to_vec(),
             published: published.clone(),

@@ -14,8 +14,7 @@ use crate::{
     groups::{
         GroupCaller, MemberState,
         compat::Feature,
-        health::size::StateSize,
-        member::{calls::PanicBreaker, content::GrowthCheck, upkeep::MemberUpkeep},
+        member::content::GrowthCheck,
         replica::{
             encoding::{
                 run::EncodedRun,
@@ -65,7 +64,7 @@ fn check_run(
     run: &EncodedRun,
     are_cursors_forbidden: bool,
 ) -> Result<CheckedRun, GroupRequestError> {
-    if core.service::<MemberUpkeep>().awaits_restore() {
+    if core.upkeep().awaits_restore() {
         return Err(GroupRequestError::Unavailable("the group waits for its restore"));
     }
 
@@ -170,7 +169,7 @@ fn may_refuse(core: &GroupCaller) -> bool {
 fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<GrowthCheck> {
     let content = core.collection()?;
     let bytes = content.bytes();
-    core.service::<StateSize>().set_bytes(core.config(), bytes);
+    core.monitors().size.set_bytes(core.config(), bytes);
 
     let is_near =
         bytes + run.bytes().len() as u64 * MAX_GROWTH > core.config().consensus().state_limit;
@@ -181,6 +180,6 @@ fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<Gr
 fn panicking_methods(core: &MemberState, run: &EncodedRun) -> Vec<u8> {
     let applies_to =
         |session| run.view().is_some_and(|run| run.session == session) && may_refuse(core);
-    let refused = core.service::<PanicBreaker>().refused(Instant::now()).into_iter();
+    let refused = core.monitors().panics.refused(Instant::now()).into_iter();
     refused.filter(|(session, _)| applies_to(*session)).map(|(_, method)| method).collect()
 }

@@ -8,22 +8,14 @@ use tokio::{
 };
 
 use super::{
-    features, key_limits,
-    reports::{self, report_excess},
-    savepoints::SavepointSchedule,
-    time_reset,
-    tracker::ResultsTracker,
-    upkeep,
+    observers, reports::report_excess, savepoints::SavepointSchedule, tracker::ResultsTracker,
 };
 use crate::{
     groups::{
         consensus::raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
-        health::{event::GroupEvent, size::StateSize},
+        health::event::GroupEvent,
         member::{
-            calls::{ClientOutcomes, PanicBreaker},
-            query_gate::QueryGate,
             results::ResultsState,
-            shown::ShownIncarnation,
             state::{AppliedWriter, MemberState},
         },
         replica::{
@@ -165,7 +157,7 @@ impl ReplicaApplier {
     /// Shows the replica to the group's handles.
     pub(crate) fn reveal(&mut self) {
         self.is_revealed = true;
-        let shown = &self.core.service::<ShownIncarnation>().0;
+        let shown = &self.core.monitors().shown;
         shown.send_replace(None);
         self.replica.reveal();
         shown.send_replace(Some(self.incarnation));
@@ -180,17 +172,13 @@ impl ReplicaApplier {
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn publish_state(&mut self) {
         self.replica.publish();
-        let is_reset = time_reset::publish_time(&self.core, &self.replica, self.is_revealed);
-        self.core.counts().set_sessions(self.replica.session_count());
-        key_limits::publish_usage(&self.core, &self.replica);
-        features::require_used(&self.core, &self.replica);
+        let must_wake = observers::on_state(&self.core, &self.replica, self.is_revealed);
 
         if self.is_revealed {
             self.publish_format();
-            upkeep::publish_marks(&self.core, &self.replica);
-            self.publish_position(is_reset);
+            self.publish_position(must_wake);
             self.deliver_outcomes();
-            reports::emit_new(&self.core, &mut self.replica);
+            observers::on_published(&self.core, &mut self.replica);
         }
 
         // While the replica is hidden, calls get their responses when they are sent again.
@@ -198,12 +186,11 @@ impl ReplicaApplier {
         self.publish_flags();
     }
 
-    fn publish_position(&self, is_reset: bool) {
+    fn publish_position(&self, must_wake: bool) {
         self.writer.set_origin(self.replica.origin());
 
-        // A reset takes no index, but moves the deadlines of timers.
         let applied = self.replica.applied();
-        self.writer.update_applied(|known| known.set(applied) || is_reset);
+        self.writer.update_applied(|known| known.set(applied) || must_wake);
     }
 
     fn publish_flags(&self) {
@@ -339,7 +326,8 @@ impl ReplicaApplier {
         }
 
         self.core
-            .service::<ClientOutcomes>()
+            .monitors()
+            .client_outcomes
             .deliver(&self.out, |index| self.replica.format_at(index));
 
         let session = self.session;
@@ -455,12 +443,12 @@ impl ReplicaApplier {
 
 fn charge_panic(core: &MemberState, session: SessionId, command: &[u8], cost: Duration) {
     let source = (session, command.first().copied().unwrap_or_default());
-    core.service::<PanicBreaker>().on_panic(source, cost, Instant::now());
+    core.monitors().panics.on_panic(source, cost, Instant::now());
 }
 
 impl ReplicatedState for ReplicaApplier {
     fn gate(&self) -> Arc<RwLock<()>> {
-        self.core.service::<QueryGate>().lock()
+        self.core.query_gate().lock()
     }
 
     fn prepare(&mut self, payload: &LogPayload) -> bool {
@@ -481,9 +469,7 @@ impl ReplicatedState for ReplicaApplier {
         let time = started.elapsed();
 
         self.savepoints.on_saved(time);
-        self.core
-            .service::<StateSize>()
-            .set_clone_time(self.core.config(), self.savepoints.clone_time());
+        self.core.monitors().size.set_clone_time(self.core.config(), self.savepoints.clone_time());
         if let Some(tracker) = &mut self.tracker {
             tracker.on_cloned(time);
         }
@@ -505,7 +491,7 @@ impl ReplicatedState for ReplicaApplier {
             charge_panic(&self.core, session, command, self.savepoints.clone_time());
         };
         let discard = |torn| self.core.tasks().drop_elsewhere(torn);
-        let bytes = self.core.service::<StateSize>().bytes();
+        let bytes = self.core.monitors().size.bytes();
         let rewound =
             self.replica.rewind(panicked.clone(), &mut self.out, bytes, on_panic, discard);
 
@@ -671,7 +657,7 @@ impl SnapshotSource for ReplicaSnapshotEncoder {
         let Self { replica, core } = *self;
         let (snapshot, bytes) =
             replica.encode_measured().map_err(|error| StateError(error.to_string()))?;
-        core.service::<StateSize>().set_bytes(core.config(), bytes as u64);
+        core.monitors().size.set_bytes(core.config(), bytes as u64);
         Ok(snapshot)
     }
 

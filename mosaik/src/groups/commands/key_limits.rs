@@ -9,7 +9,7 @@ use super::{
     request_error::GroupRequestError,
 };
 use crate::groups::{
-    ConsensusConfig, MemberState,
+    ConsensusConfig, GroupCaller, MemberState,
     compat::Feature,
     consensus::raft::RaftNode,
     health::size::{KeyMonitor, WARNING_PERCENT},
@@ -25,12 +25,12 @@ pub(super) fn limits_of(config: &ConsensusConfig) -> KeyLimits {
 }
 
 /// Publishes the size of the state's keys, and refuses peers without the feature that they use.
-pub(super) fn publish_usage(core: &MemberState, replica: &Replica) {
+pub(super) fn publish_usage(core: &GroupCaller, monitor: &KeyMonitor, replica: &Replica) {
     let Some(keys) = replica.key_usage() else { return };
 
     let feature = if keys.limits().is_some() { Feature::HashedKeys } else { Feature::Services };
     core.formats().levels.require(feature);
-    core.service::<KeyMonitor>().set_usage(core.config(), keys);
+    monitor.set_usage(core.config(), keys);
 }
 
 /// Prepares the log for a run with keys.
@@ -42,7 +42,7 @@ pub(crate) async fn prepare_for_keys(
 
     let config = core.config();
     let limits = limits_of(config.consensus());
-    let usage = core.service::<KeyMonitor>().usage();
+    let usage = core.monitors().keys.usage();
     let is_due = match usage.limits() {
         Some(logged) => logged != limits,
         None => usage.is_large() || limits != limits_of(&ConsensusConfig::default()),
@@ -51,7 +51,7 @@ pub(crate) async fn prepare_for_keys(
         return Ok(());
     }
 
-    let mut tried_at = core.service::<KeyMonitor>().tried_at.lock().await;
+    let mut tried_at = core.monitors().keys.tried_at.lock().await;
     if tried_at.is_some_and(|at| at.elapsed() < RETRY) {
         return Ok(());
     }

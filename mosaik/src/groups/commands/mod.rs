@@ -8,6 +8,7 @@ mod features;
 pub(crate) mod key_limits;
 pub(crate) mod method_tickets;
 pub(crate) mod notices;
+mod observers;
 pub(crate) mod proposer;
 pub(crate) mod reads;
 pub(crate) mod reports;

@@ -28,7 +28,6 @@ use crate::groups::{
     member::{
         calls::{Batch, BatchSender, MAX_BATCH_CALLS, send_batches},
         state::MemberState,
-        upkeep::MemberUpkeep,
     },
     replica::state::{Control, LogPayload},
     types::index::{Index, Term},
@@ -144,8 +143,7 @@ impl Proposer {
 
         if let Err(error) = sent {
             tracing::debug!(%error, "the outstanding calls are sent again");
-            if matches!(error, GroupRequestError::Refused(_))
-                || self.core.service::<MemberUpkeep>().awaits_restore()
+            if matches!(error, GroupRequestError::Refused(_)) || self.core.upkeep().awaits_restore()
             {
                 sleep(route.node.timing().heartbeat).await;
             }
@@ -210,7 +208,7 @@ impl Proposer {
                 let mut proposal = node.propose(payload).await?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await?.index();
-                    if !has_refusal && !self.core.service::<MemberUpkeep>().may_be_frozen() {
+                    if !has_refusal && !self.core.upkeep().may_be_frozen() {
                         queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
                     }
                     proposal.committed().await.inspect(|_| {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 use crate::groups::{
-    member::{state::MemberState, upkeep::MemberUpkeep},
+    member::state::MemberState,
     types::{
         ids::{IncarnationId, MemberId},
         index::Index,
@@ -45,7 +45,7 @@ impl ReadBarrier {
 
 /// Returns true while the member's state is the empty one that a backup is to replace.
 pub(crate) fn awaits_restore(core: &MemberState) -> bool {
-    core.service::<MemberUpkeep>().awaits_restore() && core.origin().is_new()
+    core.upkeep().awaits_restore() && core.origin().is_new()
 }
 
 /// Like [`catch_up_with_log`], and also waits for an awaited restore. Every read of the state uses it.

@@ -1,22 +1,14 @@
 //! Emits the reports of replays, each once on a member, and those of a state beyond the agreed format.
 
-use std::collections::BTreeSet;
-
-use crate::{
-    groups::{
-        ChangedCommand, DroppedCalls, GroupEvent,
-        member::state::MemberState,
-        replica::{
-            replay::{CallHistory, REPORT_LIFE_US, ReplayReport, ReportId},
-            state::Replica,
-        },
-        types::index::Index,
+use crate::groups::{
+    ChangedCommand, DroppedCalls, GroupEvent,
+    member::state::MemberState,
+    replica::{
+        replay::{CallHistory, REPORT_LIFE_US, ReplayReport},
+        state::Replica,
     },
-    util::sync::Mutex,
+    types::index::Index,
 };
-
-#[derive(Default)]
-struct EmittedReports(Mutex<BTreeSet<ReportId>>);
 
 /// Emits the replica's new reports as one event.
 pub(super) fn emit_new(core: &MemberState, replica: &mut Replica) {
@@ -52,7 +44,7 @@ pub(super) fn emit_new(core: &MemberState, replica: &mut Replica) {
 fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {
     // An idle group never drops its reports, since its time stands still.
     let oldest_us = core.now_us().saturating_sub(REPORT_LIFE_US);
-    let mut reported = core.service::<EmittedReports>().0.lock();
+    let mut reported = core.monitors().emitted_reports.lock();
     reported.retain(|id| id.time_us >= oldest_us);
 
     let mut sum = ReplayReport::default();

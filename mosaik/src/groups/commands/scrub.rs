@@ -19,11 +19,7 @@ use super::{
 };
 use crate::{
     groups::{
-        member::{
-            membership::MembershipNotes,
-            state::MemberState,
-            upkeep::{MemberUpkeep, ScrubProgress},
-        },
+        member::{state::MemberState, upkeep::ScrubProgress},
         replica::state::operator_marks,
         storage::DiskStore,
         types::{config::Storage, error::OperateError},
@@ -101,7 +97,7 @@ fn members(core: &MemberState) -> Option<BTreeSet<PeerId>> {
 }
 
 fn former_members(core: &MemberState) -> BTreeSet<PeerId> {
-    let former = MembershipNotes::of(core).former.with_copy();
+    let former = core.membership().notes.lock().former.with_copy();
     &former - &members(core).unwrap_or_default()
 }
 
@@ -175,9 +171,9 @@ async fn progress_of(core: &MemberState, peer: PeerId) -> Result<ScrubProgress, 
 
 /// Returns the task that rewrites this node's files after each scrub.
 pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Output = ()> {
-    *core.service::<MemberUpkeep>().files.lock() = Some(ScrubProgress::default());
+    *core.upkeep().files.lock() = Some(ScrubProgress::default());
     async move {
-        let upkeep = core.service::<MemberUpkeep>();
+        let upkeep = core.upkeep();
         let mut marks = upkeep.marks.subscribe();
         let mut status = core.leader_status().subscribe();
         loop {

@@ -23,7 +23,7 @@ use crate::groups::{
     member::{
         calls::{MAX_BATCH_CALLS, RequestRefusal},
         state::MemberState,
-        upkeep::{MemberUpkeep, ScrubProgress},
+        upkeep::ScrubProgress,
     },
     replica::{
         encoding::{
@@ -231,7 +231,7 @@ impl MemberService {
         let permits = self.uncommitted.reserve(&payload).await?;
         let last = node.propose_holding(payload, permits).await?.appended().await?.index();
 
-        has_refusal |= self.core.service::<MemberUpkeep>().may_be_frozen();
+        has_refusal |= self.core.upkeep().may_be_frozen();
         Ok(encode(&AppendedResponse { last, has_refusal }))
     }
 

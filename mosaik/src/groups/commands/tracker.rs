@@ -10,9 +10,10 @@ use tokio::sync::mpsc;
 
 use crate::{
     groups::{
-        MemberState,
         consensus::raft::stored_items,
-        member::results::{CheckpointId, OwnCheckpoint, Provenance, ReplicaDigest, ResultsEntry},
+        member::results::{
+            CheckpointId, MemberResults, OwnCheckpoint, Provenance, ReplicaDigest, ResultsEntry,
+        },
         replica::state::{ApplyOutcome, FrozenReplica, LogPayload, Replica, Step},
         storage::StoredLog,
         types::{
@@ -25,7 +26,7 @@ use crate::{
 };
 
 pub(crate) struct ResultsTracker {
-    core: Arc<MemberState>,
+    results: Arc<MemberResults>,
     me: MemberId,
     checkpoints: mpsc::Sender<Arc<QueuedCheckpoint>>,
     /// The checkpoint that a later one replaces while it waits in the queue.
@@ -40,16 +41,15 @@ pub(crate) struct ResultsTracker {
 
 impl ResultsTracker {
     pub(crate) fn new(
-        core: Arc<MemberState>,
+        results: Arc<MemberResults>,
         me: MemberId,
         stored: Option<&StoredLog>,
         checkpoints: mpsc::Sender<Arc<QueuedCheckpoint>>,
     ) -> Self {
         let provenance = stored.and_then(|log| schema::decode_prefix(&log.provenance).ok());
-        core.results().begin(provenance.unwrap_or_default());
+        results.begin(provenance.unwrap_or_default());
         let has_stopped_in_order = stored.is_some_and(|log| log.has_stopped_in_order);
-        core.results()
-            .update(|state| state.confirmation.has_stopped_in_order = has_stopped_in_order);
+        results.update(|state| state.confirmation.has_stopped_in_order = has_stopped_in_order);
 
         let entries = stored.map(|log| stored_items(&log.member)).unwrap_or_default();
         let awaited = entries.iter().rev().find_map(|(_, entry)| match ResultsEntry::of(entry)? {
@@ -58,7 +58,15 @@ impl ResultsTracker {
         });
 
         let resumes = stored.is_some_and(|log| log.snapshot.is_some());
-        Self { core, me, checkpoints, replaceable: Weak::new(), resumes, awaited, clone_time: None }
+        Self {
+            results,
+            me,
+            checkpoints,
+            replaceable: Weak::new(),
+            resumes,
+            awaited,
+            clone_time: None,
+        }
     }
 
     /// See [`Replica::apply`].
@@ -70,7 +78,7 @@ impl ResultsTracker {
         out: &mut Vec<ApplyOutcome>,
     ) -> Step {
         if let indices @ 1.. = payload.indices() {
-            self.core.results().on_commands(replica.index() + indices);
+            self.results.on_commands(replica.index() + indices);
             self.clone_time = None;
             return replica.apply(term, payload, out);
         }
@@ -89,7 +97,7 @@ impl ResultsTracker {
         if step != Step::Done {
             return step;
         }
-        let results = self.core.results();
+        let results = &self.results;
         match ResultsEntry::of(payload) {
             Some(ResultsEntry::Agreed(id, digest)) => {
                 self.awaited.take_if(|(awaited, _)| *awaited == id);
@@ -109,11 +117,11 @@ impl ResultsTracker {
     pub(crate) fn on_restored(&mut self, replica: &Replica) {
         let index = replica.index();
         if std::mem::take(&mut self.resumes) {
-            return self.core.results().update(|state| state.confirmation.on_resumed(index));
+            return self.results.update(|state| state.confirmation.on_resumed(index));
         }
 
         self.awaited = None;
-        let nonce = self.core.results().update(|state| {
+        let nonce = self.results.update(|state| {
             let exact_until = state.peers.leader.and_then(|leader| leader.exact_until);
             state.confirmation.on_installed(index, state.peers.leading, exact_until);
             state.load_nonce.take()
@@ -132,13 +140,13 @@ impl ResultsTracker {
 
     /// Records that a rebuild has applied these commands again.
     pub(crate) fn on_rebuilt(&self, after: Index, last: Index) {
-        self.core.results().update(|state| state.confirmation.on_repeated(after, last));
+        self.results.update(|state| state.confirmation.on_repeated(after, last));
     }
 
     /// Queues a state for the digest task. If that is busy, the earlier checkpoint is skipped, since
     /// none may follow this one.
     fn hash(&mut self, id: CheckpointId, replica: FrozenReplica, stored: Option<ReplicaDigest>) {
-        let results = self.core.results();
+        let results = &self.results;
         let own = results.read(|state| state.confirmation.reach(id));
         let clone_time = self.clone_time.insert(Arc::default()).clone();
         let frozen = FrozenCheckpoint { own, replica, stored, clone_time };
@@ -161,7 +169,7 @@ impl ResultsTracker {
 
     /// Returns no bytes if there is nothing to store.
     pub(crate) fn provenance(&self) -> Bytes {
-        let provenance = self.core.results().read(|state| state.confirmation.provenance());
+        let provenance = self.results.read(|state| state.confirmation.provenance());
         if provenance == Provenance::default() {
             return Bytes::new();
         }

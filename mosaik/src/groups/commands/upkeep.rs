@@ -13,8 +13,8 @@ use crate::{
     groups::{
         compat::{Feature, advice},
         consensus::raft::RaftNode,
-        member::{state::MemberState, upkeep::MemberUpkeep},
-        replica::state::{Control, LogPayload, OperatorMarks, Replica, ScrubScope},
+        member::state::MemberState,
+        replica::state::{Control, LogPayload, OperatorMarks, ScrubScope},
         types::error::OperateError,
     },
     id::PeerId,
@@ -29,13 +29,6 @@ pub(crate) enum UpkeepRequest {
 
 /// The marks after the entry, or a peer that holds the feature back.
 pub(crate) type UpkeepResponse = Result<OperatorMarks, PeerId>;
-
-/// Publishes the marks that scrubs and freezes have left in the state.
-pub(super) fn publish_marks(core: &MemberState, replica: &Replica) {
-    let marks = replica.marks().unwrap_or_default();
-    let published = &core.service::<MemberUpkeep>().marks;
-    published.send_if_modified(|known| std::mem::replace(known, marks) != marks);
-}
 
 /// Returns once the entry is committed, also across a change of leader.
 pub(crate) async fn request(
@@ -107,7 +100,7 @@ pub(super) async fn log_as_leader(
         return Ok(Err(peer));
     }
 
-    let upkeep = core.service::<MemberUpkeep>();
+    let upkeep = core.upkeep();
     node.propose_holding(LogPayload::control(core.now_us(), &control), upkeep.proposals.clone())
         .await?
         .committed()

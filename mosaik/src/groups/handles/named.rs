@@ -9,10 +9,7 @@ use std::{
 use tokio::time::sleep;
 
 use crate::{
-    groups::{
-        member::{state::MemberState, upkeep::MemberUpkeep},
-        replica::config::GroupConfig,
-    },
+    groups::{member::state::MemberState, replica::config::GroupConfig},
     id::UniqueId,
     lifecycle::{Readiness, ReadinessGuard},
     transport::{Keyring, RotationReport},
@@ -58,13 +55,13 @@ impl NamedSettings {
             .hold(format!("{} is empty, and waits for `mosaik restore`", core.config().title.name));
         unopened.set(None);
 
-        core.service::<MemberUpkeep>().awaits_restore.store(true, Ordering::Relaxed);
+        core.upkeep().awaits_restore.store(true, Ordering::Relaxed);
         let member = core.clone();
         core.tasks().spawn("groups.restore", async move {
             while member.origin().is_new() {
                 sleep(Duration::from_millis(50)).await;
             }
-            member.service::<MemberUpkeep>().awaits_restore.store(false, Ordering::Relaxed);
+            member.upkeep().awaits_restore.store(false, Ordering::Relaxed);
             drop(empty);
         });
     }

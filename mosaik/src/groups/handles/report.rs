@@ -8,12 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     groups::{
         ResultsReport, StateReport, TimeReport, UpgradeStatus,
-        health::{redundancy::BlockedVoters, size::KeyMonitor},
         member::{
             content::{CollectionContent, FieldReport},
             meter::state_report,
             state::{MemberState, Operation},
-            upkeep::{MemberUpkeep, ScrubProgress},
+            upkeep::ScrubProgress,
         },
         services::{
             outbox::{OutboxReport, Outboxes},
@@ -173,7 +172,7 @@ impl fmt::Display for GroupChange {
 fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
     let config = core.config();
     let agreed = agreement(config);
-    let upkeep = core.service::<MemberUpkeep>();
+    let upkeep = core.upkeep();
     let (dry_runs, required) = config.dry_runs_and_required();
 
     declarations
@@ -235,7 +234,7 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
             is_refused: core.health().is_refused(),
             tolerated_failures: core.tolerated_failures(),
             evicted: peers(
-                &mut members.voters.intersection(&core.service::<BlockedVoters>().0.load()),
+                &mut members.voters.intersection(&core.membership().blocked_voters.load()),
             ),
         }),
         upgrade: core.formats().status(),
@@ -261,7 +260,7 @@ fn services(core: &MemberState, leads: bool) -> ServicesReport {
     ServicesReport {
         delays: (!delays.is_empty()).then_some(delays),
         client_requests: core.counts().client_requests(),
-        keys: core.service::<KeyMonitor>().usage().count as u64,
+        keys: core.monitors().keys.usage().count as u64,
         timers: deadlines
             .into_iter()
             .map(|(name, due_us)| (name.into(), due_us.and_then(date)))

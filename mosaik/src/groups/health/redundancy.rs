@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use arc_swap::ArcSwap;
 use tokio::time::Instant;
 
 use crate::groups::{
@@ -97,10 +96,6 @@ impl RedundancyWatch {
         self.due
     }
 }
-
-/// The voters that the leader has blocked, for reports.
-#[derive(Default)]
-pub(crate) struct BlockedVoters(pub(crate) ArcSwap<BTreeSet<MemberId>>);
 
 #[cfg(test)]
 mod tests {

@@ -1,13 +1,10 @@
 //! What members remember of their membership beside the log. They send it to each other, and store it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::MutexGuard,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
+use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 
-use super::state::MemberState;
 use crate::{
     groups::types::ids::{IncarnationId, MemberId},
     id::PeerId,
@@ -17,6 +14,14 @@ use crate::{
 /// The most former members that are remembered. Beyond it, those without a copy are forgotten first.
 const MAX_FORMER_MEMBERS: usize = 1024;
 
+/// The worker's knowledge of the members beside the log, for scrubs and reports.
+#[derive(Default)]
+pub(crate) struct SharedMembership {
+    pub(crate) notes: Mutex<MembershipNotes>,
+    /// The voters that this member has blocked as the leader.
+    pub(crate) blocked_voters: ArcSwap<BTreeSet<MemberId>>,
+}
+
 /// Its encoding is part of the protocol and of the disk format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MembershipNotes {
@@ -25,12 +30,6 @@ pub(crate) struct MembershipNotes {
     pub(crate) evictions: BTreeSet<MemberId>,
     /// A reformed incarnation, and the quorum that it had then.
     pub(crate) reformed_with: Option<(IncarnationId, usize)>,
-}
-
-impl MembershipNotes {
-    pub(crate) fn of(core: &MemberState) -> MutexGuard<'_, Self> {
-        core.service::<Mutex<Self>>().lock()
-    }
 }
 
 /// The nodes that the group has removed or lost. Of two entries for one node, the greater holds.

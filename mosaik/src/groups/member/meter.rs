@@ -7,14 +7,11 @@ use std::sync::{
 
 use tokio::time::Instant;
 
-use super::{caller::LeaderStatus, served_readers::ServedReaders, state::MemberState};
+use super::{caller::LeaderStatus, state::MemberState};
 use crate::{
     groups::{
         consensus::bonds::Traffic,
-        health::{
-            event::MembershipReason,
-            size::{KeyMonitor, StateReport},
-        },
+        health::{event::MembershipReason, size::StateReport},
     },
     id::PeerId,
     telemetry::{self, Metered, Reasons, Sample},
@@ -22,7 +19,7 @@ use crate::{
 };
 
 /// Counts elections, leader changes, membership changes and snapshots since the group was joined.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct MemberCounters {
     elections: AtomicU64,
     leader_changes: AtomicU64,
@@ -35,6 +32,7 @@ pub(crate) struct MemberCounters {
     memberships: Reasons,
     /// The last known leader.
     led: Mutex<Option<PeerId>>,
+    pub(crate) services: ServiceMeters,
 }
 
 impl MemberCounters {
@@ -145,14 +143,11 @@ impl Metered for Meter {
             (&telemetry::GROUP_LEADER, u64::from(seen.leader == Some(core.local()))),
             (&telemetry::GROUP_LAG, lag.unwrap_or(0)),
             (&telemetry::GROUP_COMMITTED, core.applied().index().0),
-            (&telemetry::GROUP_ONCE_KEYS, core.service::<KeyMonitor>().usage().count as u64),
+            (&telemetry::GROUP_ONCE_KEYS, core.monitors().keys.usage().count as u64),
             (&telemetry::GROUP_ONCE_FILL, state.once_percent),
             (&telemetry::GROUP_CLIENT_REQUESTS, counts.client_requests()),
             (&telemetry::GROUP_SESSIONS, counts.sessions.load(Ordering::Relaxed)),
-            (
-                &telemetry::GROUP_TAILING_READERS,
-                core.service::<ServedReaders>().count(Instant::now()) as u64,
-            ),
+            (&telemetry::GROUP_TAILING_READERS, core.served_readers().count(Instant::now()) as u64),
             (&telemetry::GROUP_TIMER_RUNS, counts.timer_runs.load(Ordering::Relaxed)),
             (
                 &telemetry::GROUP_CLOCK_SKEW,
@@ -174,7 +169,7 @@ impl Metered for Meter {
             sample.of(group, metric, value);
         }
 
-        for meter in core.service::<ServiceMeters>().0.lock().iter() {
+        for meter in counts.services.0.lock().iter() {
             meter(core, sample);
         }
         if core.config().is_collection() {
@@ -188,8 +183,8 @@ impl Metered for Meter {
 pub(crate) fn state_report(core: &MemberState) -> StateReport {
     StateReport::new(
         core.config(),
-        core.service(),
-        core.service(),
+        &core.monitors().size,
+        &core.monitors().keys,
         core.collection().map(|collection| collection.bytes()),
     )
 }

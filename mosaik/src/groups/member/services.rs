@@ -1,24 +1,7 @@
-//! The state that features add to a member.
+//! The state that upper layers keep for a member, and whose types this layer cannot name: `MethodTickets`,
+//! `Outboxes`, `QueryTimes` and `TimerDeadlines`.
 //!
-//! A value belongs here if parts that are started apart share it, or if it outlives the applier or Raft
-//! node that uses it. Otherwise it is a field of its user. These are all services:
-//!
-//! - `BlockedVoters`: the voters that the leader has blocked; from the worker, for reports.
-//! - `ClientOutcomes`: the outcomes that the applier collects for clients' waiting requests.
-//! - `EmittedReports`: the reports of replays that any applier of this member has emitted.
-//! - `KeyMonitor`: the size of the keys of `once`; from the applier, for leaders and reports.
-//! - `MembershipNotes`, in a mutex: former members and evictions; from the worker, for scrubs.
-//! - `MemberUpkeep`: scrubs, a freeze and an awaited restore, which hold calls and reads back.
-//! - `MethodTickets`: the validators of methods; set at the start, for the leader's checks of runs.
-//! - `Outboxes`: the outboxes or topics, for reports, metrics and operators.
-//! - `PanicBreaker`: the cost of panics; from the applier, for the leader's checks of runs.
-//! - `QueryGate`: the queries on blocking threads, which the applier waits for.
-//! - `QueryTimes`: the recent runs of queries, of both the member's handles and its clients.
-//! - `ServedReaders`: the readers that tail this member; from their server, for metrics.
-//! - `ServiceMeters`: the metrics that features publish along with the member's own.
-//! - `ShownIncarnation`: the incarnation of the visible state; from the applier, for bookmarks.
-//! - `StateSize`: the last measured size of the state, for its limit and for reports.
-//! - `TimerDeadlines`: the next deadline of each timer; from the leader's task, for reports.
+//! A value belongs here only if parts that are started apart share it. Otherwise it is a field of its user.
 
 use std::{any::Any, sync::OnceLock};
 

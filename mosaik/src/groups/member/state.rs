@@ -15,8 +15,10 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 pub(crate) use self::writers::{AppliedWriter, MemberWriter};
 use super::{
-    content::CollectionContent, meter::MemberCounters, reader::ReaderControl,
-    results::MemberResults, services::ServiceList, time::GroupClock,
+    content::CollectionContent, membership::SharedMembership, meter::MemberCounters,
+    monitors::ReplicaMonitors, query_gate::QueryGate, reader::ReaderControl,
+    results::MemberResults, served_readers::ServedReaders, services::ServiceList, time::GroupClock,
+    upkeep::MemberUpkeep,
 };
 use crate::{
     functions::UnlistedHandler,
@@ -67,8 +69,8 @@ pub(crate) enum Operation {
 /// An operation and the channel for its result.
 pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), OperateError>>);
 
-/// The part of a member's shared state that does not depend on the state machine's type. A feature keeps
-/// its own state in a [service](Self::service).
+/// The part of a member's shared state that does not depend on the state machine's type. An upper layer
+/// keeps its state in a [service](Self::service).
 ///
 /// A tailing reader has one too, because it becomes an observer and a writer behind the same handles.
 #[derive(derive_more::Debug)]
@@ -97,7 +99,12 @@ pub(crate) struct MemberState {
     /// True once the member was requested to leave.
     leaving: AtomicBool,
     origin: ArcSwap<StateOrigin>,
-    results: MemberResults,
+    results: Arc<MemberResults>,
+    monitors: ReplicaMonitors,
+    membership: SharedMembership,
+    upkeep: MemberUpkeep,
+    query_gate: QueryGate,
+    served_readers: ServedReaders,
     storage_error: ArcSwapOption<StorageError>,
     health: MemberHealth,
 }
@@ -135,7 +142,12 @@ impl MemberState {
             operations,
             leaving: AtomicBool::new(false),
             origin: ArcSwap::default(),
-            results,
+            results: Arc::new(results),
+            monitors: ReplicaMonitors::default(),
+            membership: SharedMembership::default(),
+            upkeep: MemberUpkeep::default(),
+            query_gate: QueryGate::default(),
+            served_readers: ServedReaders::default(),
             storage_error: ArcSwapOption::empty(),
             health,
         };
@@ -151,8 +163,28 @@ impl MemberState {
         self.services.get()
     }
 
-    pub(crate) fn results(&self) -> &MemberResults {
+    pub(crate) fn results(&self) -> &Arc<MemberResults> {
         &self.results
+    }
+
+    pub(crate) fn monitors(&self) -> &ReplicaMonitors {
+        &self.monitors
+    }
+
+    pub(crate) fn membership(&self) -> &SharedMembership {
+        &self.membership
+    }
+
+    pub(crate) fn upkeep(&self) -> &MemberUpkeep {
+        &self.upkeep
+    }
+
+    pub(crate) fn query_gate(&self) -> &QueryGate {
+        &self.query_gate
+    }
+
+    pub(crate) fn served_readers(&self) -> &ServedReaders {
+        &self.served_readers
     }
 
     pub(crate) fn bonds(&self) -> WatchReader<'_, Arc<Vec<BondedPeer>>> {

@@ -36,6 +36,11 @@ pub(crate) struct ScrubProgress {
 }
 
 impl MemberUpkeep {
+    /// Publishes the marks that scrubs and freezes have left in the state.
+    pub(crate) fn set_marks(&self, marks: OperatorMarks) {
+        self.marks.send_if_modified(|known| std::mem::replace(known, marks) != marks);
+    }
+
     pub(crate) fn is_frozen(&self) -> bool {
         self.marks.borrow().is_frozen
     }
@@ -53,7 +58,7 @@ impl MemberUpkeep {
 impl ScrubProgress {
     /// Returns the progress of this node under its present member id.
     pub(crate) fn of(core: &MemberState) -> Self {
-        let upkeep = core.service::<MemberUpkeep>();
+        let upkeep = core.upkeep();
         let member = core.node().map(|node| node.me());
         match upkeep.files.lock().clone() {
             Some(progress) if progress.member == member => progress,

@@ -12,7 +12,7 @@ use tokio::{
 use crate::{
     groups::{
         ApplyContext, MemberState, StateMachine,
-        member::{caller::LeaderStatus, calls::PanicThrottle, time::SLEW, upkeep::MemberUpkeep},
+        member::{caller::LeaderStatus, calls::PanicThrottle, time::SLEW},
         replica::{
             encoding::session_id::SessionId,
             machine::{
@@ -98,7 +98,7 @@ pub(super) async fn log_timer(
     command: &[u8],
     period: Option<TimerPeriod>,
 ) -> Result<u64, Duration> {
-    let upkeep = core.service::<MemberUpkeep>();
+    let upkeep = core.upkeep();
     if upkeep.is_frozen() || upkeep.awaits_restore() {
         return Err(NOT_YET_PAUSE);
     }

@@ -19,7 +19,6 @@ use crate::{
         },
         member::{
             caller::LeaderStatus,
-            membership::MembershipNotes,
             results::{CLOSED, ResultsState},
         },
     },
@@ -272,7 +271,7 @@ impl Availability<'_> {
 
         // A group that was recovered by hand serves with the voters that it has, until its quorum is raised.
         let active = self.active?;
-        let reformed_with = MembershipNotes::of(&self.cx.core).reformed_with;
+        let reformed_with = self.cx.core.membership().notes.lock().reformed_with;
         let is_raised =
             reformed_with.is_some_and(|(id, quorum)| id == active.id() && quorum < needed);
         if active.flags().lineage.root().is_some() && !is_raised {

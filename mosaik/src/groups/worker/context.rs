@@ -10,10 +10,7 @@ use crate::{
     groups::{
         commands::{notices::WorkerNotice, requests::encode},
         consensus::{bonds::GroupBonds, raft::RaftNode},
-        member::{
-            state::{MemberState, MemberWriter},
-            upkeep::MemberUpkeep,
-        },
+        member::state::{MemberState, MemberWriter},
         replica::{
             config::GroupConfig,
             format::Format,
@@ -62,7 +59,7 @@ impl WorkerContext {
     }
 
     pub(super) fn awaits_restore(&self) -> bool {
-        self.core.service::<MemberUpkeep>().awaits_restore()
+        self.core.upkeep().awaits_restore()
     }
 
     pub(super) fn is_bonded(&self, member: &MemberId) -> bool {

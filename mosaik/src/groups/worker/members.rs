@@ -27,11 +27,7 @@ use crate::{
             formation::Input,
             raft::{MemberProgress, MembershipConfig, RaftNode, Role},
         },
-        health::{
-            event::{GroupEvent, MembershipReason},
-            redundancy::BlockedVoters,
-        },
-        member::membership::MembershipNotes,
+        health::event::{GroupEvent, MembershipReason},
         types::{error::Error, ids::MemberId},
     },
     id::{PeerId, UniqueId},
@@ -129,7 +125,7 @@ impl Worker {
                 && reason != MembershipReason::Left
                 && self.persistence.is_on_disk()
                 && !active.view().members.iter().any(|other| other.is_of(&peer));
-            MembershipNotes::of(&self.cx.core).former.set_copy(peer, has_copy);
+            self.cx.core.membership().notes.lock().former.set_copy(peer, has_copy);
 
             if change == MemberRoleChange::MemberRemoved {
                 self.evictions.on_removed(&member);
@@ -238,7 +234,7 @@ impl Worker {
     ) {
         let member = node.current_view().members.iter().find(|id| id.is_of(&peer)).copied();
         let Some(member) = member else {
-            let was_former = MembershipNotes::of(&self.cx.core).former.set_copy(peer, false);
+            let was_former = self.cx.core.membership().notes.lock().former.set_copy(peer, false);
             self.publish_notes().await;
             // The caller may have stopped waiting.
             let _ = done
@@ -302,7 +298,7 @@ impl Worker {
                     self.cx.core.emit(GroupEvent::VoterBarred(peer, reason.into()))
                 }
                 EvictionEffect::Publish(blocked) => {
-                    self.cx.core.service::<BlockedVoters>().0.store(blocked.into())
+                    self.cx.core.membership().blocked_voters.store(blocked.into())
                 }
                 EvictionEffect::CloseBond(member) => self.close_bond(&member),
                 EvictionEffect::Redial(peer) => self.cx.bonds.nudge(&peer),

@@ -14,7 +14,6 @@ use crate::groups::{
         tracker::ResultsTracker,
     },
     consensus::raft::{InitialSnapshot, NodeParts, RaftNode, Timing},
-    member::query_gate::QueryGate,
     storage::{MemberDisk, StoredLog},
     types::{
         error::storage::StorageError,
@@ -109,7 +108,8 @@ impl LocalRaft {
 
         let replica = (cx.replica_factory)().with_base(cx.base_format());
         let initial_state = LocalInitialState::new(replica.own_start());
-        let tracker = ResultsTracker::new(cx.core.clone(), me, stored.as_ref(), checkpoint_sender);
+        let tracker =
+            ResultsTracker::new(cx.core.results().clone(), me, stored.as_ref(), checkpoint_sender);
         let mut applier = ReplicaApplier::new(
             replica,
             me,
@@ -120,7 +120,7 @@ impl LocalRaft {
             Some(tracker),
         );
         if let LogStart::Resumed = log_start {
-            let _gate = cx.core.service::<QueryGate>().lock().write_owned().await;
+            let _gate = cx.core.query_gate().lock().write_owned().await;
             applier.reveal();
         }
 

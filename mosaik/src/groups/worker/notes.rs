@@ -45,7 +45,7 @@ impl NotesKeeper {
         }
 
         evictions.resume(self.published.evictions.iter().copied());
-        *MembershipNotes::of(&cx.core) = self.published.clone();
+        *cx.core.membership().notes.lock() = self.published.clone();
     }
 
     /// Stores and sends the notes if they have changed.
@@ -56,7 +56,7 @@ impl NotesKeeper {
         evictions: &Evictions,
     ) {
         {
-            let mut notes = MembershipNotes::of(&cx.core);
+            let mut notes = cx.core.membership().notes.lock();
             if store.is_some() {
                 notes.evictions.clone_from(evictions.requested());
             }
@@ -92,7 +92,7 @@ impl NotesKeeper {
 
     /// The previous members count as lost until they join the new incarnation.
     pub(super) fn on_reformed(&self, cx: &WorkerContext, incarnation: IncarnationId) {
-        let mut notes = MembershipNotes::of(&cx.core);
+        let mut notes = cx.core.membership().notes.lock();
         notes.reformed_with = Some((incarnation, spec::strict(cx.config()).unwrap_or(1)));
         for peer in &self.previous_members {
             notes.former.set_copy(*peer, *peer != cx.core.local());
@@ -117,7 +117,7 @@ pub(super) fn merge(
         evictions.resume(theirs.evictions.into_iter().filter(|member| members.contains(member)));
     }
 
-    let mut notes = MembershipNotes::of(&cx.core);
+    let mut notes = cx.core.membership().notes.lock();
     notes.former.merge(theirs.former);
 
     // The note on this member's incarnation stays. Otherwise it may be about to join the latest.

@@ -7,10 +7,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::{
-    groups::{MemberState, member::query_gate::QueryGate},
-    util::sync::Mutex,
-};
+use crate::{groups::MemberState, util::sync::Mutex};
 
 /// The time from which a run counts as slow.
 const SLOW: Duration = Duration::from_millis(20);
@@ -113,7 +110,7 @@ async fn run_boxed(
 
     // A caller that stopped polling while it waited for the gate would hold it, and stop the applier.
     core.tasks().spawn("groups.query", async move {
-        let entering = member.service::<QueryGate>().enter(thread == QueryThread::SlowBlocking);
+        let entering = member.query_gate().enter(thread == QueryThread::SlowBlocking);
         let entered = tokio::select! {
             biased;
             () = sender.closed() => return,

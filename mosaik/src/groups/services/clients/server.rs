@@ -33,11 +33,8 @@ use crate::{
         },
         consensus::raft::RaftNode,
         member::{
-            calls::{
-                ClientOutcomes, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, RequestRefusal, select_outcomes,
-            },
+            calls::{MAX_BATCH_CALLS, MAX_ENTRY_BYTES, RequestRefusal, select_outcomes},
             typed::TypedMember,
-            upkeep::MemberUpkeep,
         },
         replica::{
             encoding::{run::RunBuilder, session_id::SessionId},
@@ -266,7 +263,7 @@ fn status(
         is_strict: core.config().quorum != Quorum::Elastic,
         // An unconfirmed member passes queries to the leader, but not the reads of a collection.
         can_read: seen.online
-            && !core.service::<MemberUpkeep>().awaits_restore()
+            && !core.upkeep().awaits_restore()
             && !log.binding.is_partial
             && (core.collection().is_none() || core.results().is_confirmed()),
         generation: log.generation,
@@ -437,7 +434,7 @@ pub(crate) async fn execute_as(
     caller: PeerId,
     commands: &[Bytes],
 ) -> Result<(), GroupRequestError> {
-    if core.service::<MemberUpkeep>().is_frozen() {
+    if core.upkeep().is_frozen() {
         return Err(RequestRefusal::Frozen.into());
     }
     let (node, log) =
@@ -503,7 +500,7 @@ async fn log(
     payload: LogPayload,
 ) -> Result<ClientResponse, GroupRequestError> {
     let permits = uncommitted.reserve(&payload).await?;
-    let collector = core.service::<ClientOutcomes>().collect(session);
+    let collector = core.monitors().client_outcomes.collect(session);
     let last = node.propose_holding(payload, permits).await?.committed().await?.index();
 
     let mut outcomes = Vec::new();

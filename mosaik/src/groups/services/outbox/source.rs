@@ -21,7 +21,6 @@ use crate::{
     groups::{
         GroupConfig, MemberState, StateMachineMessage, Term,
         compat::Feature,
-        member::meter::ServiceMeters,
         replica::{
             format::MAX_FORMAT_BYTES,
             outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},
@@ -135,7 +134,7 @@ impl Outboxes {
     fn add(core: &MemberState, outbox: Arc<dyn OutboxContent>) {
         let own = core.service::<Self>();
         if own.all().is_empty() {
-            core.service::<ServiceMeters>().add(Self::sample);
+            core.counts().services.add(Self::sample);
         }
         own.0.lock().push(outbox);
     }

@@ -15,7 +15,7 @@ use crate::{
             bonds::Agreement,
             raft::{ExportedSnapshot, LogMark, RaftNode},
         },
-        member::served_readers::{KEEP_FOR, MAX_READERS, ServedReaders, WAIT},
+        member::served_readers::{KEEP_FOR, MAX_READERS, WAIT},
         services::clients::{ClientAccess, wait_until_current},
         worker::agreement,
     },
@@ -126,7 +126,7 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
 
 /// Returns true if the member has capacity for this reader. `warning` logs the first that it turns away.
 fn admit_reader(core: &MemberState, reader: PeerId, warning: &Once) -> bool {
-    let has_capacity = core.service::<ServedReaders>().admit(reader, Instant::now());
+    let has_capacity = core.served_readers().admit(reader, Instant::now());
     if !has_capacity {
         warning.call_once(|| {
             tracing::warn!(group = %core.config().id.fmt_short(), "{} serves {MAX_READERS} \

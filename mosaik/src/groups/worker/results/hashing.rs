@@ -14,7 +14,6 @@ use crate::{
             reports::report_excess,
             tracker::{FrozenCheckpoint, QueuedCheckpoint},
         },
-        health::size::StateSize,
         member::{
             results::{OwnCheckpoint, ReplicaDigest},
             state::MemberState,
@@ -70,7 +69,7 @@ fn hash_checkpoint(
     if member.collection().is_none()
         && let Ok(state) = replica.machine().encode()
     {
-        member.service::<StateSize>().set_bytes(member.config(), state.len() as u64);
+        member.monitors().size.set_bytes(member.config(), state.len() as u64);
     }
     let hash_time = started.elapsed();
 
