@@ -440,8 +440,8 @@ impl NetTransferLeader<Types> for Client {
             .await
         {
             Ok(RaftResponse::Transfer(answer)) => return Ok(answer.into()),
-            Ok(_) => self.failed("handing over", &malformed()),
-            Err(error) => self.failed("handing over", &error),
+            Ok(_) => self.failed("transferring leadership", &malformed()),
+            Err(error) => self.failed("transferring leadership", &error),
         }
         let expected = req.last_log_id().copied();
         Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual: None }))

@@ -198,7 +198,7 @@ impl Leadership {
         let limit =
             (BUILD_CHANGE_PAUSE + checkpoints.hash_time() * HASHES) * (1 << self.failures.min(6));
         if started_at.elapsed() > limit {
-            tracing::warn!(group = %cx.group(), successor = %to, "{} could not hand over within {limit:.0?}, and goes on \
+            tracing::warn!(group = %cx.group(), successor = %to, "{} could not change builds within {limit:.0?}, and goes on \
                 with this build for now; see the log of the successor", cx.name());
             self.failures += 1;
             self.retry_at = Some(Instant::now() + limit * 4);
@@ -215,7 +215,7 @@ impl Leadership {
         if is_logged || is_confirmed {
             self.claim.successor = Some(to);
             if self.transfer_to(inputs, to) {
-                tracing::info!(group = %cx.group(), successor = %to, "{} is handed over after command {index}; \
+                tracing::info!(group = %cx.group(), successor = %to, "{} changes builds after command {index}; \
                     writes were held for {:.0?}", cx.name(), started_at.elapsed());
             }
             return;
