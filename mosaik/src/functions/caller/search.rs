@@ -320,6 +320,7 @@ impl CallerState {
         }
     }
 
+    /// Calls one handler. The request is sent again only if the function cannot have run.
     async fn attempt(
         &self,
         candidate: &HandlerCandidate,
@@ -329,6 +330,7 @@ impl CallerState {
     ) -> Result<(Exchange, OwnedSemaphorePermit, ResponseDecoder, Bytes), CallAttemptError> {
         let _under_way = candidate.begin();
         self.meter.attempt();
+
         let inner = &self.functions.0;
         let peer = &candidate.entry;
         let mut link = match inner.transport.link(peer.id()) {
@@ -339,7 +341,7 @@ impl CallerState {
                 .map_err(|error| CallAttemptError::unreachable(error.into()))?,
         };
 
-        let mut is_first = true;
+        let mut may_resend = true;
         let mut version = self.cached_version(*peer.id());
         let mut type_exchanges = 0;
         while type_exchanges <= MAX_TYPE_EXCHANGES {
@@ -361,32 +363,29 @@ impl CallerState {
             let sent = Instant::now();
             let left = deadline.saturating_duration_since(sent);
             let head = self.head(peer, &request, search.trace.as_ref(), left).to_bytes();
-            let exchange = async {
-                let mut exchange = opened?;
-                exchange.send_request(Some(&head), request.body.clone()).await?;
-                let response = exchange.receive_response(MAX_BYTES + 1).await?;
-                Ok::<_, RequestError>((exchange, response))
-            };
-            let error = match exchange.await {
-                Ok((exchange, response)) => match CallResponseKind::split(&response) {
-                    Some((CallResponseKind::OtherTypes, theirs)) => {
-                        exchange.conclude();
-                        version = self.resolve(*peer.id(), theirs);
-                        type_exchanges += 1;
-                        continue;
-                    }
-                    _ => {
+            let error = match round_trip(opened, &head, request.body.clone()).await {
+                Ok((exchange, response)) => {
+                    let Some((CallResponseKind::OtherTypes, theirs)) =
+                        CallResponseKind::split(&response)
+                    else {
                         let decoder =
                             ResponseDecoder { zone: self.zone, conversions: request.conversions };
                         return Ok((exchange, permit, decoder, response));
-                    }
-                },
+                    };
+
+                    // The handler has sent its types instead, to which the next round converts.
+                    exchange.conclude();
+                    version = self.resolve(*peer.id(), theirs);
+                    type_exchanges += 1;
+                    continue;
+                }
                 Err(error) => error,
             };
 
             match error {
                 RequestError::Refused(CloseReason::SchemaMismatch) => match request.refusal {
                     Some((_, reason)) => return Err(CallAttemptError::Passed(reason)),
+                    // The sender of a long request gets no types with the refusal, and must request them.
                     None if has_layouts && request.body.len() > SHORT_BYTES => {
                         version = HandlerVersion::Unknown;
                         type_exchanges += 1;
@@ -398,17 +397,17 @@ impl CallerState {
                     }
                 },
                 // The peer does not know this node yet: sync catalogs and retry once.
-                RequestError::Refused(CloseReason::UnknownPeer) if is_first => {
-                    is_first = false;
+                RequestError::Refused(CloseReason::UnknownPeer) if may_resend => {
+                    may_resend = false;
                     search.mark_unsent();
                     let _ = Box::pin(inner.discovery.sync_with(peer.address().clone())).await;
                 }
                 // The peer closed the idle connection before the request arrived: had it served the
                 // request, it would have closed later.
                 RequestError::Lost(CloseReason::Idle)
-                    if is_first && sent.elapsed() < LEAST_UNUSED =>
+                    if may_resend && sent.elapsed() < LEAST_UNUSED =>
                 {
-                    is_first = false;
+                    may_resend = false;
                     search.mark_unsent();
                     link = Box::pin(inner.transport.connect(peer.address().clone()))
                         .await
@@ -442,6 +441,18 @@ impl CallerState {
             unusable: request.refusal.as_ref().map(|(digest, _)| *digest),
         }
     }
+}
+
+/// Sends a request, and receives the first message of its response.
+async fn round_trip(
+    opened: Result<Exchange, OpenError>,
+    head: &[u8],
+    body: Bytes,
+) -> Result<(Exchange, Bytes), RequestError> {
+    let mut exchange = opened?;
+    exchange.send_request(Some(head), body).await?;
+    let response = exchange.receive_response(MAX_BYTES + 1).await?;
+    Ok((exchange, response))
 }
 
 /// Returns true if `reason` guarantees that the function was not called.

@@ -52,27 +52,23 @@ pub(crate) struct Poller<Req, Res> {
 }
 
 impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
+    fn new(
+        core: Arc<GroupCaller>,
+        owner: Arc<dyn Any + Send + Sync>,
+        poll: impl Fn(Req) -> BoxFuture<'static, Result<Res, ReadError>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { core, poll: Box::new(poll), _owner: owner }
+    }
+
     /// `serve` is the function that the member serves to clients. `owner` is its handle.
     pub(crate) fn local<Fut: Future<Output = Option<Res>> + Send + 'static>(
         core: Arc<GroupCaller>,
         owner: Arc<dyn Any + Send + Sync>,
         serve: impl Fn(Req) -> Fut + Clone + Send + Sync + 'static,
     ) -> Self {
-        let caller = core.clone();
-        let poll = move |request: Req| {
-            let serve = serve.clone();
-            let caller = caller.clone();
-            let response = async move {
-                loop {
-                    match serve(request.clone()).await {
-                        Some(response) => return Ok(response),
-                        None => caller.online().await,
-                    }
-                }
-            };
-            response.boxed()
-        };
-        Self { core, poll: Box::new(poll), _owner: owner }
+        Self::new(core.clone(), owner, move |request| {
+            serve_when_online(core.clone(), serve.clone(), request).map(Ok).boxed()
+        })
     }
 
     pub(crate) fn remote(client: Arc<ClientHandle>, function: &str) -> Self
@@ -91,15 +87,13 @@ impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
         Res: Sent,
     {
         let connection = client.connection.clone();
-        let core = client.connection.core.clone();
         let caller = Arc::new(connection.caller(function));
 
-        let poll = move |request: Req| {
+        Self::new(connection.core.clone(), client, move |request| {
             let connection = connection.clone();
             let caller = caller.clone();
             async move { connection.call(&caller, &request, limit).await }.boxed()
-        };
-        Self { core, poll: Box::new(poll), _owner: client }
+        })
     }
 
     /// Like [`Self::remote`], with the default as the response of a member that lacks the function.
@@ -109,20 +103,32 @@ impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
         Res: Sent + Default,
     {
         let connection = client.connection.clone();
-        let core = client.connection.core.clone();
         let caller = Arc::new(connection.caller(function));
-        let limit = poll_limit(&core);
+        let limit = poll_limit(&connection.core);
 
-        let poll = move |request: Req| {
+        Self::new(connection.core.clone(), client, move |request| {
             let connection = connection.clone();
             let caller = caller.clone();
             async move { connection.call_or_default(&caller, &request, limit).await }.boxed()
-        };
-        Self { core, poll: Box::new(poll), _owner: client }
+        })
     }
 
     /// Waits for as long as the group is offline. Returns `None` if it has ended on this node.
     pub(crate) async fn poll(&self, request: Req) -> Option<Result<Res, ReadError>> {
         self.core.tasks().until_cancelled((self.poll)(request)).await
+    }
+}
+
+/// Repeats a request to this node's member, which has no response while it is offline.
+async fn serve_when_online<Req: Clone, Res, Fut: Future<Output = Option<Res>>>(
+    core: Arc<GroupCaller>,
+    serve: impl Fn(Req) -> Fut,
+    request: Req,
+) -> Res {
+    loop {
+        match serve(request.clone()).await {
+            Some(response) => return response,
+            None => core.online().await,
+        }
     }
 }

@@ -80,6 +80,7 @@ impl Replica {
             return Ok(());
         }
 
+        // Calls that were applied before get their kept responses.
         for sequence in first..due {
             let Some(call) = calls.next() else { break };
             traces.next();
@@ -133,17 +134,20 @@ impl Replica {
         let is_reported = self.reports_to(id);
         let is_frozen = self.is_frozen();
         let mut recorded = (self.replay_limit > 0).then_some(calls);
+
         let Self { machine, status, panics, ctx, refused, replay_limit, span_ids, .. } = self;
         let ReplicaStatus { sessions, history, time_us, services, .. } = status;
         let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
         let caller = session.peer;
         ctx.set_caller(caller);
+
         let is_traced = spans::may_be_enabled() && traces.has_context();
         let span_ids = match *span_ids {
             Some(ids) if is_traced => Some(ids.with_peer(&session.peer)),
             _ => None,
         };
 
+        // Stores a response for replays and for repetitions, and reports it.
         let mut keep = |index, response: MachineResponse, note: &[u8]| {
             if let Some(commands) = recorded.as_mut().and_then(CallsReader::next_encoded) {
                 let call = RecordedCall {
@@ -158,6 +162,7 @@ impl Replica {
                 };
                 history.record(&call, *replay_limit);
             }
+
             if response.is_refused_by_code() {
                 *refused = index;
             }
@@ -168,12 +173,13 @@ impl Replica {
             session.keep(index, response);
         };
 
-        if span_ids.is_none()
+        // Most runs need no check for each call, and go to the machine as a whole.
+        let is_plain = span_ids.is_none()
             && !is_frozen
             && keys.is_empty()
             && panics.range(ctx.index()..).next().is_none()
-            && calls.refusal().is_none()
-        {
+            && calls.refusal().is_none();
+        if is_plain {
             return machine.apply(calls, ctx, &mut keep);
         }
 
@@ -181,6 +187,7 @@ impl Replica {
         while let Some(call) = calls.split_first() {
             let _span = span_ids.and_then(|ids| enter_span(&ids, ctx.index(), traces.next()?));
             let commands = call.count_commands();
+
             let key = keys.next().and_then(CallKey::decode);
             let key = key.map(|key| KeyedCall {
                 key,
@@ -191,7 +198,8 @@ impl Replica {
             });
             let mut keyed = key.map(|key| (key, &mut services.get_or_insert_default().keys));
 
-            let settled = match panics.range(ctx.index()..ctx.index() + commands).next() {
+            // A call that has panicked, is repeated or is refused gets its response without being run.
+            let known = match panics.range(ctx.index()..ctx.index() + commands).next() {
                 Some((_, message)) => Some(MachineResponse::panicked(message.clone())),
                 // A caller without the ticket must not get another's response.
                 None if matches!(call.refusal(), Some(CommandRefusal::NotAllowed)) => None,
@@ -199,10 +207,10 @@ impl Replica {
                     keyed.as_ref().and_then(|(key, table)| table.check(key, machine.declared()))
                 }
             };
-            let settled = settled
+            let known = known
                 .or_else(|| is_frozen.then(|| CommandRefusal::Frozen.response()))
                 .or_else(|| call.refusal().map(CommandRefusal::response));
-            if let Some(response) = settled {
+            if let Some(response) = known {
                 keep(ctx.index(), response, &[]);
                 ctx.skip(commands);
                 continue;
