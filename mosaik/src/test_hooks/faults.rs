@@ -53,7 +53,7 @@ pub enum Fault {
     SkipsStopSnapshot,
     /// An unconfirmed member answers from its own state.
     AnswersUnconfirmed,
-    /// A leader hands over to another build without comparing the states.
+    /// A leader changes builds without comparing the states.
     SkipsComparison,
     /// A leader's digest stands against that of a majority.
     OverrulesMajority,

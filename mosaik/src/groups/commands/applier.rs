@@ -8,7 +8,7 @@ use tokio::{
 };
 
 use super::{
-    observers, reports::report_excess, savepoints::SavepointSchedule, tracker::ResultsTracker,
+    reports::report_excess, savepoints::SavepointSchedule, state_hooks, tracker::ResultsTracker,
 };
 use crate::{
     groups::{
@@ -172,13 +172,13 @@ impl ReplicaApplier {
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn publish_state(&mut self) {
         self.replica.publish();
-        let must_wake = observers::on_state(&self.core, &self.replica, self.is_revealed);
+        let must_wake = state_hooks::on_state(&self.core, &self.replica, self.is_revealed);
 
         if self.is_revealed {
             self.publish_format();
             self.publish_position(must_wake);
             self.deliver_outcomes();
-            observers::on_published(&self.core, &mut self.replica);
+            state_hooks::on_published(&self.core, &mut self.replica);
         }
 
         // While the replica is hidden, calls get their responses when they are sent again.

@@ -198,7 +198,8 @@ impl Leadership {
         let limit =
             (BUILD_CHANGE_PAUSE + checkpoints.hash_time() * HASHES) * (1 << self.failures.min(6));
         if started_at.elapsed() > limit {
-            tracing::warn!(group = %cx.group(), successor = %to, "{} could not change builds within {limit:.0?}, and goes on \
+            // Operators' alerts match this wording.
+            tracing::warn!(group = %cx.group(), successor = %to, "{} could not hand over within {limit:.0?}, and goes on \
                 with this build for now; see the log of the successor", cx.name());
             self.failures += 1;
             self.retry_at = Some(Instant::now() + limit * 4);
