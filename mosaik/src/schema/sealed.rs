@@ -259,9 +259,14 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Sealed<T> {
             }
         };
 
-        let value =
-            deserializer.deserialize_tuple_struct("Sealed", 1, SealedVisitor(PhantomData))?;
-        Ok(Self { zone, value })
+        match deserializer.deserialize_tuple_struct("Sealed", 1, SealedVisitor(PhantomData)) {
+            Ok(value) => Ok(Self { zone, value }),
+            // The error of a type often quotes the value, and errors are logged.
+            Err(_) if matches!(AUDIENCE.get(), Audience::Zone(_)) => {
+                Err(de::Error::custom("a sealed value does not fit its type"))
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -284,6 +289,27 @@ mod tests {
         let back = within(Some(zone("b")), || schema::decode::<Sealed<u64>>(&bytes)).unwrap();
         assert_eq!((back.zone(), &back.value), ("b", &5), "it is of the zone that it comes from");
         assert!(schema::decode::<Sealed<u64>>(&bytes).is_err());
+    }
+
+    #[test]
+    fn decode_error_does_not_quote_the_value() {
+        #[derive(Debug, Deserialize)]
+        #[serde(try_from = "String")]
+        struct Card;
+
+        impl TryFrom<String> for Card {
+            type Error = String;
+
+            fn try_from(number: String) -> Result<Self, String> {
+                Err(format!("{number} is no card"))
+            }
+        }
+
+        let bytes = schema::encode(&"4711").unwrap();
+        assert!(schema::decode::<Card>(&bytes).unwrap_err().to_string().contains("4711"));
+
+        let error = within(Some(zone("a")), || schema::decode::<Sealed<Card>>(&bytes)).unwrap_err();
+        assert!(!format!("{error} {error:?}").contains("4711"), "{error}");
     }
 
     #[test]
