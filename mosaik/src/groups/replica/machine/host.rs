@@ -59,8 +59,17 @@ impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     }
 
     fn rebuild(&self) -> Option<Vec<Bytes>> {
-        let encode = |command| sealed::within(self.zone, || schema::encode(&command)).ok();
-        guarded(|| M::rebuild(&self.state)?.into_iter().map(encode).collect()).ok()?
+        let encode = |command| sealed::within(self.zone, || schema::encode(&command));
+        let error =
+            match guarded(|| Some(M::rebuild(&self.state)?.into_iter().map(encode).collect())) {
+                Ok(None) => return None,
+                Ok(Some(Ok(commands))) => return Some(commands),
+                Ok(Some(Err::<_, EncodeError>(error))) => error.to_string(),
+                Err(panic) => panic,
+            };
+
+        tracing::error!(%error, "`rebuild` has failed, so the merge goes on without it");
+        None
     }
 }
 

@@ -208,8 +208,12 @@ async fn start(
     if covering.is_some_and(|position| {
         position.incarnation == incarnation && position.index > snapshot.next
     }) {
-        if node.applied().entry >= Some(snapshot.next) && kept.may_make(Instant::now()) {
-            node.snapshot().await.ok()?;
+        if node.applied().entry >= Some(snapshot.next)
+            && kept.may_make(Instant::now())
+            && let Err(error) = node.snapshot().await
+        {
+            tracing::debug!(%error, "the snapshot for a reader has failed");
+            return None;
         }
         return Some(TailResponse::Missing);
     }
